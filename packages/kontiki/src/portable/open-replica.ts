@@ -23,6 +23,7 @@ import {
 } from '../replica/index.ts'
 import { type ByteMachine, textOf, withCodecs } from '../state-machine/index.ts'
 import type { MembersAnswer } from '../wire/index.ts'
+import { copyingCalls, copyingMachine } from './copies.ts'
 import { runOf } from './formats.ts'
 import type { KontikiReplica, ReplicaStorage, ReplicaTransport } from './interfaces.ts'
 import { Journal } from './journal.ts'
@@ -65,7 +66,7 @@ export async function openReplicaOn(
   const plan = planOf(settings)
   const { storage, transport } = settings
   const codecs = codecsOf(settings.codecs)
-  const machine = withCodecs(settings.stateMachine, codecs)
+  const machine = copyingMachine(withCodecs(settings.stateMachine, codecs), plan.hasCodecs)
   if (inUse.has(storage)) throw new OptionError('storage', 'is in use by a member that is open')
   inUse.add(storage)
   const incarnation = runtime.random.uint32() * 2 ** 16 + runtime.random.integer(1, 2 ** 16)
@@ -162,7 +163,8 @@ class Member extends PortableEmitter implements KontikiReplica {
       preferred: this.id,
       options: plan.client,
     })
-    this.#operations = new PortableOperations(this.#client, parts.codecs, true)
+    const calls = plan.hasCodecs ? copyingCalls(this.#client) : this.#client
+    this.#operations = new PortableOperations(calls, parts.codecs, true)
     this.#replica = this.#newReplica()
   }
 

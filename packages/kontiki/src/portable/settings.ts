@@ -73,7 +73,7 @@ export const storageMethods: readonly string[] = [
 const overheadBytes = 2048
 
 /** Below the default limits of NATS and Kafka, which are about 1 MiB. */
-const messageBytesMost = 1_000_000
+export const messageBytesMost = 1_000_000
 
 /** The checked settings, with defaults filled in. */
 export interface Plan extends ReturnType<typeof replicaOptions> {
@@ -82,6 +82,7 @@ export interface Plan extends ReturnType<typeof replicaOptions> {
   readonly voters: readonly string[]
   readonly clusterId: string
   readonly messageBytesMax: number
+  readonly hasCodecs: boolean
   readonly client: ClientOptions
 }
 
@@ -122,6 +123,7 @@ export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, un
     voters: checkVoters(id, settings.voters, settings.join),
     clusterId: clusterId === undefined ? '' : checkId('clusterId', clusterId),
     messageBytesMax,
+    hasCodecs: settings.codecs !== undefined,
     client: ownClientOptions({ requestBytesMax: bytesMax, ...time }),
   }
 }

@@ -1,7 +1,13 @@
 /** The calls and settings of `openReplica`, with real timers. */
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { until } from '../../../../test/harness/waiting.ts'
-import { CommandRefused, memoryStorage } from '../../src/replica.ts'
+import {
+  bytesCodecs,
+  CommandRefused,
+  memoryNetwork,
+  memoryStorage,
+  openReplica,
+} from '../../src/replica.ts'
 import { Cluster, List, type Settings } from './cluster.ts'
 
 const alone = { voters: ['a'] }
@@ -31,6 +37,48 @@ describe('calls', () => {
     const signal = AbortSignal.abort()
     await expect(a.query(null, { signal })).rejects.toMatchObject({ code: 'ABORTED', outcome })
     await expect(a.transferLeadership('z')).rejects.toMatchObject({ code: 'REFUSED', outcome })
+  })
+
+  test('let the caller and the state machine keep and change their bytes', async () => {
+    const [network, storage] = [memoryNetwork(), memoryStorage()]
+    const open = async (id: string, settings: object) => {
+      let sum: Uint8Array | undefined
+      const stateMachine = {
+        apply: (command: Uint8Array) => {
+          sum = sum?.fill((sum[0] ?? 0) + (command[0] ?? 0)) ?? command
+          return sum
+        },
+        query: () => sum ?? new Uint8Array(),
+        snapshot: () => (sum ? [sum.slice()] : []),
+        restore: (chunks: Uint8Array[]) => {
+          sum = chunks[0]
+        },
+      }
+      const parts = { id, stateMachine, storage: memoryStorage(), transport: network.transport(id) }
+      const member = await openReplica({ ...parts, codecs: bytesCodecs, ...settings })
+      onTestFinished(() => member.close())
+      return member
+    }
+    const settings = { timeoutMs: 60_000 }
+    const sumOn = async (id: string) => {
+      const learner = await open(id, { join: true })
+      await a.addServer(id, { votes: false })
+      const [sum] = await learner.query(new Uint8Array(), settings)
+      await learner.close()
+      return sum
+    }
+    let a = await open('a', { ...alone, storage })
+    const buffer = new Uint8Array(1)
+    const calls = [1, 2, 3].map((amount) => a.propose(buffer.fill(amount), settings))
+    expect((await Promise.all(calls)).map(([sum]) => sum)).toEqual([1, 3, 6])
+    expect(await sumOn('b'), 'from the log').toBe(6)
+    await a.close()
+    a = await open('a', { ...alone, storage, snapshots: { logEntriesMax: 1 } })
+    await until('a has a snapshot', () => a.status().snapshotIndex > 5)
+    await a.close()
+    a = await open('a', { ...alone, storage })
+    await a.propose(Uint8Array.of(4), settings)
+    expect(await sumOn('c'), 'from the snapshot').toBe(10)
   })
 
   test('in a loop let timers run', async () => {

@@ -1,0 +1,33 @@
+/**
+ * Copies the bytes that a program passes or gets. The program may reuse its buffer, or keep a
+ * command or a chunk as its state and change it. That must not change the log or the snapshot.
+ */
+import { isBytes } from '../base/realms.ts'
+import type { ClientCore } from '../client/index.ts'
+import type { ByteMachine } from '../state-machine/index.ts'
+
+type Calls = Pick<ClientCore, 'request' | 'query'>
+
+/** Anything else is left to the checks of the receiver. */
+function copied(bytes: Uint8Array): Uint8Array {
+  return isBytes(bytes) && bytes.length > 0 ? new Uint8Array(bytes) : bytes
+}
+
+/** Without codecs, the program sees only the bytes of snapshots. `restore` gets an array. */
+export function copyingMachine(machine: ByteMachine, hasCodecs: boolean): ByteMachine {
+  const restore: ByteMachine['restore'] = (chunks) => machine.restore(Array.from(chunks, copied))
+  if (!hasCodecs) return { ...machine, restore }
+  return {
+    ...machine,
+    restore,
+    apply: (command, context) => copied(machine.apply(copied(command), context)),
+    query: (query) => copied(machine.query(query)),
+  }
+}
+
+export function copyingCalls(client: Calls): Calls {
+  return {
+    request: (command, options, done) => client.request(copied(command), options, done),
+    query: (query, options, done) => client.query(copied(query), options, done),
+  }
+}
