@@ -12,7 +12,7 @@ import { textOf } from '../state-machine/index.ts'
 import type { LogRecord, ReplicaStorage } from './interfaces.ts'
 import { valueBytesMax } from './journal.ts'
 import { memoryStorage } from './memory.ts'
-import { storageMethods } from './settings.ts'
+import { messageBytesMost, storageMethods } from './settings.ts'
 
 const rules = {
   empty: 'a new storage has no values and no records',
@@ -50,6 +50,8 @@ export interface CheckStorageSettings {
   readonly seed?: number | undefined
   /** The number of storages that are tested, each with 40 writes and reopenings. Default: 5. */
   readonly rounds?: number | undefined
+  /** The setting of your members, which limits the longest record. Default: 1,000,000. */
+  readonly messageBytesMax?: number | undefined
 }
 
 type Open = (name: string) => ReplicaStorage | Promise<ReplicaStorage>
@@ -81,12 +83,17 @@ interface Finding {
  */
 export async function checkStorage(open: Open, settings: CheckStorageSettings = {}): Promise<void> {
   if (typeof open !== 'function') throw new OptionError('open', 'must be a function')
-  checkNames('checkStorage', settings, ['seed', 'rounds'])
-  const { seed = 1, rounds = 5 } = settings
+  checkNames('checkStorage', settings, ['seed', 'rounds', 'messageBytesMax'])
+  const { seed = 1, rounds = 5, messageBytesMax = messageBytesMost } = settings
   checkCount('rounds', rounds)
+  checkCount('messageBytesMax', messageBytesMax)
+  const recordBytes = Math.max(valueBytesMax, Math.min(messageBytesMax, messageBytesMost))
   const random = new Random(seed)
   for (let round = 0; round < rounds; round++) {
-    let failure = await run(open, randomSteps(random, round))
+    let failure = await run(
+      open,
+      randomSteps(random, round, round === 0 ? recordBytes : valueBytesMax),
+    )
     if (failure === null) continue
     for (let at = failure.steps.length - 2; at > 0; at--) {
       const shorter: typeof failure | null = await run(open, failure.steps.toSpliced(at, 1))
@@ -103,7 +110,7 @@ const keys = ['state', 'snapshot-0-0', 'snapshot-0-1', 'snapshot-0-10', 'snapsho
 /** Indexes cross these values, where a text sorts differently or 32 bits no longer suffice. */
 const firstIndexes = [1, 90, 2 ** 31 - 20, 2 ** 32 - 20, 245]
 
-function randomSteps(random: Random, round: number): Step[] {
+function randomSteps(random: Random, round: number, recordBytes: number): Step[] {
   const steps: Step[] = [{ rule: 'empty' }]
   const bytes = (length = random.integer(1, 300)) => {
     // Zeros end the strings of C, and 0xff is invalid in UTF-8.
@@ -132,7 +139,7 @@ function randomSteps(random: Random, round: number): Step[] {
     }
   }
   steps.push({ rule: 'set', key: 'snapshot-1-0', bytes: bytes(valueBytesMax) })
-  steps.push({ rule: 'append', index: next, bytes: bytes(valueBytesMax) })
+  steps.push({ rule: 'append', index: next, bytes: bytes(recordBytes) })
   return [...steps, { rule: 'reopen' }]
 }
 

@@ -34,7 +34,7 @@ export interface ReplicaStorage {
    * few of them, but at least one if there is any.
    */
   readLog(first: number): Promise<readonly LogRecord[]> | readonly LogRecord[]
-  /** Adds a record whose index is above all stored ones. It has 256 KiB at most, or one command. */
+  /** Adds a record whose index is above all stored ones. It has up to 1,000,000 bytes. */
   appendLog(index: number, bytes: Uint8Array): Promise<void> | void
   /** Deletes the records from `first` through `last`. A crash may leave any of them. */
   deleteLog(first: number, last: number): Promise<void> | void

@@ -100,6 +100,14 @@ test.each<[string, StorageRule, Change]>([
   await expect(checkStorage(opener(change))).rejects.toMatchObject({ code: 'STORAGE_CHECK', rule })
 })
 
+test('a storage must hold the longest command that messageBytesMax allows', async () => {
+  const open = opener((good) => ({
+    appendLog: (index, bytes) => good.appendLog(index, bytes.subarray(0, 400_000)),
+  }))
+  await expect(checkStorage(open)).rejects.toMatchObject({ rule: 'bytes' })
+  await checkStorage(open, { messageBytesMax: 400_000, rounds: 1 })
+})
+
 test('a failure lists only the calls that show it', async () => {
   const { message } = await checkStorage(opener(keepsFirstValue)).catch((error) => error)
   expect(
