@@ -218,7 +218,8 @@ export const serverWarnings: Advice = {
   'DISK_FULL DISK_SPACE': `[The disk is full](../operations/troubleshooting.md#a-full-disk), or
     has space again.`,
   DISK_HANGS: `The leader stepped down, because
-    [its disk saves nothing](../operations/troubleshooting.md#a-disk-that-hangs).`,
+    [its disk saves nothing](../operations/troubleshooting.md#a-disk-that-hangs). With
+    \`openReplica\`, a call of the storage has not ended.`,
   DAMAGE: `A file is damaged or missing, and the member
     [repairs it](../operations/data-directories.md#damage-repairs-itself). Check the disk if the
     warning repeats.`,

@@ -12,14 +12,16 @@ import type { AdminAnswer, AdminQuestion, MembersAnswer } from '../wire/index.ts
 export type NextStep = (view: MembersAnswer) => MembershipStep
 
 /** A member that is listed already must answer, because it may have lost its storage. */
-export function adding(id: string, votes: boolean, clock: CallClock): NextStep {
-  const startedAt = clock.now()
+export function adding(id: string, votes: boolean): NextStep {
   let wasListed: boolean | undefined
+  let silentBeforeMs = 0
   return (view) => {
     const member = view.members.find((one) => one.id === id)
     wasListed ??= member !== undefined
     const step = nextMembershipStep({ kind: 'add', id, address: id, votes }, view, false)
-    const hasAnswered = (member?.silentMs ?? Infinity) <= clock.now() - startedAt
+    const silentMs = member?.silentMs ?? Infinity
+    const hasAnswered = id === view.leaderId || silentMs < silentBeforeMs
+    silentBeforeMs = silentMs
     if (step.kind !== 'done' || !wasListed || hasAnswered) return step
     const hint = 'if it has lost its storage, call removeServer first'
     return { kind: 'wait', why: `${id} is a member already, but does not answer; ${hint}`, hint }
@@ -68,7 +70,8 @@ export async function takeSteps(
     } catch (error) {
       const { code, message } = error as KontikiError
       if (code === 'TIMEOUT' || code === 'ANSWER_LOST') return null
-      throw new KontikiError(code, outcome, message, error)
+      // The remark on the effect of this one request could contradict the outcome of the change.
+      throw new KontikiError(code, outcome, message.replace(/ \(sent .*?\)/, ''), error)
     }
   }
   for (; !deadline.isOver; await deadline.pause(lookEveryMs)) {

@@ -32,14 +32,14 @@ import { adding, type NextStep, removing, takeSteps, transferring } from './memb
 import { Peers } from './peers.ts'
 import { Requests } from './requests.ts'
 import { AlarmClock, type Runtime, realRuntime } from './runtime.ts'
-import { checkId, type Plan, planOf, type ReplicaSettings } from './settings.ts'
+import { checkId, checkLogFits, type Plan, planOf, type ReplicaSettings } from './settings.ts'
 
 /**
  * Starts a member of a cluster over your own storage and transport. Resolves when the storage is
  * read, which may be before a leader is elected: `propose` and `query` wait for one.
  *
- * Rejects with an `OptionError` if a setting is invalid. Otherwise the member closes the storage
- * and the transport, also if it rejects with a `StorageError`.
+ * Rejects with an `OptionError` if a setting is invalid. Once the member has used the storage, it
+ * closes the storage and the transport, also if it rejects.
  *
  * @example
  * ```ts
@@ -79,7 +79,9 @@ export async function openReplicaOn(
   let member: Member | null = null
   try {
     const parts = { plan, runtime, transport, journal, machine, codecs, release }
-    member = new Member(parts, await journal.open())
+    const loaded = await journal.open()
+    checkLogFits(plan, loaded.entries)
+    member = new Member(parts, loaded)
     await member.start()
     return member
   } catch (error) {
@@ -199,7 +201,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     { votes = true, ...settings }: OperationSettings & { readonly votes?: boolean } = {},
   ): Promise<MembersAnswer> {
     checkSwitch('votes', votes)
-    return this.#change(adding(checkId('id', id), votes, this.#parts.runtime), settings)
+    return this.#change(adding(checkId('id', id), votes), settings)
   }
 
   async removeServer(id: string, settings?: OperationSettings): Promise<MembersAnswer> {

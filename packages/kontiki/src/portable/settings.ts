@@ -12,7 +12,7 @@ import {
   stateMachineMethods,
 } from '../calls/index.ts'
 import type { ClientOptions } from '../client/index.ts'
-import { type RaftOptions, raftOptions } from '../raft/index.ts'
+import { type Entry, type RaftOptions, raftOptions } from '../raft/index.ts'
 import type { GivenSnapshotOptions } from '../replica/index.ts'
 import type { StateMachine } from '../state-machine/index.ts'
 import type { ReplicaStorage, ReplicaTransport } from './interfaces.ts'
@@ -49,7 +49,7 @@ interface UncheckedSettings<Command, Query, Result, Answer> {
   readonly clusterId?: string | undefined
   /**
    * The longest message that the transport carries, identical on all members. Commands, queries and
-   * their responses must be 2 KiB shorter. Default: 1,000,000, which is also the most.
+   * their responses must be 2 KiB shorter. From 4,096 to 1,000,000, which is the default.
    */
   readonly messageBytesMax?: number | undefined
   /** Timeout of `propose` and `query` calls that set none themselves. Default: 5000. */
@@ -90,7 +90,14 @@ export interface Plan extends ReturnType<typeof replicaOptions> {
 export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, unknown>): Plan {
   checkNames('openReplica', settings, names)
   const id = checkId('id', settings.id)
+  for (const name of ['stateMachine', 'storage', 'transport'] as const) {
+    if (settings[name] instanceof Promise) throw new OptionError(name, 'is a promise; await it')
+  }
   checkMethods('stateMachine', settings.stateMachine, stateMachineMethods)
+  for (const name of stateMachineMethods) {
+    if (!Reflect.get(settings.stateMachine, name)[Symbol.toStringTag]?.startsWith('Async')) continue
+    throw new OptionError('stateMachine', `must be synchronous, but its method ${name} is async`)
+  }
   checkMethods('storage', settings.storage, storageMethods)
   checkMethods('transport', settings.transport, ['send', 'listen'])
   const { clusterId, timeoutMs, messageBytesMax = messageBytesMost } = settings
@@ -126,6 +133,18 @@ export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, un
     hasCodecs: settings.codecs !== undefined,
     client: ownClientOptions({ requestBytesMax: bytesMax, ...time }),
   }
+}
+
+/** A leader could not send such an entry, and would commit nothing after it. */
+export function checkLogFits({ messageBytesMax }: Plan, entries: readonly Entry[]): void {
+  const long = entries.find(({ command }) => command.length > messageBytesMax)
+  if (long === undefined) return
+  const problem = `is too low for entry ${long.index} of the log, with ${long.command.length} bytes`
+  const remedy = 'keep the former value on this member until its log no longer has that entry'
+  throw new OptionError(
+    'messageBytesMax',
+    `${problem}; start the other members first, and ${remedy}`,
+  )
 }
 
 export function checkId(option: string, id: unknown): string {

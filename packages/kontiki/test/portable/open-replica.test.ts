@@ -125,7 +125,9 @@ test.each<[Settings | object, RegExp]>([
   [{ voters: ['a', 'a'] }, /^voters must not repeat/],
   [{ voters: ['a', 'b c'] }, /^each of voters must be a name/],
   [{ voters: ['a'], join: true }, /^join must not be set together/],
-  [{ storage: Promise.resolve(memoryStorage()) }, /^storage must have a method get/],
+  [{ storage: Promise.resolve(memoryStorage()) }, /^storage is a promise; await it/],
+  [{ storage: {} }, /^storage must have a method get/],
+  [{ stateMachine: Object.assign(new List(), { async apply() {} }) }, /method apply is async/],
   [{ transport: { send() {} } }, /^transport must have a method listen/],
   [{ stateMachine: {} }, /^stateMachine must have a method apply/],
   [{ dataDir: 'data' }, /^dataDir is no option of openReplica/],
@@ -134,6 +136,25 @@ test.each<[Settings | object, RegExp]>([
   [{ raft: { leaseClockDriftMax: 0.01 } }, /^leaseClockDriftMax must be left out/],
 ])('the settings %j are rejected', async (settings, message) => {
   await expect(new Cluster().open('a', settings)).rejects.toThrow(message)
+})
+
+test('a member does not start with a command in its log that it could not send', async () => {
+  const cluster = new Cluster()
+  const a = await cluster.open('a', alone)
+  await a.propose('x'.repeat(5000))
+  await a.close()
+  const lowered = cluster.open('a', { ...alone, messageBytesMax: 4096 })
+  await expect(lowered).rejects.toThrow(/^messageBytesMax is too low for entry/)
+  expect(await (await cluster.open('a', alone)).propose('y')).toBe(2)
+})
+
+test('closing ends a change that has not begun, without a contradictory remark', async () => {
+  const a = await new Cluster().open('a', alone)
+  await a.ready()
+  const failure = a.removeServer('z').catch((error) => error)
+  await a.close()
+  const expected = { code: 'CLOSED', outcome: 'notApplied', message: 'member a was closed' }
+  expect(await failure).toMatchObject(expected)
 })
 
 describe('a new cluster', () => {

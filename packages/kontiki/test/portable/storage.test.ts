@@ -45,6 +45,7 @@ describe('a storage', () => {
     await a.removeServer('c')
     await a.addServer('c')
     expect(await joining.query(null)).toEqual(['x'])
+    for (const id of ['a', 'b', 'c']) await a.addServer(id)
   })
 
   test('that comes back empty begins no second cluster with a late initial member', async () => {
