@@ -139,8 +139,8 @@ const backups = [
   {
     name: 'backup-of-a-late-follower',
     file: backup,
-    replace: 'if (snapshotIndex >= index) return reached',
-    by: 'return reached',
+    replace: '.snapshotIndex < index)',
+    by: '.snapshotIndex < 0 * index)',
     bug: 'a backup from a follower that is behind lacks completed changes',
     tests: ['packages/kontiki/test/library/backup.test.ts'],
   },

@@ -272,7 +272,7 @@ export const mutantsOfSnapshots = [
   {
     name: 'state-machine-left-behind',
     file: 'packages/kontiki/src/replica/snapshots.ts',
-    replace: 'this.#parts.source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []',
+    replace: 'source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []',
     by: '[]',
     bug: 'a snapshot is installed in the log but not in the state machine (etcd 13766)',
   },
