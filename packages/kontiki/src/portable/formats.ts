@@ -129,8 +129,8 @@ function unsealed(bytes: Uint8Array, what: string): ByteReader {
 /* Messages. Each has a complete header, because a transport need not have connections. */
 
 /**
- * `hello` asks for a `welcome`, which echoes its payload. A member of a cluster answers one that has
- * no cluster with the initial configuration instead. `superseded` reports that the receiver's
+ * `hello` asks for a `welcome`, which echoes its payload. A member of a cluster answers one that
+ * has no cluster with the initial configuration instead. `superseded` reports that the receiver's
  * storage was opened again.
  */
 const kinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const

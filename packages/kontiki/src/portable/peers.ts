@@ -184,8 +184,8 @@ export class Peers {
 
   /**
    * Returns null unless this member leads, and `id` is a member without a recorded incarnation. A
-   * challenge lasts as long as the leader's record of that learner's progress. So a learner that has
-   * caught up always gets its vote together with an incarnation.
+   * challenge lasts as long as the leader's record of that learner's progress. So a learner that
+   * has caught up always gets its vote together with an incarnation.
    */
   #challengeFor(id: string): Challenge | null {
     const { role, configuration, configurations, currentTerm } = this.#parts.raft()

@@ -94,7 +94,14 @@ interface LeaderInternals {
 
 export type Role = Follower | PreCandidate | Candidate | Leader
 
-/** Returns the leader of the current term, which may be this server; null if it is unknown. */
+/**
+ * Returns the leader of the current term, which may be this server; null if it is unknown.
+ *
+ * @example
+ * ```ts
+ * const leaderId = leaderIdOf(raft.state)
+ * ```
+ */
 export function leaderIdOf(raft: RaftState): ServerId | null {
   switch (raft.role.kind) {
     case 'follower':
