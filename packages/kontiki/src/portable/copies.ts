@@ -3,14 +3,18 @@
  * command or a chunk as its state and change it. That must not change the log or the snapshot.
  */
 import { isBytes } from '../base/realms.ts'
+import { Slab } from '../base/slab.ts'
 import type { ClientCore } from '../client/index.ts'
 import type { ByteMachine } from '../state-machine/index.ts'
 
 type Calls = Pick<ClientCore, 'request' | 'query'>
 
+/** A buffer of its own for each copy would cost more than the copying. */
+const slab = new Slab()
+
 /** Anything else is left to the checks of the receiver. */
 function copied(bytes: Uint8Array): Uint8Array {
-  return isBytes(bytes) && bytes.length > 0 ? new Uint8Array(bytes) : bytes
+  return isBytes(bytes) && bytes.length > 0 ? slab.copy(bytes) : bytes
 }
 
 /** Without codecs, the program sees only the bytes of snapshots. `restore` gets an array. */
