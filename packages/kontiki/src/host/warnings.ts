@@ -81,7 +81,7 @@ export class Warnings {
   /** Warns once about damaged pages that the member keeps, because no repair has begun. */
   checkPages(member: ClusterMember): void {
     const now = this.#parts.clock.now()
-    if (now < this.#pagesCheckAt) return
+    if (now < this.#pagesCheckAt || member.replica === null) return
     this.#pagesCheckAt = now + pagesCheckMs
     const damage = damagedPagesIn(member.status().machine)
     this.#damagedChecks = damage === null ? 0 : this.#damagedChecks + 1

@@ -324,6 +324,10 @@ export class ClusterMember {
       measured: this.#parts.measured,
       events: {
         ...events,
+        roleChanged: (...change) => {
+          // The placeholder stops with the server, which must report that only once.
+          if (data !== null || this.replica === null) events.roleChanged?.(...change)
+        },
         noticed: (notice) => {
           if (notice.kind === 'configurationAdopted') this.#adopt()
           else if (notice.kind === 'configurationCommitted') this.#learn()
