@@ -1,4 +1,4 @@
-/** The check that the last worker of a host hands over the seat, beside a fault that prevents it. */
+/** The check that the last worker of a host hands over the seat, if a fault prevents that. */
 import { Random } from 'kontiki/internal/base/random.js'
 import { expect, test } from 'vitest'
 import { Members } from '../src/programs/members.ts'
