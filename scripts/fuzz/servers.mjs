@@ -75,7 +75,7 @@ class Cluster extends World {
         service: {},
         snapshots: { logBytesMin: 1, logEntriesMax: 20 },
       },
-      servers: new Map(this.founders.map((founder) => [founder.id, founder.address])),
+      servers: new Map(this.founders.map((one) => [one.id, one.address])),
       clock: process,
       dialer: this.#dialer(),
       data,
@@ -93,7 +93,7 @@ class Cluster extends World {
 
   #dataOf(id, process) {
     const record = { clusterId: 'red', founders: this.founders }
-    const { incarnation } = this.founders.find((founder) => founder.id === id)
+    const { incarnation } = this.founders.find((one) => one.id === id)
     const known = this.#data.get(id)
     const storage = known?.storage ?? new MemoryStorage((callback) => this.later(0.1, callback))
     const start = { start: (known?.start.start ?? 0) + 1, startId: this.random.uint32() + 1 }

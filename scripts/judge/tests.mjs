@@ -30,7 +30,10 @@ export const leftOut = [
   { tests: /V2|Migrate|ReleaseUpgrade/, why: 'older versions of etcd' },
   { tests: /SnapshotErrorInflight|CorruptHash/, why: "writes into a member's file of bbolt" },
   { tests: /Grpcproxy|ExampleConfig|UnixPeers/, why: 'other programs and files of etcd' },
-  { tests: /Peer(CN|Name)Auth/, why: 'refuses one founder; a new cluster waits for all of them' },
+  {
+    tests: /Peer(CN|Name)Auth/,
+    why: 'refuses one initial member; a new cluster waits for all of them',
+  },
   { tests: /V3LeaseFailover/, why: 'never ends unless a leader without a majority renews a lease' },
 ]
 

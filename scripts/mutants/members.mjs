@@ -233,7 +233,7 @@ export const mutantsOfMembership = [
     overrides: members,
   },
   {
-    name: 'hello-taken-for-a-founder',
+    name: 'hello-taken-for-an-initial-member',
     file: 'packages/kontiki/src/member/cluster-identity.ts',
     replace: "if (by === 'peer') this.#heard",
     by: 'if (by.length > 0) this.#heard',

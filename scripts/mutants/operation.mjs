@@ -169,7 +169,7 @@ const backups = [
     tests: restores,
   },
   {
-    name: 'founders-with-different-backups',
+    name: 'bootstrap-with-different-backups',
     file: 'packages/kontiki/src/member/cluster-identity.ts',
     replace: 'const text = this.#backup === null ?',
     by: 'const text = true ?',

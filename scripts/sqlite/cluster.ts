@@ -37,7 +37,7 @@ export class Cluster {
   readonly #settings: object
   readonly #hasProxies: boolean
   readonly #program: MemberProgram
-  #founders: readonly string[] = []
+  #initialMembers: readonly string[] = []
 
   constructor(settings: object, hasProxies: boolean, program = plainMember) {
     this.#program = program
@@ -49,7 +49,9 @@ export class Cluster {
     return Object.fromEntries(this.members.map(({ id, address }) => [id, address]))
   }
 
-  /** Starts members: the first ones found the cluster, and later ones wait until they are added. */
+  /**
+   * Starts members: the first ones bootstrap the cluster, and later ones wait until they are added.
+   */
   async start(count: number): Promise<Member[]> {
     const started: Member[] = []
     for (let i = 0; i < count; i++) {
@@ -62,7 +64,7 @@ export class Cluster {
       this.#proxies.push(new LinkProxy(id, port, this.network))
       await this.#proxies.at(-1)?.listen(front)
     }
-    if (this.members.length === 0) this.#founders = started.map(({ id }) => id)
+    if (this.members.length === 0) this.#initialMembers = started.map(({ id }) => id)
     this.members.push(...started)
     await Promise.all(started.map((member) => this.restart(member)))
     return started
@@ -83,7 +85,7 @@ export class Cluster {
     await this.kill(member)
     await this.#processes.start(id, {
       program: [process.execPath, fileURLToPath(new URL(file, import.meta.url))],
-      members: this.#founders,
+      members: this.#initialMembers,
       flags: ['--settings', JSON.stringify({ ...this.#settings, listen })],
       onLine: (line) => {
         if (!line.startsWith('listening') && !takesLine(line)) console.error(`${id}: ${line}`)

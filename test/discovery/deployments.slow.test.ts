@@ -185,7 +185,7 @@ test(
       expect(await deployment.voters()).toHaveLength(3)
       await deployment.stop('SIGKILL', ...deployment.running.keys())
     }
-    const founders = deployment.all.filter(({ stderr }) => /^founds cluster/m.test(stderr))
+    const founders = deployment.all.filter(({ stderr }) => /^bootstraps cluster/m.test(stderr))
     expect(founders).toHaveLength(starts)
   },
   starts * 90_000,
@@ -201,5 +201,5 @@ test('instances with a wrong secret get nothing, and both sides log why', async 
   expect(strangers.map(({ stdout }) => stdout)).toEqual(['', '', ''])
   await deployment.stop('SIGTERM', ...strangers)
   expect(await deployment.voters()).toEqual(members)
-  expect(strangers.filter(({ stderr }) => /^(founds|joins) /m.test(stderr))).toEqual([])
+  expect(strangers.filter(({ stderr }) => /^(bootstraps|joins) /m.test(stderr))).toEqual([])
 })

@@ -192,8 +192,8 @@ test('the pods keep their data with new addresses, and after the loss of a volum
   const [first, , last] = machines
   await makeCertificates(['kontiki-0', 'kontiki-1', 'kontiki-2'])
   const secrets = new RegExp(`generic ${container.envFrom[0].secretRef.name} .*`, 'g')
-  const [founding, joining] = guide.match(secrets) ?? []
-  let servers = await Promise.all(machines.map((pod) => startPod(pod, founding)))
+  const [bootstrapping, joining] = guide.match(secrets) ?? []
+  let servers = await Promise.all(machines.map((pod) => startPod(pod, bootstrapping)))
   await passes(machines, 'readinessProbe')
   await first.run('kontiki kv put color green --timeout 1m')
 

@@ -270,8 +270,8 @@ export const serverWarnings: Advice = {
   MEMBER_MOVED: `A member answers at another address than the recorded one.
     [Record the new address](../operations/membership.md#moving-a-server).`,
   SECOND_CLUSTER: `Two clusters exist where one was intended: after
-    [discovery](discovery.md#how-a-cluster-is-founded), or after
-    [\`bootstrap\`](identity.md#a-cluster-that-one-server-founded-alone).`,
+    [discovery](discovery.md#how-a-cluster-is-bootstrapped), or after
+    [\`bootstrap\`](identity.md#a-cluster-that-one-server-bootstrapped-alone).`,
   JOIN_TOKEN: `A new server has no [join token](identity.md#join-tokens), or a wrong
     one.`,
   'DATA_LOST DATA_OLD OTHER_INCARNATION OTHER_COPY': `The members

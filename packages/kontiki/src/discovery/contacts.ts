@@ -5,7 +5,7 @@
 import type { Channel, OpenChannel } from '../client/index.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { type ClientResponseMessage, requestOf } from '../wire/index.ts'
-import { type ProbeResult, probeValidMs } from './founding.ts'
+import { type ProbeResult, probeValidMs } from './bootstrap.ts'
 import {
   addressesMax,
   encodeProbe,

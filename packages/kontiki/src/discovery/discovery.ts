@@ -18,9 +18,9 @@ import {
 import type { ClientReplica, ClusterStatus, Replica, Reply } from '../replica/index.ts'
 import { responseTo } from '../wire/index.ts'
 import { AutopilotRunner } from './autopilot-runner.ts'
+import { type BootstrapInput, nextBootstrapStep, noLeader, probeValidMs } from './bootstrap.ts'
 import { compareNames } from './cluster-names.ts'
 import { Contacts } from './contacts.ts'
-import { type FoundingInput, nextFoundingStep, noLeader, probeValidMs } from './founding.ts'
 import { defaultHandOverTimeoutMs, Leaving } from './leaving.ts'
 import {
   addressesMax,
@@ -269,7 +269,7 @@ export class Discovery {
     const { isOld, start: _, ...presence } = this.#member.presence
     return {
       ...presence,
-      // Instances that have seen a restored directory must never found an empty cluster.
+      // Instances that have seen a restored directory must never bootstrap an empty cluster.
       hasMetCluster: presence.hasMetCluster || presence.backup !== undefined,
       // Instances of earlier releases would otherwise take the copy for the member.
       ...(this.#hasSteppedAside && { clusterId: '', founders: null }),
@@ -368,22 +368,22 @@ export class Discovery {
 
   #enter(): void {
     const input = this.#survey()
-    const step = nextFoundingStep(input)
+    const step = nextBootstrapStep(input)
     if (step.kind === 'wait') {
       this.#waitFor(this.#looking(step.why))
-    } else if (step.kind === 'found') {
+    } else if (step.kind === 'bootstrap') {
       const { founders } = step
-      assert(!input.own.hasMetCluster, 'an instance that has met a cluster founds no other')
+      assert(!input.own.hasMetCluster, 'an instance that has met a cluster bootstraps no other')
       const isRestored = input.own.backup !== undefined
       assert(
         isRestored || founders.length === input.size,
-        'an empty cluster is founded with all of its voters',
+        'an empty cluster is bootstrapped with all of its voters',
       )
-      assert(founders[0]?.id === input.own.id, 'the first of the founders founds the cluster')
+      assert(founders[0]?.id === input.own.id, 'the first initial member bootstraps the cluster')
       const { idPrefix = '' } = input
       const clusterId = idPrefix + clusterIdOf(founders, this.#parts.hash).slice(idPrefix.length)
       this.#member.enter({ clusterId, founders }, false)
-      this.#entered(`founds cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
+      this.#entered(`bootstraps cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
       for (const { address, info } of input.probes) if (info) this.#contacts.ask(address, 0)
     } else {
       const { record, through } = step
@@ -473,7 +473,7 @@ export class Discovery {
   }
 
   /** Probes all addresses often enough that their responses count, and returns the results. */
-  #survey(): FoundingInput {
+  #survey(): BootstrapInput {
     const probes = this.#probeAll(probeValidMs / 4).map((one) => this.#contacts.probeResult(one))
     const { size, now } = this.#parts
     const uptimeMs = now() - this.#startedAt

@@ -1,8 +1,8 @@
 /** Instances that find each other, found or join a cluster, and replace members that are gone. */
 
 export { noAddress } from '../base/server-address.ts'
+export { probeValidMs } from './bootstrap.ts'
 export type { DiscoveryParts, DiscoveryPlan } from './discovery.ts'
 export { Discovery, runningMs } from './discovery.ts'
-export { probeValidMs } from './founding.ts'
 export { defaultHandOverTimeoutMs } from './leaving.ts'
 export { addressesMax } from './messages.ts'

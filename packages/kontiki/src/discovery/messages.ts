@@ -5,7 +5,7 @@
  */
 import { hostAndPort, isName, isServerName, serversMax } from '../base/server-address.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
-import type { Founder } from '../storage/index.ts'
+import type { InitialMember } from '../storage/index.ts'
 
 /** Each server can have an address for IPv4 and one for IPv6. */
 export const addressesMax: number = 2 * serversMax
@@ -25,11 +25,13 @@ export interface InstanceInfo extends ClusterNames {
   /** Tells two processes with copies of one directory apart; 0 from an earlier release. */
   readonly startId: number
   readonly address: string
-  /** '' until the instance has founded or joined a cluster. */
+  /** '' until the instance has bootstrapped or joined a cluster. */
   readonly clusterId: string
-  /** The founders of its cluster, if the instance is one of them. */
-  readonly founders: readonly Founder[] | null
-  /** The backup in its restored directory, until the instance has founded a cluster with it. */
+  /** The initial members of its cluster, if the instance is one of them. */
+  readonly founders: readonly InitialMember[] | null
+  /**
+   * The backup in its restored directory, until the instance has bootstrapped a cluster with it.
+   */
   readonly backup?: string
   /** The instance has a cluster, or has evidence that there is one. */
   readonly hasMetCluster: boolean
@@ -152,7 +154,7 @@ function parseInfo(value: unknown): InstanceInfo | null {
   }
 }
 
-function isInstance(value: unknown): value is Founder {
+function isInstance(value: unknown): value is InitialMember {
   const { id, incarnation, address } = fieldsOf(value)
   return typeof id === 'string' && isServerName(id) && count(incarnation) > 0 && isAddress(address)
 }

@@ -5,8 +5,8 @@
  * docs/decisions/0043-copies-names-and-addresses.md has the reasons and the limits.
  */
 import { type Configuration, type Milliseconds, serversOf } from '../raft/index.ts'
+import { type BootstrapInput, listeningMs, missingAnswer, type ProbeResult } from './bootstrap.ts'
 import { compareNames } from './cluster-names.ts'
-import { type FoundingInput, listeningMs, missingAnswer, type ProbeResult } from './founding.ts'
 import type { InstanceInfo, ProbeResponse } from './messages.ts'
 
 type Instance = Pick<ProbeResponse, 'info' | 'directory'>
@@ -14,7 +14,7 @@ type Instance = Pick<ProbeResponse, 'info' | 'directory'>
 /**
  * How thoroughly an instance looks for twins.
  *
- * - `complete`: every listed address must answer, as before a cluster is founded.
+ * - `complete`: every listed address must answer, as before a cluster is bootstrapped.
  * - `once`: one look-up and one probe of each address must have ended.
  * - `brief`: like `once`, but for at most {@link briefMs} after the first answer.
  */
@@ -40,7 +40,7 @@ export function isOnlyVoter({ id }: InstanceInfo, { voters, votersOld }: Configu
   return voters.join() === id && votersOld === null
 }
 
-export interface TwinSearchInput extends Omit<FoundingInput, 'size'> {
+export interface TwinSearchInput extends Omit<BootstrapInput, 'size'> {
   readonly search: TwinSearch
   readonly hasLookedUp: boolean
   /** The time since another instance first answered a probe; 0 if none has. */

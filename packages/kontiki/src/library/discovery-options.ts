@@ -25,8 +25,8 @@ import { type AddressSource, addressSource, type DiscoverSetting } from './look-
 
 export interface DiscoverySettings {
   /**
-   * Where the instances of the cluster are, in place of `servers`. They found a cluster or join it
-   * by themselves, and the leader replaces members that are gone. Beyond loopback this needs
+   * Where the instances of the cluster are, in place of `servers`. They bootstrap a cluster or join
+   * it by themselves, and the leader replaces members that are gone. Beyond loopback this needs
    * `secret`, `tls` or `insecure`.
    */
   readonly discover?: DiscoverSetting | undefined

@@ -296,7 +296,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       features: machine.features?.status ?? null,
       handOverTimeoutMs: discover === undefined ? null : handOverTimeoutMs,
       later: (ms, action) => this.#parts.clock.after(ms, action),
-      // This throws after a deletion of the directory, which must not be founded anew.
+      // This throws after a deletion of the directory, which must not be bootstrapped anew.
       holders: () => this.#parts.holdersOf(dataDir),
       refusal: (report, { pid }) => {
         const name = differenceOf(identity, report.identity)

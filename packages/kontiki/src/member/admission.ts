@@ -1,8 +1,8 @@
 /**
  * Decides which servers may connect to each other, from the hello of one and the welcome of the
  * other. An unknown value, such as an empty name or the incarnation 0, is not checked.
- * base/incarnation.ts compares incarnations, and cluster-identity.ts has the rules for founding a
- * cluster. Invitations are not checked here, but in joining.ts.
+ * base/incarnation.ts compares incarnations, and cluster-identity.ts has the rules for
+ * bootstrapping a cluster. Invitations are not checked here, but in joining.ts.
  */
 import { isAccepted } from '../base/incarnation.ts'
 import { isInvitation } from '../base/invitation.ts'

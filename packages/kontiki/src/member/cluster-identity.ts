@@ -1,8 +1,8 @@
 /**
- * Determines which cluster a server belongs to. The first servers found a cluster together. Each
- * waits until it has contacted all others. Then all have the same names and incarnations, and
+ * Determines which cluster a server belongs to. The first servers bootstrap a cluster together.
+ * Each waits until it has contacted all others. Then all have the same names and incarnations, and
  * derive the cluster's id from them. No server votes before that. If the servers were started with
- * different lists, one of the lists is wrong, and no cluster is founded.
+ * different lists, one of the lists is wrong, and no cluster is bootstrapped.
  *
  * A server that is added later joins the cluster of the first member that it contacts. The decision
  * is made once, and the caller stores it.
@@ -23,7 +23,7 @@ import {
   type ServerId,
   serversOf,
 } from '../raft/index.ts'
-import type { ClusterRecord, Founder } from '../storage/index.ts'
+import type { ClusterRecord, InitialMember } from '../storage/index.ts'
 
 /** What a server has at its start to determine its cluster. */
 interface ClusterStart {
@@ -34,13 +34,13 @@ interface ClusterStart {
   /** The record in its data directory; null if there is none. */
   readonly record: ClusterRecord | null
   /**
-   * The servers that found the cluster if there is no record, including this one. Null if this
+   * The servers that bootstrap the cluster if there is no record, including this one. Null if this
    * server joins a cluster.
    */
   readonly founders: ReadonlyMap<ServerId, string> | null
   /** See {@link ClusterIdentity.hasMetCluster}. */
   readonly hasMetCluster?: boolean
-  /** The restored backup, the same on all founders; null if there is none. */
+  /** The restored backup, the same on all initial members; null if there is none. */
   readonly backup: string | null
   /** Returns the SHA-256 of a text, in hexadecimal. */
   readonly hash: (text: string) => string
@@ -56,7 +56,10 @@ export interface PeerPlace {
   readonly isMember: boolean
 }
 
-/** Digits of the id that is derived from the founders. Enough to make every cluster's id unique. */
+/**
+ * Digits of the id that is derived from the initial members. Enough to make every cluster's id
+ * unique.
+ */
 const clusterIdLength = 16
 
 export class ClusterIdentity {
@@ -64,13 +67,13 @@ export class ClusterIdentity {
   readonly #incarnation: number
   readonly #hash: (text: string) => string
   readonly #isMigrated: () => boolean
-  readonly #founders: ReadonlyMap<ServerId, string>
+  readonly #initialMembers: ReadonlyMap<ServerId, string>
   readonly #backup: string | null
-  /** The server is the only founder of its cluster, which may exist already. */
-  readonly isLoneFounder: boolean
-  /** The other founders that were contacted, with their latest identity. */
+  /** The server is the only initial member of its cluster, which may exist already. */
+  readonly bootstrapsAlone: boolean
+  /** The other initial members that were contacted, with their latest identity. */
   readonly #heard = new Map<ServerId, ServerIdentity>()
-  /** A cluster exists that this server should belong to, so it must not found one. */
+  /** A cluster exists that this server should belong to, so it must not bootstrap one. */
   hasMetCluster: boolean
   #isDisputed = false
   #clusterId: string
@@ -86,12 +89,12 @@ export class ClusterIdentity {
     this.#isMigrated = start.isMigrated ?? (() => false)
     this.#serverId = serverId
     this.#incarnation = incarnation
-    this.#founders = founders ?? new Map()
+    this.#initialMembers = founders ?? new Map()
     this.#backup = backup
     this.hasMetCluster = start.hasMetCluster === true
     const names =
-      record === null ? [...this.#founders.keys()] : record.founders?.map(({ id }) => id)
-    this.isLoneFounder = names?.length === 1 && names[0] === serverId
+      record === null ? [...this.#initialMembers.keys()] : record.founders?.map(({ id }) => id)
+    this.bootstrapsAlone = names?.length === 1 && names[0] === serverId
     this.#clusterId = record?.clusterId ?? clusterId
     const beginning = founders === null ? 'joining' : 'founding'
     this.#standing = record === null ? beginning : 'member'
@@ -103,7 +106,7 @@ export class ClusterIdentity {
       serverId: this.#serverId,
       incarnation: this.#incarnation,
       standing: this.#standing,
-      ...(this.#standing === 'founding' ? { founders: this.#foundersText } : {}),
+      ...(this.#standing === 'founding' ? { founders: this.#initialMembersText } : {}),
       committedConfigurationIndex: this.#committedConfigurationIndex,
       isCurrentMember: this.#isCurrentMember,
       ...(this.#isMigrated() ? { isMigrated: true } : {}),
@@ -139,10 +142,15 @@ export class ClusterIdentity {
     return this.#clusterId
   }
 
-  /** The founders that were not contacted yet; empty if this server does not found a cluster. */
+  /**
+   * The initial members that were not contacted yet; empty if this server does not bootstrap a
+   * cluster.
+   */
   get waitsFor(): readonly ServerId[] {
     if (this.#standing !== 'founding') return []
-    return [...this.#founders.keys()].filter((id) => id !== this.#serverId && !this.#heard.has(id))
+    return [...this.#initialMembers.keys()].filter(
+      (id) => id !== this.#serverId && !this.#heard.has(id),
+    )
   }
 
   /**
@@ -157,7 +165,7 @@ export class ClusterIdentity {
       const problem = `${migrated} migrates the key-value machine to the store`
       return ['OTHER_CLUSTER', `${problem}, and ${unmigrated} does not; run one program on both`]
     }
-    if (this.#standing === 'founding') return this.#objectionOfFounder(peer, wanted)
+    if (this.#standing === 'founding') return this.#objectionWhileBootstrapping(peer, wanted)
     if (peer.standing !== 'founding') {
       return wanted === null || this.#isOfOurs(peer, place) ? null : this.#notOfOurs(peer)
     }
@@ -211,32 +219,32 @@ export class ClusterIdentity {
   /**
    * Handles the identity of an accepted server. Returns the record to store if this decides to
    * which cluster this server belongs. `by` is the server that accepted the connection. Only a
-   * server that answered at its listed address counts as a founder, because any server can use the
-   * name in a hello.
+   * server that answered at its listed address counts as an initial member, because any server can
+   * use the name in a hello.
    */
   identified(peer: ServerIdentity, by: 'us' | 'peer'): ClusterRecord | null {
     if (this.#standing === 'joining' && peer.standing === 'member' && peer.clusterId !== '') {
-      // A restored server needs the list of the founders, which discovery supplies.
+      // A restored server needs the list of the initial members, which discovery supplies.
       return this.#backup === null ? { clusterId: peer.clusterId, founders: null } : null
     }
     if (this.#standing !== 'founding') return null
     if (by === 'peer') this.#heard.set(peer.serverId, peer)
-    return this.founded()
+    return this.newCluster()
   }
 
   /**
-   * Returns the record of the new cluster; null while a founder is missing or belongs to another
-   * cluster.
+   * Returns the record of the new cluster; null while an initial member is missing or belongs to
+   * another cluster.
    */
-  founded(): ClusterRecord | null {
+  newCluster(): ClusterRecord | null {
     if (this.#standing !== 'founding' || this.waitsFor.length > 0) return null
     if (this.hasMetCluster) return null
-    const founders = this.#allFounders()
+    const founders = this.#allInitialMembers()
     const clusterId = this.#clusterId || clusterIdOf(founders, this.#hash)
     return this.#contradicting(clusterId) === null ? { clusterId, founders } : null
   }
 
-  /** Whether a server with another list of founders has connected since the last call. */
+  /** Whether a server with another list of initial members has connected since the last call. */
   takeDispute(): boolean {
     const isDisputed = this.#isDisputed
     this.#isDisputed = false
@@ -252,18 +260,18 @@ export class ClusterIdentity {
   /** Describes in one line what the server waits for; null if it does not wait. */
   get waiting(): string | null {
     if (this.#standing === 'member') return null
-    if (this.#standing === 'founding') return this.#waitingToFound()
+    if (this.#standing === 'founding') return this.#waitingToBootstrap()
     return `server ${this.#serverId} waits to be added to a cluster`
   }
 
-  #waitingToFound(): string {
+  #waitingToBootstrap(): string {
     if (this.hasMetCluster) return this.#metText
     const { waitsFor } = this
-    const names = [...this.#founders.keys()].join(', ')
+    const names = [...this.#initialMembers.keys()].join(', ')
     const what = `bootstrapping a new cluster: ${names}`
-    if (this.isLoneFounder) return `${what}; checking first whether it belongs to another cluster`
+    if (this.bootstrapsAlone) return `${what}; checking first whether it belongs to another cluster`
     if (waitsFor.length > 0) return `${what}; waiting for ${waitsFor.join(', ')}`
-    const clusterId = this.#clusterId || clusterIdOf(this.#allFounders(), this.#hash)
+    const clusterId = this.#clusterId || clusterIdOf(this.#allInitialMembers(), this.#hash)
     const other = this.#contradicting(clusterId)
     return `${what}; ${other?.serverId} already belongs to cluster ${other?.clusterId}`
   }
@@ -275,40 +283,40 @@ export class ClusterIdentity {
     )
   }
 
-  #objectionOfFounder(peer: ServerIdentity, wanted: number | null): Objection | null {
+  #objectionWhileBootstrapping(peer: ServerIdentity, wanted: number | null): Objection | null {
     const { serverId: id, standing, founders = '' } = peer
-    const us = `${this.#serverId} is bootstrapping a cluster of ${this.#foundersText}`
+    const us = `${this.#serverId} is bootstrapping a cluster of ${this.#initialMembersText}`
     if (standing === 'joining') return ['NOT_FOUNDED', `${us}, but ${id} was started to join one`]
-    // The other founder learns of the cluster in this way, even if no member is left.
+    // The other initial member learns of the cluster in this way, even if no member is left.
     if (this.hasMetCluster && standing === 'founding') return ['OTHER_CLUSTER', this.#metText]
-    if (founders !== '' && founders !== this.#foundersText) {
+    if (founders !== '' && founders !== this.#initialMembersText) {
       this.#isDisputed = true
       return [
         'NOT_FOUNDED',
         `${us}, but ${id} one of ${founders}: start all with the same list and the same data`,
       ]
     }
-    if (!this.#founders.has(id)) {
+    if (!this.#initialMembers.has(id)) {
       return ['NOT_FOUNDED', `${us}; ${id} is not among them`]
     }
     if (peer.incarnation === 0) return ['NOT_FOUNDED', `${us}; ${id} sent no data directory id`]
-    // A member that founded its cluster together with this server knows its incarnation.
+    // A member that bootstrapped its cluster together with this server knows its incarnation.
     if (standing === 'founding' || wanted === null || wanted === this.#incarnation) return null
     const theirs = `${id} belongs to cluster ${peer.clusterId}`
     const remedy = `start ${this.#serverId} with --join, and run kontiki member add`
     return ['OTHER_CLUSTER', `${us}, but ${theirs}; to add ${this.#serverId} to that, ${remedy}`]
   }
 
-  /** The founders' names and their backup, or a digest if that is too long for a hello. */
-  get #foundersText(): string {
-    const names = [...this.#founders.keys()].sort().join(', ')
+  /** The initial members' names and their backup, or a digest if that is too long for a hello. */
+  get #initialMembersText(): string {
+    const names = [...this.#initialMembers.keys()].sort().join(', ')
     const text = this.#backup === null ? names : `${names} from backup ${this.#backup}`
     if (isName(text)) return text
-    return `${this.#founders.size} servers (${this.#hash(text).slice(0, clusterIdLength)})`
+    return `${this.#initialMembers.size} servers (${this.#hash(text).slice(0, clusterIdLength)})`
   }
 
-  #allFounders(): Founder[] {
-    return [...this.#founders].map(([id, address]) => {
+  #allInitialMembers(): InitialMember[] {
+    return [...this.#initialMembers].map(([id, address]) => {
       const incarnation = this.#heard.get(id)?.incarnation ?? this.#incarnation
       return { id, address, incarnation }
     })
@@ -320,8 +328,11 @@ export class ClusterIdentity {
   }
 }
 
-/** Returns the same id on all founders, and another id if any has another data directory. */
-export function clusterIdOf(founders: readonly Founder[], hash: (text: string) => string): string {
+/** Returns the same id on all initial members, and another id if any has another data directory. */
+export function clusterIdOf(
+  founders: readonly InitialMember[],
+  hash: (text: string) => string,
+): string {
   const named = founders.map(({ id, incarnation }) => [id, incarnation] as const)
   const sorted = [...named].sort(([a], [b]) => (a < b ? -1 : 1))
   return hash(JSON.stringify(sorted)).slice(0, clusterIdLength)

@@ -1,7 +1,7 @@
 /**
  * Where a cluster continues that is made from old data. Earlier clusters have used the log indexes
  * and revisions after that data: they are ids of sessions, positions of watches, and fencing tokens
- * in other systems. See docs/decisions/0015-a-restored-backup-founds-a-cluster.md.
+ * in other systems. See docs/decisions/0015-a-restored-backup-bootstraps-a-cluster.md.
  */
 import type { Checksum } from '../base/crc32.ts'
 import type { Entry, Milliseconds } from '../raft/index.ts'

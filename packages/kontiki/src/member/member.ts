@@ -24,15 +24,15 @@ import {
 } from '../replica/index.ts'
 import {
   type ClusterRecord,
-  type Founder,
+  type InitialMember,
   MemoryStorage,
   type StartRecord,
 } from '../storage/index.ts'
 import { type ClientRequestMessage, parseAdminQuestion, responseTo } from '../wire/index.ts'
+import { Bootstrap } from './bootstrap.ts'
 import { ClusterIdentity } from './cluster-identity.ts'
 import { ConfiguredPeers, isInvited } from './configured-peers.ts'
 import type { NewLog } from './directory.ts'
-import { Founding } from './founding.ts'
 import type { MemberParts } from './parts.ts'
 import { PeerAddresses } from './peer-addresses.ts'
 import { PeerGate } from './peer-gate.ts'
@@ -42,7 +42,7 @@ import { Repairs } from './repairs.ts'
 import { Skip } from './skip.ts'
 
 /** A server and its cluster, as discovery shows them to others. */
-interface Presence extends Founder, ClusterRecord {
+interface Presence extends InitialMember, ClusterRecord {
   readonly hasMetCluster: boolean
   readonly isMigrated: boolean
   /** Its data directory is stale, so it does not participate. */
@@ -60,12 +60,12 @@ export class ClusterMember {
   readonly #phase = new MemberPhase()
   readonly #peers: ConfiguredPeers
   readonly #gate: PeerGate
-  readonly #founding: Founding
+  readonly #bootstrap: Bootstrap
   readonly #skip: Skip
   readonly #repairs: Repairs
   /** A placeholder that is never started. It describes this server until the replica exists. */
   #before: Replica | null = null
-  #founders: ClusterRecord['founders'] = null
+  #initialMembers: ClusterRecord['founders'] = null
   /** Whether the transport waits for `resume`, in whatever phase the start has ended. */
   #isHeld = false
 
@@ -90,7 +90,7 @@ export class ClusterMember {
     })
     this.transport = this.#makeTransport()
     this.#peers = new ConfiguredPeers(parts, this.#phase, this.transport, this.#addresses)
-    this.#founding = new Founding(parts, this.#phase, this.#identity, (record, isMigrated) => {
+    this.#bootstrap = new Bootstrap(parts, this.#phase, this.#identity, (record, isMigrated) => {
       this.#settle(record, isMigrated)
     })
     this.#repairs = new Repairs(parts, {
@@ -104,7 +104,7 @@ export class ClusterMember {
     this.#gate = new PeerGate(parts, this.#phase, {
       identity: this.#identity,
       transport: this.transport,
-      founding: this.#founding,
+      bootstrap: this.#bootstrap,
       repairs: this.#repairs,
     })
   }
@@ -145,7 +145,7 @@ export class ClusterMember {
     })
     if (this.#repairs.damageAtStart === null) this.#run()
     this.#repairs.start()
-    if (!this.#founding.start() && record !== null && this.#skip.isDue) this.#settle(record)
+    if (!this.#bootstrap.start() && record !== null && this.#skip.isDue) this.#settle(record)
     // Reported in a later turn, when the caller has had time to add its listeners.
     this.#parts.clock.soon(() => {
       if (this.#phase.isClosed) return
@@ -188,7 +188,7 @@ export class ClusterMember {
       incarnation,
       address: this.addressOf(this.id),
       clusterId,
-      founders: this.#founders,
+      founders: this.#initialMembers,
       ...(clusterId === '' && this.#skip.backup !== null && { backup: this.#skip.backup }),
       hasMetCluster: clusterId !== '' || this.#identity.hasMetCluster,
       isMigrated,
@@ -223,9 +223,9 @@ export class ClusterMember {
     this.#settle(record, isMigrated)
   }
 
-  /** See {@link Founding.noteCluster}. */
+  /** See {@link Bootstrap.noteCluster}. */
   noteCluster(): void {
-    this.#founding.noteCluster()
+    this.#bootstrap.noteCluster()
   }
 
   /** Prepares the member for closing: see {@link Repairs.finish} and {@link Replica.handOver}. */
@@ -379,7 +379,7 @@ export class ClusterMember {
   }
 
   /** Whether this server waits for the other initial members of a new cluster. */
-  get isFounding(): boolean {
+  get isBootstrapping(): boolean {
     return this.#identity.standing === 'founding'
   }
 
@@ -401,7 +401,7 @@ export class ClusterMember {
     const isBelieved = isKnown && this.#identity.standing !== 'founding'
     if (hostAndPort(address) !== null) this.#addresses.declared(id, address, isBelieved)
     if (isBelieved && by === 'us') this.#peers.checkMoveLater(id)
-    this.#founding.identified(peer, by)
+    this.#bootstrap.identified(peer, by)
   }
 
   /** Stores the record of the cluster. From then on the server belongs to it permanently. */
@@ -436,7 +436,7 @@ export class ClusterMember {
     const data = newLog ?? { ...this.#parts.data, storage: this.#skip.storage }
     const replica = this.#makeReplica(firstConfiguration(founders), data, lacksState)
     this.#phase.enter({ kind: 'loaded', replica })
-    this.#founders = founders
+    this.#initialMembers = founders
     const { start } = data
     const { currentTerm: term, log, rebuildTerm } = replica.state
     if (start !== null)
@@ -445,7 +445,7 @@ export class ClusterMember {
   }
 
   #startDamaged({ founders }: ClusterRecord): void {
-    this.#founders = founders
+    this.#initialMembers = founders
     this.#phase.enter({ kind: 'damaged', members: firstConfiguration(founders) })
     this.#identity.begins({ ...noBoot, ...this.#parts.data.start })
   }
@@ -459,7 +459,7 @@ export class ClusterMember {
 
   #restart(log: NewLog, lacksState: boolean): void {
     const storage = this.#parts.data.wrapStorage?.(log.storage) ?? log.storage
-    this.#load({ founders: this.#founders }, { ...log, storage }, lacksState)
+    this.#load({ founders: this.#initialMembers }, { ...log, storage }, lacksState)
     this.#begin(this.#identity.own.boot)
     this.#run()
   }
@@ -485,7 +485,7 @@ export class ClusterMember {
     this.#peers.adopt(configurations)
     this.#learn()
     const hasOthers = serversOf(configurations.newest).some((id) => id !== this.id)
-    if (hasOthers) this.#founding.noteOthers(this.#founders)
+    if (hasOthers) this.#bootstrap.noteOthers(this.#initialMembers)
   }
 
   /**
@@ -527,7 +527,7 @@ function isAboutServer(request: ClientRequestMessage): boolean {
 }
 
 /** Returns the members until the log holds a configuration. A joining server has none yet. */
-function firstConfiguration(founders: readonly Founder[] | null): Configuration {
+function firstConfiguration(founders: readonly InitialMember[] | null): Configuration {
   if (founders === null) return emptyConfiguration
   return makeConfiguration(
     founders.map(({ id }) => id),

@@ -5,8 +5,8 @@
 import type { Objection, ServerIdentity } from '../ports/index.ts'
 import { acknowledgedBy, incarnationOf, serversOf } from '../raft/index.ts'
 import { StaleCopyDetector } from './admission.ts'
+import type { Bootstrap } from './bootstrap.ts'
 import type { ClusterIdentity, PeerPlace } from './cluster-identity.ts'
-import type { Founding } from './founding.ts'
 import { hasValidToken, missingToken, waitsForLog } from './joining.ts'
 import type { MemberParts } from './parts.ts'
 import type { PeerTransport, RefusedServer } from './peer-transport.ts'
@@ -20,7 +20,7 @@ const passingWithDiscovery = ['NOT_MEMBER', 'OTHER_SERVER', 'OTHER_INCARNATION',
 interface GatedMember {
   readonly identity: ClusterIdentity
   readonly transport: PeerTransport
-  readonly founding: Founding
+  readonly bootstrap: Bootstrap
   readonly repairs: Repairs
 }
 
@@ -90,7 +90,7 @@ export class PeerGate {
     if (by === 'peer' && code === 'DATA_OLD' && this.#phase.takesPart)
       this.#phase.continueAs('outdated')
     if (text !== null) this.#parts.warn(isLossOfOurs(refusal) ? 'DATA_LOST' : code, text)
-    if (!this.#phase.isClosed) this.#member.founding.refused(refusal)
+    if (!this.#phase.isClosed) this.#member.bootstrap.refused(refusal)
   }
 
   /**
@@ -116,7 +116,7 @@ export class PeerGate {
     const { own } = this.#member.identity
     const { current, replica } = this.#phase
     if (current.kind === 'damaged') return null
-    // A hello does not show whether this server is one of the founders.
+    // A hello does not show whether this server is one of the initial members.
     if (replica === null && this.#discovers) return ['NOT_ADDED', `${plan.id} has no cluster yet`]
     if (replica === null || !waitsForLog(replica.state, own, peer, clock.now())) {
       return missingToken(own, peer, wanted ?? 0, plan.joinToken, hash)

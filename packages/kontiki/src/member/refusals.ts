@@ -193,12 +193,14 @@ function joinAgain(id: string, address: string): string {
   )
 }
 
-/** The state of a server that founds a cluster alone, when a member of another cluster connects. */
-interface LoneFounder {
+/**
+ * The state of a server that bootstraps a cluster alone, when a member of another cluster connects.
+ */
+interface LoneBootstrap {
   readonly id: string
   readonly address: string
   /** The id of the new cluster; null if it does not exist yet. */
-  readonly founded: string | null
+  readonly newClusterId: string | null
   readonly configuration: Configuration
 }
 
@@ -209,20 +211,20 @@ class SecondClusterError extends Error {
 }
 
 /**
- * Returns the error for a server that founds a second cluster by mistake. Returns null if no other
- * cluster expects this server with another data directory. Also returns null if this cluster has
- * other members: an operator has added them, so this cluster is wanted.
+ * Returns the error for a server that bootstraps a second cluster by mistake. Returns null if no
+ * other cluster expects this server with another data directory. Also returns null if this cluster
+ * has other members: an operator has added them, so this cluster is wanted.
  */
 export function secondClusterError(
   { peer, formerCluster }: RefusedServer,
-  { id, address, founded, configuration }: LoneFounder,
+  { id, address, newClusterId, configuration }: LoneBootstrap,
 ): SecondClusterError | null {
   const isAlone = serversOf(configuration).every((other) => other === id)
   if (formerCluster === null || !isAlone) return null
   const here =
-    founded === null
+    newClusterId === null
       ? 'this server stops, and creates no second cluster'
-      : `this server continues as cluster ${founded}, which is separate from the other`
+      : `this server continues as cluster ${newClusterId}, which is separate from the other`
   return new SecondClusterError(
     `server ${peer} of cluster ${formerCluster} knows server ${id} as a member with another data ` +
       'directory; this one is new or was emptied; ' +

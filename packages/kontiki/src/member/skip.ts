@@ -2,7 +2,8 @@
  * Skips log indexes and revisions (continuation.ts) before a server first takes part in a cluster
  * that is made from old data. The commands that write the data directory cannot always do that:
  *
- * - Each founder is restored at another time, but all need the same snapshot. The incarnation of a
+ * - Each initial member is restored at another time, but all need the same snapshot. The
+ * incarnation of a
  *   restored directory is the index at which it would continue, and all skip to the highest one.
  * - `kontiki recover` cannot apply a log to the state machine of another program.
  */
@@ -25,8 +26,8 @@ import { LogReplay } from './log-replay.ts'
 
 /**
  * Returns the `backup` for the record of a restored directory. `bump` is the number of skipped
- * revisions, or null if the revision follows the index. Founders do not compare the index at the
- * end. Earlier versions do, and so found no cluster with different snapshots.
+ * revisions, or null if the revision follows the index. The initial members do not compare the
+ * index at the end. Earlier versions do, and so bootstrap no cluster with different snapshots.
  */
 export function backupMark(hash: string, bump: number | null, index: number): string {
   return `${hash}+${bump ?? 'time'} skipped@${index}`
@@ -45,7 +46,7 @@ interface SkipParts {
 type Done = (error: Error | null) => void
 
 export class Skip {
-  /** The backup that all founders must have; null if there is none. */
+  /** The backup that all initial members must have; null if there is none. */
   readonly backup: string | null
   /** The storage for the replica, which must not be made while the skip is due. */
   readonly storage: Storage

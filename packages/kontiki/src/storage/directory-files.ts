@@ -169,25 +169,25 @@ function mismatch(path: string, what: string): StorageError {
 
 /*
  * `cluster.json`: the cluster that the server belongs to. The file is written once, when the server
- * has founded a cluster or joined one, and before it votes or acknowledges anything. It names the
- * log that it belongs to, so that a directory whose log is gone is not mistaken for a new one.
+ * has bootstrapped a cluster or joined one, and before it votes or acknowledges anything. It names
+ * the log that it belongs to, so that a directory whose log is gone is not mistaken for a new one.
  */
 
 export interface ClusterRecord {
   readonly clusterId: string
   /**
-   * The servers that founded the cluster, which vote until the log has another configuration. Null
-   * if this server joined later.
+   * The servers that bootstrapped the cluster, which vote until the log has another configuration.
+   * Null if this server joined later.
    */
-  readonly founders: readonly Founder[] | null
+  readonly founders: readonly InitialMember[] | null
   /**
-   * Identifies the backup from which the directory was restored. The server will found a new
+   * Identifies the backup from which the directory was restored. The server will bootstrap a new
    * cluster with others that have the same backup. Until then, `clusterId` is empty.
    */
   readonly backup?: string
 }
 
-export interface Founder {
+export interface InitialMember {
   readonly id: ServerId
   readonly address: string
   readonly incarnation: number
@@ -202,8 +202,8 @@ export function readClusterRecord(
   checksum: Checksum,
 ): ClusterRecord | null {
   const joined = { format: 0, clusterId: '', logId: '', founders: null }
-  const founded = { ...joined, founders: [{ id: '', address: '', incarnation: 0 }] }
-  const examples: readonly (ClusterRecord & Stored)[] = [joined, founded]
+  const bootstrapped = { ...joined, founders: [{ id: '', address: '', incarnation: 0 }] }
+  const examples: readonly (ClusterRecord & Stored)[] = [joined, bootstrapped]
   const content = readFile(disk, clusterRecordName, checksum, ...examples)
   if (content !== null && content.logId !== logId) {
     throw new StorageError(

@@ -9,8 +9,8 @@ export {
 } from './committed.ts'
 export type {
   ClusterRecord,
-  Founder,
   Identity,
+  InitialMember,
   StartRecord,
   TermBound,
   TermLimit,

@@ -18,7 +18,9 @@ import {
 import { isDamage, isFull, isMissing, isUnreadable } from './errors.ts'
 import { segmentNumbers } from './segments.ts'
 
-/** An empty file: the server has met other servers of its cluster, and never founds another one. */
+/**
+ * An empty file: the server has met other servers of its cluster, and never bootstraps another one.
+ */
 export const metClusterName = 'met-cluster'
 
 /** An empty file: another server has reported that the directory is an older copy. */

@@ -128,7 +128,7 @@ export class StoreGuard implements ServerGuard {
     if (state !== this.#searchedState) this.#searchedIndex = 0
     this.#searchedState = state
     if (this.#searchedIndex === null) return false
-    if (state === undefined) return !this.#server.member.isFounding
+    if (state === undefined) return !this.#server.member.isBootstrapping
     const { log, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
     let index = Math.max(this.#searchedIndex, lastApplied + 1)

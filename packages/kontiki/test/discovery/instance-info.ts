@@ -1,5 +1,5 @@
 /** Reports of instances, for the tests of discovery's decisions. */
-import type { ProbeResult } from '../../src/discovery/founding.ts'
+import type { ProbeResult } from '../../src/discovery/bootstrap.ts'
 import type { InstanceInfo } from '../../src/discovery/messages.ts'
 
 export function info(incarnation: number, changes: Partial<InstanceInfo> = {}): InstanceInfo {

@@ -77,7 +77,7 @@ test('ready() waits while one more failure would stop the cluster', async () => 
   await Promise.all([b.ready(), instances.open('d')])
 })
 
-test('new instances found nothing beside a minority, nor after it has gone', async () => {
+test('new instances bootstrap no cluster beside a minority, nor after it has gone', async () => {
   const instances = new Instances()
   const [a, b, c] = (await instances.ready('abc')) as Three
   await instances.close(a, b)
@@ -92,7 +92,7 @@ test('new instances found nothing beside a minority, nor after it has gone', asy
   expect(again.map(({ server }) => server.status().cluster?.clusterId)).toEqual([null, null, null])
 })
 
-test('nothing is founded while the look-up fails, and a second cluster is reported', async () => {
+test('a failing look-up prevents the bootstrap, and a second cluster is reported', async () => {
   const instances = new Instances()
   instances.listed = new Error('the registry is down')
   const a = await instances.open('a', { size: 1 })

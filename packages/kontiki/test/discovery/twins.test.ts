@@ -1,6 +1,6 @@
 /** Which instances look for twins, how long they are held, and which twin continues. */
 import { expect, test } from 'vitest'
-import type { ProbeResult } from '../../src/discovery/founding.ts'
+import type { ProbeResult } from '../../src/discovery/bootstrap.ts'
 import type { DirectoryState, InstanceInfo } from '../../src/discovery/messages.ts'
 import { type TwinSearch, twinSearchFor, whyCopy, whyHeld } from '../../src/discovery/twins.ts'
 import { makeConfiguration } from '../../src/raft/index.ts'

@@ -140,7 +140,7 @@ test('a server writes its lost snapshot again without a majority', async () => {
   expect([...cluster.diskOf('a').files.keys()].join()).toContain('.snap')
 })
 
-test('a founder whose peers were all replaced needs one rebuild', async () => {
+test('an initial member whose peers were all replaced needs one rebuild', async () => {
   const cluster = await Cluster.start(5, {}, 3)
   const { d: _, e: __, ...servers } = cluster.addresses
   await add(cluster.running.get('a') as CounterServer, 3)

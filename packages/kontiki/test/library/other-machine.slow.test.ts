@@ -187,7 +187,7 @@ test('a server that joins a cluster with another machine stops', async () => {
   })
 })
 
-test('founders with different machines are reported', async () => {
+test('initial members with different machines are reported', async () => {
   const [a, b] = [await place('a'), await place('b')]
   const servers = { ...a.servers, ...b.servers }
   const warnings: string[] = []

@@ -49,7 +49,9 @@ export class Cluster extends Simulation {
     void this.#run()
   }
 
-  /** `count` servers have addresses, and the first `members` of them run and found a cluster. */
+  /**
+   * `count` servers have addresses, and the first `members` of them run and bootstrap a cluster.
+   */
   static async start(count: number, settings: Partial<Settings> = {}, members = count) {
     const cluster = new Cluster(count)
     const servers = Object.fromEntries(Object.entries(cluster.addresses).slice(0, members))

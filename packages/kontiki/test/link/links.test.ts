@@ -31,7 +31,8 @@ const kinds = {
   },
 }
 
-// The tests mostly wait, because a single member listens for a while before it founds a cluster.
+// The tests mostly wait, because a single member listens for a while before it bootstraps a
+// cluster.
 describe.concurrent.each(Object.entries(kinds))('through %s', (_, openLinked) => {
   test('keys, watches, locks and errors are as with the member itself', async (t) => {
     const store = await openLinked({}, t.onTestFinished)

@@ -83,7 +83,7 @@ test('the first hello of a joining server contains the state with which its proc
   member.close()
 })
 
-test("a hello in a founder's name neither bootstraps the cluster nor moves the founder", () => {
+test("a hello in an initial member's name causes no bootstrap, and changes no address", () => {
   const { member, dialled, settled } = open('a', 'bootstrap')
   const forged = (address: string): Hello => ({
     kind: 'hello',

@@ -14,7 +14,7 @@ import { FakeDisk } from './fake-disk.ts'
 
 const logId = '0123456789abcdef'
 const name = 'cluster.json'
-const founded: ClusterRecord = {
+const bootstrapped: ClusterRecord = {
   clusterId: 'k',
   founders: [
     { id: 'a', address: 'host:1', incarnation: 7 },
@@ -39,7 +39,7 @@ function codeOf(disk: FakeDisk, id = logId): string {
 }
 
 describe("the record of a directory's cluster", () => {
-  test.each([founded, joined])('is read as it was written: %j', (record) => {
+  test.each([bootstrapped, joined])('is read as it was written: %j', (record) => {
     const disk = written(record)
     expect(readClusterRecord(disk, logId, crc32)).toMatchObject(record)
     expect(isUnused(disk)).toBe(false)
@@ -51,11 +51,11 @@ describe("the record of a directory's cluster", () => {
   })
 
   test('is lost if the log is another one', () => {
-    expect(codeOf(written(founded), 'fedcba9876543210')).toBe('LOST')
+    expect(codeOf(written(bootstrapped), 'fedcba9876543210')).toBe('LOST')
   })
 
   test('is refused with any flipped bit, or cut short', () => {
-    const bytes = written(founded).read(name)
+    const bytes = written(bootstrapped).read(name)
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const damaged = bytes.slice()
       damaged[bit >> 3] = (damaged[bit >> 3] as number) ^ (1 << (bit & 7))
@@ -69,7 +69,7 @@ describe("the record of a directory's cluster", () => {
   })
 
   test('is refused if it was changed by hand, with a correct checksum', () => {
-    const text = utf8Decode(written(founded).read(name)) ?? ''
+    const text = utf8Decode(written(bootstrapped).read(name)) ?? ''
     for (const [from, to] of [
       ['"clusterId": "k"', '"clusterId": 7'],
       ['"incarnation": 7', '"incarnation": 0'],
@@ -85,7 +85,9 @@ describe("the record of a directory's cluster", () => {
   })
 
   test('is refused if a field has another type, even with a correct checksum', () => {
-    const { checksum: _, ...content } = JSON.parse(utf8Decode(written(founded).read(name)) ?? '')
+    const { checksum: _, ...content } = JSON.parse(
+      utf8Decode(written(bootstrapped).read(name)) ?? '',
+    )
     const founders = [{ id: 'a', address: 'host:1' }]
     for (const wrong of [{ clusterId: 7 }, { founders: 'ab' }, { founders }, { logId: null }]) {
       const changed = { ...content, ...wrong }

@@ -13,7 +13,7 @@ function connect(hasOldUsers: boolean, certifiedName = '') {
   const handleClient = (request: ClientRequestMessage, reply: Reply): void => {
     reply(responseTo(request, { changes: needsSender, response: needsSender } as never))
   }
-  const member = { isFounding: !hasOldUsers, handleClient }
+  const member = { isBootstrapping: !hasOldUsers, handleClient }
   const server = { member, leadsWithOldState: true, status: () => ({ leaderId: null }) }
   const close = vi.fn()
   const guard = new StoreGuard(server as never, new StoreMachine().access, {})

@@ -320,15 +320,15 @@ function headerIn(line: Buffer): BackupHeader | null {
 }
 
 interface Restoration {
-  /** The incarnation that the new log must have: the founders skip to the highest one. */
+  /** The incarnation that the new log must have: the initial members skip to the highest one. */
   readonly incarnation: number
   readonly write: (log: SegmentedLog) => Promise<ClusterRecord>
 }
 
 /**
  * Decides what a restored directory contains. `bumpRevision` is the number of revisions to skip, or
- * null for the default. With `mayJoin`, the snapshot keeps its index until the server founds a
- * cluster, so that the server can also join one that others have founded from the same backup.
+ * null for the default. With `mayJoin`, the snapshot keeps its index until the server bootstraps a
+ * cluster, so that the server can also join one that others have bootstrapped from the same backup.
  */
 export function restorationOf(
   { lastIndex, lastTerm, isStore, content, digest }: Omit<CheckedBackup, 'origin' | 'voters'>,

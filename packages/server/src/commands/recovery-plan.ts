@@ -222,7 +222,7 @@ export function survivorOf(
 
 /**
  * Returns the latest configuration in the log, committed or not; else that of the snapshot; else
- * that of the founding servers. The snapshot of a restored backup has an empty configuration.
+ * that of the initial members. The snapshot of a restored backup has an empty configuration.
  */
 export function configurationIn({ snapshot, cluster, log }: Inspection): Configuration | null {
   const entry = log.value?.entries.findLast(({ kind }: Entry) => kind === 'configuration')

@@ -23,7 +23,7 @@ export function ownDirectoryIn(dataDir: string): string {
   return isImported && contentOf(dataDir) === 'nothing' ? importedIn(dataDir) : dataDir
 }
 
-/** `backup`: the directory was restored, and has not founded its cluster yet. */
+/** `backup`: the directory was restored, and has not bootstrapped its cluster yet. */
 export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
   if (pathsOf(dataDir, clusterRecordName).length === 0) {
     // A member that has lost these files must not import etcd's older data again.

@@ -2,7 +2,7 @@
  * Moves a stopped cluster of etcd into Kontiki. Each member first waits to be added to a cluster,
  * and shows in its status where its log of etcd ends. The voter with the most up-to-date log has
  * every committed entry (§3.6.1). It creates the cluster from its data, and the others receive that
- * as a snapshot. See docs/decisions/0026-the-newest-member-of-etcd-founds-the-cluster.md.
+ * as a snapshot. See docs/decisions/0026-the-newest-member-of-etcd-bootstraps-the-cluster.md.
  */
 import { renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -140,7 +140,8 @@ async function takePart(
   const isLearner = listed?.isLearner === true && !isForced
   const into = importedIn(dataDir)
   const isResumed = compareWithSource(dataDir) === 'same'
-  // The founder may have recorded the id and the directory with which this member has waited.
+  // The member that bootstraps may have recorded the id and the directory with which this member
+  // has waited.
   const waiting = isResumed && !isForced ? readPlace(into) : null
   const serverId = waiting?.id ?? name + tagOf(etcd.memberId.toString(16), !isLearner)
   const progress = {
@@ -160,7 +161,7 @@ async function takePart(
     members = await waitForOthers(own, etcd, settings, log)
   }
   if (members === null) return
-  await found(members, etcd, source, dataDir)
+  await bootstrap(members, etcd, source, dataDir)
   const line = `imported the data of etcd up to entry ${etcd.last.index} into ${into}`
   log.write('info', 'import', line)
 }
@@ -256,7 +257,7 @@ function waitingLine(missing: readonly EtcdMember[], newest: Candidate): string 
 }
 
 /** Writes the directory of the first of the members. It gets its name when it is complete. */
-async function found(
+async function bootstrap(
   members: readonly Candidate[],
   etcd: EtcdDirectory,
   source: string,

@@ -62,7 +62,10 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
   }
   const dataDir = ownDirectoryIn(given.dataDir)
   const content = contentOf(dataDir)
-  const settings = { ...(content === 'backup' ? asFounder(given, flags, log) : given), dataDir }
+  const settings = {
+    ...(content === 'backup' ? asInitialMember(given, flags, log) : given),
+    dataDir,
+  }
   const { id: name } = settings
   const servers = readMembers(settings.servers)
   const { address } = findStoreServer(servers, name)
@@ -88,7 +91,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
     bootstrap: false,
     join: true,
   }
-  // Until the cluster exists, a founder needs the list of the others.
+  // Until the cluster exists, an initial member needs the list of the others.
   const onReady = (): void => {
     if (readPlace(dataDir)?.address !== place.address) writePlace(dataDir, place)
   }
@@ -108,11 +111,11 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
 }
 
 /**
- * Returns the settings with which a restored directory founds its cluster. The flags of a member
- * list only those that existed when it was added. So if all listed servers are members of the
- * backup, the others of those are founders too.
+ * Returns the settings with which a restored directory bootstraps its cluster. The flags of a
+ * member list only those that existed when it was added. So if all listed servers are members of
+ * the backup, the others of those are initial members too.
  */
-function asFounder(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
+function asInitialMember(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
   const listed = readMembers(settings.servers).map(({ id, address }) => `${id}=${address}`)
   const path = join(settings.dataDir, formerMembersName)
   const former = existsSync(path) ? readTextFile(path).trim().split('\n') : []

@@ -244,8 +244,8 @@ async function logReady(server: ByteServer, log: ServerLog): Promise<void> {
 function listeningLine({ listen, dataDir, discover }: ServeSettings, server: ByteServer): string {
   const { voters, part, cluster } = server.status()
   const known = listen === undefined ? '' : `, reachable at ${server.address}`
-  const isFounding = cluster?.standing === 'founding'
-  const listed = isFounding ? 'bootstrapping a new cluster' : sizeText(voters.length, part)
+  const isBootstrapping = cluster?.standing === 'founding'
+  const listed = isBootstrapping ? 'bootstrapping a new cluster' : sizeText(voters.length, part)
   const size = discover !== undefined && part === 'joining' ? 'looking for its cluster' : listed
   const where = `${listen ?? server.address}${known}`
   return `listening on ${where}: ${server.id}, ${size}, data in ${dataDir}`

@@ -39,7 +39,7 @@ test.for(['c', 'ab', 'abc'])('three instances start with %s restored', async (re
   const decisions = [...instances.running].flatMap(({ server }) => {
     return server.status().cluster?.decisions ?? []
   })
-  expect(decisions.filter(({ text }) => text.startsWith('founds cluster'))).toHaveLength(1)
+  expect(decisions.filter(({ text }) => text.startsWith('bootstraps cluster'))).toHaveLength(1)
 })
 
 test('restored instances join one after the other, but not with another backup', async () => {

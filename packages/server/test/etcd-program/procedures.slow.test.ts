@@ -26,7 +26,7 @@ beforeEach(requireEtcd)
 class Cluster {
   server: Server
   readonly #machines: readonly Machine[]
-  readonly #founders: readonly Machine[]
+  readonly #initialMembers: readonly Machine[]
   readonly #snapshot: string
   /** The expected members and keys. The first member is never removed. */
   #members: Machine[]
@@ -40,8 +40,8 @@ class Cluster {
   private constructor(server: Server, machines: readonly Machine[]) {
     this.server = server
     this.#machines = machines
-    this.#founders = machines.slice(0, 2)
-    this.#members = [...this.#founders]
+    this.#initialMembers = machines.slice(0, 2)
+    this.#members = [...this.#initialMembers]
     this.#snapshot = join(this.#first.folder, 'snapshot')
   }
 
@@ -113,7 +113,7 @@ class Cluster {
   /** Removes the last member. If there is no other member, the former one is not found. */
   async remove(): Promise<void> {
     const isAlone = this.#members.length === 1
-    const removed = (isAlone ? this.#founders[1] : this.#members.pop()) as Machine
+    const removed = (isAlone ? this.#initialMembers[1] : this.#members.pop()) as Machine
     const request = { ID: this.#ids.get(removed) }
     if (isAlone) {
       const removal = () => this.#first.client.post('cluster/member/remove', request)
@@ -151,7 +151,7 @@ class Cluster {
 
   async #restoreWith(write: (one: Machine) => Promise<void>): Promise<void> {
     await stopAll(this.#members, 'SIGKILL')
-    this.#members = [...this.#founders]
+    this.#members = [...this.#initialMembers]
     this.#keys.splice(1)
     this.#ids.clear()
     this.#firstUrls.clear()

@@ -37,7 +37,7 @@ async function keysAt({ client }: Machine): Promise<unknown> {
   return (await waitFor('a read', () => client.call('kv/range', allKeys))).kvs
 }
 
-test('restored members found one cluster, although the first lists only itself', {
+test('restored members bootstrap one cluster, although the first lists only itself', {
   timeout,
 }, async () => {
   const [a, b] = await machinesFor('a', 'b')

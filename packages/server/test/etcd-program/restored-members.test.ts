@@ -4,7 +4,7 @@ import type { Inspection } from 'kontiki/internal/storage'
 import { expect, test } from 'vitest'
 import { configurationIn } from '../../src/commands/recovery-plan.ts'
 
-test('the founders are the voters, because the restored snapshot names none', () => {
+test('the initial members are the voters, because the restored snapshot names none', () => {
   const founders = ['a', 'b'].map((id) => ({ id, address: `${id}:1`, incarnation: 1 }))
   const inspection = {
     snapshot: { value: { configuration: encodeConfiguration(emptyConfiguration) } },

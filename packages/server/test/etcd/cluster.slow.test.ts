@@ -38,14 +38,14 @@ async function prepare(name: string) {
 /** Starts a cluster of `a` with one key, and prepares `b`. */
 async function begin() {
   const [a, b] = [await prepare('a'), await prepare('b')]
-  const founder = a.start('--initial-advertise-peer-urls', a.peerUrl)
-  await founder.says(ready)
+  const initial = a.start('--initial-advertise-peer-urls', a.peerUrl)
+  await initial.says(ready)
   await waitFor('a put', () => a.client.put('color', 'green'))
   const joining = [
     '--initial-cluster-state=existing',
     `--initial-cluster=a=${a.peerUrl},b=${b.peerUrl}`,
   ]
-  return { a, b, founder, joining }
+  return { a, b, initial, joining }
 }
 
 /** Repeats a change until it has its effect, because a new leader can refuse it. */
@@ -54,7 +54,7 @@ function repeat(change: () => Promise<unknown>, isDone: () => Promise<boolean>):
 }
 
 test('an added voter joins, starts again without the list, and moves', { timeout }, async () => {
-  const { a, b, founder, joining } = await begin()
+  const { a, b, initial, joining } = await begin()
   const early = await b.start(...joining).ended
   expect([early.status, existsSync(b.dataDir)]).toEqual([1, false])
   expect(early.stderr).toContain(`run: etcdctl member add b --peer-urls ${b.peerUrl}`)
@@ -63,7 +63,7 @@ test('an added voter joins, starts again without the list, and moves', { timeout
   await joined.says(ready)
   await waitFor('the vote of b', b.votes)
   const moved = `http://127.0.0.1:${(await freePorts(1))[0]}`
-  await Promise.all([founder.kill(), joined.kill()])
+  await Promise.all([initial.kill(), joined.kill()])
   const runs = [a.start(), b.start()] as const
   await Promise.all(runs.map((run) => run.says(ready)))
   expect((await waitFor('a read', () => b.client.range({ key }))).count).toBe(1)
@@ -115,10 +115,10 @@ test('a wrong URL of either member can be corrected through the other', { timeou
   }
 })
 
-test('a learner only reads until it is promoted, and replaces the founder', {
+test('a learner only reads until it is promoted, and replaces the initial member', {
   timeout,
 }, async () => {
-  const { a, b, founder, joining } = await begin()
+  const { a, b, initial, joining } = await begin()
   const ID = await a.client.addMember(b.peerUrl, true)
   await b.start(...joining).says(ready)
   await waitFor(
@@ -132,10 +132,10 @@ test('a learner only reads until it is promoted, and replaces the founder', {
   const [first] = await b.client.members()
   const isAlone = async (): Promise<boolean> => (await b.client.members()).length === 1
   await repeat(() => b.client.changeMember('Remove', first?.ID ?? 0n), isAlone)
-  const { status, stderr } = await founder.ended
+  const { status, stderr } = await initial.ended
   expect(status).toBe(0)
   expect(stderr).toContain('stopping after its removal')
-  // The founder has not tried to reach the member by its id from before its start.
+  // The initial member has not tried to reach the member by its id from before its start.
   expect(stderr).not.toMatch(/ \.l[0-9a-f]{16}/)
   const again = await a.start().ended
   expect(again).toMatchObject({ status: 1, stderr: expect.stringContaining('was removed') })
@@ -145,10 +145,10 @@ test('a learner only reads until it is promoted, and replaces the founder', {
 
 test('a voter joins a cluster with users, and serves their tokens', { timeout }, async () => {
   const { a, b, joining } = await begin()
-  const founder = new JsonClient(a.port)
-  await founder.enableUsers()
-  const app = await founder.logIn('app', b.port)
-  await (await founder.logIn('root')).call('cluster/member/add', { peerURLs: [b.peerUrl] })
+  const initial = new JsonClient(a.port)
+  await initial.enableUsers()
+  const app = await initial.logIn('app', b.port)
+  await (await initial.logIn('root')).call('cluster/member/add', { peerURLs: [b.peerUrl] })
   await b.start(...joining).says(ready)
   await waitFor('the vote of b', b.votes)
   await waitFor('a put', () => app.put('app/color', 'red'))

@@ -308,10 +308,10 @@ test('a server that starts again shows nothing before it has applied its users',
     )
   }
   const api = { clients: [{ host, port: 0 }], onError: () => {} }
-  const founders = await Promise.all([start('a', true), start('b', true)])
-  await founders[0].ready({ timeoutMs })
-  await new JsonClient(await serveEtcd(founders[0], api)).enableUsers()
-  await Promise.all(founders.map((one) => one.close()))
+  const initialMembers = await Promise.all([start('a', true), start('b', true)])
+  await initialMembers[0].ready({ timeoutMs })
+  await new JsonClient(await serveEtcd(initialMembers[0], api)).enableUsers()
+  await Promise.all(initialMembers.map((one) => one.close()))
   const alone = await start('a', false)
   const send = await rawClient(alone.server.address)
   const observe = () => send('admin', { json: JSON.stringify({ kind: 'observe', after: 0 }) })

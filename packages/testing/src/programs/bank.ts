@@ -120,7 +120,8 @@ export class Bank implements Workload {
       marks.hit('SQL write sent in pieces')
     }).catch(async (error) => {
       if (!isFirstUse || error.code !== 'TOO_LARGE') return this.#excuse(error, now)
-      // Faults during the founding have left the activation to this write, which needs all members.
+      // Faults during the bootstrap have left the activation to this write, which needs all
+      // members.
       await this.#stage.sleep(500)
       await this.#transferLarge(db, false)
     })

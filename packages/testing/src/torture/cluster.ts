@@ -35,7 +35,7 @@ export class TortureCluster {
   readonly #plan: ClusterPlan
   readonly #processes: StoreProcesses
   /** The servers that create the cluster. Any other server joins. */
-  readonly #founders: readonly string[]
+  readonly #initialMembers: readonly string[]
   #isClosed = false
   /** Returns the place of the server that last reported itself as leader. */
   leader: () => number | null = () => null
@@ -50,7 +50,7 @@ export class TortureCluster {
       return new Place(ports.slice(portsPerPlace * i), this.network)
     })
     this.#processes = new StoreProcesses({}, plan.folder)
-    this.#founders = Array.from({ length: plan.servers }, (_, number) => nameOf(number))
+    this.#initialMembers = Array.from({ length: plan.servers }, (_, number) => nameOf(number))
     for (const place of this.places.slice(0, plan.servers)) this.#fill(place)
   }
 
@@ -86,7 +86,7 @@ export class TortureCluster {
     const etcd = this.#plan.etcd ? ['--etcd-listen', place.ownEtcdAddress] : []
     const flags = [...this.#plan.flags, ...etcd, '--listen', place.ownAddress]
     place.take(
-      new TortureServer(id, this.#processes, { members: this.#founders, flags }, this.#plan),
+      new TortureServer(id, this.#processes, { members: this.#initialMembers, flags }, this.#plan),
     )
     return id
   }

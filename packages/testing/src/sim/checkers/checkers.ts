@@ -58,7 +58,7 @@ export interface CheckersOptions {
   /** Set if messages may arrive that no server has sent. Votes then cannot be checked. */
   readonly mayForge?: boolean
   /** The first configuration. By default all servers vote. */
-  readonly founding?: Configuration
+  readonly initialConfiguration?: Configuration
 }
 
 interface Watched {
@@ -96,7 +96,7 @@ export class Checkers {
   /** `views` has every server of the cluster, running or not. */
   constructor(views: readonly CheckedServer[], options: CheckersOptions = {}) {
     this.#options = options
-    this.#bootstrap = options.founding ?? configurationOf(views.map(({ id }) => id))
+    this.#bootstrap = options.initialConfiguration ?? configurationOf(views.map(({ id }) => id))
     for (const view of views) {
       const { id } = view
       const configurations = new Configurations(id, this.#bootstrap)

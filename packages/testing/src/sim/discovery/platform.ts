@@ -69,7 +69,7 @@ export class Platform implements Deployment {
     return this.unused.length - this.size - 3
   }
 
-  found(): undefined {
+  bootstrap(): undefined {
     const random = this.#random
     const withinMs = random.pick([0, 3000])
     for (let count = this.size + random.pick([0, 1, 4]); count > 0; count--) {

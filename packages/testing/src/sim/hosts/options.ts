@@ -9,7 +9,7 @@ type Shared = 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft' | 'disk'
 export interface HostOptions
   extends Pick<RunOptions, Shared | 'segmentBytes' | 'reserveBytes' | 'tailBytes'> {
   readonly kind: HostRunKind
-  /** The number of founders, which is also the setting `size` of discovery. */
+  /** The number of initial members, which is also the setting `size` of discovery. */
   readonly size: number
   /** The number of all servers, including those that start later or never. */
   readonly servers: number

@@ -62,7 +62,7 @@ export interface Deployment extends Workload {
   /** The servers that should be members. */
   readonly members: readonly WorldServer[]
   /** Starts the first servers. The faults begin when the script, if any, has ended. */
-  found(): Script | undefined
+  bootstrap(): Script | undefined
   /** Starts a server again, if it is down and should run. */
   restart(server: WorldServer): void
   /** Chooses a server that may lose data now, because a majority keeps it; or null. */

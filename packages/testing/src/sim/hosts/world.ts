@@ -49,7 +49,7 @@ export class HostWorld extends CheckedSimulation {
   readonly network: ReturnType<typeof blockedLinks>
   readonly servers: readonly WorldServer[]
   readonly serverIds: readonly ServerId[]
-  /** The only founder whose disk may lose data while an operator runs the cluster. */
+  /** The only initial member whose disk may lose data while an operator runs the cluster. */
   readonly frail: WorldServer | null
   readonly nemesis: HostNemesis
   readonly deployment: Deployment
@@ -63,7 +63,7 @@ export class HostWorld extends CheckedSimulation {
   director: Director<WorldServer> | null = null
   /** The server that most recently became leader. */
   leader: WorldServer | null = null
-  /** Null until the founders are known. */
+  /** Null until the initial members are known. */
   checkers: Checkers | null = null
   /** Set when the cluster has been created with this id. */
   clusterId = ''
@@ -124,7 +124,7 @@ export class HostWorld extends CheckedSimulation {
     const each = (phase: 'begin' | 'heal' | 'check'): void => {
       for (const workload of this.workloads) if (!this.isOver) workload[phase]?.()
     }
-    yield* this.deployment.found() ?? []
+    yield* this.deployment.bootstrap() ?? []
     each('begin')
     if (this.options.calmMs > 0) yield* this.wait(this.options.calmMs)
     this.nemesis.begin()
@@ -161,11 +161,17 @@ export class HostWorld extends CheckedSimulation {
     }, 100)
   }
 
-  /** Starts Raft's checkers. Call it before a founder stores its first term. */
+  /** Starts Raft's checkers. Call it before an initial member stores its first term. */
   watch(founders: readonly { readonly id: ServerId; readonly incarnation: number }[]): void {
     const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))
-    const founding = makeConfiguration([...incarnations.keys()], null, [], new Map(), incarnations)
-    this.checkers = new Checkers(this.servers, { founding })
+    const initialConfiguration = makeConfiguration(
+      [...incarnations.keys()],
+      null,
+      [],
+      new Map(),
+      incarnations,
+    )
+    this.checkers = new Checkers(this.servers, { initialConfiguration })
   }
 
   /** Ends the run without a failure, in a situation for which the product promises nothing. */

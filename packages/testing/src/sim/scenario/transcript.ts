@@ -288,11 +288,11 @@ export type Observe = (
 ) => ScenarioObserver
 
 export const underAllInvariants: Observe = (views, founders) =>
-  new Checkers(views, { founding: configuration(founders) })
+  new Checkers(views, { initialConfiguration: configuration(founders) })
 
 /** Checks scenarios with forged messages. Votes cannot be checked there. */
 export const amongForgeries: Observe = (views, founders) =>
-  new Checkers(views, { founding: configuration(founders), mayForge: true })
+  new Checkers(views, { initialConfiguration: configuration(founders), mayForge: true })
 
 /** An observer that checks nothing. */
 export const unobserved: ScenarioObserver = {

@@ -91,7 +91,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     this.#agreement = new Agreement((problem) => this.problem(problem))
     this.servers = ids.map((id) => new TestServer(this, id, this.random.fork(id)))
     this.client = this.makeClient(this.makeProcess(clientHost))
-    // Real founders wait for each other, but a test may stop a server before they have met.
+    // Real initial members wait for each other, but a test may stop a server before they have met.
     const founders = this.servers.map((server) => server.createDirectory())
     for (const server of this.servers) server.writeRecord({ clusterId: 'test', founders })
     for (const server of this.servers) server.start()

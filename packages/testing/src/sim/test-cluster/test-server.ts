@@ -8,7 +8,7 @@ import type { Replica } from 'kontiki/internal/replica'
 import { runnerOf } from 'kontiki/internal/state-machine'
 import {
   type ClusterRecord,
-  type Founder,
+  type InitialMember,
   incarnationOfLog,
   type SegmentedLog,
 } from 'kontiki/internal/storage'
@@ -95,8 +95,8 @@ export class TestServer extends SimHost {
     return this.#tools.openLog(incarnation)
   }
 
-  /** Creates an empty log, and returns the server as the founder of a cluster. */
-  createDirectory(): Founder {
+  /** Creates an empty log, and returns the server as an initial member of a cluster. */
+  createDirectory(): InitialMember {
     const log = this.openLog()
     log.close()
     this.disk.crash('kill')

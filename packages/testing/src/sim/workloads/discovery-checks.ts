@@ -1,6 +1,6 @@
 /**
- * Checks the decisions of discovery: no second cluster is founded that the guide to deploying rules
- * out, and no voter that works loses its vote.
+ * Checks the decisions of discovery: no second cluster is bootstrapped that the guide to deploying
+ * rules out, and no voter that works loses its vote.
  */
 import { probeValidMs } from 'kontiki/internal/discovery'
 import type { Configuration, Milliseconds } from 'kontiki/internal/raft'
@@ -16,7 +16,7 @@ export class DiscoveryChecks implements Workload {
   readonly #startedAt = new Map<WorldServer, Milliseconds>()
   /** When each instance first met a cluster. */
   readonly #metAt = new Map<WorldServer, Milliseconds>()
-  #first: { readonly clusterId: string; readonly founder: WorldServer } | null = null
+  #first: { readonly clusterId: string; readonly creator: WorldServer } | null = null
   #checked: Configuration | null = null
 
   constructor(world: HostWorld) {
@@ -56,7 +56,7 @@ export class DiscoveryChecks implements Workload {
   settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
     const world = this.#world
     if (this.#first === null) {
-      this.#first = { clusterId, founder: server }
+      this.#first = { clusterId, creator: server }
       world.clusterId = clusterId
       world.watch(founders ?? [])
     }
@@ -64,13 +64,13 @@ export class DiscoveryChecks implements Workload {
     const longAgo = world.now - 1.5 * probeValidMs
     const witness = world.running.find((one) => {
       if (one === server) return this.#metAt.has(one)
-      const hasMet = (this.#metAt.get(one) ?? Infinity) <= longAgo || one === this.#first?.founder
+      const hasMet = (this.#metAt.get(one) ?? Infinity) <= longAgo || one === this.#first?.creator
       const isListed = this.#platform.listed.get(server)?.includes(one.address) === true
       return hasMet && isListed && (this.#startedAt.get(one) as number) <= longAgo
     })
-    const founding = `${server.id} founds a second cluster`
-    if (witness === undefined) world.abandon(`${founding}, because its look-up missed the first`)
-    else world.fail('one cluster', `${founding}, but ${witness.id} has met the first`)
+    const what = `${server.id} bootstraps a second cluster`
+    if (witness === undefined) world.abandon(`${what}, because its look-up missed the first`)
+    else world.fail('one cluster', `${what}, but ${witness.id} has met the first`)
   }
 
   /** Checks a configuration that a leader has just appended. */

@@ -1,7 +1,7 @@
 /**
- * An operator, who starts the founders of a cluster. In runs of the kind `members` the operator
- * also adds, moves and removes servers, in the same steps as `openAdmin`, and lets a server that
- * has lost its data join again. The operator does one thing at a time.
+ * An operator, who starts the initial members of a cluster. In runs of the kind `members` the
+ * operator also adds, moves and removes servers, in the same steps as `openAdmin`, and lets a
+ * server that has lost its data join again. The operator does one thing at a time.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { type ClientCore, type MembershipGoal, nextMembershipStep } from 'kontiki/internal/client'
@@ -39,15 +39,15 @@ export class Operator implements Deployment {
   isBusy = false
   readonly #world: HostWorld
   readonly #core: ClientCore
-  readonly #founders: readonly WorldServer[]
+  readonly #initialMembers: readonly WorldServer[]
   /** The address of each server in the configuration. */
   readonly #recorded = new Map<ServerId, string>()
 
   constructor(world: HostWorld) {
     this.#world = world
     this.#core = world.createClient('operator')
-    this.#founders = world.servers.slice(0, world.options.size)
-    this.wanted = new Set(this.#founders.map(({ id }) => id))
+    this.#initialMembers = world.servers.slice(0, world.options.size)
+    this.wanted = new Set(this.#initialMembers.map(({ id }) => id))
     for (const { id, address } of world.servers) this.#recorded.set(id, address)
   }
 
@@ -74,9 +74,9 @@ export class Operator implements Deployment {
     if (random.chance(0.5)) server.start()
   }
 
-  *found(): Script {
+  *bootstrap(): Script {
     const world = this.#world
-    const founders = this.#founders
+    const founders = this.#initialMembers
     for (const server of founders) {
       server.startsBy = 'bootstrap'
       world.later(world.random.between(0, 1000), () => {
@@ -90,13 +90,13 @@ export class Operator implements Deployment {
         clusters.map((one) => (one?.standing === 'member' ? one.clusterId : null)),
       )
       world.clusterId = ids.size === 1 ? ([...ids][0] ?? '') : ''
-      return world.clusterId === '' ? 'the founders have not created one cluster' : null
+      return world.clusterId === '' ? 'the initial members have not created one cluster' : null
     }, 100)
   }
 
   /** Returns the server list on a server's command line. */
   addressesFor(server: WorldServer): Map<ServerId, string> {
-    const listed = [...this.#founders, ...this.members, server]
+    const listed = [...this.#initialMembers, ...this.members, server]
     return new Map(listed.map(({ id, address }) => [id, address]))
   }
 
@@ -105,7 +105,7 @@ export class Operator implements Deployment {
   }
 
   /**
-   * A founder that creates a cluster alone may learn from a stranger that it belongs to another
+   * A server that bootstraps a cluster alone may learn from a stranger that it belongs to another
    * one. The operator then removes the file that records this.
    */
   excuses({ disk }: WorldServer, error: Error): boolean {

@@ -78,7 +78,7 @@ export class Stranger implements Workload {
     return options.kind === 'discovery' && running.length > 0 ? running : servers
   }
 
-  get #isFounded(): boolean {
+  get #isBootstrapped(): boolean {
     return this.#world.clusterId !== ''
   }
 
@@ -88,9 +88,10 @@ export class Stranger implements Workload {
    */
   #callLater(): void {
     const world = this.#world
-    const pauseMs = this.#isFounded ? everyMs : everyMs / 5
+    const pauseMs = this.#isBootstrapped ? everyMs : everyMs / 5
     world.later(this.#random.between(0, 2 * pauseMs), () => {
-      if (this.#isFounded || world.now < disturbedMs) this.#call(this.#random.pick(this.#targets))
+      if (this.#isBootstrapped || world.now < disturbedMs)
+        this.#call(this.#random.pick(this.#targets))
       this.#callLater()
     })
   }
@@ -123,7 +124,7 @@ export class Stranger implements Workload {
   #identity({ state }: WorldServer): ServerIdentity {
     const random = this.#random
     const configuration = state?.configuration ?? emptyConfiguration
-    const known = this.#isFounded
+    const known = this.#isBootstrapped
       ? configuration.voters.filter((id) => incarnationOf(configuration, id) !== null)
       : this.#world.serverIds
     return {
@@ -147,7 +148,7 @@ export class Stranger implements Workload {
     if (answer === 'refusal') this.#world.marks.hit('stranger refused')
     if (answer !== 'welcome') return
     this.#world.tell(`${to} accepts a stranger as ${from}`)
-    if (!this.#isFounded) {
+    if (!this.#isBootstrapped) {
       this.#world.marks.hit('stranger accepted while the cluster was created')
     }
     for (let count = this.#random.integer(1, 5); count > 0; count--) {

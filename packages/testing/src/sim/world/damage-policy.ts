@@ -16,7 +16,8 @@
  *    retired, which means down for good. It may still return with an empty directory under a new
  *    incarnation, because its answers then do not count.
  * 4. The quorum that is healed at the end is drawn from servers that were never damaged.
- * 5. If the configuration changes, only founders are frail, and no change is requested that would
+ * 5. If the configuration changes, only initial members are frail, and no change is requested that
+ * would
  *    make half or more of the voters frail.
  */
 import { assert } from 'kontiki/internal/base/assert.js'

@@ -44,7 +44,7 @@ export type Broken =
    * A server connected to, obeyed or accepted a server that is no member and was never announced.
    */
   | 'strangers stay outside'
-  /** An instance founded a second cluster, although its look-up led to the first. */
+  /** An instance bootstrapped a second cluster, although its look-up led to the first. */
   | 'one cluster'
   /** A leader gave up a voter that it needed, or an instance was ready too early. */
   | 'seats are kept'

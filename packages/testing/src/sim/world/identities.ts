@@ -85,7 +85,10 @@ function standing(id: ServerId, incarnation: number, state: RaftState): Incarnat
  * The first configuration. Servers that speak only Listing 1 cannot send their incarnation, so it
  * has none in that case.
  */
-export function foundedBy(founders: readonly SimServer[], foreign: number): Configuration {
+export function initialConfigurationOf(
+  founders: readonly SimServer[],
+  foreign: number,
+): Configuration {
   const voters = founders.map(({ id }) => id)
   if (foreign > 0) return configuration(voters)
   const incarnations = new Map(founders.map(({ id, incarnation }) => [id, incarnation]))

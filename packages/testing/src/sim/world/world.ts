@@ -27,7 +27,7 @@ import { AnsweredReads } from './answered-reads.ts'
 import { Clients, connectionsOf } from './clients.ts'
 import { DamagePolicy } from './damage-policy.ts'
 import { CheckedSimulation, failureOf } from './failure.ts'
-import { foundedBy, Identities } from './identities.ts'
+import { Identities, initialConfigurationOf } from './identities.ts'
 import { hasLostItsSnapshot, mayHaveForgotten, SimServer } from './machine.ts'
 import { TrafficObserver } from './observers.ts'
 import type { RunOptions } from './options.ts'
@@ -56,7 +56,7 @@ export class World extends CheckedSimulation {
   /** The server that most recently became leader. */
   leader: SimServer | null = null
   readonly #answeredReads = new AnsweredReads(this)
-  readonly #founding: Configuration
+  readonly #initialConfiguration: Configuration
   readonly #mayEmptyDisks: boolean
   readonly #places: ReadonlyMap<ServerId, number>
 
@@ -90,10 +90,10 @@ export class World extends CheckedSimulation {
     const { clients } = this.options
     this.clients = clients === null ? null : new Clients(this, clients, this.random.fork('clients'))
     this.servers = this.serverIds.map((id, place) => this.#machine(id, place))
-    this.#founding = foundedBy(this.servers.slice(0, founders), foreign)
+    this.#initialConfiguration = initialConfigurationOf(this.servers.slice(0, founders), foreign)
     this.checkers = new Checkers(this.servers, {
       logCut: (id, from) => this.#logCut(id, from),
-      founding: this.#founding,
+      initialConfiguration: this.#initialConfiguration,
     })
   }
 
@@ -105,7 +105,9 @@ export class World extends CheckedSimulation {
 
   /** The configuration a server starts with. It is empty for servers that wait to be added. */
   bootstrapOf({ id, isEmptied }: SimServer): Configuration {
-    return isVoter(this.#founding, id) && !isEmptied ? this.#founding : emptyConfiguration
+    return isVoter(this.#initialConfiguration, id) && !isEmptied
+      ? this.#initialConfiguration
+      : emptyConfiguration
   }
 
   serverNamed(id: ServerId): SimServer {

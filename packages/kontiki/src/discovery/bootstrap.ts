@@ -1,10 +1,11 @@
 /**
- * Decides what an instance without a cluster does: join one, found one, or wait. Of all instances
- * that know of each other, only the one with the lowest incarnation founds, and only after all have
- * answered. docs/decisions/0030-instances-find-each-other.md explains why that is enough.
+ * Decides what an instance without a cluster does: join one, bootstrap one, or wait. Of all
+ * instances that know of each other, only the one with the lowest incarnation bootstraps, and only
+ * after all have answered. docs/decisions/0030-instances-find-each-other.md explains why that is
+ * enough.
  */
 import type { Milliseconds } from '../raft/index.ts'
-import type { ClusterRecord, Founder } from '../storage/index.ts'
+import type { ClusterRecord, InitialMember } from '../storage/index.ts'
 import { compareWithCluster, shownName } from './cluster-names.ts'
 import type { InstanceInfo } from './messages.ts'
 
@@ -12,8 +13,8 @@ import type { InstanceInfo } from './messages.ts'
 export const probeValidMs: Milliseconds = 1000
 
 /**
- * An instance founds nothing in this time after its start. Its earlier process may have answered an
- * instance that it has now forgotten, and that response must have expired.
+ * An instance does not bootstrap in this time after its start. Its earlier process may have
+ * answered an instance that it has now forgotten, and that response must have expired.
  */
 export const listeningMs: Milliseconds = 1.5 * probeValidMs
 
@@ -43,7 +44,7 @@ export interface ProbeResult {
   readonly isRemembered: boolean
 }
 
-export interface FoundingInput {
+export interface BootstrapInput {
   readonly own: InstanceInfo
   readonly size: number
   /** For a restored instance: how the id of a cluster from its backup begins. */
@@ -55,18 +56,18 @@ export interface FoundingInput {
   readonly probes: readonly ProbeResult[]
 }
 
-export type FoundingStep =
+export type BootstrapStep =
   | { readonly kind: 'join'; readonly record: ClusterRecord; readonly through: InstanceInfo }
-  | { readonly kind: 'found'; readonly founders: readonly Founder[] }
+  | { readonly kind: 'bootstrap'; readonly founders: readonly InitialMember[] }
   | { readonly kind: 'wait'; readonly why: string }
 
-export function nextFoundingStep(input: FoundingInput): FoundingStep {
+export function nextBootstrapStep(input: BootstrapInput): BootstrapStep {
   const { own, probes } = input
   const all = probes.flatMap(({ info }) => info ?? [])
-  const cofounder = all.find(({ founders }) => founders?.some((one) => isSame(one, own)))
-  if (cofounder !== undefined) {
-    const { clusterId, founders } = cofounder
-    return { kind: 'join', record: { clusterId, founders }, through: cofounder }
+  const fellow = all.find(({ founders }) => founders?.some((one) => isSame(one, own)))
+  if (fellow !== undefined) {
+    const { clusterId, founders } = fellow
+    return { kind: 'join', record: { clusterId, founders }, through: fellow }
   }
   const infos = all.filter((info) => compareWithCluster(own, info, all) !== 'other')
   const ids = infos.flatMap(({ clusterId }) => clusterId || [])
@@ -80,7 +81,7 @@ export function nextFoundingStep(input: FoundingInput): FoundingStep {
         'only this directory',
     )
   }
-  // A follower that joined later cannot tell this instance that it is one of the founders.
+  // A follower that joined later cannot tell this instance that it is one of the initial members.
   const leaders = infos.filter(({ isLeader }) => isLeader)
   const named = leaders.filter((info) => compareWithCluster(own, info, all) === 'same')
   const [leader, ...others] = named.length > 0 ? named : leaders
@@ -97,7 +98,7 @@ export function nextFoundingStep(input: FoundingInput): FoundingStep {
 
 /** Returns why an instance may have been overlooked; null if all addresses are accounted for. */
 export function missingAnswer(
-  input: Pick<FoundingInput, 'lookUpProblem' | 'probes'>,
+  input: Pick<BootstrapInput, 'lookUpProblem' | 'probes'>,
 ): string | null {
   const { lookUpProblem, probes } = input
   if (lookUpProblem !== null) return lookUpProblem
@@ -108,7 +109,7 @@ export function missingAnswer(
 }
 
 /** `infos` lacks the instances with another name for their cluster. */
-function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): FoundingStep {
+function withoutLeader(input: BootstrapInput, infos: readonly InstanceInfo[]): BootstrapStep {
   const { own, probes, uptimeMs } = input
   // The address may be stale. It may also be that of this cluster, before a change of its name.
   const foreign = probes.find(({ info, isListed }) => isListed && info && !infos.includes(info))
@@ -124,7 +125,7 @@ function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): Fo
   }
   if (own.backup === undefined && [own, ...infos].some(({ hasMetCluster }) => hasMetCluster)) {
     const restored = infos.find(({ backup }) => backup !== undefined)
-    return wait(restored ? `${restored.id} will found one from its backup` : noLeader)
+    return wait(restored ? `${restored.id} will bootstrap one from its backup` : noLeader)
   }
   if (infos.some(({ clusterId }) => clusterId !== '')) return wait(noLeader)
   const missing = missingAnswer(input)
@@ -138,13 +139,13 @@ function withoutLeader(input: FoundingInput, infos: readonly InstanceInfo[]): Fo
     return wait(`${id} does not answer at its own address ${address}; set advertise there`)
   }
   const step = amongNewcomers(input, infos)
-  return step.kind === 'found' && uptimeMs < listeningMs ? wait('it has just started') : step
+  return step.kind === 'bootstrap' && uptimeMs < listeningMs ? wait('it has just started') : step
 }
 
 function amongNewcomers(
-  { own, size }: FoundingInput,
+  { own, size }: BootstrapInput,
   infos: readonly InstanceInfo[],
-): FoundingStep {
+): BootstrapStep {
   const byProcess = new Map(
     [...infos, own].map((one) => [`${one.incarnation} ${one.startId}`, one]),
   )
@@ -154,25 +155,27 @@ function amongNewcomers(
   const twin = all.find((one, at) => all.findIndex(({ id }) => id === one.id) !== at)
   if (twin !== undefined) return wait(`two instances are named ${twin.id}`)
   if (own.backup !== undefined) {
-    // The highest incarnation founds, because all founders continue at that index.
+    // The highest incarnation bootstraps, because all initial members continue at that index.
     const restored = all.filter(({ backup }) => backup !== undefined).reverse()
     const other = restored.find(({ backup }) => backup !== own.backup)
-    return other ? wait(`${other.id} was restored from another backup`) : foundedBy(restored, own)
+    return other
+      ? wait(`${other.id} was restored from another backup`)
+      : bootstrapWith(restored, own)
   }
   if (all.length < size) return wait(`${all.length} of ${size} instances for a new one are running`)
-  return foundedBy(all.slice(0, size), own)
+  return bootstrapWith(all.slice(0, size), own)
 }
 
-function foundedBy(all: readonly InstanceInfo[], own: InstanceInfo): FoundingStep {
-  if (all[0] !== own) return wait(`${all[0]?.id} will found one`)
+function bootstrapWith(all: readonly InstanceInfo[], own: InstanceInfo): BootstrapStep {
+  if (all[0] !== own) return wait(`${all[0]?.id} will bootstrap one`)
   const founders = all.map(({ id, address, incarnation }) => ({ id, address, incarnation }))
-  return { kind: 'found', founders }
+  return { kind: 'bootstrap', founders }
 }
 
-function isSame(one: Founder, other: Founder): boolean {
+function isSame(one: InitialMember, other: InitialMember): boolean {
   return one.id === other.id && one.incarnation === other.incarnation
 }
 
-function wait(why: string): FoundingStep {
+function wait(why: string): BootstrapStep {
   return { kind: 'wait', why }
 }

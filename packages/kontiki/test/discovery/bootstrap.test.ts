@@ -1,10 +1,10 @@
-/** When an instance without a cluster founds one, joins one, or waits. */
+/** When an instance without a cluster bootstraps one, joins one, or waits. */
 import { expect, test } from 'vitest'
 import {
-  type FoundingInput,
-  nextFoundingStep,
+  type BootstrapInput,
+  nextBootstrapStep,
   type ProbeResult,
-} from '../../src/discovery/founding.ts'
+} from '../../src/discovery/bootstrap.ts'
 import type { InstanceInfo } from '../../src/discovery/messages.ts'
 import { info, seen, silent } from './instance-info.ts'
 
@@ -12,27 +12,27 @@ const restored = { backup: 'one', hasMetCluster: true }
 const member = { clusterId: 'first', hasMetCluster: true }
 
 /** Returns the entry of instance 2, which sees 3 and 4, and these further addresses. */
-function stepWith(further: ProbeResult[], changes: Partial<FoundingInput> = {}) {
+function stepWith(further: ProbeResult[], changes: Partial<BootstrapInput> = {}) {
   const probes = [seen(info(4)), seen(info(3)), ...further]
   const usual = { own: info(2), size: 3, uptimeMs: 2000, lookUpProblem: null }
-  return nextFoundingStep({ ...usual, probes, ...changes })
+  return nextBootstrapStep({ ...usual, probes, ...changes })
 }
 
-test('the lowest instance founds with the next ones, beside an address that refuses', () => {
+test('the lowest instance bootstraps with the next ones, beside an address that refuses', () => {
   expect(stepWith([seen(info(5)), { ...silent, refusedMs: 5000 }])).toMatchObject({
-    kind: 'found',
+    kind: 'bootstrap',
     founders: [{ id: 'i2' }, { id: 'i3' }, { id: 'i4' }],
   })
 })
 
-test.each<[string, ProbeResult[], Partial<FoundingInput>?]>([
-  ['i1 will found one', [seen(info(1))]],
+test.each<[string, ProbeResult[], Partial<BootstrapInput>?]>([
+  ['i1 will bootstrap one', [seen(info(1))]],
   ['other:1 may belong to one', [silent]],
   ['other:1 may belong to one', [{ ...silent, refusedMs: 4000 }]],
   ['a cluster exists', [seen(info(5, member))]],
   ['a cluster exists', [], { own: info(2, { hasMetCluster: true }) }],
-  ['i5 will found one from its backup', [seen(info(5, restored))]],
-  ['i5 will found one', [seen(info(5, restored))], { own: info(2, { backup: 'one' }) }],
+  ['i5 will bootstrap one from its backup', [seen(info(5, restored))]],
+  ['i5 will bootstrap one', [seen(info(5, restored))], { own: info(2, { backup: 'one' }) }],
   ['from another backup', [seen(info(1, restored))], { own: info(2, { backup: 'two' }) }],
   ['but a cluster exists', [seen(info(5, member))], { own: info(2, { backup: 'one' }) }],
   ['but a cluster exists', [seen(info(5, member))], { own: info(2, restored), idPrefix: 'x' }],
@@ -53,7 +53,7 @@ test.each<[string, ProbeResult[], Partial<FoundingInput>?]>([
   expect(stepWith(further, changes)).toEqual({ kind: 'wait', why: expect.stringContaining(why) })
 })
 
-test('it joins through a leader, and as a founder only with its own directory', () => {
+test('it joins through a leader, and as an initial member only with its own directory', () => {
   const through = (founders: InstanceInfo[]) => [
     seen(info(1, { ...member, isLeader: true, founders })),
   ]
@@ -80,14 +80,14 @@ test.each<[Partial<InstanceInfo>, Partial<InstanceInfo>, string]>([
   expect(stepWith([leaderOf('first', theirs)], { own: info(2, ours) }).kind).toBe(kind)
 })
 
-test('a cluster of another name prevents the founding only while the look-up lists it', () => {
+test('a cluster of another name prevents the bootstrap only while the look-up lists it', () => {
   const preview = leaderOf('other', { dnsName: 'preview.test' })
   const own = info(2, shop)
   expect(stepWith([preview], { own })).toEqual({
     kind: 'wait',
     why: expect.stringContaining('set clusterName to preview.test'),
   })
-  expect(stepWith([{ ...preview, isListed: false }], { own }).kind).toBe('found')
+  expect(stepWith([{ ...preview, isListed: false }], { own }).kind).toBe('bootstrap')
 })
 
 test('one member with the new name is enough to join a cluster that is being renamed', () => {

@@ -1,4 +1,4 @@
-/** Decides when a server founds its cluster, and keeps it from founding a second one. */
+/** Decides when a server bootstraps its cluster, and keeps it from bootstrapping a second one. */
 import type { ServerIdentity } from '../ports/index.ts'
 import type { ClusterRecord } from '../storage/index.ts'
 import type { ClusterIdentity } from './cluster-identity.ts'
@@ -8,9 +8,9 @@ import type { MemberPhase } from './phase.ts'
 import { secondClusterError } from './refusals.ts'
 
 /**
- * Time that a server waits before it founds a cluster alone. If its directory was emptied, it would
- * otherwise found a second cluster beside its first, and there is no other founder to object.
- * Members of the first cluster still try to connect to it, each at least once within
+ * Time that a server waits before it bootstraps a cluster alone. If its directory was emptied, it
+ * would otherwise bootstrap a second cluster beside its first, and there is no other initial member
+ * to object. Members of the first cluster still try to connect to it, each at least once within
  * `backoffMaxMs`. Half of that time is added for the connection itself. If a member connects, the
  * server stops.
  */
@@ -19,13 +19,13 @@ const listeningMs = 1.5 * defaultBackoff.backoffMaxMs
 /** Makes the server a member of this cluster. */
 type Settle = (record: ClusterRecord, isMigrated?: boolean) => void
 
-export class Founding {
+export class Bootstrap {
   readonly #parts: MemberParts
   readonly #phase: MemberPhase
   readonly #identity: ClusterIdentity
   readonly #settle: Settle
   #hasMetOthers: boolean
-  #isFoundingLater = false
+  #isBootstrappingLater = false
   #isSecondClusterReported = false
 
   constructor(parts: MemberParts, phase: MemberPhase, identity: ClusterIdentity, settle: Settle) {
@@ -36,21 +36,21 @@ export class Founding {
     this.#hasMetOthers = parts.data.hasMetCluster
   }
 
-  /** Founds the cluster if no other founder is needed. Returns false if it does not. */
+  /** Bootstraps the cluster if no other initial member is needed. Returns false if it does not. */
   start(): boolean {
-    const record = this.#identity.founded()
-    if (record !== null) this.#foundAlone(record)
+    const record = this.#identity.newCluster()
+    if (record !== null) this.#bootstrapAlone(record)
     return record !== null
   }
 
-  /** Handles an accepted connection, which may complete the founders or show the cluster. */
+  /** Handles an accepted connection, which may complete the initial members or show the cluster. */
   identified(peer: ServerIdentity, by: 'us' | 'peer'): void {
     const record = this.#identity.identified(peer, by)
     if (record === null || this.#phase.isClosed) return
-    // Another founder already belongs to the cluster, so the cluster exists.
+    // Another initial member already belongs to the cluster, so the cluster exists.
     if (peer.standing === 'member') this.#settle(record, peer.isMigrated)
-    else if (this.#isFoundingLater) return
-    else if (this.#identity.takeDispute()) this.#foundLater()
+    else if (this.#isBootstrappingLater) return
+    else if (this.#identity.takeDispute()) this.#bootstrapLater()
     else this.#settle(record)
   }
 
@@ -60,7 +60,7 @@ export class Founding {
     this.#noteFormerCluster(refusal)
   }
 
-  /** Stores that a cluster exists, if this server has none yet. It then never founds one. */
+  /** Stores that a cluster exists, if this server has none yet. It then never bootstraps one. */
   noteCluster(): void {
     if (this.#identity.standing === 'member' || this.#identity.hasMetCluster) return
     this.#identity.hasMetCluster = true
@@ -71,7 +71,10 @@ export class Founding {
     }
   }
 
-  /** Stores that a lone founder has other members, which can rebuild its log after damage. */
+  /**
+   * Stores that a server that bootstrapped alone has other members, which can rebuild its log after
+   * damage.
+   */
   noteOthers(founders: ClusterRecord['founders']): void {
     if (this.#hasMetOthers || founders?.length !== 1) return
     try {
@@ -89,14 +92,14 @@ export class Founding {
   #showsCluster({ by, code }: RefusedServer): boolean {
     if (by !== 'peer' || this.#identity.standing !== 'founding' || this.#parts.data.backup !== null)
       return false
-    // Two founders with different ids in their settings have no cluster yet.
+    // Two initial members with different ids in their settings have no cluster yet.
     if (code === 'OTHER_CLUSTER') return this.#parts.plan.clusterId === ''
     return code === 'DATA_LOST' || code === 'NAME_TAKEN'
   }
 
   /**
    * Handles a member of another cluster that expects this server with another data directory. This
-   * matters only if this server founds its cluster alone. If it has not done so yet, it stops.
+   * matters only if this server bootstraps its cluster alone. If it has not done so yet, it stops.
    * Otherwise it logs a warning and continues, because a claim from the network must not stop a
    * working server.
    */
@@ -104,11 +107,11 @@ export class Founding {
     const { configuration } = this.#phase
     const { id } = this.#parts.plan
     const address = this.#parts.servers.get(id) as string
-    const { isLoneFounder, standing, clusterId } = this.#identity
-    const founded = standing === 'member' ? clusterId : null
-    const error = secondClusterError(refusal, { id, address, founded, configuration })
-    if (!isLoneFounder || error === null) return
-    if (founded === null) {
+    const { bootstrapsAlone, standing, clusterId } = this.#identity
+    const newClusterId = standing === 'member' ? clusterId : null
+    const error = secondClusterError(refusal, { id, address, newClusterId, configuration })
+    if (!bootstrapsAlone || error === null) return
+    if (newClusterId === null) {
       if (this.#parts.data.backup === null) this.noteCluster()
       this.#parts.failed(error)
     } else if (!this.#isSecondClusterReported) {
@@ -118,26 +121,26 @@ export class Founding {
   }
 
   /**
-   * Founds a cluster with this server only. It first waits for members of a former cluster, unless
-   * it has no port, or stores nothing on disk and so has no data to lose.
+   * Bootstraps a cluster with this server only. It first waits for members of a former cluster,
+   * unless it has no port, or stores nothing on disk and so has no data to lose.
    */
-  #foundAlone(record: ClusterRecord): void {
+  #bootstrapAlone(record: ClusterRecord): void {
     if (this.#parts.data.start === null || this.#parts.plan.start === 'alone') this.#settle(record)
-    else this.#foundLater()
+    else this.#bootstrapLater()
   }
 
   /**
-   * Founds the cluster after a waiting time in which no server with another list of founders has
-   * connected.
+   * Bootstraps the cluster after a waiting time in which no server with another list of initial
+   * members has connected.
    */
-  #foundLater(): void {
+  #bootstrapLater(): void {
     const { clock } = this.#parts
-    this.#isFoundingLater = true
+    this.#isBootstrappingLater = true
     clock.wakeAt(clock.now() + listeningMs, () => {
-      this.#isFoundingLater = false
-      const record = this.#identity.founded()
+      this.#isBootstrappingLater = false
+      const record = this.#identity.newCluster()
       if (record === null) return
-      if (this.#identity.takeDispute()) this.#foundLater()
+      if (this.#identity.takeDispute()) this.#bootstrapLater()
       else this.#settle(record)
     })
   }

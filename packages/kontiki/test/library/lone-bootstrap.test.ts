@@ -98,7 +98,7 @@ test('a cluster to which others were added is not stopped, since it is in use', 
   }
   const errorIn = (...voters: string[]): Error | null =>
     secondClusterError(refusal, {
-      ...{ id: 'a', address: 'h:1', founded: 'y' },
+      ...{ id: 'a', address: 'h:1', newClusterId: 'y' },
       configuration: makeConfiguration(voters, null, [], new Map()),
     })
   expect(errorIn('a')?.message).toContain('server b of cluster x knows server a')
