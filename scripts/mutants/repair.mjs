@@ -147,7 +147,7 @@ export const mutantsOfRepair = [
     file: 'packages/kontiki/src/replica/state-digests.ts',
     replace: 'if (coversState(index)) this',
     by: 'if (coversState(index) || index > 0) this',
-    bug: 'damaged files and their copy outvote the last whole files (our own)',
+    bug: 'damaged files and their copy outvote the last intact files (our own)',
     overrides: { onDisk: true, faults: ['badBlocks'] },
   },
   {

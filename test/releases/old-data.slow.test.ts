@@ -1,4 +1,4 @@
-/** The data directories and backups of every release open with the current code, and are whole. */
+/** The data directories and backups of every release open with the current code, and are intact. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as kontiki from 'kontiki'

@@ -1,4 +1,4 @@
-/** The directories of `record-directories.ts` open with the current code, and are whole. */
+/** The directories of `record-directories.ts` open with the current code, and are intact. */
 import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
@@ -36,7 +36,7 @@ async function unpack(files: DirectoryRecording['files']): Promise<string> {
   return dataDir
 }
 
-async function expectWhole(name: string, { program, files, contents }: DirectoryRecording) {
+async function expectIntact(name: string, { program, files, contents }: DirectoryRecording) {
   const dataDir = await unpack(files)
   const hasSnapshot = Object.keys(files).some((file) => /snapshot/.test(file))
   // A repair can take a snapshot of its own.
@@ -55,14 +55,14 @@ async function expectWhole(name: string, { program, files, contents }: Directory
   expect(await (await open()).read()).toEqual(changed)
 }
 
-test.each(recordings)('%s', expectWhole)
+test.each(recordings)('%s', expectIntact)
 
 // A database that was closed has all entries. Without its file, the old entries are applied again.
 test.each(recordings.filter(([name]) => /(database|transactions), log only/i.test(name)))(
   '%s, replayed into an empty database',
   (name, recording) => {
     const files = Object.entries(recording.files).filter(([file]) => !file.endsWith('.sqlite'))
-    return expectWhole(name, { ...recording, files: Object.fromEntries(files) })
+    return expectIntact(name, { ...recording, files: Object.fromEntries(files) })
   },
 )
 

@@ -51,8 +51,8 @@ async function start(others: Sqlite = current) {
     await open(id)
   }
   const repaired = (id: string) => {
-    const isWhole = () => member(id).server.status().cluster?.repairs?.pending === null
-    return waitFor(`${id} is whole`, isWhole, timeoutMs)
+    const isIntact = () => member(id).server.status().cluster?.repairs?.pending === null
+    return waitFor(`${id} is intact`, isIntact, timeoutMs)
   }
   return { placeOf, member, warnings, open, closeAll, read, loseDatabase, repaired }
 }

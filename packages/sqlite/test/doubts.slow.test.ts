@@ -61,7 +61,7 @@ test('damage on all members fails a statement, and one damaged file is replaced 
   // The answer is the failure if c leads.
   await a.run(remove).catch((error) => expect(error.outcome).toBe('unknown'))
   expect(await c.all('SELECT x FROM t WHERE id = 1').catch(() => [])).toEqual([])
-  await waitFor('c is whole', () => c.server.status().cluster?.repairs?.pending === null, 60_000)
+  await waitFor('c is intact', () => c.server.status().cluster?.repairs?.pending === null, 60_000)
   expect(c.server.status().cluster?.repairs?.latest).toMatch(/differs from that of the majority/)
   await c.run('INSERT INTO t VALUES (1, 1)')
   expect(await c.all('SELECT x FROM t')).toEqual([{ x: 1 }])
@@ -116,7 +116,7 @@ test('a file that is overwritten, emptied or removed is replaced from the others
     if (when === 'stopped') strike(pathNow())
     c = await open('c')
     if (when === 'running') strike(pathNow())
-    await waitFor('c is whole', () => c.server.status().cluster?.repairs?.pending === null, 60_000)
+    await waitFor('c is intact', () => c.server.status().cluster?.repairs?.pending === null, 60_000)
     expect(await c.all('SELECT x FROM t')).toEqual([{ x: round }])
   }
 }, 300_000)

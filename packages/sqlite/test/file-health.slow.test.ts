@@ -42,7 +42,7 @@ test('a query that meets damage starts the check', async () => {
   await expect.poll(problem, { timeout: 30_000 }).toContain('1.sqlite is damaged')
 }, 60_000)
 
-test('a damaged file is not copied, and a lone member serves its whole pages', async () => {
+test('a damaged file is not copied, and a lone member serves its intact pages', async () => {
   const copy = await withZeroedPage()
   const { chunks } = await copy.file.snapshot()
   await expect(buffer(chunks)).rejects.toMatchObject({ code: 'CORRUPT' })
@@ -100,8 +100,8 @@ test('members that all have a damaged page keep serving the other pages', async 
   await waitFor('the warning', () => warnings.some((one) => warning.test(one)), 60_000)
 }, 120_000)
 
-test('a damaged file is replaced when another voter has a whole one', async () => {
+test('a damaged file is replaced when another voter has an intact one', async () => {
   const [a] = await pairWithDamage(['a'])
-  await waitFor('a is whole', () => a.server.status().cluster?.repairs?.pending === null, 60_000)
+  await waitFor('a is intact', () => a.server.status().cluster?.repairs?.pending === null, 60_000)
   expect(await a.get('SELECT x FROM t WHERE rowid = 2000')).toEqual({ x: 'row 2000.' })
 }, 120_000)

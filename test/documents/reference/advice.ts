@@ -224,7 +224,7 @@ export const serverWarnings: Advice = {
     [repairs it](../operations/data-directories.md#damage-repairs-itself). Check the disk if the
     warning repeats.`,
   'REBUILD REPAIRED': `The member gets its data from the other members, and does not vote
-    meanwhile; or it is whole again.`,
+    meanwhile; or it is intact again.`,
   LOG_TRUNCATED: `The start has removed an unfinished last write from the log. That is normal after
     a crash. After a clean stop, check the disk.`,
   ENTRIES_LOST: `This member has dropped committed entries, because other members have lost data.

@@ -423,7 +423,7 @@ export class Repairs {
   }
 
   get #fetchingLine(): string {
-    const remedy = this.#fetchFailure?.text ?? 'if no member has a whole state, restore a backup'
+    const remedy = this.#fetchFailure?.text ?? 'if no member has an intact state, restore a backup'
     return (
       `server ${this.#parts.plan.id} keeps its log, and serves no clients until it has the state ` +
       `of a leader: ${this.#problem}; ${remedy}`
@@ -531,7 +531,7 @@ export class Repairs {
   }
 
   #repaired({ problem }: Damage): void {
-    this.#warn('REPAIRED', `server ${this.#parts.plan.id} is whole again, after: ${problem}`)
+    this.#warn('REPAIRED', `server ${this.#parts.plan.id} is intact again, after: ${problem}`)
   }
 
   #reportWait({ damage }: Repair): void {

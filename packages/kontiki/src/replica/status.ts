@@ -148,7 +148,7 @@ export interface ClusterStatus {
   readonly repairs?: {
     /** The number of repairs that have begun. */
     readonly count: number
-    /** The damage that is not repaired yet; null if the server is whole. */
+    /** The damage that is not repaired yet; null if the server is intact. */
     readonly pending: string | null
     /** The damage that was found last. */
     readonly latest: string | null

@@ -71,7 +71,7 @@ function isLike(value: unknown, example: unknown): boolean {
 }
 
 /** Returns whether the checksum of an existing file is correct, whatever its format. */
-export function isWholeFile(disk: ReadableDisk, name: string, checksum: Checksum): boolean {
+export function isIntactFile(disk: ReadableDisk, name: string, checksum: Checksum): boolean {
   try {
     const bytes = disk.read(name)
     const content = contentOf(bytes) as Stored | null

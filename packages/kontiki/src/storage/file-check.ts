@@ -26,11 +26,11 @@ const restingSteps = 4
 type Read = (done: (error: Error | null, bytes: Uint8Array | null) => void) => void
 type Reading<Result> = Generator<Read, Result, Uint8Array>
 
-/** The sequence numbers of a segment's first frame, and of the frame after its last whole one. */
+/** The sequence numbers of a segment's first frame, and of the frame after its last intact one. */
 interface Frames {
   readonly first: number
   readonly next: number
-  /** The end of the last whole frame. */
+  /** The end of the last intact frame. */
   readonly position: number
 }
 
@@ -161,7 +161,7 @@ export class FileCheck {
     yield* this.#readSnapshot()
   }
 
-  /** Reports a segment whose whole frames end before the frame `until`. */
+  /** Reports a segment whose intact frames end before the frame `until`. */
   #requireFrames(number: number, { next, position }: Frames, until: number): void {
     if (next === until) return
     this.#found(corrupt(this.#disk.path, segmentName(number), position, `frame ${next} is damaged`))

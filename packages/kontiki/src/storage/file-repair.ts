@@ -47,7 +47,7 @@ export class FileRepair {
 
   /**
    * Checks a part of the files, and repairs what needs no help. Returns the new problems, and what
-   * is still needed: null if all files are whole. Throws if the disk fails.
+   * is still needed: null if all files are intact. Throws if the disk fails.
    */
   step(): { readonly problems: readonly string[]; readonly needs: RepairNeeds | null } {
     const { space } = this.#log

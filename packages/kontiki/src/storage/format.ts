@@ -120,7 +120,7 @@ function putMark(
 
 const kindCodes: readonly MarkKind[] = ['frame', 'seal', 'continued']
 
-/** Returns the mark of this segment at `position`, or null if there is no whole one. */
+/** Returns the mark of this segment at `position`, or null if there is no intact one. */
 export function readMark(
   bytes: Uint8Array,
   view: DataView,

@@ -147,19 +147,19 @@ export function isUnused(disk: Disk): boolean {
 }
 
 function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): SegmentedLog {
-  if (options.boundsTerms !== true) return openWhole(disk, options, segmentBytes, null)
+  if (options.boundsTerms !== true) return openIntact(disk, options, segmentBytes, null)
   const { checksum } = options
   const logId = knownLogId(disk, options)
   const known = logId === null ? null : readTermBound(disk, logId, checksum)
-  if (logId === null || known === null) return openWhole(disk, options, segmentBytes, noBound)
+  if (logId === null || known === null) return openIntact(disk, options, segmentBytes, noBound)
   const withNewLog = (given: TermBound): SegmentedLog => {
     const header = firstHeader(options, logId, segmentBytes)
     const begun = replaceLog(disk, header, given, checksum)
-    return openWhole(disk, options, segmentBytes, begun)
+    return openIntact(disk, options, segmentBytes, begun)
   }
   if (known.isClearing) return withNewLog(known)
   try {
-    return openWhole(disk, options, segmentBytes, known)
+    return openIntact(disk, options, segmentBytes, known)
   } catch (error) {
     if (!isLogDamage(error)) throw error
     if (options.rebuild !== true) throw withRemedy(error)
@@ -186,7 +186,7 @@ export function knownLogId(
 const noBound: TermBound = { below: 0, rebuildTerm: 0, isClearing: false }
 
 /** Opens the log, or throws if it is damaged. `bound` is null if the log has no `terms.json`. */
-function openWhole(
+function openIntact(
   disk: Disk,
   options: SegmentedLogOptions,
   segmentBytes: number,

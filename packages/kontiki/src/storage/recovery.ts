@@ -1,6 +1,6 @@
 /**
- * Reads the log back at a start. Frames are replayed in order. What follows the last whole frame is
- * either a write that a crash interrupted, or damage. The rule: a frame is written only when the
+ * Reads the log back at a start. Frames are replayed in order. What follows the last intact frame
+ * is either a write that a crash interrupted, or damage. The rule: a frame is written only when the
  * one before it is durable, so a broken frame may be cut only if nothing that was written later
  * proves that it had been durable. This file changes nothing on disk, but returns the repairs. The
  * decision table is in docs/internals/storage-format.md.
@@ -142,7 +142,7 @@ class Replay {
   hasFrames = false
   removedThrough: LogIndex = 0
   /**
-   * In the last segment: the end of the last whole frame, and its beginning (0 if there is none).
+   * In the last segment: the end of the last intact frame, and its beginning (0 if there is none).
    */
   position: number = sectorBytes
   lastFrameAt = 0
@@ -157,9 +157,9 @@ class Replay {
   beginIn(segment: Segment): void {
     const { bytes, view, header } = segment
     const mark = readMark(bytes, view, sectorBytes, header.salt, this.#checksum)
-    const isWhole =
+    const isIntact =
       mark?.kind === 'frame' && contentHolds(bytes, sectorBytes, mark, header.salt, this.#checksum)
-    if (!isWhole) {
+    if (!isIntact) {
       const what = 'the first frame is damaged, yet earlier segments were removed for it'
       throw corrupt(this.#path, segment.name, sectorBytes, what)
     }
@@ -189,7 +189,7 @@ class Replay {
     this.entries.shorten()
   }
 
-  /** Returns the length of the next frame if it stands whole at `position`, otherwise null. */
+  /** Returns the length of the next frame if it is intact at `position`, otherwise null. */
   #frameAt({ bytes, view, header }: Segment, position: number): number | null {
     const mark = readMark(bytes, view, position, header.salt, this.#checksum)
     if (mark === null || mark.kind !== 'frame' || mark.sequence !== this.sequence) return null
@@ -273,7 +273,7 @@ class Replay {
 }
 
 /*
- * The tail is what follows the last whole frame: nothing, a seal, or the rest of an interrupted
+ * The tail is what follows the last intact frame: nothing, a seal, or the rest of an interrupted
  * write. Anything else stops the server. A mark that was written later proves that the broken frame
  * had been durable, so the frame is damaged, not unfinished. Any of the sectors of an unfinished
  * frame may be on disk, whole or in part, over zeros or over the seal.
@@ -291,7 +291,7 @@ interface Tail {
   readonly nextCutTo: number
 }
 
-/** The end of the whole frames, and the sequence number of the frame that is missing there. */
+/** The end of the intact frames, and the sequence number of the frame that is missing there. */
 interface Break {
   readonly path: string
   readonly segment: Segment
@@ -300,7 +300,7 @@ interface Break {
   readonly checksum: Checksum
 }
 
-/** Examines what follows `position`, where frame `sequence` does not stand whole. */
+/** Examines what follows `position`, where frame `sequence` is not intact. */
 function examineTail(
   path: string,
   segment: Segment,
@@ -449,10 +449,10 @@ function planRepairs(
 function repairEnd(segment: Segment, end: LogEnd, checksum: Checksum): Repair[] {
   const { position, sequence, lastFrameAt, tail } = end
   const { name, header } = segment
-  const whole = tail.sealed ? position + sectorBytes : position
-  const zeros = new Uint8Array(Math.max(0, tail.cutTo - whole))
+  const intactEnd = tail.sealed ? position + sectorBytes : position
+  const zeros = new Uint8Array(Math.max(0, tail.cutTo - intactEnd))
   if (tail.sealed || lastFrameAt === 0) {
-    return zeros.length === 0 ? [] : [{ name, position: whole, bytes: zeros }]
+    return zeros.length === 0 ? [] : [{ name, position: intactEnd, bytes: zeros }]
   }
   assert(position + sectorBytes <= header.size, 'a segment keeps a sector for its seal')
   const bytes = new Uint8Array(position - lastFrameAt + zeros.length)

@@ -1,5 +1,5 @@
 /**
- * Reads every whole frame of a damaged log, also those after the damage, for `kontiki recover`. A
+ * Reads every intact frame of a damaged log, also those after the damage, for `kontiki recover`. A
  * server never uses the result: a lost frame may have held a vote or a truncation.
  */
 import type { Checksum } from '../base/crc32.ts'
@@ -18,7 +18,7 @@ import {
   sectorBytes,
   viewOf,
 } from './format.ts'
-import { type LogId, segmentName, segmentNumbers, wholeHeader } from './segments.ts'
+import { intactHeader, type LogId, segmentName, segmentNumbers } from './segments.ts'
 
 export interface SalvagedEntry {
   readonly entry: Entry
@@ -42,7 +42,7 @@ export function salvageLog(disk: ReadableDisk, logId: LogId, checksum: Checksum)
   const terms = new Map<LogIndex, Term>()
   let [currentTerm, sequence, isSealed] = [0, 0, false]
   for (const number of segmentNumbers(disk.list())) {
-    for (const [mark, records] of wholeFrames(disk, number, logId, checksum)) {
+    for (const [mark, records] of intactFrames(disk, number, logId, checksum)) {
       if (mark.sequence !== sequence) terms.clear()
       sequence = mark.sequence + (mark.kind === 'frame' ? 1 : 0)
       isSealed = mark.kind === 'seal'
@@ -67,7 +67,7 @@ export function salvageLog(disk: ReadableDisk, logId: LogId, checksum: Checksum)
 }
 
 /** Returns the frames and seals of a segment whose checksums are right. */
-function* wholeFrames(
+function* intactFrames(
   disk: ReadableDisk,
   number: number,
   logId: LogId,
@@ -81,7 +81,7 @@ function* wholeFrames(
     throw error
   }
   const view = viewOf(bytes)
-  const header = wholeHeader(bytes, checksum)
+  const header = intactHeader(bytes, checksum)
   if (header !== null && header.logId !== logId) return
   const salt = header?.salt ?? commonSalt(bytes)
   for (let at = sectorBytes; at < bytes.length; ) {

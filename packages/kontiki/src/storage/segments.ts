@@ -112,7 +112,7 @@ export function checkSegment(
   const name = segmentName(number)
   const view = viewOf(bytes)
   if (bytes.length < sectorBytes) throw corrupt(path, name, 0, 'the file is cut short')
-  const header = wholeHeader(bytes, checksum)
+  const header = intactHeader(bytes, checksum)
   if (header === null) throw corrupt(path, name, 0, 'the header is damaged')
   requireFormat(path, name, view.getUint32(8, true))
   if (header.number !== number) {
@@ -129,7 +129,7 @@ export function checkSegment(
 }
 
 /** Returns the header of a segment; null if it is damaged. */
-export function wholeHeader(bytes: Uint8Array, checksum: Checksum): SegmentHeader | null {
+export function intactHeader(bytes: Uint8Array, checksum: Checksum): SegmentHeader | null {
   if (bytes.length < sectorBytes || magic.some((byte, i) => bytes[i] !== byte)) return null
   const view = viewOf(bytes)
   const sum = checksum(bytes.subarray(0, sectorBytes - 4), 0)

@@ -64,7 +64,7 @@ export function setSnapshotsAside(disk: Disk): void {
 }
 
 /** Returns the latest snapshot; null if there is none, or if it is damaged. */
-function wholeSnapshot(disk: ReadableDisk, logId: LogId, checksum: Checksum): Snapshot | null {
+function intactSnapshot(disk: ReadableDisk, logId: LogId, checksum: Checksum): Snapshot | null {
   try {
     return recoverSnapshot(disk, disk.list(), { logId, checksum, soon: () => {} }).snapshot
   } catch (error) {
@@ -79,7 +79,7 @@ function wholeSnapshot(disk: ReadableDisk, logId: LogId, checksum: Checksum): Sn
  * Otherwise it changes nothing, and returns false.
  */
 export function setNeedlessAside(disk: Disk, logId: LogId, checksum: Checksum): boolean {
-  const snapshot = wholeSnapshot(disk, logId, checksum)
+  const snapshot = intactSnapshot(disk, logId, checksum)
   const all = segmentNumbers(disk.list())
   for (let numbers = all; numbers.length > 0; ) {
     const broken = firstBroken(disk, numbers, logId, checksum, snapshot)
@@ -118,7 +118,7 @@ function endsIn(
   }
 }
 
-/** Returns the number of a damaged or missing segment; null if these segments are a whole log. */
+/** Returns the number of a damaged or missing segment; null if these segments are an intact log. */
 function firstBroken(
   disk: ReadableDisk,
   numbers: readonly number[],
@@ -159,7 +159,7 @@ export function giveUpLog(disk: Disk, logId: LogId, bound: TermBound, checksum: 
 }
 
 /**
- * Sets the log aside that was given up, and begins a new one. A whole snapshot stays, because it
+ * Sets the log aside that was given up, and begins a new one. An intact snapshot stays, because it
  * covers only committed entries. If a crash interrupts this, the next opening repeats it.
  */
 export function replaceLog(
@@ -168,7 +168,7 @@ export function replaceLog(
   bound: TermBound,
   checksum: Checksum,
 ): TermBound {
-  const snapshot = wholeSnapshot(disk, header.logId, checksum)
+  const snapshot = intactSnapshot(disk, header.logId, checksum)
   if (snapshot === null) setSnapshotsAside(disk)
   const frame = firstFrame(header, bound.rebuildTerm, snapshot, checksum)
   setAside(disk, segmentNumbers(disk.list()).map(segmentName))

@@ -10,7 +10,7 @@ import {
   clusterRecordName,
   decodeIdentity,
   identityName,
-  isWholeFile,
+  isIntactFile,
   startCountName,
   startRecordName,
   termBoundName,
@@ -61,7 +61,7 @@ export class SmallFiles implements Disk {
     this.#disk = disk
   }
 
-  /** Reads the files, and brings their copies up to date. Call it when they were found whole. */
+  /** Reads the files, and brings their copies up to date. Call it when they were found intact. */
   remember(): void {
     const names = this.list().filter((name) => smallNames.includes(name))
     for (const name of names) {
@@ -190,8 +190,8 @@ export function restoreFromCopy(disk: Disk, name: string): void {
  */
 export function mendSmallFiles(disk: Disk, checksum: Checksum): string[] {
   const names = disk.list()
-  const isWhole = (name: string): boolean =>
-    names.includes(name) && isWholeFile(disk, name, checksum)
+  const isIntact = (name: string): boolean =>
+    names.includes(name) && isIntactFile(disk, name, checksum)
   const problem = (name: string): string => {
     return `${disk.path}/${name} is ${names.includes(name) ? 'damaged' : 'missing'}`
   }
@@ -200,15 +200,15 @@ export function mendSmallFiles(disk: Disk, checksum: Checksum): string[] {
   const marks = [termBoundName, startCountName, startRecordName]
   const isUsed = segmentNumbers(names).length > 0 || marks.some((name) => names.includes(name))
   for (const name of isUsed ? [identityName, clusterRecordName] : []) {
-    if (isWhole(name) || !isWhole(copyNames.get(name) as string)) continue
+    if (isIntact(name) || !isIntact(copyNames.get(name) as string)) continue
     restoreFromCopy(disk, name)
     lines.push(`${problem(name)}; it was restored from its copy`)
   }
   // The start fails without an identity, and then changes nothing.
-  if (lines.length === 0 && !isWhole(identityName)) return lines
+  if (lines.length === 0 && !isIntact(identityName)) return lines
   // Either file continues the count. If the count goes back, the other servers report that.
   for (const name of [startCountName, startRecordName]) {
-    if (!names.includes(name) || isWhole(name)) continue
+    if (!names.includes(name) || isIntact(name)) continue
     disk.remove(name)
     lines.push(`${problem(name)}; it was written again`)
   }
@@ -222,7 +222,7 @@ export function storedName(disk: ReadableDisk, checksum: Checksum): string | nul
     return decodeIdentity(disk.path, disk.read(file), checksum).serverId
   }
   const copy = copyNames.get(identityName) as string
-  const hasCopy = names.includes(copy) && isWholeFile(disk, copy, checksum)
+  const hasCopy = names.includes(copy) && isIntactFile(disk, copy, checksum)
   if (!names.includes(identityName)) return hasCopy && names.length > 1 ? nameIn(copy) : null
   try {
     return nameIn(identityName)

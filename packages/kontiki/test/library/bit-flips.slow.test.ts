@@ -27,7 +27,7 @@ const settings = {
 }
 
 let cluster: Cluster
-let whole: string
+let intact: string
 
 beforeAll(async () => {
   cluster = await Cluster.start(3, settings)
@@ -38,7 +38,7 @@ beforeAll(async () => {
   const directory = join(cluster.directory, 'c')
   await waitFor('a snapshot', () => readdirSync(directory).some((name) => name.endsWith('.snap')))
   await cluster.close('c')
-  whole = await contentOf(directory)
+  intact = await contentOf(directory)
 })
 
 afterAll(() => cluster.end())
@@ -101,7 +101,7 @@ describe('a flipped bit', () => {
       flip(damaged, place)
       const where = `${place.name}, byte ${place.at}, bit ${place.bit}`
       try {
-        expect(await contentOf(damaged), where).toBe(whole)
+        expect(await contentOf(damaged), where).toBe(intact)
       } catch (error) {
         if (!(error instanceof StorageError)) throw error
         stopped += 1

@@ -86,7 +86,7 @@ test('diverged files are replaced after a crash that follows the fetch of the st
   expect(ledgers.replaced).toEqual(['c'])
 })
 
-/** Servers a and b have whole logs, and no files. */
+/** Servers a and b have intact logs, and no files. */
 async function withOnlyFilesOnC(damageC: (files: Map<string, SectorFile>) => void) {
   const ledgers = await Ledgers.start()
   for (const id of ['a', 'b', 'c']) ledgers.cluster.kill(id)
@@ -138,7 +138,7 @@ test('two running servers that lose their directories first write their logs aga
   expect(await hasRebuiltLog(ledgers)).toBe(false)
 })
 
-test('the only whole files spread, although their server has the shortest log', async () => {
+test('the only intact files spread, although their server has the shortest log', async () => {
   const ledgers = await Ledgers.start()
   await ledgers.cluster.close('c')
   await ledgers.add(2)
@@ -154,7 +154,7 @@ test('the only whole files spread, although their server has the shortest log', 
   expect(await hasRebuiltLog(ledgers)).toBe(false)
 })
 
-test('a server with a damaged log keeps its whole files', async () => {
+test('a server with a damaged log keeps its intact files', async () => {
   const ledgers = await Ledgers.start()
   await ledgers.add(2)
   await ledgers.cluster.close('c')

@@ -66,7 +66,7 @@ describe('a server whose log is damaged', () => {
     )
     const back = await cluster.open(id, all)
     const warnings = [back, leader].map(warningsOf)
-    await waitFor('it to be whole', () => {
+    await waitFor('it to be intact', () => {
       return back.status().commitIndex >= 200 && identityOf(back).repairs?.pending === null
     })
     await waitFor('its report', () => warnings[0]?.some((line) => line.startsWith('REPAIRED')))

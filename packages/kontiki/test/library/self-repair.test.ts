@@ -15,7 +15,7 @@ function errorOf(server: CounterServer): Promise<Error> {
   return new Promise((resolve) => server.on('error', resolve))
 }
 
-function whole(cluster: Cluster, server: CounterServer): Promise<boolean> {
+function intact(cluster: Cluster, server: CounterServer): Promise<boolean> {
   return cluster.waitFor('the repair', () => identityOf(server).repairs?.pending === null)
 }
 
@@ -47,7 +47,7 @@ test('an older copy in which the server was the only voter stops, and keeps no f
   await cluster.sleep(1000)
   const again = await cluster.open('a')
   expect(again.status().lastLogIndex).toBe(0)
-  await whole(cluster, again)
+  await intact(cluster, again)
   expect(await again.query(value)).toBe(11)
 })
 
@@ -113,7 +113,7 @@ test('an older copy still does not vote after all servers have restarted', async
   const [b, c] = [await cluster.open('b'), await cluster.open('c')]
   await expect(c.query(value, { timeoutMs: 10_000 })).rejects.toThrow()
   await cluster.open('a')
-  await whole(cluster, b)
+  await intact(cluster, b)
   expect(await b.query(value)).toBe(11)
 })
 
@@ -127,7 +127,7 @@ test('an older copy needs one repair, however often the original has started sin
   await cluster.close('b')
   cluster.diskOf('b').putBack(image)
   const b = await cluster.open('b')
-  await whole(cluster, b)
+  await intact(cluster, b)
   await cluster.sleep(5000)
   expect(identityOf(b).repairs).toMatchObject({ count: 1, pending: null })
 })

@@ -72,7 +72,7 @@ const states: Recovered[] = [emptyState]
 for (const batch of saves) states.push(stateAfter(states.at(-1) as Recovered, batch))
 const run: Run = { saves: saves.map((batch) => [batch]), states }
 const second = 'segment-0000000002.log'
-const whole: string = text(run.states.at(-1) as Run['states'][0])
+const intact: string = text(run.states.at(-1) as Run['states'][0])
 
 /** The directory after the run, closed normally, so that its last frame is sealed. */
 function closedDirectory(): Files {
@@ -120,8 +120,8 @@ describe('the directory to be damaged', () => {
       'segment-0000000002.log',
       'segment-0000000003.log',
     ])
-    expect(openDamaged(closed)).toEqual({ recovered: whole, error: null, notes: [] })
-    expect(openDamaged(unsealed)).toEqual({ recovered: whole, error: null, notes: [] })
+    expect(openDamaged(closed)).toEqual({ recovered: intact, error: null, notes: [] })
+    expect(openDamaged(unsealed)).toEqual({ recovered: intact, error: null, notes: [] })
   })
 })
 
@@ -163,7 +163,7 @@ describe('a flipped bit', () => {
         return misnamed(error)
       }
       harmless++
-      return recovered === whole ? null : recovered
+      return recovered === intact ? null : recovered
     })
     expect(problems).toEqual([])
     expect(harmless).toBeGreaterThanOrEqual(harmlessMin)
@@ -177,7 +177,7 @@ describe('a flipped bit', () => {
     let cut = 0
     const problems = flipEveryBit(unsealed, second, ({ recovered, error, notes }) => {
       if (error !== null) return misnamed(error)
-      if (recovered === whole) return null
+      if (recovered === intact) return null
       cut++
       return recovered === withoutLast && note.test(notes.join()) ? null : `${recovered} ${notes}`
     })
@@ -210,7 +210,7 @@ describe('a file', () => {
       'LOST',
       'harmless',
     ])
-    expect(outcomes[3]?.recovered).toBe(whole)
+    expect(outcomes[3]?.recovered).toBe(intact)
   })
 
   test('that is missing at the end is detected by the one before it', () => {
@@ -252,7 +252,7 @@ describe('a file', () => {
     for (const name of foreignFiles) files.set(name, new Uint8Array([1]))
     files.set('segment-0000000004.log.tmp', new Uint8Array([1]))
     const disk = diskWith(files)
-    expect(recoverText(disk)).toBe(whole)
+    expect(recoverText(disk)).toBe(intact)
     expect([...disk.contents().keys()].sort()).toEqual([...closed.keys(), ...foreignFiles].sort())
   })
 })
@@ -264,7 +264,7 @@ describe('a range of zeros', () => {
         const changed = bytes.slice()
         changed.fill(0, at, at + 512)
         const { recovered, error } = openDamaged(withFile(closed, name, changed))
-        if (error === null) expect(recovered).toBe(whole)
+        if (error === null) expect(recovered).toBe(intact)
         else expect(misnamed(error)).toBe(null)
       }
     }

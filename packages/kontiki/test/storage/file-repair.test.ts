@@ -34,7 +34,7 @@ function running(commandBytes = 100) {
 }
 
 describe('the background check', () => {
-  test('finds nothing in whole files', () => {
+  test('finds nothing in intact files', () => {
     const { repair, check } = running()
     expect(check()).toEqual([])
     expect(repair.step().needs).toBeNull()

@@ -17,7 +17,7 @@ export interface MergedLog {
   readonly entries: readonly Entry[]
   /** The directory that each range of them comes from. */
   readonly sources: readonly { readonly path: string; readonly range: Range }[]
-  /** The entries of which no directory has a whole copy. */
+  /** The entries of which no directory has an intact copy. */
   readonly lost: readonly Range[]
   /** Last entries of a term. No other entry has their index, but nothing links them to the next. */
   readonly assumed: readonly LogIndex[]

@@ -60,7 +60,7 @@ export function recoverCommand(): Command {
         'data directories that can still be read. First the command only shows what each of ' +
         'them holds, and what would be lost. With --confirm it copies the most complete one to ' +
         'a new directory, for a cluster with one voter. If logs are damaged, it takes each ' +
-        'entry from a directory with a whole copy. The old directories are not changed.',
+        'entry from a directory with an intact copy. The old directories are not changed.',
     )
     .argument('<dir...>', 'the remaining data directories; their servers must be stopped')
     .option('--into <dir>', 'the directory to create')
@@ -141,7 +141,7 @@ function lossLine({ merged, missing, losesNothing }: RecoveryPlan, end: string):
   if (losesNothing)
     return 'no committed entry is lost: every majority included one of the remaining servers'
   const lost = merged?.lost.map(describeRange).join(', ')
-  if (lost) return `LOST: all entries after ${end}, because there is no whole copy of ${lost}`
+  if (lost) return `LOST: all entries after ${end}, because there is no intact copy of ${lost}`
   const holders = merged === undefined ? missing.join(', ') : 'damaged or missing files'
   return `LOST: all entries that were committed after ${end}, if any; only ${holders} can have them`
 }

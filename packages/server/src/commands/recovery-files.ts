@@ -121,7 +121,7 @@ export function doubtsAbout(files: StoredFiles, all: readonly StoredFiles[]): Do
     const folder = join(path, machinesFolder, name)
     if (own === null) return []
     if (own === undefined) return doubt('unusable', `the files in ${folder} are missing`)
-    if (own.kind !== 'whole') return doubt(own.kind, own.problem)
+    if (own.kind !== 'intact') return doubt(own.kind, own.problem)
     const mark = needed.get(name)
     if (own.index < (mark?.index ?? 0)) {
       return doubt('unusable', `the database in ${folder} lacks entry ${mark?.index}`)
@@ -132,7 +132,7 @@ export function doubtsAbout(files: StoredFiles, all: readonly StoredFiles[]): Do
     }
     return all.flatMap((other) => {
       const check = other.machines.get(name)
-      if (check?.kind !== 'whole' || check.index !== own.index || check.sum === own.sum) return []
+      if (check?.kind !== 'intact' || check.index !== own.index || check.sum === own.sum) return []
       const pair = [path, other.path].sort().join(' and ')
       return doubt('different', `${pair} have different rows in the database ${name}`)
     })
@@ -141,7 +141,7 @@ export function doubtsAbout(files: StoredFiles, all: readonly StoredFiles[]): Do
 
 /** Returns why a server would refuse a database beside this log; null if the two match. */
 function mismatchOf(
-  { index, seed }: Extract<DatabaseCheck, { kind: 'whole' }>,
+  { index, seed }: Extract<DatabaseCheck, { kind: 'intact' }>,
   mark: Mark | undefined,
   { entries, lastIndex }: Log,
 ): string | null {

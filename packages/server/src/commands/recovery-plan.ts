@@ -151,7 +151,7 @@ function planFromParts(directories: readonly Directory[], weightOf: WeightOf): R
   // The files may contain the lost entries, and would not fit a log that ends before them.
   if (best.log.lastIndex === 0 || (merged.lost.length > 0 && base.machines.size > 0)) {
     const lost = merged.lost.map(describeRange).join(', ') || 'any entry'
-    throw new RecoveryError(`no directory has a whole copy of ${lost}; restore a backup`)
+    throw new RecoveryError(`no directory has an intact copy of ${lost}; restore a backup`)
   }
   const plan = planRecovery(survivors, best)
   const isCertain = merged.lost.length === 0 && merged.assumed.length === 0
@@ -250,13 +250,13 @@ export function planRecovery(
   requireMembers(best, survivors)
   const groups = groupsOf(best)
   const there = new Set(survivors.map(({ serverId }) => serverId))
-  const whole = survivors.filter(({ isDamaged }) => isDamaged !== true)
+  const intact = survivors.filter(({ isDamaged }) => isDamaged !== true)
   const withEnd = survivors.filter(({ lacksEnd }) => lacksEnd !== true)
   const among = (some: readonly Survivor[], group: readonly string[]): string[] => {
     return group.filter((id) => some.some(({ serverId }) => serverId === id))
   }
-  if (groups.every((group) => among(whole, group).length >= majorityOf(group.length))) {
-    const names = among(whole, groups[0] ?? []).join(', ')
+  if (groups.every((group) => among(intact, group).length >= majorityOf(group.length))) {
+    const names = among(intact, groups[0] ?? []).join(', ')
     const remedy = `start these servers${removalOf(unusableMembers(best.configuration))}`
     throw new NoRecoveryNeeded(`no recovery is needed, because ${names} are a majority; ${remedy}`)
   }

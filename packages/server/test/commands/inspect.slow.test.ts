@@ -191,14 +191,14 @@ describe('inspect with a running server', () => {
     const damages = { 'identity.json': null, 'cluster.json': null, 'starts.json': 'no record' }
     for (const [name, content] of Object.entries(damages)) {
       const path = join(store.workplace.folder, 'data-a', name)
-      const whole = readFileSync(path)
+      const intact = readFileSync(path)
       if (content === null) rmSync(path)
       else writeFileSync(path, content)
       const { status, stdout, stderr } = await store.run(['inspect', 'data-a'])
       expect([status, stderr]).toEqual([1, expect.stringContaining(name)])
       expect(stdout).not.toContain('checksums: correct')
       expect((await store.run(['recover', 'data-a'])).stderr).toContain(name)
-      writeFileSync(path, whole)
+      writeFileSync(path, intact)
     }
     expect((await store.run(['inspect', 'data-a'])).status).toBe(0)
   })

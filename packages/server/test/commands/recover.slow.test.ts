@@ -109,7 +109,7 @@ describe('without a confirmation', () => {
       [['n'], 'n has no list of voters'],
       [['.'], '. holds no log'],
       [['none'], 'cannot read none: ENOENT: no such file or directory'],
-      [['d'], 'no directory has a whole copy of any entry; restore a backup'],
+      [['d'], 'no directory has an intact copy of any entry; restore a backup'],
       [['a', '--confirm', 'yes', ...where], /^--confirm must be a-2@1-\w{6}; it is yes$/],
     ]
     for (const [args, complaint] of refusals) {
@@ -218,7 +218,7 @@ describe('a cluster that has lost its majority', () => {
   })
 })
 
-test('damaged directories give each entry that has a whole copy, or name the lost', async () => {
+test('damaged directories give each entry that has an intact copy, or name the lost', async () => {
   const entries = entriesOf('1:three', '1:x', '1:y', '1:z')
   // Sector 0 is the header, and each further sector has one entry.
   for (const [serverId, sectors] of Object.entries({ a: [2, 3], b: [0, 1, 3], c: [1, 2] })) {
@@ -236,7 +236,7 @@ test('damaged directories give each entry that has a whole copy, or name the los
     writeFileSync(segment, bytes)
   }
   expect((await recover('a', 'b')).stdout).toContain(
-    'LOST: all entries after entry 2 of term 1, because there is no whole copy of entry 3\n',
+    'LOST: all entries after entry 2 of term 1, because there is no intact copy of entry 3\n',
   )
   const plan = await recover('a', 'b', 'c')
   expect(plan.stdout).toContain(

@@ -15,7 +15,7 @@ import { repeat } from '../engine/runtime.ts'
 import { remembered } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
-import { findWholeCopies } from './whole-copies.ts'
+import { findIntactCopies } from './intact-copies.ts'
 import { Witnesses } from './witnesses.ts'
 
 /** Interval at which the leader lets the servers compare the next part of the content. */
@@ -43,7 +43,7 @@ export function keepComparing(
   file: DatabaseFile,
 ): Promise<void> {
   propose(calls, ['version', file.version], endless).catch(() => {})
-  findWholeCopies(calls, server, file)
+  findIntactCopies(calls, server, file)
   file.witnessed = (chunks) => new Witnesses(calls, server, file).approve(chunks)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`

@@ -81,7 +81,7 @@ export class DatabaseFile implements DiskState {
   confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
   /** Receives each command that this copy has executed. */
   onApplied: (entry: DiskBatch['commands'][number], health: FileHealth) => void = () => {}
-  /** Whether another voter has a whole file. If not, the whole pages of this one are served. */
+  /** Whether another voter has an intact file. If not, the intact pages of this one are served. */
   isReplaceable: () => boolean = () => false
   /** Passes on a copy for another member. Throws if a third member has other rows. */
   witnessed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks

@@ -8,7 +8,9 @@ import { remembered } from '../engine/sql-text.ts'
 import { decode, encode, errorCodeOf } from '../engine/values.ts'
 import type { HelperPool } from './helper-pool.ts'
 
-/** A wrong index fails each query in a file with whole pages. The checks then pause for so long. */
+/**
+ * A wrong index fails each query in a file with intact pages. The checks then pause for so long.
+ */
 const pauseMs = 60_000
 
 export class FileHealth {
@@ -62,7 +64,7 @@ export class FileHealth {
     }
   }
 
-  /** Rejects unless the pages are whole. */
+  /** Rejects unless the pages are intact. */
   async checkPages(signal?: AbortSignal): Promise<void> {
     const problem = await this.#helpers.run(['checkPages'], signal)
     if (problem === null) return

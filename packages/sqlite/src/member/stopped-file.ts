@@ -13,7 +13,7 @@ import { Jobs } from './jobs.ts'
 export type DatabaseCheck =
   /** `index` and `seed` identify the file's last entry, and `sum` is the checksum of its rows. */
   | {
-      readonly kind: 'whole'
+      readonly kind: 'intact'
       readonly index: number
       readonly seed: Uint8Array
       readonly sum: string
@@ -46,7 +46,7 @@ export function checkStoppedFile(folder: string): DatabaseCheck | null {
     const problem = new Jobs(engine).checkPages()
     if (problem !== null) return { kind: 'damaged', problem: problem.split(temporary).join(folder) }
     engine.connection.revise(true)
-    return { kind: 'whole', index, seed, sum: checksumOf(engine.connection).toString('hex') }
+    return { kind: 'intact', index, seed, sum: checksumOf(engine.connection).toString('hex') }
   } catch (error) {
     if (isOutOfSpace(error)) {
       const { size } = statSync(join(folder, name))

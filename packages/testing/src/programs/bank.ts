@@ -91,8 +91,8 @@ export class Bank implements Workload {
       .filter(({ databaseDamagedUntil }) => databaseDamagedUntil >= calledAtMs)
       .map(({ id }) => id)
     const groups = /different contents: (.*)/.exec(`${error}`)?.[1]?.split('; ') ?? []
-    const whole = groups.filter((ids) => ids.split(', ').some((id) => !damaged.includes(id)))
-    if (whole.length === 1) return
+    const intact = groups.filter((ids) => ids.split(', ').some((id) => !damaged.includes(id)))
+    if (intact.length === 1) return
     // The error of another member's query has only the text of its cause.
     const isOfDamage = isDamage(error) || /deleted or emptied/.test(`${error}`)
     if (damaged.length === 0 || !isOfDamage) ignoreOutage(error)

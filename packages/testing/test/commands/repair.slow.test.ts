@@ -64,19 +64,19 @@ class Member {
     return () => join(this.directory, logFiles[file]?.(names()) ?? file)
   }
 
-  /** Waits until the files are whole, and the server follows a leader and may vote. */
-  async whole(after: string): Promise<void> {
-    const isWhole = async (): Promise<boolean> => {
+  /** Waits until the files are intact, and the server follows a leader and may vote. */
+  async intact(after: string): Promise<void> {
+    const isIntact = async (): Promise<boolean> => {
       const status = await this.status()
       const isWaiting = status?.cluster?.waiting ?? status?.cluster?.repairs?.pending
-      return status?.leaderId != null && isWaiting == null && this.#hasWholeFiles()
+      return status?.leaderId != null && isWaiting == null && this.#hasIntactFiles()
     }
-    await waitFor(`${this.id} is whole after ${after}`, isWhole, 60_000)
+    await waitFor(`${this.id} is intact after ${after}`, isIntact, 60_000)
   }
 
   readonly #read = (name: string) => [name, readFileSync(join(this.directory, name))] as const
 
-  #hasWholeFiles(): boolean {
+  #hasIntactFiles(): boolean {
     try {
       const { segments, ...parts } = inspectDirectory(new ReadOnlyDisk(this.directory), crc32)
       const names = readdirSync(this.directory)
@@ -103,10 +103,10 @@ function* cases(): Generator<[string, Damage]> {
 async function damageWhileRunning(member: Member): Promise<void> {
   for (const [file, how] of cases()) {
     damageFile((await member.find(file))(), how, 0.5)
-    await member.whole(`its ${file} was ${how} while it ran`)
+    await member.intact(`its ${file} was ${how} while it ran`)
   }
   rmSync(member.directory, { recursive: true, maxRetries: 5 })
-  await member.whole('its directory was deleted')
+  await member.intact('its directory was deleted')
 }
 
 async function damageWhileStopped(cluster: StoreProcesses, member: Member): Promise<void> {
@@ -115,7 +115,7 @@ async function damageWhileStopped(cluster: StoreProcesses, member: Member): Prom
     await cluster.stop(member.id, 'SIGKILL')
     damageFile(pathOf(), how, 0.5)
     await cluster.start(member.id, { flags })
-    await member.whole(`its ${file} was ${how} while it was stopped`)
+    await member.intact(`its ${file} was ${how} while it was stopped`)
   }
 }
 
@@ -131,7 +131,7 @@ test('a member repairs each of its files, and no acknowledged write is lost', as
     )
   })
   const [b, c] = [new Member(cluster, 'b'), new Member(cluster, 'c')]
-  await Promise.all([b.whole('the start'), c.whole('the start')])
+  await Promise.all([b.intact('the start'), c.intact('the start')])
 
   let written = 1
   let isWriting = true

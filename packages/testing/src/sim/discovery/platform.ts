@@ -43,7 +43,7 @@ export class Platform implements Deployment {
   sizeMax = 0
   readonly #world: HostWorld
   readonly #random: Random
-  /** The only instance whose files may be damaged. No disk is destroyed until it is whole. */
+  /** The only instance whose files may be damaged. No disk is destroyed until it is intact. */
   #frail: WorldServer | null = null
   #lastHost = 0
   #destroyedAt = Number.NEGATIVE_INFINITY
@@ -188,7 +188,7 @@ export class Platform implements Deployment {
     this.restart(server)
   }
 
-  /** Forgets the frail instance once it is whole. Returns whether it may still lack data. */
+  /** Forgets the frail instance once it is intact. Returns whether it may still lack data. */
   #isRepairing(): boolean {
     const server = this.#frail
     if (server?.isDamaged) {

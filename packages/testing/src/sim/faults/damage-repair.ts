@@ -117,7 +117,7 @@ export class SelfRepair implements Workload {
     for (const server of this.#world.deployment.members) {
       if (server.isOutdated) return `${server.id} still runs with an older copy`
       const problem = damageOf(server)
-      if (problem !== null) return `${server.id} is not whole: ${problem}`
+      if (problem !== null) return `${server.id} is not intact: ${problem}`
     }
     return null
   }
@@ -231,7 +231,7 @@ export class SelfRepair implements Workload {
     )
     const majority = voters.slice(0, Math.ceil(voters.length / 2))
     for (const server of majority) server.crash('kill')
-    const whole = majority.map(({ disk }) => disk.copy())
+    const intact = majority.map(({ disk }) => disk.copy())
     for (const server of majority) this.#breakLog(server)
     const broken = majority.map(({ disk }) => disk.copy())
     for (const server of majority) server.start()
@@ -243,10 +243,10 @@ export class SelfRepair implements Workload {
         return file !== undefined && bytesEqual(file.read(), bytes)
       })
       if (!isKept || !waiting.includes('kontiki recover')) {
-        world.fail('durable data is kept', `${server.id} is rebuilt, though no majority is whole`)
+        world.fail('durable data is kept', `${server.id} is rebuilt, though no majority is intact`)
       }
       server.crash('kill')
-      server.disk.putBack(whole[at] ?? new Map())
+      server.disk.putBack(intact[at] ?? new Map())
     }
     world.marks.hit('damaged majority changed nothing')
     if (!world.isOver) for (const server of majority) server.start()

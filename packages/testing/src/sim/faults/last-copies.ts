@@ -1,5 +1,5 @@
 /**
- * Situations in which few whole copies are left, so that one wrong repair would lose data. They
+ * Situations in which few intact copies are left, so that one wrong repair would lose data. They
  * follow the recovery, because random faults beside them could destroy the last copy themselves.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -91,7 +91,7 @@ export class LastCopies implements Workload {
   /** A leader's flaw is copied to a follower, and shows later. The third voter is right. */
   *#spreadFlaw(ledger: Ledger, voters: readonly WorldServer[]): Script {
     const world = this.#world
-    const [source, copy, whole] = voters as [WorldServer, WorldServer, WorldServer]
+    const [source, copy, intact] = voters as [WorldServer, WorldServer, WorldServer]
     const client = world.createClient('d4', { timeoutMs: 20_000 })
     function* addLines(): Script {
       for (let count = 0; count < 5; count++) {
@@ -100,24 +100,24 @@ export class LastCopies implements Workload {
       }
     }
     // A process replaces its files only once.
-    whole.crash('kill')
-    whole.start()
+    intact.crash('kill')
+    intact.start()
     yield* this.#makeLeader(source)
     yield* world.waitForRecovery('a restart')
     world.tell(`the ledger of ${source.id} gets a flaw`)
     ledger.filesOf(source).flaw = 'hidden'
     yield* this.#loseLedgers(ledger, [copy])
     yield* world.waitForRecovery('the loss of a ledger')
-    yield* this.#makeLeader(whole)
+    yield* this.#makeLeader(intact)
     yield* addLines()
-    if (ledger.filesOf(whole).flaw !== null) return
+    if (ledger.filesOf(intact).flaw !== null) return
     if ([source, copy].some((server) => ledger.filesOf(server).flaw === null)) return
     world.tell(`the flaw shows on ${source.id} and ${copy.id}`)
     for (const server of [source, copy]) ledger.filesOf(server).flaw = 'showing'
     yield* addLines()
-    // A wrong repair must have the time to discard the whole ledger.
+    // A wrong repair must have the time to discard the intact ledger.
     yield* world.waitUntil(
-      () => whole.running?.host.member.status().cluster?.repairs?.pending ?? null,
+      () => intact.running?.host.member.status().cluster?.repairs?.pending ?? null,
     )
     yield* this.#loseLedgers(ledger, [source, copy])
   }

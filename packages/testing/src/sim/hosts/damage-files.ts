@@ -91,7 +91,7 @@ export function damageOf({ isDamaged, running, disk }: WorldServer): string | nu
   return running?.host.member.status().cluster?.repairs?.pending ?? damageOn(disk)
 }
 
-/** Describes the first damaged or missing file of a directory; null if all are whole. */
+/** Describes the first damaged or missing file of a directory; null if all are intact. */
 function damageOn(disk: SimDisk): string | null {
   const { segments: _, ...parts } = inspectDisk(disk)
   const problem = Object.values(parts).find((part) => part.problem !== null)?.problem

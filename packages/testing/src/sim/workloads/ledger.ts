@@ -198,13 +198,13 @@ export class Ledger implements Workload {
   #requireOtherCopy(server: WorldServer): void {
     // The files of a former member lack the later entries, and no repair can use them.
     const voters = this.#world.checkers?.committedConfiguration().voters ?? []
-    const whole = this.#world.servers
+    const intact = this.#world.servers
       .filter(({ id }) => voters.includes(id))
       .map((voter) => this.filesOf(voter))
       .filter(({ flaw, lines }) => flaw === null && lines.length > 0)
     const hasFlawed = this.#folders.some(({ own }) => own.flaw !== null)
-    if (!hasFlawed || whole.length !== 1 || whole[0] !== this.filesOf(server)) return
-    this.#world.fail('last whole copy is kept', `${server.id} discards the last whole ledger`)
+    if (!hasFlawed || intact.length !== 1 || intact[0] !== this.filesOf(server)) return
+    this.#world.fail('last whole copy is kept', `${server.id} discards the last intact ledger`)
   }
 
   #added(server: WorldServer, files: LedgerFiles, serial: number, version: number): void {

@@ -1,6 +1,6 @@
 /**
- * A member with damaged pages gives up its file only if another voter has a whole one. The member
- * asks with a command `report` that has no sum. The others check their pages, and each whole one
+ * A member with damaged pages gives up its file only if another voter has an intact one. The member
+ * asks with a command `report` that has no sum. The others check their pages, and each intact one
  * reports the index of that question. Reports are read from the log, as their table may be damaged.
  */
 import type { DiskCalls, DiskMember } from 'kontiki'
@@ -13,7 +13,7 @@ const run = 'pages'
 const prefix = encode(['report', run, null, null, null]).subarray(0, -3)
 const askEveryMs = 5000
 
-export function findWholeCopies(
+export function findIntactCopies(
   calls: DiskCalls,
   server: DiskMember['server'],
   file: DatabaseFile,
@@ -23,14 +23,14 @@ export function findWholeCopies(
   let askAt = Number.NEGATIVE_INFINITY
   /** The first question since the damage was found. Answers to earlier ones may be outdated. */
   let askedIndex = Number.POSITIVE_INFINITY
-  const whole = new Set<string>()
+  const intact = new Set<string>()
   let isChecking = false
   const checked = (): void => {
     isChecking = false
   }
   file.isReplaceable = () => {
     const others = server.status().voters.filter((id) => id !== server.id)
-    if (others.some((id) => whole.has(id))) return true
+    if (others.some((id) => intact.has(id))) return true
     if (others.length > 0 && file.runtime.now() >= askAt) {
       askAt = file.runtime.now() + askEveryMs
       report('').catch(() => {})
@@ -43,7 +43,7 @@ export function findWholeCopies(
     const [, , member, sum] = found
     if (health.damage !== null) {
       if (sum === '') askedIndex = Math.min(askedIndex, index)
-      else if (Number(sum) >= askedIndex) whole.add(member)
+      else if (Number(sum) >= askedIndex) intact.add(member)
     } else if (sum === '' && !isChecking) {
       isChecking = true
       health
