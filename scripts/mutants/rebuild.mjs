@@ -26,7 +26,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'rebuilt-in-its-old-terms',
-    file: 'packages/kontiki/src/storage/set-aside.ts',
+    file: 'packages/kontiki/src/storage/quarantine.ts',
     replace: 'Math.max(before?.below ?? 0, termMin)',
     by: 'Math.max(1, (before?.rebuildTerm ?? termMin) + 1)',
     bug: 'nothing keeps a server whose votes are lost from the terms in which it gave them',
@@ -74,7 +74,7 @@ export const mutantsOfRebuild = [
   },
   {
     name: 'old-log-outlives-its-end',
-    file: 'packages/kontiki/src/storage/set-aside.ts',
+    file: 'packages/kontiki/src/storage/quarantine.ts',
     replace: '  const begun = { ...bound, isClearing: false }\n',
     by: '  const begun = { ...bound, isClearing: true }\n',
     bug: 'a log that was rebuilt once is discarded again at each start, with its new entries',

@@ -19,7 +19,7 @@ export const mutantsOfRepair = [
     file: 'packages/kontiki/src/member/leader-probe.ts',
     replace: '    if (term > this.#term) [',
     by: '    if (term > 0) return term\n    if (term > this.#term) [',
-    bug: 'a damaged majority sets its files aside for a leader that is about to step down',
+    bug: 'a damaged majority quarantines its files for a leader that is about to step down',
     overrides: members,
   },
   {
@@ -63,11 +63,11 @@ export const mutantsOfRepair = [
     overrides: { onDisk: true, faults: ['cutFiles', 'bitFlips', 'lostFiles'] },
   },
   {
-    name: 'needed-segment-set-aside',
-    file: 'packages/kontiki/src/storage/set-aside.ts',
+    name: 'needed-segment-quarantined',
+    file: 'packages/kontiki/src/storage/quarantine.ts',
     replace: '    if (broken === null) {',
     by: '    if (broken === null || numbers.length === 1) {',
-    bug: 'a start sets damaged segments aside, although no other file holds their entries',
+    bug: 'a start quarantines damaged segments, although no other file holds their entries',
     overrides: members,
   },
   {
@@ -104,7 +104,7 @@ export const mutantsOfRepair = [
   },
   {
     name: 'rebuild-ignores-its-bound',
-    file: 'packages/kontiki/src/storage/set-aside.ts',
+    file: 'packages/kontiki/src/storage/quarantine.ts',
     replace: 'Math.max(before?.below ?? 0, termMin)',
     by: 'termMin || (before?.below ?? 0)',
     bug: 'a rebuild ignores terms.json, and reuses terms of which the leader has not heard',
@@ -135,12 +135,12 @@ export const mutantsOfRepair = [
     tests: ['packages/kontiki/test/raft/slow-link.test.ts'],
   },
   {
-    name: 'set-aside-not-synced',
+    name: 'quarantine-not-synced',
     file: 'packages/kontiki/src/disk/node-disk.ts',
     replace: 'to)),\n    )\n    syncDirectory(this.#system, this.#directory)\n',
     by: 'to)),\n    )\n',
-    bug: 'after a power failure, files that were set aside return beside the new log',
-    tests: ['packages/kontiki/test/disk/set-aside.test.ts'],
+    bug: 'after a power failure, quarantined files return beside the new log',
+    tests: ['packages/kontiki/test/disk/quarantine.test.ts'],
   },
   {
     name: 'copy-is-a-second-witness',

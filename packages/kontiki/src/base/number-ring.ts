@@ -15,7 +15,7 @@ const sizeMax = 4096
 export class NumberRing<Value> {
   #numbers: number[] = new Array<number>(sizeFirst).fill(-1)
   #values: (Value | null)[] = new Array<Value | null>(sizeFirst).fill(null)
-  #aside: Map<number, Value> | null = null
+  #overflow: Map<number, Value> | null = null
   #count = 0
 
   /** The size of the ring. It shrinks when few entries are left. */
@@ -31,7 +31,7 @@ export class NumberRing<Value> {
   get(number: number): Value | null {
     const place = number & (this.#numbers.length - 1)
     if (this.#numbers[place] === number) return this.#values[place] as Value | null
-    return this.#aside?.get(number) ?? null
+    return this.#overflow?.get(number) ?? null
   }
 
   /** Adds an entry. The key is an integer from 0, and must not exist yet. */
@@ -46,8 +46,8 @@ export class NumberRing<Value> {
         return
       }
       if (this.#numbers.length >= sizeMax) {
-        this.#aside ??= new Map()
-        this.#aside.set(number, value)
+        this.#overflow ??= new Map()
+        this.#overflow.set(number, value)
         return
       }
       this.#resize(2 * this.#numbers.length)
@@ -60,7 +60,7 @@ export class NumberRing<Value> {
     if (this.#numbers[place] === number) {
       this.#numbers[place] = -1
       this.#values[place] = null
-    } else if (this.#aside?.delete(number) !== true) return false
+    } else if (this.#overflow?.delete(number) !== true) return false
     this.#count -= 1
     const size = this.#numbers.length
     if (size > sizeFirst && this.#count === size >> 4) this.#resize(size >> 2)
@@ -69,7 +69,7 @@ export class NumberRing<Value> {
 
   /** Returns all entries in a new array, in no particular order. */
   entries(): [number, Value][] {
-    const entries: [number, Value][] = [...(this.#aside ?? [])]
+    const entries: [number, Value][] = [...(this.#overflow ?? [])]
     for (const [at, value] of this.#values.entries()) {
       if (value !== null) entries.push([this.#numbers[at] as number, value])
     }

@@ -61,15 +61,15 @@ export async function listenIn(
   } finally {
     directory.close()
   }
-  const aside = join(path, `${name}.new`)
+  const temporary = join(path, `${name}.new`)
   try {
-    fs.chmodSync(aside, process.platform === 'darwin' ? ownerWrites : fileMode)
+    fs.chmodSync(temporary, process.platform === 'darwin' ? ownerWrites : fileMode)
   } catch {
     // The shared folders of a Mac can hold a socket, but cannot change its mode.
   }
   const allows = (at: string, rights: number): boolean => (fs.statSync(at).mode & rights) !== 0
-  isPrivate = !allows(aside, othersWrite) || !allows(path, othersEnter)
-  fs.renameSync(aside, join(path, name))
+  isPrivate = !allows(temporary, othersWrite) || !allows(path, othersEnter)
+  fs.renameSync(temporary, join(path, name))
   return server
 }
 

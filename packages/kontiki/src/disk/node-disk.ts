@@ -10,11 +10,11 @@ import { dirname, join, resolve } from 'node:path'
 import { platform } from 'node:process'
 import { isError } from '../base/realms.ts'
 import {
-  type AsideFile,
   type Disk,
   type DiskFile,
   type ReadableDisk,
   type ReadFile,
+  type TemporaryFile,
   temporarySuffix,
 } from '../ports/index.ts'
 import { changeName, sharedSystem, syncDirectory, syncPath } from './durable-names.ts'
@@ -23,9 +23,9 @@ import {
   type Durability,
   type FileSystem,
   fileMode,
-  NodeAsideFile,
   NodeFile,
   NodeReadFile,
+  NodeTemporaryFile,
   removeQuietly,
   writeAll,
   writeAllSync,
@@ -122,9 +122,9 @@ export class NodeDisk implements Disk {
 
   create(name: string, head: Uint8Array, size: number): void {
     const system = this.#system
-    const aside = join(this.#directory, name + temporarySuffix)
+    const temporary = join(this.#directory, name + temporarySuffix)
     try {
-      const descriptor = system.openSync(aside, 'w', fileMode)
+      const descriptor = system.openSync(temporary, 'w', fileMode)
       try {
         for (const { bytes, position } of pieces(head, size)) {
           writeAllSync(system, descriptor, [bytes], position)
@@ -133,9 +133,9 @@ export class NodeDisk implements Disk {
       } finally {
         system.closeSync(descriptor)
       }
-      changeName(() => system.renameSync(aside, join(this.#directory, name)))
+      changeName(() => system.renameSync(temporary, join(this.#directory, name)))
     } catch (error) {
-      removeQuietly(this.#system, aside)
+      removeQuietly(this.#system, temporary)
       throw error
     }
     syncDirectory(system, this.#directory)
@@ -148,7 +148,7 @@ export class NodeDisk implements Disk {
     done: (error: Error | null, file: DiskFile | null) => void,
     mayBeSparse: boolean = false,
   ): void {
-    this.#createAside(name, head, size, mayBeSparse).then(
+    this.#createAndRename(name, head, size, mayBeSparse).then(
       (file) => done(null, file),
       (error: Error) => done(error, null),
     )
@@ -185,9 +185,9 @@ export class NodeDisk implements Disk {
     )
   }
 
-  createAside(aside: string): AsideFile {
-    const path = join(this.#directory, aside)
-    return new NodeAsideFile(
+  createTemporary(temporary: string): TemporaryFile {
+    const path = join(this.#directory, temporary)
+    return new NodeTemporaryFile(
       this.#system,
       path,
       (name) => join(this.#directory, name),
@@ -203,7 +203,7 @@ export class NodeDisk implements Disk {
     return syncPath(this.#directory, change, this.#system)
   }
 
-  async #createAside(
+  async #createAndRename(
     name: string,
     head: Uint8Array,
     size: number,
@@ -211,9 +211,11 @@ export class NodeDisk implements Disk {
   ): Promise<DiskFile> {
     const isSparse = mayBeSparse && (await freeBytesOf(this.#directory)) > size + ampleBytes
     const system = this.#system
-    const aside = join(this.#directory, name + temporarySuffix)
+    const temporary = join(this.#directory, name + temporarySuffix)
     try {
-      const descriptor = await promised<number>((done) => system.open(aside, 'w', fileMode, done))
+      const descriptor = await promised<number>((done) =>
+        system.open(temporary, 'w', fileMode, done),
+      )
       try {
         for (const { bytes, position } of pieces(head, size, isSparse)) {
           await promised((done) => writeAll(system, descriptor, [bytes], position, done))
@@ -222,9 +224,9 @@ export class NodeDisk implements Disk {
       } finally {
         system.closeSync(descriptor)
       }
-      await this.#changeNames(() => system.promises.rename(aside, join(this.#directory, name)))
+      await this.#changeNames(() => system.promises.rename(temporary, join(this.#directory, name)))
     } catch (error) {
-      removeQuietly(this.#system, aside)
+      removeQuietly(this.#system, temporary)
       throw error
     }
     return this.open(name)

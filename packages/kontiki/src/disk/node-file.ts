@@ -6,7 +6,7 @@
  */
 import type * as fs from 'node:fs'
 import { assert } from '../base/assert.ts'
-import type { AsideFile, DiskFile, ReadFile } from '../ports/index.ts'
+import type { DiskFile, ReadFile, TemporaryFile } from '../ports/index.ts'
 
 /** The functions of node:fs that the disk uses. Tests replace them to make them fail. */
 export interface FileSystem extends SystemCalls {
@@ -207,7 +207,7 @@ function after(bytes: readonly Uint8Array[], written: number): readonly Uint8Arr
 /** Runs a change of names in the directory, and makes it durable. */
 type ChangeNames = (change: () => Promise<void>) => Promise<void>
 
-export class NodeAsideFile implements AsideFile {
+export class NodeTemporaryFile implements TemporaryFile {
   readonly #system: FileSystem
   readonly #path: string
   readonly #descriptor: number

@@ -126,7 +126,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
    */
   readonly joinToken?: string | undefined
   /**
-   * Whether a server whose files are damaged, or are an older copy, sets them aside and gets its
+   * Whether a server whose files are damaged, or are an older copy, quarantines them and gets its
    * data from the other servers. The server takes no part in elections until its copy is complete.
    * With false, `openServer` rejects such a directory. Default: true.
    */

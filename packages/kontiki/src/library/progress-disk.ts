@@ -4,7 +4,7 @@
  */
 import { channel } from 'node:diagnostics_channel'
 import { NodeDisk } from '../disk/index.ts'
-import type { AsideFile, ReadFile } from '../ports/index.ts'
+import type { ReadFile, TemporaryFile } from '../ports/index.ts'
 import { defaultSegmentBytes } from '../storage/index.ts'
 
 /** Receives `{ step, doneBytes, totalBytes }`. */
@@ -29,8 +29,8 @@ export class ProgressDisk extends NodeDisk {
   }
 
   /** Reports how much of a received snapshot was read back. No other such file is read. */
-  override createAside(aside: string): AsideFile {
-    const file = super.createAside(aside)
+  override createTemporary(temporary: string): TemporaryFile {
+    const file = super.createTemporary(temporary)
     if (!progress.hasSubscribers) return file
     let totalBytes = 0
     return {

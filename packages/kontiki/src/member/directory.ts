@@ -34,18 +34,18 @@ import {
   olderCopyName,
   openSegmentedLog,
   problemOf,
+  quarantineNeedless,
+  quarantineSnapshots,
   readClusterRecord,
   readCommitted,
   readStartRecord,
   readTermBound,
-  removeSetAside,
+  removeQuarantined,
   type SegmentedLog,
   type SegmentedLogOptions,
   type SmallFiles,
   type StartRecord,
   StorageError,
-  setNeedlessAside,
-  setSnapshotsAside,
   startRecordName,
   type TermBound,
   type TermLimit,
@@ -244,7 +244,7 @@ export class DataDirectory {
       const bound = boundOfRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
       giveUpLog(this.#disk, this.#logId, bound, this.#parts.checksum)
       // A stale directory of the only voter may have a snapshot of entries of its own.
-      if (this.isStale) setSnapshotsAside(this.#disk)
+      if (this.isStale) quarantineSnapshots(this.#disk)
       this.#unmarkStale()
       const log = this.#open()
       return { storage: log, snapshots: log.snapshots, start: this.#beginAt(log, bound) }
@@ -267,7 +267,7 @@ export class DataDirectory {
 
   /** Deletes the segments and snapshots that a repair has quarantined. */
   removeQuarantined(): void {
-    removeSetAside(this.#disk)
+    removeQuarantined(this.#disk)
   }
 
   /**
@@ -455,8 +455,10 @@ export class DataDirectory {
       return open()
     } catch (error) {
       if (!isUnusableLog(error)) throw error
-      if (!setNeedlessAside(this.#disk, this.#logId, this.#parts.checksum)) throw error
-      this.mended.push(`${problemOf(error)}; it was set aside, since other files hold all entries`)
+      if (!quarantineNeedless(this.#disk, this.#logId, this.#parts.checksum)) throw error
+      this.mended.push(
+        `${problemOf(error)}; it was quarantined, since other files hold all entries`,
+      )
       return this.#open()
     }
   }

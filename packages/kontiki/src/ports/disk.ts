@@ -31,7 +31,7 @@ export interface DiskFile {
  * A file that is written under a temporary name, and grows as it is written. Only one call may be
  * in progress at a time.
  */
-export interface AsideFile {
+export interface TemporaryFile {
   /** Writes at `position`, which may be anywhere up to the end of the file. Not durable. */
   write(bytes: readonly Uint8Array[], position: number, done: (error: Error | null) => void): void
   /** Reads written bytes, durable or not. Throws if they cannot be read. */
@@ -105,5 +105,5 @@ export interface Disk extends ReadableDisk {
   /**
    * Creates an empty file with this name, which must have the temporary suffix. Throws on failure.
    */
-  createAside(aside: string): AsideFile
+  createTemporary(temporary: string): TemporaryFile
 }

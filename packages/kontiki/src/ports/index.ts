@@ -9,7 +9,7 @@ export type {
   Listener,
 } from './connections.ts'
 export { receiptBytes, receiptMs } from './connections.ts'
-export type { AsideFile, Disk, DiskFile, ReadableDisk, ReadFile } from './disk.ts'
+export type { Disk, DiskFile, ReadableDisk, ReadFile, TemporaryFile } from './disk.ts'
 export { temporarySuffix } from './disk.ts'
 export type {
   BootRecord,

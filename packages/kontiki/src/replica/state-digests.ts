@@ -57,7 +57,7 @@ export class DivergenceError extends KontikiError<'DIVERGED'> {
       'unknown',
       `server ${id} has stopped, because ${problem}; the state machine is not ` +
         'deterministic, a new version gives old commands other results, or the hardware damages ' +
-        'data; keep the directory aside, and let the server join again as a new one',
+        'data; move the directory away, and let the server join again as a new one',
     )
     this.index = index
     this.problem = problem

@@ -351,7 +351,7 @@ export interface TermBound {
    * not.
    */
   readonly rebuildTerm: Term
-  /** The log was given up: its segments will be set aside, whatever they hold. */
+  /** The log was given up: its segments will be quarantined, whatever they hold. */
   readonly isClearing: boolean
 }
 

@@ -59,8 +59,8 @@ export class StorageError extends KontikiError<StorageErrorCode> {
 export function corrupt(path: string, file: string, offset: number, what: string): StorageError {
   return new StorageError(
     'CORRUPT',
-    `${path}/${file} at offset ${offset}: ${what}; nothing was changed; keep this directory ` +
-      'aside, and let the server join again as a new one (docs/internals/storage-format.md)',
+    `${path}/${file} at offset ${offset}: ${what}; nothing was changed; move this directory ` +
+      'away, and let the server join again as a new one (docs/internals/storage-format.md)',
     file,
     offset,
   )

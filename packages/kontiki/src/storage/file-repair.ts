@@ -8,9 +8,9 @@ import type { Checksum } from '../base/crc32.ts'
 import type { LogIndex } from '../raft/index.ts'
 import { isFull, problemOf, type StorageError } from './errors.ts'
 import { FileCheck } from './file-check.ts'
+import { removeQuarantined } from './quarantine.ts'
 import type { SegmentedLog } from './segmented-log.ts'
 import { segmentNumbers } from './segments.ts'
-import { removeSetAside } from './set-aside.ts'
 import type { SmallFiles } from './small-files.ts'
 import { snapshotIndexes } from './snapshot-files.ts'
 
@@ -54,8 +54,8 @@ export class FileRepair {
     this.#check.step()
     this.#rewriteSmallFiles()
     space.checkReserve()
-    // The files that a repair has set aside must not keep the server from working.
-    if (space.isFull && !this.#wasFull) removeSetAside(this.#disk)
+    // The files that a repair has quarantined must not keep the server from working.
+    if (space.isFull && !this.#wasFull) removeQuarantined(this.#disk)
     this.#wasFull = space.isFull
     return { problems: this.#problems.splice(0), needs: this.#advance() }
   }

@@ -46,18 +46,18 @@ export {
   knownLogId,
   openSegmentedLog,
 } from './open-log.ts'
-export type { SalvagedEntry, SalvagedLog } from './salvage.ts'
-export { salvageLog } from './salvage.ts'
-export type { SegmentedLog } from './segmented-log.ts'
 export {
   boundOfRebuild,
   giveUpLog,
   isLogDamage,
   isUnusableLog,
-  removeSetAside,
-  setNeedlessAside,
-  setSnapshotsAside,
-} from './set-aside.ts'
+  quarantineNeedless,
+  quarantineSnapshots,
+  removeQuarantined,
+} from './quarantine.ts'
+export type { SalvagedEntry, SalvagedLog } from './salvage.ts'
+export { salvageLog } from './salvage.ts'
+export type { SegmentedLog } from './segmented-log.ts'
 export {
   clusterCopyName,
   copyNames,

@@ -26,6 +26,13 @@ import {
 import { openReserve, Reserve, reserveName } from './disk-full.ts'
 import { corrupt, diskFailed, isFull, StorageError } from './errors.ts'
 import { sectorBytes } from './format.ts'
+import {
+  boundOfRebuild,
+  giveUpLog,
+  isLogDamage,
+  quarantineSnapshots,
+  replaceLog,
+} from './quarantine.ts'
 import { type Reconciled, reconcile, recoverLog } from './recovery.ts'
 import { SegmentedLog } from './segmented-log.ts'
 import {
@@ -42,14 +49,7 @@ import {
   superfluous,
 } from './segments.ts'
 import {
-  boundOfRebuild,
-  giveUpLog,
-  isLogDamage,
-  replaceLog,
-  setSnapshotsAside,
-} from './set-aside.ts'
-import {
-  isSnapshotAside,
+  isTemporarySnapshot,
   recoverSnapshot,
   SnapshotFiles,
   snapshotIndexes,
@@ -166,7 +166,7 @@ function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): S
     options.rebuilt?.(error)
     const given = boundOfRebuild(known, 0)
     giveUpLog(disk, logId, given, checksum)
-    setSnapshotsAside(disk)
+    quarantineSnapshots(disk)
     return withNewLog(given)
   }
 }
@@ -269,7 +269,7 @@ function limitOf(
 /** Returns true for a file that a crash left half made. */
 function isLeftover(name: string): boolean {
   if (!name.endsWith(temporarySuffix)) return false
-  if (isSnapshotAside(name)) return true
+  if (isTemporarySnapshot(name)) return true
   const made = name.slice(0, -temporarySuffix.length)
   return made === identityName || made === reserveName || segmentNumbers([made]).length === 1
 }
@@ -345,7 +345,7 @@ function requireSegmentBytes(bytes: number): void {
 /** Returns the same error, with rebuilding as a remedy in its message. */
 function withRemedy(error: StorageError): StorageError {
   const remedy =
-    'or start it with the option rebuild, which is the default: it sets its log aside, copies ' +
+    'or start it with the option rebuild, which is the default: it quarantines its log, copies ' +
     'that of the other servers, and does not vote until then'
   const { code, message, file, offset, lacksLastWrites } = error
   const options = { cause: error, isRebuildable: true, lacksLastWrites }

@@ -5,7 +5,7 @@
  */
 import { bytesEqual } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
-import type { AsideFile, Disk, DiskFile, ReadableDisk, ReadFile } from '../ports/index.ts'
+import type { Disk, DiskFile, ReadableDisk, ReadFile, TemporaryFile } from '../ports/index.ts'
 import {
   clusterRecordName,
   decodeIdentity,
@@ -137,8 +137,8 @@ export class SmallFiles implements Disk {
     return this.#disk.openToRead(name)
   }
 
-  createAside(aside: string): AsideFile {
-    return this.#disk.createAside(aside)
+  createTemporary(temporary: string): TemporaryFile {
+    return this.#disk.createTemporary(temporary)
   }
 
   #wrote(name: string, bytes: Uint8Array): void {

@@ -36,12 +36,12 @@ interface SnapshotFilesOptions {
 /** The beginning of a temporary name. The purpose follows. */
 const purposePrefix = 'snapshot-'
 
-function asideName(purpose: 'own' | 'received'): string {
+function temporaryName(purpose: 'own' | 'received'): string {
   return `${purposePrefix}${purpose}${temporarySuffix}`
 }
 
 /** Returns true for the temporary name of a snapshot. After a crash, such a file is a leftover. */
-export function isSnapshotAside(name: string): boolean {
+export function isTemporarySnapshot(name: string): boolean {
   return name.startsWith(purposePrefix) && name.endsWith(temporarySuffix)
 }
 
@@ -83,7 +83,7 @@ export class SnapshotFiles implements SnapshotStore {
     if (purpose === 'received') this.#received?.abandon()
     else this.#own?.abandon()
     this.makeRoom()
-    const file = this.#disk.createAside(asideName(purpose))
+    const file = this.#disk.createTemporary(temporaryName(purpose))
     const writer = new SnapshotFileWriter(this.#shelf(purpose), point, file)
     if (purpose === 'received') this.#received = writer
     else this.#own = writer
@@ -172,7 +172,7 @@ export class SnapshotFiles implements SnapshotStore {
     const { logId, checksum, soon } = this.#options
     return {
       path: this.#disk.path,
-      aside: asideName(purpose),
+      temporary: temporaryName(purpose),
       logId,
       checksum,
       soon,

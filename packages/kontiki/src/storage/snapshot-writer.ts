@@ -5,7 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import type { Checksum } from '../base/crc32.ts'
-import type { AsideFile, SnapshotWriter } from '../ports/index.ts'
+import type { SnapshotWriter, TemporaryFile } from '../ports/index.ts'
 import { type Snapshot, type SnapshotPoint, snapshot } from '../raft/index.ts'
 import { diskFailed, isFull } from './errors.ts'
 import { sectorBytes, viewOf } from './format.ts'
@@ -31,7 +31,7 @@ const syncBytes = 4 * 1024 * 1024
 export interface SnapshotShelf {
   readonly path: string
   /** The file's temporary name. */
-  readonly aside: string
+  readonly temporary: string
   readonly logId: LogId
   readonly checksum: Checksum
   readonly soon: (callback: () => void) => void
@@ -47,7 +47,7 @@ export interface SnapshotShelf {
 export class SnapshotFileWriter implements SnapshotWriter {
   readonly #shelf: SnapshotShelf
   readonly #point: SnapshotPoint
-  readonly #file: AsideFile
+  readonly #file: TemporaryFile
   readonly #name: string
   size = 0
   checksum = 0
@@ -64,7 +64,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   #isCloseDue = false
   #stage: 'open' | 'finished' | 'published' | 'abandoned' = 'open'
 
-  constructor(shelf: SnapshotShelf, point: SnapshotPoint, file: AsideFile) {
+  constructor(shelf: SnapshotShelf, point: SnapshotPoint, file: TemporaryFile) {
     this.#shelf = shelf
     this.#point = point
     this.#file = file
@@ -145,11 +145,11 @@ export class SnapshotFileWriter implements SnapshotWriter {
    */
   *read(): Generator<Uint8Array> {
     assert(this.#stage === 'finished', 'only a finished snapshot is read')
-    const { path, aside, checksum } = this.#shelf
+    const { path, temporary, checksum } = this.#shelf
     const read = (position: number, length: number) => this.#file.read(position, length)
     this.#isBeingRead = true
     try {
-      yield* readBlocks(path, aside, this.snapshot, checksum, read)
+      yield* readBlocks(path, temporary, this.snapshot, checksum, read)
     } finally {
       this.#isBeingRead = false
       if (this.#isCloseDue) this.#file.close()

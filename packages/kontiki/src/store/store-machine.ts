@@ -430,7 +430,9 @@ export class StoreMachine implements ByteMachine {
     finish(this.restoreInSteps(chunks))
   }
 
-  /** Builds the keys and leases aside, so that readers see the old state until the last step. */
+  /**
+   * Builds the keys and leases separately, so that readers see the old state until the last step.
+   */
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const pace = this.#pace()
     const next = new StoreMachine(this.#sizes)

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { type FileSystem, NodeAsideFile, NodeReadFile } from '../../src/disk/node-file.ts'
+import { type FileSystem, NodeReadFile, NodeTemporaryFile } from '../../src/disk/node-file.ts'
 
 test('large snapshots are closed in the thread pool, by writer and reader', async () => {
   const folder = fs.mkdtempSync(join(tmpdir(), 'kontiki-large-'))
@@ -12,7 +12,7 @@ test('large snapshots are closed in the thread pool, by writer and reader', asyn
   const [close, closeSync] = [vi.fn(fs.close), vi.fn(fs.closeSync)]
   const system = { ...fs, close, closeSync } as unknown as FileSystem
   const path = join(folder, 'snapshot.tmp')
-  const writer = new NodeAsideFile(system, path, String, (change) => change())
+  const writer = new NodeTemporaryFile(system, path, String, (change) => change())
   await new Promise((resolve) => writer.write([Uint8Array.of(1)], 2 ** 26, resolve))
   const reader = new NodeReadFile(system, path)
   writer.close()

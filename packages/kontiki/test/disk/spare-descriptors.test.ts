@@ -89,7 +89,7 @@ test('the log still creates files while sockets take all other descriptors', asy
   for (let i = 1; i <= 8; i++) {
     const [error, file] = await makeSegment(disk, `segment-${i}`)
     expect(error).toBe(null)
-    const snapshot = disk.createAside('snapshot.tmp')
+    const snapshot = disk.createTemporary('snapshot.tmp')
     const published = new Promise((done) => snapshot.publish('snapshot', done))
     expect(await published).toBe(null)
     snapshot.close()
@@ -105,9 +105,9 @@ test('without a reserve nothing is changed, and the operation can be repeated', 
   const { system } = machine
   const disk = new NodeDisk(directory, { system })
   disk.create('segment-0', new Uint8Array(1), 4096)
-  const aside = disk.createAside('snapshot.tmp')
+  const temporary = disk.createTemporary('snapshot.tmp')
   const subside = machine.flood()
-  const publish = (): Promise<unknown> => new Promise((done) => aside.publish('snapshot', done))
+  const publish = (): Promise<unknown> => new Promise((done) => temporary.publish('snapshot', done))
   const remove = (): Promise<unknown> => new Promise((done) => disk.removeLater('segment-0', done))
   expect(await publish()).toMatchObject({ code: 'EMFILE' })
   expect(await remove()).toMatchObject({ code: 'EMFILE' })
@@ -115,6 +115,6 @@ test('without a reserve nothing is changed, and the operation can be repeated', 
   expect(fs.readdirSync(directory).sort()).toEqual(['segment-0', 'snapshot.tmp'])
   subside()
   expect([await publish(), await remove()]).toEqual([null, null])
-  aside.close()
+  temporary.close()
   expect(disk.list()).toEqual(['snapshot'])
 })

@@ -218,13 +218,13 @@ test.each([
     const ledgers = await Ledgers.start()
     const { cluster } = ledgers
     const disk = cluster.diskOf('c')
-    const { createAside } = DiskSession.prototype
-    const spy = vi.spyOn(DiskSession.prototype, 'createAside')
+    const { createTemporary } = DiskSession.prototype
+    const spy = vi.spyOn(DiskSession.prototype, 'createTemporary')
     onTestFinished(() => spy.mockRestore())
     let attempts = 0
     // Each attempt stores all parts, and then fails.
     spy.mockImplementation(function (this: DiskSession, name) {
-      const file = createAside.call(this, name)
+      const file = createTemporary.call(this, name)
       if (this.path !== disk.path) return file
       file.sync = (done) => {
         attempts += 1

@@ -26,7 +26,7 @@ import {
   boundOfRebuild,
   decodeIdentity,
   giveUpLog,
-  setSnapshotsAside,
+  quarantineSnapshots,
 } from '../../src/storage/index.ts'
 import { Places } from './places.ts'
 
@@ -195,7 +195,7 @@ test('a server that has joined continues an interrupted rebuild with its files',
   const disk = new NodeDisk(join(places.folder, 'c'))
   const { logId } = decodeIdentity(disk.path, disk.read('identity.json'), crc32)
   giveUpLog(disk, logId, boundOfRebuild(null, 2 ** 20), crc32)
-  setSnapshotsAside(disk)
+  quarantineSnapshots(disk)
   const again = await open(places, 'c', joining('c'))
   await waitFor('the repair', () => again.server.status().cluster?.waiting === null)
   expect(await again.all()).toBe('one')

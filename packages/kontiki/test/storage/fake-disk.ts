@@ -6,10 +6,10 @@
  */
 import { Random } from '../../src/base/random.ts'
 import {
-  type AsideFile,
   type Disk,
   type DiskFile,
   type ReadFile,
+  type TemporaryFile,
   temporarySuffix,
 } from '../../src/ports/index.ts'
 import {
@@ -123,18 +123,18 @@ export class FakeDisk implements Disk {
   create(name: string, head: Uint8Array, size: number): void {
     const content = new Uint8Array(size)
     content.set(head)
-    const aside = name + temporarySuffix
+    const temporary = name + temporarySuffix
     const file = newFile(new Uint8Array(size))
-    this.#step('create', aside)
-    this.#visible.set(aside, file)
+    this.#step('create', temporary)
+    this.#visible.set(temporary, file)
     const drop = (): void => {
-      this.#visible.delete(aside)
+      this.#visible.delete(temporary)
     }
     put(file, content, 0)
-    this.#step('sync', aside, drop)
+    this.#step('sync', temporary, drop)
     flush(file)
     this.#step('rename', name, drop)
-    this.#visible.delete(aside)
+    this.#visible.delete(temporary)
     this.#visible.set(name, file)
     this.#step('sync names', name)
     this.#durable = new Map(this.#visible)
@@ -181,34 +181,34 @@ export class FakeDisk implements Disk {
     this.#later(done, () => this.remove(name))
   }
 
-  createAside(aside: string): AsideFile {
-    this.#step('create', aside)
+  createTemporary(temporary: string): TemporaryFile {
+    this.#step('create', temporary)
     const file = newFile(new Uint8Array(0))
-    this.#visible.set(aside, file)
+    this.#visible.set(temporary, file)
     let isPublished = false
     return {
       write: (bytes, position, done) => {
         const copy = concat(bytes)
         this.#later(done, () => {
           grow(file, position + copy.length)
-          this.#step('write', aside, () => this.#writePart(file, copy, position))
+          this.#step('write', temporary, () => this.#writePart(file, copy, position))
           put(file, copy, position)
         })
       },
       read: (position, length) => file.cached.slice(position, position + length),
-      sync: (done) => this.#later(done, () => this.#sync(aside, file)),
+      sync: (done) => this.#later(done, () => this.#sync(temporary, file)),
       publish: (name, done) => {
         isPublished = true
         this.#later(done, () => {
           this.#step('rename', name)
-          this.#visible.delete(aside)
+          this.#visible.delete(temporary)
           this.#visible.set(name, file)
           this.#step('sync names', name)
           this.#durable = new Map(this.#visible)
         })
       },
       close: () => {
-        if (!isPublished && this.#visible.get(aside) === file) this.#visible.delete(aside)
+        if (!isPublished && this.#visible.get(temporary) === file) this.#visible.delete(temporary)
       },
     }
   }

@@ -255,7 +255,7 @@ test('a flipped bit anywhere in a snapshot stops the server with the file and th
 })
 
 describe('a received snapshot', () => {
-  const aside = 'snapshot-received.tmp'
+  const temporary = 'snapshot-received.tmp'
 
   test('is not restored after a bit has flipped: the error names file and offset', () => {
     const content = contentAt(3, 2)
@@ -265,10 +265,10 @@ describe('a received snapshot', () => {
     const writer = log.snapshots.begin('received', point(5))
     finished(disk, writer, content, 7000)
     const begin = 512 + point(5).configuration.length
-    const whole = disk.contents().get(aside) as Uint8Array
+    const whole = disk.contents().get(temporary) as Uint8Array
     // In the first block, in its checksum, in the second block, and in the last byte.
     for (const at of [begin, begin + 65_536, begin + 70_000, whole.length - 1]) {
-      disk.overwrite(aside, new Uint8Array([(whole[at] as number) ^ 4]), at)
+      disk.overwrite(temporary, new Uint8Array([(whole[at] as number) ^ 4]), at)
       let error: unknown = null
       try {
         for (const _ of writer.read());
@@ -276,8 +276,8 @@ describe('a received snapshot', () => {
         error = thrown
       }
       const offset = begin + Math.floor((at - begin) / 65_540) * 65_540
-      expect(error).toMatchObject({ code: 'CORRUPT', file: aside, offset })
-      disk.overwrite(aside, whole.subarray(at, at + 1), at)
+      expect(error).toMatchObject({ code: 'CORRUPT', file: temporary, offset })
+      disk.overwrite(temporary, whole.subarray(at, at + 1), at)
     }
     expect(Buffer.compare(Buffer.concat([...writer.read()]), content)).toBe(0)
   })
@@ -287,10 +287,10 @@ describe('a received snapshot', () => {
     const log = openLog(disk)
     log.recover()
     finished(disk, log.snapshots.begin('received', point(4)), contentAt(7, 1), 7000)
-    const stale = disk.contents().get(aside) as Uint8Array
+    const stale = disk.contents().get(temporary) as Uint8Array
     const writer = log.snapshots.begin('received', point(5))
     finished(disk, writer, contentAt(14, 1), 7000)
-    disk.overwrite(aside, stale, 0)
+    disk.overwrite(temporary, stale, 0)
     expect(() => [...writer.read()]).toThrow(expect.objectContaining({ code: 'CORRUPT' }))
   })
 

@@ -170,7 +170,7 @@ const snapshotSlack = 64 * 1024
 
 /**
  * Returns the size of all files in a directory. Files that disappear in the meantime count as 0,
- * and so do those that a repair has set aside.
+ * and so do those that a repair has quarantined.
  */
 function directoryBytes(path: string): number {
   let sum = 0

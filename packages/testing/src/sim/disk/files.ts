@@ -5,7 +5,7 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import type { AsideFile, ReadFile } from 'kontiki/internal/ports'
+import type { ReadFile, TemporaryFile } from 'kontiki/internal/ports'
 import type { Schedule, SimDisk } from './disk.ts'
 
 /** Size of a sector, which a disk writes as a unit. */
@@ -160,19 +160,19 @@ function last(position: number, length: number): number {
 
 type Done = (error: Error | null) => void
 
-export class SimAsideFile implements AsideFile {
+export class SimTemporaryFile implements TemporaryFile {
   readonly #disk: SimDisk
   readonly #schedule: Schedule
-  readonly #aside: string
+  readonly #temporary: string
   readonly #file: SectorFile = new SectorFile(new Uint8Array(0))
   #isPublished = false
 
-  constructor(disk: SimDisk, schedule: Schedule, aside: string) {
-    if (disk.lacks(1)) throw disk.error('ENOSPC', `making ${aside}`)
+  constructor(disk: SimDisk, schedule: Schedule, temporary: string) {
+    if (disk.lacks(1)) throw disk.error('ENOSPC', `making ${temporary}`)
     this.#disk = disk
     this.#schedule = schedule
-    this.#aside = aside
-    disk.files.set(aside, this.#file)
+    this.#temporary = temporary
+    disk.files.set(temporary, this.#file)
   }
 
   write(bytes: readonly Uint8Array[], position: number, done: Done): void {
@@ -183,14 +183,14 @@ export class SimAsideFile implements AsideFile {
       const lacksRoom = disk.lacks(end - this.#file.size)
       const isBroken = lacksRoom || disk.takeFailure()
       put(isBroken ? disk.random.float() : 1)
-      done(isBroken ? disk.error(lacksRoom ? 'ENOSPC' : 'EIO', 'writing aside') : null)
+      done(isBroken ? disk.error(lacksRoom ? 'ENOSPC' : 'EIO', 'writing a temporary file') : null)
     }
     const abandon = (): void => put(disk.random.float())
     disk.begin({ schedule: this.#schedule, finish, abandon }, disk.writeMs())
   }
 
   read(position: number, length: number): Uint8Array {
-    if (this.#disk.isUnreadable) throw this.#disk.error('EIO', `reading ${this.#aside}`)
+    if (this.#disk.isUnreadable) throw this.#disk.error('EIO', `reading ${this.#temporary}`)
     return readAt(this.#file, position, length)
   }
 
@@ -200,7 +200,7 @@ export class SimAsideFile implements AsideFile {
     const finish = (): void => {
       if (disk.takeFailure()) {
         this.#file.syncFails(0, size)
-        done(disk.error('EIO', 'syncing a file aside'))
+        done(disk.error('EIO', 'syncing a temporary file'))
         return
       }
       if (!disk.isLying) this.#file.sync(0, size)
@@ -215,7 +215,7 @@ export class SimAsideFile implements AsideFile {
   publish(name: string, done: Done): void {
     const disk = this.#disk
     const rename = (): void => {
-      disk.files.delete(this.#aside)
+      disk.files.delete(this.#temporary)
       disk.files.set(name, this.#file)
     }
     const finish = (): void => {
@@ -232,7 +232,8 @@ export class SimAsideFile implements AsideFile {
 
   close(): void {
     const { files } = this.#disk
-    if (!this.#isPublished && files.get(this.#aside) === this.#file) files.delete(this.#aside)
+    if (!this.#isPublished && files.get(this.#temporary) === this.#file)
+      files.delete(this.#temporary)
   }
 }
 

@@ -4,14 +4,14 @@
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import {
-  type AsideFile,
   type Disk,
   type DiskFile,
   type ReadFile,
+  type TemporaryFile,
   temporarySuffix,
 } from 'kontiki/internal/ports'
 import { ProcessEnded, type Schedule, type SimDisk } from './disk.ts'
-import { SectorFile, SimAsideFile, SimReadFile, writeShare } from './files.ts'
+import { SectorFile, SimReadFile, SimTemporaryFile, writeShare } from './files.ts'
 
 type Done = (error: Error | null) => void
 
@@ -115,8 +115,8 @@ export class DiskSession implements Disk {
     disk.begin({ schedule: this.#schedule, finish, abandon }, disk.syncMs())
   }
 
-  createAside(aside: string): AsideFile {
-    return new SimAsideFile(this.#disk, this.#schedule, aside)
+  createTemporary(temporary: string): TemporaryFile {
+    return new SimTemporaryFile(this.#disk, this.#schedule, temporary)
   }
 
   openToRead(name: string): ReadFile {

@@ -1,6 +1,6 @@
 /**
- * Sets the files of a damaged log aside: they get a prefix, so that no opening reads them, and stay
- * for an examination. Only the files of the latest repair are kept. The reasons are in
+ * Quarantines the files of a damaged log: they get a prefix, so that no opening reads them, and
+ * stay for an examination. Only the files of the latest repair are kept. The reasons are in
  * docs/decisions/0010-damaged-logs-are-rebuilt.md.
  */
 import { concatBytes } from '../base/bytes.ts'
@@ -23,7 +23,7 @@ import {
 } from './segments.ts'
 import { recoverSnapshot, snapshotIndexes, snapshotName } from './snapshot-files.ts'
 
-const asidePrefix = 'damaged-'
+const quarantinePrefix = 'damaged-'
 
 /** Returns true for the names of segments and snapshots. */
 function isOfLog(name: string): boolean {
@@ -42,25 +42,26 @@ export function isUnusableLog(error: unknown): error is StorageError {
   return (isOfLogFile && isUnreadable(error)) || isLogDamage(error)
 }
 
-/** Removes the files that an earlier repair has set aside. */
-export function removeSetAside(disk: Disk): void {
+/** Removes the files that an earlier repair has quarantined. */
+export function removeQuarantined(disk: Disk): void {
   for (const name of disk.list()) {
-    if (name.startsWith(asidePrefix) && isOfLog(name.slice(asidePrefix.length))) disk.remove(name)
+    if (name.startsWith(quarantinePrefix) && isOfLog(name.slice(quarantinePrefix.length)))
+      disk.remove(name)
   }
 }
 
-function setAside(disk: Disk, names: readonly string[]): void {
+function quarantine(disk: Disk, names: readonly string[]): void {
   const existing = disk.list()
   for (const name of names) {
     // After a crash during the repair, the name belongs to the empty segment of the new log.
-    if (existing.includes(asidePrefix + name)) disk.remove(name)
-    else disk.rename(name, asidePrefix + name)
+    if (existing.includes(quarantinePrefix + name)) disk.remove(name)
+    else disk.rename(name, quarantinePrefix + name)
   }
 }
 
-/** Sets all snapshots aside. The oldest is first, so that a crash cannot make it the latest. */
-export function setSnapshotsAside(disk: Disk): void {
-  setAside(disk, snapshotIndexes(disk.list()).reverse().map(snapshotName))
+/** Quarantines all snapshots. The oldest is first, so that a crash cannot make it the latest. */
+export function quarantineSnapshots(disk: Disk): void {
+  quarantine(disk, snapshotIndexes(disk.list()).reverse().map(snapshotName))
 }
 
 /** Returns the latest snapshot; null if there is none, or if it is damaged. */
@@ -74,19 +75,19 @@ function intactSnapshot(disk: ReadableDisk, logId: LogId, checksum: Checksum): S
 }
 
 /**
- * Sets damaged files aside if the other files hold everything: old segments that the snapshot
+ * Quarantines damaged files if the other files hold everything: old segments that the snapshot
  * covers, a snapshot beside a log that begins with the first entry, or the unused next segment.
  * Otherwise it changes nothing, and returns false.
  */
-export function setNeedlessAside(disk: Disk, logId: LogId, checksum: Checksum): boolean {
+export function quarantineNeedless(disk: Disk, logId: LogId, checksum: Checksum): boolean {
   const snapshot = intactSnapshot(disk, logId, checksum)
   const all = segmentNumbers(disk.list())
   for (let numbers = all; numbers.length > 0; ) {
     const broken = firstBroken(disk, numbers, logId, checksum, snapshot)
     if (broken === null) {
-      removeSetAside(disk)
-      if (snapshot === null) setSnapshotsAside(disk)
-      setAside(disk, all.filter((number) => !numbers.includes(number)).map(segmentName))
+      removeQuarantined(disk)
+      if (snapshot === null) quarantineSnapshots(disk)
+      quarantine(disk, all.filter((number) => !numbers.includes(number)).map(segmentName))
       return true
     }
     const others = numbers.slice(0, -1)
@@ -148,18 +149,18 @@ export function boundOfRebuild(before: TermBound | null, termMin: Term): TermBou
 }
 
 /**
- * Records durably that the log is given up. The next opening sets its files aside. The decision
+ * Records durably that the log is given up. The next opening quarantines its files. The decision
  * comes first, so that after a crash the remaining files are not mistaken for a log.
  */
 export function giveUpLog(disk: Disk, logId: LogId, bound: TermBound, checksum: Checksum): void {
-  removeSetAside(disk)
+  removeQuarantined(disk)
   // This makes room for the new log. The opening makes the reserve again.
   if (disk.list().includes(reserveName)) disk.remove(reserveName)
   writeTermBound(disk, logId, { ...bound, isClearing: true }, checksum)
 }
 
 /**
- * Sets the log aside that was given up, and begins a new one. An intact snapshot stays, because it
+ * Quarantines the log that was given up, and begins a new one. An intact snapshot stays, because it
  * covers only committed entries. If a crash interrupts this, the next opening repeats it.
  */
 export function replaceLog(
@@ -169,9 +170,9 @@ export function replaceLog(
   checksum: Checksum,
 ): TermBound {
   const snapshot = intactSnapshot(disk, header.logId, checksum)
-  if (snapshot === null) setSnapshotsAside(disk)
+  if (snapshot === null) quarantineSnapshots(disk)
   const frame = firstFrame(header, bound.rebuildTerm, snapshot, checksum)
-  setAside(disk, segmentNumbers(disk.list()).map(segmentName))
+  quarantine(disk, segmentNumbers(disk.list()).map(segmentName))
   const begun = { ...bound, isClearing: false }
   const begin = (): void => {
     disk.create(
@@ -185,7 +186,7 @@ export function replaceLog(
     begin()
   } catch (error) {
     if (!isFull(error)) throw error
-    removeSetAside(disk)
+    removeQuarantined(disk)
     begin()
   }
   return begun
