@@ -241,11 +241,11 @@ export const mutantsOfMembership = [
     overrides: members,
   },
   {
-    name: 'older-copy-let-in',
+    name: 'stale-directory-let-in',
     file: 'packages/kontiki/src/member/admission.ts',
     replace: 'copied(serverId, boot, before) ?? this.#outdated(peer)',
     by: 'copied(serverId, boot, before)',
-    bug: 'a server votes with an older copy of its data directory (our own)',
+    bug: 'a server votes with a stale data directory (our own)',
     overrides: members,
   },
   {
@@ -253,7 +253,7 @@ export const mutantsOfMembership = [
     file: 'packages/kontiki/src/member/member.ts',
     replace: '    this.transport.become(this.#identity.own)\n    this.transport.start(',
     by: '    this.transport.start(',
-    bug: 'a new server is taken for an older copy after its connection broke (our own)',
+    bug: 'a new server is taken for stale after its connection broke (our own)',
     tests: ['packages/kontiki/test/member/member.test.ts'],
   },
 ]

@@ -99,10 +99,10 @@ export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): s
     if (outranks(own, other)) return null
     return `the instance at ${address} also runs as ${id}, on a copy of the same data directory`
   }
-  // An only voter has stored every committed entry, unless its directory is an older copy.
+  // An only voter has stored every committed entry, unless its directory is stale.
   const isBehind = other.directory.committedIndex > own.directory.lastIndex
   if (!isHeldVoter || clusterId !== own.info.clusterId || !isBehind) return null
-  return `its data directory is an old copy, and ${id} at ${address} has later entries`
+  return `its data directory is stale, and ${id} at ${address} has later entries`
 }
 
 /** Both twins compute the same order, so at most one of them continues. */

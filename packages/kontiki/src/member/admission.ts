@@ -108,7 +108,7 @@ interface Seen {
 
 /**
  * Detects a server that returns with less data than it had. Its name and incarnation stay the same
- * if its data directory is restored from an older copy, or if two copies run at once. The other
+ * if its data directory is stale, or if two copies run at once. The other
  * servers therefore remember, while they run, how often it was started and what it acknowledged.
  */
 export class StaleCopyDetector {

@@ -31,7 +31,6 @@ import {
   mayBeLiveCopy,
   mendSmallFiles,
   metClusterName,
-  olderCopyName,
   openSegmentedLog,
   problemOf,
   quarantineNeedless,
@@ -46,6 +45,7 @@ import {
   type SmallFiles,
   type StartRecord,
   StorageError,
+  staleMarkerName,
   startRecordName,
   type TermBound,
   type TermLimit,
@@ -174,7 +174,8 @@ export class DataDirectory {
       const open = (): SegmentedLog => (hasOthers ? this.#open() : this.#openAlone())
       return rebuild ? this.#openMending(open) : open()
     } catch (error) {
-      const isOfMarks = isDamage(error) && [termBoundName, olderCopyName].includes(error.file ?? '')
+      const isOfMarks =
+        isDamage(error) && [termBoundName, staleMarkerName].includes(error.file ?? '')
       if (!isOfMarks && !isUnusableLog(error)) throw error
       const damage = error as StorageError
       const facts = { ...usualFacts, rebuild, voters: hasOthers ? 'others' : 'onlySelf' } as const
@@ -198,7 +199,7 @@ export class DataDirectory {
   markStale(): void {
     this.#isMarkedStale = true
     try {
-      this.#disk.create(olderCopyName, noBytes, 0)
+      this.#disk.create(staleMarkerName, noBytes, 0)
     } catch {
       // This process still does not participate, and the next one is probably refused again.
     }
@@ -414,18 +415,18 @@ export class DataDirectory {
   }
 
   get isStale(): boolean {
-    return this.#isMarkedStale || this.#disk.list().includes(olderCopyName)
+    return this.#isMarkedStale || this.#disk.list().includes(staleMarkerName)
   }
 
   #unmarkStale(): void {
     this.#isMarkedStale = false
-    if (this.isStale) this.#disk.remove(olderCopyName)
+    if (this.isStale) this.#disk.remove(staleMarkerName)
   }
 
   #requireCurrent(): void {
     if (!this.isStale) return
-    const problem = `${this.#disk.path}/${olderCopyName} marks the directory as an older copy`
-    throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, olderCopyName)
+    const problem = `${this.#disk.path}/${staleMarkerName} marks the data directory as stale`
+    throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, staleMarkerName)
   }
 
   #open(): SegmentedLog {

@@ -101,7 +101,7 @@ export class PeerGate {
   #repairsStaleDirectory({ by, peer, code, text }: RefusedServer): boolean {
     const isFirstContact = !this.#acceptedBy.has(peer) && !this.#member.repairs.isWaiting
     const isOlder = code === 'DATA_OLD' || (code === 'OTHER_COPY' && isFirstContact)
-    const problem = `its data directory is an older copy, as server ${peer} reports: ${text}`
+    const problem = `its data directory is stale, as server ${peer} reports: ${text}`
     return (
       by === 'peer' &&
       isOlder &&

@@ -9,7 +9,7 @@ type Phase =
   /** The log is loaded, and the replica is not started yet. */
   | { readonly kind: 'loaded'; readonly replica: Replica }
   | { readonly kind: 'running'; readonly replica: Replica }
-  /** The directory is an older copy. The replica neither sends nor receives messages. */
+  /** The directory is stale. The replica neither sends nor receives messages. */
   | { readonly kind: 'outdated'; readonly replica: Replica }
   /** Files are damaged or being replaced. `members` are the last ones that were known. */
   | { readonly kind: 'damaged'; readonly members: Configuration }

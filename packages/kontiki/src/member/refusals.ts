@@ -122,7 +122,7 @@ export class Refusals {
     if (isLossOfOurs(refusal)) return this.#lineOfOurLoss(refusal)
     if (by === 'us' && code === 'DATA_OLD') {
       return (
-        `rejected server ${peer}, whose data directory was restored from an older copy: ${text}; ` +
+        `rejected server ${peer}, whose data directory is stale: ${text}; ` +
         `${repairsItself} ${joinAgain(peer, 'ADDRESS')}`
       )
     }
@@ -141,7 +141,7 @@ export class Refusals {
     const rejoin = joinAgain(this.#id, this.#address)
     if (code === 'DATA_OLD') {
       return (
-        `this data directory was restored from an older copy, reports server ${peer}: ${text}; ` +
+        `this data directory is stale, reports server ${peer}: ${text}; ` +
         `server ${this.#id} no longer takes part; ${rejoin}`
       )
     }
@@ -174,8 +174,8 @@ export class Refusals {
         ? `rejected server ${peer} at ${remote}: ${text}`
         : `server ${peer} rejected this server: ${text}`
     return (
-      `${what}; stop all copies but one; if only one runs, its directory was restored from an ` +
-      `older copy: ${repairsItself} ${joinAgain(id, address)}`
+      `${what}; stop all copies but one; if only one runs, its data directory is ` +
+      `stale: ${repairsItself} ${joinAgain(id, address)}`
     )
   }
 }

@@ -1,8 +1,8 @@
 /**
  * Entries that were committed, and that a later leader lacks. Raft rules this out, but only while
- * no server loses data: an older copy of a data directory can help to elect such a leader. A server
- * that has applied the entries rejects that leader's requests (append-entries.ts). After a restart
- * it has applied nothing, and follows the leader. It then reports what it drops.
+ * no server loses data: a server with a stale data directory can help to elect such a leader. A
+ * server that has applied the entries rejects that leader's requests (append-entries.ts). After a
+ * restart it has applied nothing, and follows the leader. It then reports what it drops.
  */
 import { notice } from './outbox.ts'
 import { leaderIdOf } from './role.ts'

@@ -239,7 +239,7 @@ export function incarnationOfLog(logId: string): number {
 /*
  * `starts`: how often the directory was opened. Each opening increases the count and draws a
  * random number, before the server sends any message. Other servers remember the highest count that
- * they have seen. A directory that was restored from an older copy has a lower count. Two copies
+ * they have seen. A stale data directory has a lower count. Two copies
  * that run at once have different random numbers.
  *
  * The name has no extension, because nodemon restarts a program when a `.json` file changes.

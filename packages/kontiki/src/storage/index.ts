@@ -64,8 +64,8 @@ export {
   divergedName,
   mendSmallFiles,
   metClusterName,
-  olderCopyName,
   restoreFromCopy,
   SmallFiles,
+  staleMarkerName,
   storedName,
 } from './small-files.ts'

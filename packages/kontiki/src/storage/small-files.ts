@@ -23,8 +23,8 @@ import { segmentNumbers } from './segments.ts'
  */
 export const metClusterName = 'met-cluster'
 
-/** An empty file: another server has reported that the directory is an older copy. */
-export const olderCopyName = 'older-copy'
+/** An empty file: another server has reported that the directory is stale. */
+export const staleMarkerName = 'older-copy'
 
 /** When state machines that had diverged were last replaced, in milliseconds; or `pending`. */
 export const divergedName = 'diverged'
@@ -44,7 +44,7 @@ const smallNames: readonly string[] = [
   startCountName,
   startRecordName,
   metClusterName,
-  olderCopyName,
+  staleMarkerName,
   divergedName,
   'store',
 ]

@@ -88,7 +88,7 @@ test('a twin gives way to one of an earlier release, which never would', () => {
 test('an only voter gives way if its cluster has committed entries that it lacks', () => {
   const later = (committedIndex: number) =>
     instance({ id: 'i2', incarnation: 2 }, { committedIndex })
-  expect(whyCopy(instance(), later(11), true)).toContain('is an old copy')
+  expect(whyCopy(instance(), later(11), true)).toContain('is stale')
   expect(whyCopy(instance(), later(10), true)).toBeNull()
   expect(whyCopy(instance(), later(11), false)).toBeNull()
 })

@@ -96,7 +96,7 @@ async function withOnlyFilesOnC(damageC: (files: Map<string, SectorFile>) => voi
   return ledgers
 }
 
-test('an older copy keeps its files while the leader has none', async () => {
+test('a stale member keeps its files while the leader has none', async () => {
   const mark = new SectorFile(new Uint8Array())
   const ledgers = await withOnlyFilesOnC((files) => files.set('older-copy', mark))
   await ledgers.cluster.leader()

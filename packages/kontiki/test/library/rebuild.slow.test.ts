@@ -165,7 +165,7 @@ test('a server that must drop committed entries reports that, and keeps a copy',
   for (const one of [id, leader.id]) await cluster.close(one)
   rmSync(directory, { recursive: true })
   renameSync(image, directory)
-  // No running server remembers the write, so the older copy is not recognized.
+  // No running server remembers the write, so the stale directory is not recognized.
   const [older] = await Promise.all([id, other.id].map((one) => cluster.open(one, settings)))
   expect(await older?.propose({ add: 1 })).toBe(2)
   const warnings = warningsOf(await cluster.open(leader.id, settings))

@@ -29,7 +29,7 @@ async function start(): Promise<[Cluster, CounterServer]> {
   return [cluster, a]
 }
 
-test('an older copy in which the server was the only voter stops, and keeps no fork', async () => {
+test('a stale member that was the only voter stops, and keeps no fork', async () => {
   const cluster = await Cluster.start(3, {}, 1)
   const disk = cluster.diskOf('a')
   const first = cluster.running.get('a') as CounterServer
@@ -51,8 +51,8 @@ test('an older copy in which the server was the only voter stops, and keeps no f
   expect(await again.query(value)).toBe(11)
 })
 
-/** Starts b from an older copy, and waits until the others have refused it. */
-async function startOlderCopy(): Promise<[Cluster, CounterServer]> {
+/** Starts b with a stale data directory, and waits until the others have refused it. */
+async function startStaleDirectory(): Promise<[Cluster, CounterServer]> {
   const [cluster, a] = await start()
   const image = cluster.diskOf('b').copy()
   await a.propose({ add: 10 })
@@ -70,8 +70,8 @@ async function killWhenRebuilding(cluster: Cluster, b: CounterServer): Promise<v
   cluster.kill('b')
 }
 
-test('an older copy asks for no vote while it waits for a leader', async () => {
-  const [cluster, b] = await startOlderCopy()
+test('a stale member asks for no vote while it waits for a leader', async () => {
+  const [cluster, b] = await startStaleDirectory()
   for (const id of ['a', 'c']) cluster.kill(id)
   const send = vi.spyOn(PeerTransport.prototype, 'send')
   onTestFinished(() => send.mockRestore())
@@ -80,8 +80,8 @@ test('an older copy asks for no vote while it waits for a leader', async () => {
   expect(send).not.toHaveBeenCalled()
 })
 
-test('an older copy that restarts during its rebuild still does not vote', async () => {
-  const [cluster, b] = await startOlderCopy()
+test('a stale member that restarts during its rebuild still does not vote', async () => {
+  const [cluster, b] = await startStaleDirectory()
   await killWhenRebuilding(cluster, b)
   for (const id of ['a', 'c']) cluster.kill(id)
   expect(identityOf(await cluster.open('b')).waiting ?? '').toMatch(/is rebuilding/)
@@ -99,7 +99,7 @@ test('a second rebuild skips the terms of the first, of which no leader has hear
   expect((await cluster.open('b')).status().term).toBeGreaterThan(2 * termMargin)
 })
 
-test('an older copy still does not vote after all servers have restarted', async () => {
+test('a stale member still does not vote after all servers have restarted', async () => {
   const [cluster, a] = await start()
   const image = cluster.diskOf('b').copy()
   await cluster.close('c')
@@ -109,7 +109,7 @@ test('an older copy still does not vote after all servers have restarted', async
   const refused = await cluster.open('b')
   await cluster.waitFor('the refusal', () => identityOf(refused).waiting)
   for (const id of ['b', 'a']) await cluster.close(id)
-  await expect(cluster.open('b', { rebuild: false })).rejects.toThrow('older copy')
+  await expect(cluster.open('b', { rebuild: false })).rejects.toThrow('data directory as stale')
   const [b, c] = [await cluster.open('b'), await cluster.open('c')]
   await expect(c.query(value, { timeoutMs: 10_000 })).rejects.toThrow()
   await cluster.open('a')
@@ -117,7 +117,7 @@ test('an older copy still does not vote after all servers have restarted', async
   expect(await b.query(value)).toBe(11)
 })
 
-test('an older copy needs one repair, however often the original has started since', async () => {
+test('a stale member needs one repair, however often the original has started since', async () => {
   const [cluster] = await start()
   const image = cluster.diskOf('b').copy()
   for (let starts = 0; starts < 5; starts++) {

@@ -1,4 +1,4 @@
-/** Older copies of a learner, whose incarnation is not in the configuration. */
+/** Stale data directories of a learner, whose incarnation is not in the configuration. */
 import { expect, test } from 'vitest'
 import { StaleCopyDetector } from '../../src/member/admission.ts'
 import type { ServerIdentity } from '../../src/ports/index.ts'
@@ -17,7 +17,7 @@ function afterAnswers() {
   return detector
 }
 
-test('a learner that returns with fewer entries than it has acknowledged is an older copy', () => {
+test('a learner that returns with fewer entries than it has acknowledged is stale', () => {
   expect(afterAnswers().admit(hello(7, 2, 8))?.[0]).toBe('DATA_OLD')
   expect(afterAnswers().admit(hello(7, 2, 9))).toBeNull()
 })

@@ -1,9 +1,9 @@
 /**
  * Damage that the servers must repair without an operator. During the faults, the files of a
  * minority are garbled, cut and lost, while their servers run or are down. After the recovery, one
- * of three further things happens: an older copy of a directory starts, a running server's
+ * of three further things happens: a server starts with a stale data directory, a running server's
  * directory is deleted, or a majority is damaged. The other servers keep only in memory what a
- * server has acknowledged, so they could not recognize an older copy during the faults.
+ * server has acknowledged, so they could not recognize a stale data directory during the faults.
  */
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -94,7 +94,7 @@ export class SelfRepair implements Workload {
   }
 
   afterTurn(server: WorldServer): void {
-    if (server.isOutdated || this.#hasRejoined(server)) this.#watchOlderCopy(server)
+    if (server.isOutdated || this.#hasRejoined(server)) this.#watchStaleDirectory(server)
     const { state, incarnation } = server
     if (state === null) return
     this.#seenRebuildTerms.set(state, state.rebuildTerm)
@@ -115,7 +115,7 @@ export class SelfRepair implements Workload {
 
   pending(): string | null {
     for (const server of this.#world.deployment.members) {
-      if (server.isOutdated) return `${server.id} still runs with an older copy`
+      if (server.isOutdated) return `${server.id} still runs with a stale data directory`
       const problem = damageOf(server)
       if (problem !== null) return `${server.id} is not intact: ${problem}`
     }
@@ -128,7 +128,7 @@ export class SelfRepair implements Workload {
     this.#restartsToCome = 0
     const hasClients = this.#world.options.kind === 'members'
     const choice = this.#random.integer(hasClients ? 0 : 3, 4)
-    if (choice < 3) yield* this.#startOlderCopy(server)
+    if (choice < 3) yield* this.#startStaleDirectory(server)
     else if (choice === 3) yield* this.#damageMajority()
     else if (server.isActive) {
       this.#world.tell(`the directory of ${server.id} is deleted while it runs`)
@@ -160,7 +160,7 @@ export class SelfRepair implements Workload {
     })
   }
 
-  *#startOlderCopy(server: WorldServer): Script {
+  *#startStaleDirectory(server: WorldServer): Script {
     const world = this.#world
     const lastIndex = server.state?.log.lastIndex ?? 0
     const copy = server.disk.copy()
@@ -202,8 +202,8 @@ export class SelfRepair implements Workload {
     return state !== null && state.rebuildTerm > (this.#seenRebuildTerms.get(state) ?? Infinity)
   }
 
-  /** Lets the checkers see a server again once it knows that its directory is an older copy. */
-  #watchOlderCopy(server: WorldServer): void {
+  /** Lets the checkers see a server again once it knows that its directory is stale. */
+  #watchStaleDirectory(server: WorldServer): void {
     const replica = server.running?.host.member.replica ?? null
     const { checkers } = this.#world
     if (replica === null || checkers === null || !isRebuilding(replica.state)) return

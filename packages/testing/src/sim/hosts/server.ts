@@ -33,7 +33,7 @@ export class WorldServer extends SimHost implements Struck {
   /** Whether the server has lost data, and must leave the cluster and join again. */
   mustRejoin = false
   /**
-   * Whether it runs with an older copy of its data directory. The other servers must reject it, so
+   * Whether it runs with a stale data directory. The other servers must reject it, so
    * the checkers treat it as down. If it is accepted after all, the checkers find that votes and
    * entries are missing.
    */

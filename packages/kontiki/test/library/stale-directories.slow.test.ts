@@ -1,6 +1,6 @@
 /**
- * Servers with the right name and incarnation but the wrong data: a directory restored from an
- * older copy, one that runs twice, and a second server with the same name.
+ * Servers with the right name and incarnation but the wrong data: a stale data
+ * directory, one that runs twice, and a second server with the same name.
  */
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -73,7 +73,7 @@ async function openBeside(
 
 const rejoin = /kontiki member remove \w\), start it on an empty directory to join, and add it/
 
-describe('a directory that was restored from an older copy', () => {
+describe('a stale data directory', () => {
   test('is detected by its promises, and takes no part if rebuild is off', async () => {
     const [cluster, leader, follower, third] = await start()
     const { id } = follower
@@ -93,7 +93,7 @@ describe('a directory that was restored from an older copy', () => {
     )
     expect(warnings[0]).toMatch(what)
     expect(warnings[0]).toMatch(rejoin)
-    expect(itself[0]).toMatch(/^DATA_LOST this data directory was restored from an older copy/)
+    expect(itself[0]).toMatch(/^DATA_LOST this data directory is stale/)
     expect(itself[0]).toMatch(what)
     expect(identityOf(back).refusals.join()).toMatch(rejoin)
     expect(identityOf(leader).refusals.join()).toMatch(what)
@@ -141,7 +141,7 @@ describe('a directory that was restored from an older copy', () => {
     const back = await cluster.open(id, brisk)
     const warnings = warningsOf(back)
     await waitFor('the repair', () => warnings.some((line) => line.startsWith('REPAIRED')))
-    expect(warnings[0]).toMatch(/^REBUILD .* its data directory is an older copy/)
+    expect(warnings[0]).toMatch(/^REBUILD .* its data directory is stale/)
     expect(identityOf(back)).toMatchObject({ waiting: null, refusals: [] })
     await cluster.close(leader.id)
     expect(await third.propose({ add: 1 })).toBe(7)
