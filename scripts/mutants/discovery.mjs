@@ -63,8 +63,8 @@ export const mutantsOfDiscovery = [
     tests: ['packages/kontiki/test/discovery/bootstrap.test.ts'],
   },
   {
-    name: 'twin-taken-for-itself',
-    file: `${folder}/twins.ts`,
+    name: 'clone-taken-for-itself',
+    file: `${folder}/clones.ts`,
     replace: 'one.incarnation === other.incarnation && one.startId === other.startId',
     by: 'one.incarnation === other.incarnation',
     bug: 'instances on copies of one directory all serve, and each grants the same lock',

@@ -152,8 +152,8 @@ function amongNewcomers(
   const all = [...byProcess.values()]
     .filter(({ isLeaving }) => !isLeaving)
     .sort((one, other) => one.incarnation - other.incarnation || one.startId - other.startId)
-  const twin = all.find((one, at) => all.findIndex(({ id }) => id === one.id) !== at)
-  if (twin !== undefined) return wait(`two instances are named ${twin.id}`)
+  const namesake = all.find((one, at) => all.findIndex(({ id }) => id === one.id) !== at)
+  if (namesake !== undefined) return wait(`two instances are named ${namesake.id}`)
   if (own.backup !== undefined) {
     // The highest incarnation bootstraps, because all initial members continue at that index.
     const restored = all.filter(({ backup }) => backup !== undefined).reverse()

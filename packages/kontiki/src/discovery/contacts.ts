@@ -6,6 +6,7 @@ import type { Channel, OpenChannel } from '../client/index.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { type ClientResponseMessage, requestOf } from '../wire/index.ts'
 import { type ProbeResult, probeValidMs } from './bootstrap.ts'
+import { isClone, isSameProcess } from './clones.ts'
 import {
   addressesMax,
   encodeProbe,
@@ -15,7 +16,6 @@ import {
   parseProbeResponse,
   type Reachability,
 } from './messages.ts'
-import { isSameProcess, isTwin } from './twins.ts'
 
 /** An address is remembered for this time after a look-up has last linked it to this instance. */
 const rememberedMs: Milliseconds = 30_000
@@ -212,7 +212,7 @@ export class Contacts {
       const last = contact.answer?.info
       if (last?.isLeaving !== true || last.isHeld) continue
       // Earlier releases have no `startId`.
-      if (isTwin(last, info) || isSameProcess(last, info)) contact.answer = null
+      if (isClone(last, info) || isSameProcess(last, info)) contact.answer = null
     }
   }
 

@@ -19,6 +19,15 @@ import type { ClientReplica, ClusterStatus, Replica, Reply } from '../replica/in
 import { responseTo } from '../wire/index.ts'
 import { AutopilotRunner } from './autopilot-runner.ts'
 import { type BootstrapInput, nextBootstrapStep, noLeader, probeValidMs } from './bootstrap.ts'
+import {
+  type CloneSearch,
+  cloneSearchFor,
+  isClone,
+  isOnlyVoter,
+  isSameProcess,
+  whyCopy,
+  whyHeld,
+} from './clones.ts'
 import { compareNames } from './cluster-names.ts'
 import { Contacts } from './contacts.ts'
 import { defaultHandOverTimeoutMs, Leaving } from './leaving.ts'
@@ -35,15 +44,6 @@ import {
 } from './messages.ts'
 import { OwnAddress } from './own-address.ts'
 import { AddressSearch } from './search.ts'
-import {
-  isOnlyVoter,
-  isSameProcess,
-  isTwin,
-  type TwinSearch,
-  twinSearchFor,
-  whyCopy,
-  whyHeld,
-} from './twins.ts'
 
 export interface DiscoveryPlan {
   /** The number of voters. */
@@ -107,8 +107,8 @@ export class Discovery {
   readonly #autopilot: AutopilotRunner
   readonly #startedAt: Milliseconds
   readonly #startId: number
-  /** Not null while the member is held, to look for twins. */
-  #twinSearch: TwinSearch | null = null
+  /** Not null while the member is held, to look for clones. */
+  #cloneSearch: CloneSearch | null = null
   #firstAnswerAt: Milliseconds | null = null
   /** The instance has a copied directory. It only answers probes until it is closed. */
   #hasSteppedAside = false
@@ -169,8 +169,8 @@ export class Discovery {
   /** Must be called after the member's `start`. */
   start(): void {
     const own = { info: this.#info, directory: this.#directory }
-    this.#twinSearch = twinSearchFor(own, this.#state?.configuration ?? null)
-    if (this.#twinSearch === null) this.#member.resume()
+    this.#cloneSearch = cloneSearchFor(own, this.#state?.configuration ?? null)
+    if (this.#cloneSearch === null) this.#member.resume()
     this.#turnAfter(0)
   }
 
@@ -257,7 +257,7 @@ export class Discovery {
   }
 
   get #isHeld(): boolean {
-    return this.#twinSearch !== null || this.#hasSteppedAside
+    return this.#cloneSearch !== null || this.#hasSteppedAside
   }
 
   /** A leader of an earlier release reports readiness for its own `size`, which may be smaller. */
@@ -328,18 +328,18 @@ export class Discovery {
     let isBusy = isAwaited || this.#leaving !== null
     if (this.#hasSteppedAside) isBusy = false
     else if (leader !== null) isBusy = this.#lead(leader) || isBusy
-    else if (this.#twinSearch === null && this.#member.clusterId !== null) {
+    else if (this.#cloneSearch === null && this.#member.clusterId !== null) {
       this.#follow(isBusy ? busyMs : reportMs)
     } else {
       isBusy = true
-      if (this.#twinSearch === null) this.#enter()
-      else this.#lookForTwins(this.#twinSearch)
+      if (this.#cloneSearch === null) this.#enter()
+      else this.#lookForClones(this.#cloneSearch)
     }
     for (const isOver of [...this.#waits]) if (isOver()) this.#waits.delete(isOver)
     this.#turnAfter(isBusy ? busyMs : idleMs)
   }
 
-  #lookForTwins(search: TwinSearch): void {
+  #lookForClones(search: CloneSearch): void {
     const now = this.#parts.now()
     const sinceFirstAnswerMs = now - (this.#firstAnswerAt ?? now)
     const { hasLookedUp } = this.#search
@@ -348,7 +348,7 @@ export class Discovery {
       this.#waitFor(this.#looking(`it must rule out that its data directory is a copy, but ${why}`))
       return
     }
-    this.#twinSearch = null
+    this.#cloneSearch = null
     this.#member.resume()
   }
 
@@ -357,7 +357,7 @@ export class Discovery {
     const line =
       `server ${this.#member.id} takes no part: ${why}; start it with an empty directory, and ` +
       'keep data directories out of images'
-    if (this.#twinSearch === null && this.#member.clusterId !== null) {
+    if (this.#cloneSearch === null && this.#member.clusterId !== null) {
       this.#member.fail(new KontikiError('DIRECTORY_COPIED', 'notApplied', line))
       return
     }
@@ -419,7 +419,7 @@ export class Discovery {
     for (const address of [this.#leaderAddress, ...leaders.map((info) => info.address)]) {
       if (address === null) continue
       this.#contacts.ask(address, everyMs)
-      // The leader reports the twins of this instance.
+      // The leader reports the clones of this instance.
       const { others = [], info } = this.#contacts.at(address)?.answer ?? {}
       if (info?.isLeader) for (const other of others) this.#contacts.ask(other, reportMs)
     }
@@ -491,11 +491,11 @@ export class Discovery {
     if (isKnown) this.#locate(info)
     const leader = isKnown && info.clusterId === own.clusterId ? this.#leading : null
     const leaderAddress = this.#leaderAddress
-    const twins = this.#confirmed(runningMs).filter((one) => isTwin(one, info) && !one.isLeaving)
+    const clones = this.#confirmed(runningMs).filter((one) => isClone(one, info) && !one.isLeaving)
     const others =
       leaderAddress === null
         ? this.#contacts.remembered
-        : [leaderAddress, ...twins.map(({ address }) => address)]
+        : [leaderAddress, ...clones.map(({ address }) => address)]
     return {
       ...response,
       others: others.slice(0, addressesMax),

@@ -40,7 +40,7 @@ export interface InstanceInfo extends ClusterNames {
   readonly isLeader: boolean
   /** The instance is closing, or cannot take part any more. */
   readonly isLeaving: boolean
-  /** The instance takes no part: it is looking for twins, or has found one. See twins.ts. */
+  /** The instance takes no part: it is looking for clones, or has found one. See clones.ts. */
   readonly isHeld: boolean
   /** Its setting `size`; 0 from an earlier release. */
   readonly size: number

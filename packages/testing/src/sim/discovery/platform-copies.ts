@@ -1,4 +1,4 @@
-/** Starts instances on copies of data directories, and checks that at most one twin takes part. */
+/** Starts instances on copies of data directories, and checks that at most one clone takes part. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
@@ -31,7 +31,7 @@ export class CopiedDirectories implements Workload {
       this.#world.fail('one cluster', `${names} serve copies of one directory`)
     const undecided = this.#pods.find(({ hasLed, hasGivenWay }) => !hasLed && !hasGivenWay)
     if (undecided !== undefined) return `${undecided.name} neither serves nor gives way`
-    return this.#pods.length > 0 && leaders.length === 0 ? 'all twins have given way' : null
+    return this.#pods.length > 0 && leaders.length === 0 ? 'all clones have given way' : null
   }
 
   *afterRecovery(): Script {

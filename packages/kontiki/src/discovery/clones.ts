@@ -1,8 +1,9 @@
 /**
- * Twins are running instances whose data directories are copies of one directory. They have the
- * same name and incarnation, so Raft would take them for one member. An instance whose directory
- * may be a copy is therefore held: it takes no part in its cluster until it has looked for twins.
- * docs/decisions/0043-copies-names-and-addresses.md has the reasons and the limits.
+ * Cloned members (clones) are running instances whose data directories are copies of one directory.
+ * They have the same name and incarnation, so Raft would take them for one member. An instance
+ * whose directory may be a copy is therefore held: it takes no part in its cluster until it has
+ * looked for clones. docs/decisions/0043-copies-names-and-addresses.md has the reasons and the
+ * limits.
  */
 import { type Configuration, type Milliseconds, serversOf } from '../raft/index.ts'
 import { type BootstrapInput, listeningMs, missingAnswer, type ProbeResult } from './bootstrap.ts'
@@ -12,22 +13,22 @@ import type { InstanceInfo, ProbeResponse } from './messages.ts'
 type Instance = Pick<ProbeResponse, 'info' | 'directory'>
 
 /**
- * How thoroughly an instance looks for twins.
+ * How thoroughly an instance looks for clones.
  *
  * - `complete`: every listed address must answer, as before a cluster is bootstrapped.
  * - `once`: one look-up and one probe of each address must have ended.
  * - `brief`: like `once`, but for at most {@link briefMs} after the first answer.
  */
-export type TwinSearch = 'complete' | 'once' | 'brief'
+export type CloneSearch = 'complete' | 'once' | 'brief'
 
 /** A member of a larger cluster has peers that refuse a copy, so its restart must stay quick. */
 const briefMs: Milliseconds = 1000
 
 /** Returns the search that an instance needs at its start; null if it needs none. */
-export function twinSearchFor(
+export function cloneSearchFor(
   { info, directory }: Instance,
   configuration: Configuration | null,
-): TwinSearch | null {
+): CloneSearch | null {
   if (directory.starts <= 1) return null
   if (configuration === null) return 'brief'
   const hasMoved = configuration.addresses.get(info.id) !== info.address
@@ -40,15 +41,15 @@ export function isOnlyVoter({ id }: InstanceInfo, { voters, votersOld }: Configu
   return voters.join() === id && votersOld === null
 }
 
-export interface TwinSearchInput extends Omit<BootstrapInput, 'size'> {
-  readonly search: TwinSearch
+export interface CloneSearchInput extends Omit<BootstrapInput, 'size'> {
+  readonly search: CloneSearch
   readonly hasLookedUp: boolean
   /** The time since another instance first answered a probe; 0 if none has. */
   readonly sinceFirstAnswerMs: Milliseconds
 }
 
 /** Returns why a held instance must keep looking; null if it may take part. */
-export function whyHeld(input: TwinSearchInput): string | null {
+export function whyHeld(input: CloneSearchInput): string | null {
   const { own, search, uptimeMs, hasLookedUp, sinceFirstAnswerMs, probes } = input
   const pending = probes.find(({ pendingMs }) => pendingMs !== null)
   // A process that lacks CPU time can need more than a second to read any answer.
@@ -72,7 +73,7 @@ export function whyHeld(input: TwinSearchInput): string | null {
 }
 
 /** Whether an instance shows that the only voter of a directory would serve as a second cluster. */
-function isRival(own: InstanceInfo, { info, members }: ProbeResult, search: TwinSearch): boolean {
+function isRival(own: InstanceInfo, { info, members }: ProbeResult, search: CloneSearch): boolean {
   if (info === null || info.clusterId === '') return false
   if (info.clusterId === own.clusterId) return info.isLeader && !info.isHeld
   // A held instance may serve a moment later. Of those that have only run alone, one goes first.
@@ -81,7 +82,7 @@ function isRival(own: InstanceInfo, { info, members }: ProbeResult, search: Twin
   return search === 'complete' && compareNames(own, info) !== 'other'
 }
 
-export function isTwin(one: InstanceInfo, other: InstanceInfo): boolean {
+export function isClone(one: InstanceInfo, other: InstanceInfo): boolean {
   return one.id === other.id && one.incarnation === other.incarnation && !isSameProcess(one, other)
 }
 
@@ -95,7 +96,7 @@ export function isSameProcess(one: InstanceInfo, other: InstanceInfo): boolean {
  */
 export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): string | null {
   const { id, address, clusterId } = other.info
-  if (isTwin(own.info, other.info)) {
+  if (isClone(own.info, other.info)) {
     if (outranks(own, other)) return null
     return `the instance at ${address} also runs as ${id}, on a copy of the same data directory`
   }
@@ -105,7 +106,7 @@ export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): s
   return `its data directory is stale, and ${id} at ${address} has later entries`
 }
 
-/** Both twins compute the same order, so at most one of them continues. */
+/** Both clones compute the same order, so at most one of them continues. */
 function outranks(one: Instance, other: Instance): boolean {
   const theirs = rank(other)
   const differences = rank(one).map((value, at) => value - (theirs[at] as number))
@@ -115,12 +116,12 @@ function outranks(one: Instance, other: Instance): boolean {
 function rank({ info, directory }: Instance): number[] {
   const isServing = !info.isHeld && info.clusterId !== ''
   return [
-    // An earlier release does not look for twins, and never gives way.
+    // An earlier release does not look for clones, and never gives way.
     Number(info.startId === 0),
     Number(isServing),
     Number(!(info.isHeld && info.isLeaving)),
     directory.members,
-    // Peers accept the twin with more starts. Without peers, the longer log has more to lose.
+    // Peers accept the clone with more starts. Without peers, the longer log has more to lose.
     isServing && directory.members > 1 ? directory.starts : directory.lastIndex,
     info.startId,
   ]

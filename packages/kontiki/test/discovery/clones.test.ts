@@ -1,8 +1,8 @@
-/** Which instances look for twins, how long they are held, and which twin continues. */
+/** Which instances look for clones, how long they are held, and which clone continues. */
 import { expect, test } from 'vitest'
 import type { ProbeResult } from '../../src/discovery/bootstrap.ts'
+import { type CloneSearch, cloneSearchFor, whyCopy, whyHeld } from '../../src/discovery/clones.ts'
 import type { DirectoryState, InstanceInfo } from '../../src/discovery/messages.ts'
-import { type TwinSearch, twinSearchFor, whyCopy, whyHeld } from '../../src/discovery/twins.ts'
 import { makeConfiguration } from '../../src/raft/index.ts'
 import { info, seen, silent } from './instance-info.ts'
 
@@ -13,7 +13,7 @@ function instance(changes: Partial<InstanceInfo> = {}, directory: Partial<Direct
   return { info: info(1, { ...member, ...changes }), directory: { ...usual, ...directory } }
 }
 
-test.each<[TwinSearch | null, string[], string[], string]>([
+test.each<[CloneSearch | null, string[], string[], string]>([
   ['complete', ['i1'], [], 'alone.invalid:1'],
   ['once', ['i1'], [], 'host1:1'],
   ['once', ['i1'], ['i2'], 'former:1'],
@@ -23,11 +23,11 @@ test.each<[TwinSearch | null, string[], string[], string]>([
   'the search is %s with voters %j, learners %j and the address %s',
   (search, voters, learners, address) => {
     const configuration = makeConfiguration(voters, null, learners, new Map([['i1', address]]))
-    expect(twinSearchFor(instance(), configuration)).toBe(search)
+    expect(cloneSearchFor(instance(), configuration)).toBe(search)
   },
 )
 
-test.each<[TwinSearch, ProbeResult, string | null]>([
+test.each<[CloneSearch, ProbeResult, string | null]>([
   ['complete', silent, 'has not answered'],
   ['complete', { ...silent, refusedMs: 5000 }, null],
   ['complete', { ...silent, isListed: false }, null],
@@ -57,14 +57,14 @@ test.each<[string, number, ProbeResult, boolean]>([
   expect(whyHeld({ ...input, search: 'brief', sinceFirstAnswerMs }) !== null).toBe(isHeld)
 })
 
-test('of any two twins exactly one continues, and never a held one beside one that serves', () => {
+test('of any two clones exactly one continues, and never a held one beside one that serves', () => {
   const states = [{}, { isHeld: true }, { isHeld: true, isLeaving: true }, { clusterId: '' }]
   const directories = [{}, { starts: 3 }, { members: 3 }, { lastIndex: 20 }]
-  const twins = (startId: number) => {
+  const clones = (startId: number) => {
     return states.flatMap((state) => directories.map((one) => instance({ ...state, startId }, one)))
   }
-  for (const one of twins(1)) {
-    for (const other of twins(2)) {
+  for (const one of clones(1)) {
+    for (const other of clones(2)) {
       const continues = whyCopy(one, other, false) === null
       expect(whyCopy(other, one, false) === null).toBe(!continues)
       if (one.info.isHeld && !other.info.isHeld && other.info.clusterId)
@@ -80,7 +80,7 @@ test('of two only members that serve, the one with the longer log continues', ()
   expect(whyCopy(clone, original, false)).not.toBeNull()
 })
 
-test('a twin gives way to one of an earlier release, which never would', () => {
+test('a clone gives way to one of an earlier release, which never would', () => {
   const old = instance({ startId: 0 }, { starts: 0, members: 0, lastIndex: 0 })
   expect(whyCopy(instance(), old, false)).toContain('on a copy of the same data directory')
 })
