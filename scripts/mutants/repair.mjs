@@ -143,7 +143,7 @@ export const mutantsOfRepair = [
     tests: ['packages/kontiki/test/disk/quarantine.test.ts'],
   },
   {
-    name: 'copy-is-a-second-witness',
+    name: 'copy-counts-as-independent',
     file: 'packages/kontiki/src/replica/state-digests.ts',
     replace: 'if (coversState(index)) this',
     by: 'if (coversState(index) || index > 0) this',

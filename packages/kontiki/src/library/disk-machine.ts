@@ -107,7 +107,8 @@ export interface DiskState {
   /**
    * For machines with commands that return checksums. Returns the index of a command by which the
    * results have covered the whole state since the last `restore` or `snapshot`; otherwise null.
-   * Until then, a server with a copy of another's files is no second witness against a third.
+   * Until then, a server with a copy of another's files does not count as an independent copy
+   * against a third.
    */
   comparedIndex?(): number | null
   /** Returns values for the status of the server. */

@@ -24,7 +24,7 @@ import { digestText } from './status.ts'
 /** Number of indexes whose reports are kept. A server that is further behind is not checked. */
 const reportsMax = 64
 
-/** The origin of a state whose parts come from two servers. Such a state is no witness. */
+/** The origin of a state whose parts come from two servers. It is no independent copy. */
 export const mixedOrigin = '*'
 
 /** Frequent enough to find a difference soon, and cheap compared with applying so many entries. */

@@ -61,7 +61,7 @@ test('a second repair replaces the files that the first has quarantined', async 
   expect(ledgers.replaced.join()).toBe('c,c')
 })
 
-test('a copy is a witness once all of it was compared', async () => {
+test('a copy is independent once all of it was compared', async () => {
   const ledgers = await withCopy(1)
   ledgers.filesOf('c').lines.shift()
   await ledgers.add(3)

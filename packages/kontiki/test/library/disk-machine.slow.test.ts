@@ -211,10 +211,10 @@ test('files with entries that the cluster has lost are replaced', async () => {
   const [directory, image] = [join(places.folder, 'b'), join(places.folder, 'image')]
   await Promise.all([b.server.close(), c.server.close()])
   cpSync(directory, image, { recursive: true })
-  const witness = await open(places, 'b')
+  const other = await open(places, 'b')
   await a.add('lost')
   await a.all()
-  await witness.server.close()
+  await other.server.close()
   await a.server.close()
   // Without this hint, only the files show what was committed.
   rmSync(join(places.folder, 'a', 'committed'))

@@ -15,8 +15,8 @@ import { repeat } from '../engine/runtime.ts'
 import { remembered } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
+import { IndependentCopies } from './independent-copies.ts'
 import { findIntactCopies } from './intact-copies.ts'
-import { Witnesses } from './witnesses.ts'
 
 /** Interval at which the leader lets the servers compare the next part of the content. */
 const compareEveryMs = 10_000
@@ -44,7 +44,7 @@ export function keepComparing(
 ): Promise<void> {
   propose(calls, ['version', file.version], endless).catch(() => {})
   findIntactCopies(calls, server, file)
-  file.witnessed = (chunks) => new Witnesses(calls, server, file).approve(chunks)
+  file.confirmed = (chunks) => new IndependentCopies(calls, server, file).approve(chunks)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`
     propose(calls, ['report', run, server.id, code, '[]'], endless).catch(() => {})

@@ -84,7 +84,7 @@ export class DatabaseFile implements DiskState {
   /** Whether another voter has an intact file. If not, the intact pages of this one are served. */
   isReplaceable: () => boolean = () => false
   /** Passes on a copy for another member. Throws if a third member has other rows. */
-  witnessed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
+  confirmed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
   /** Answers the requests for turns and trials. */
   readonly requests: RequestServer
   readonly runtime: Runtime
@@ -295,7 +295,7 @@ export class DatabaseFile implements DiskState {
     const bytes = sizeOf(current.path)
     this.#isPinned = true
     const chunks = current.health.checkedCopy(this.#chunks(current, handle, bytes))
-    return { chunks: isForMember ? this.witnessed(chunks) : chunks, bytes }
+    return { chunks: isForMember ? this.confirmed(chunks) : chunks, bytes }
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {

@@ -1,7 +1,7 @@
 /** Opens the data directory of a server, which may be damaged, and connects it to the checkers. */
 import { type MemberData, withStorage } from 'kontiki/internal/member'
 import type { Recovered } from 'kontiki/internal/ports'
-import { WitnessedStorage } from '../disk/witnessed-storage.ts'
+import { ObservedStorage } from '../disk/observed-storage.ts'
 import { inspectDisk } from './damage-files.ts'
 import type { WorldServer } from './server.ts'
 import type { HostWorld } from './world.ts'
@@ -13,7 +13,7 @@ export function withCheckers(world: HostWorld, server: WorldServer, data: Member
     const recovered = storage.recover()
     if (server.isDamaged) checkDamaged(world, server, recovered)
     else server.checkers?.restarted(id, recovered)
-    return new WitnessedStorage(storage, recovered, {
+    return new ObservedStorage(storage, recovered, {
       saving: (batches) => server.checkers?.saving(id, batches),
       saved: () => server.checkers?.saved(id),
     })

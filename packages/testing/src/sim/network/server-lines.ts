@@ -23,14 +23,14 @@ import type { SimConnections, SimProcess } from './connections.ts'
 type Control = Hello | Welcome | Refusal
 
 /** Called for each message from one server to another. */
-type SendWitness = (from: ServerId, to: ServerId, bytes: Uint8Array) => void
+type SendObserver = (from: ServerId, to: ServerId, bytes: Uint8Array) => void
 
 export class ServerLines {
   readonly #connections: SimConnections
-  readonly #sent: SendWitness
+  readonly #sent: SendObserver
   readonly #controls = new WeakMap<Uint8Array, Control>()
 
-  constructor(connections: SimConnections, sent: SendWitness) {
+  constructor(connections: SimConnections, sent: SendObserver) {
     this.#connections = connections
     this.#sent = sent
   }

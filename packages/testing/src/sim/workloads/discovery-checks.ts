@@ -62,15 +62,15 @@ export class DiscoveryChecks implements Workload {
     }
     if (clusterId === this.#first.clusterId) return
     const longAgo = world.now - 1.5 * probeValidMs
-    const witness = world.running.find((one) => {
+    const informed = world.running.find((one) => {
       if (one === server) return this.#metAt.has(one)
       const hasMet = (this.#metAt.get(one) ?? Infinity) <= longAgo || one === this.#first?.creator
       const isListed = this.#platform.listed.get(server)?.includes(one.address) === true
       return hasMet && isListed && (this.#startedAt.get(one) as number) <= longAgo
     })
     const what = `${server.id} bootstraps a second cluster`
-    if (witness === undefined) world.abandon(`${what}, because its look-up missed the first`)
-    else world.fail('one cluster', `${what}, but ${witness.id} has met the first`)
+    if (informed === undefined) world.abandon(`${what}, because its look-up missed the first`)
+    else world.fail('one cluster', `${what}, but ${informed.id} has met the first`)
   }
 
   /** Checks a configuration that a leader has just appended. */

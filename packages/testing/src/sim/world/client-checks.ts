@@ -334,24 +334,24 @@ function wordsFor(outcome: Outcome): string {
 // some commands.
 
 /** Called for every applied command with its response. */
-type Witness = (serial: number, context: ApplyContext, response: Uint8Array) => void
+type ApplyObserver = (serial: number, context: ApplyContext, response: Uint8Array) => void
 
 /** Bit in the serial number of commands after which the machine throws. */
 const throwsBit = 0x8000_0000
 
 export class NumberedMachine extends StoreMachine {
-  readonly #witness: Witness
+  readonly #observer: ApplyObserver
 
-  constructor(witness: Witness, sizes?: StoreSizes) {
+  constructor(observer: ApplyObserver, sizes?: StoreSizes) {
     super(sizes)
-    this.#witness = witness
+    this.#observer = observer
   }
 
   override *applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
     const response = yield* super.applyInSteps(command.subarray(serialBytes), context)
     const number = serialOf(command)
     const serial = number % throwsBit
-    this.#witness(serial, context, response)
+    this.#observer(serial, context, response)
     if (number > serial) throw new Error(`write ${serial} has changed the state before this`)
     return response
   }

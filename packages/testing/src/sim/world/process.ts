@@ -11,8 +11,8 @@ import { Replica } from 'kontiki/internal/replica'
 import { CommandLog, type Outcome } from 'kontiki/internal/state-machine'
 import { openSegmentedLog, type SegmentedLog } from 'kontiki/internal/storage'
 import type { CrashKind } from '../disk/disk.ts'
+import { ObservedStorage } from '../disk/observed-storage.ts'
 import { DiskSession } from '../disk/session.ts'
-import { WitnessedStorage } from '../disk/witnessed-storage.ts'
 import type { SimProcess } from '../network/connections.ts'
 import { asListingOne, messageIn } from '../network/wire-format.ts'
 import { bootFailed, mayBegin, openAsOperator, type SimServer } from './machine.ts'
@@ -90,7 +90,7 @@ export class ServerProcess {
       configuration: world.bootstrapOf(owner),
       machine: store ?? new CommandLog({ line: () => {} }),
       clock: process,
-      storage: new WitnessedStorage(storage, recovered, {
+      storage: new ObservedStorage(storage, recovered, {
         saving: (batches) => {
           world.observer.saving(owner, batches)
           world.checkers.saving(owner.id, batches)

@@ -1,22 +1,22 @@
 /** Wraps the real storage and reports what is saved and what is acknowledged as durable. */
 import type { Recovered, SaveBatch, Space, Storage } from 'kontiki/internal/ports'
 
-interface StorageWitness {
+interface StorageObserver {
   saving(batches: readonly SaveBatch[]): void
   /** Called before the server's own callback. */
   saved(batches: readonly SaveBatch[]): void
 }
 
-export class WitnessedStorage implements Storage {
+export class ObservedStorage implements Storage {
   readonly #storage: Storage
   readonly #recovered: Recovered
-  readonly #witness: StorageWitness
+  readonly #observer: StorageObserver
 
   /** `recovered` is what the storage has already read. */
-  constructor(storage: Storage, recovered: Recovered, witness: StorageWitness) {
+  constructor(storage: Storage, recovered: Recovered, observer: StorageObserver) {
     this.#storage = storage
     this.#recovered = recovered
-    this.#witness = witness
+    this.#observer = observer
   }
 
   get space(): Space | null {
@@ -28,9 +28,9 @@ export class WitnessedStorage implements Storage {
   }
 
   save(batches: readonly SaveBatch[], done: (error: Error | null) => void): void {
-    this.#witness.saving(batches)
+    this.#observer.saving(batches)
     this.#storage.save(batches, (error) => {
-      if (error === null) this.#witness.saved(batches)
+      if (error === null) this.#observer.saved(batches)
       done(error)
     })
   }

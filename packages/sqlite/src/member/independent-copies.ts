@@ -1,7 +1,7 @@
 /**
  * Compares a leader's rows with those of the other members before its file is copied to a member.
- * SQLite has no checksums, so only such a witness shows a changed value. Without a witness the copy
- * goes ahead, because the cluster may need the waiting member for its majority.
+ * SQLite has no checksums, so only an independent copy shows a changed value. Without one, the
+ * transfer goes ahead, because the cluster may need the waiting member for its majority.
  */
 import { type DiskCalls, type DiskMember, KontikiError } from 'kontiki'
 import { sleep } from 'kontiki/internal/library'
@@ -10,7 +10,7 @@ import { noTable, type Position } from '../engine/checksum.ts'
 import { SqlError } from '../engine/errors.ts'
 import type { DatabaseFile } from './database-file.ts'
 
-/** A member that does not answer within this time is no witness. */
+/** A member that does not answer within this time is left out of the comparison. */
 const answerMs = 5000
 
 /** The longest wait for one part, and for the reports after the last part. */
@@ -21,7 +21,7 @@ const lookEveryMs = 20
 /** Yields whenever some time has passed. */
 type Steps<Result> = AsyncGenerator<void, Result>
 
-export class Witnesses {
+export class IndependentCopies {
   readonly #calls: DiskCalls
   readonly #server: DiskMember['server']
   readonly #file: DatabaseFile
@@ -32,7 +32,9 @@ export class Witnesses {
     this.#file = file
   }
 
-  /** Passes on the chunks of a copy. Throws before their end if a witness has other rows. */
+  /**
+   * Passes on the chunks of a copy. Throws before their end if an independent copy has other rows.
+   */
   async *approve(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const steps = this.#compare()
     for await (const chunk of chunks) {
@@ -49,15 +51,15 @@ export class Witnesses {
     // An empty run shows which members execute commands.
     const rollCall = this.#file.runtime.newId()
     if (!(yield* this.#run(rollCall, [noTable]))) return
-    const witnesses = (): string[] => {
+    const independent = (): string[] => {
       const answers = this.#file.reports(rollCall)
       return this.#reachable().filter((peer) => answers.has(peer))
     }
-    if (!(yield* this.#wait(answerMs, () => witnesses().length > 0))) return
+    if (!(yield* this.#wait(answerMs, () => independent().length > 0))) return
     const run = this.#file.runtime.newId()
     if (!(yield* this.#run(run, ['']))) return
     const hasReported = (member: string): boolean => this.#file.reports(run).has(member)
-    yield* this.#wait(stepMsMax, () => [id, ...witnesses()].every(hasReported))
+    yield* this.#wait(stepMsMax, () => [id, ...independent()].every(hasReported))
     const groups = new Map<string, string[]>()
     for (const [member, sum] of this.#file.reports(run)) {
       groups.set(sum, [...(groups.get(sum) ?? []), member].sort())
@@ -70,7 +72,7 @@ export class Witnesses {
     for (let at: Position | null = from; at !== null; yield) {
       // The entry would make a migration begin its trial again.
       yield* this.#wait(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveTurn)
-      if (!this.#mayHaveWitness()) return false
+      if (!this.#mayHaveIndependentCopy()) return false
       const part: Promise<Position | null | false> = this.#propose(at, run)
       if (!(yield* this.#waitFor(part))) return false
       const next: Position | null | false = await part
@@ -90,22 +92,22 @@ export class Witnesses {
   async *#waitFor(promise: Promise<unknown>): Steps<boolean> {
     const ended = promise.then(() => true)
     while (!(await Promise.race([ended, sleep(this.#file.runtime, lookEveryMs)]))) {
-      if (!this.#mayHaveWitness()) return false
+      if (!this.#mayHaveIndependentCopy()) return false
       yield
     }
     return true
   }
 
-  /** Returns false if the time is over first, or if no witness is left. */
+  /** Returns false if the time is over first, or if no independent copy is left. */
   async *#wait(ms: number, isDone: () => boolean): Steps<boolean> {
     const { runtime } = this.#file
     for (const deadline = runtime.now() + ms; !isDone(); yield await sleep(runtime, lookEveryMs)) {
-      if (runtime.now() >= deadline || !this.#mayHaveWitness()) return false
+      if (runtime.now() >= deadline || !this.#mayHaveIndependentCopy()) return false
     }
     return true
   }
 
-  #mayHaveWitness(): boolean {
+  #mayHaveIndependentCopy(): boolean {
     return !this.#file.isClosed && this.#reachable().length > 0
   }
 
