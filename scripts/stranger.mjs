@@ -1,5 +1,5 @@
 // Attacks three `kontiki serve` from a second network namespace, while a client writes. The
-// stranger has every address but no key, and the traffic of one client and one server passes
+// attacker has every address but no key, and the traffic of one client and one server passes
 // through it. With TLS, each attack must fail, with no new term, and no write may fail or wait for
 // a second. Without TLS, each must succeed, which shows that the attacks are real. Otherwise the
 // exit status is 1.
@@ -17,7 +17,7 @@ import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin } from 'kontiki'
 import { writeCertificates } from '../packages/server/dist/certificates/authority.js'
 import { helpIfAsked } from './help.mjs'
-import { etcdPort, get, hosts, ip, port, put, secret, strangerHost } from './stranger/network.mjs'
+import { attackerHost, etcdPort, get, hosts, ip, port, put, secret } from './stranger/network.mjs'
 
 helpIfAsked(import.meta.url)
 
@@ -28,55 +28,55 @@ const quietMs = 5000
 const writeEveryMs = 10
 const writeMsMax = 1000
 
-/** The others reach c through the stranger, as through a router that it controls. */
-const servers = { a: `${hosts.a}:${port}`, b: `${hosts.b}:${port}`, c: `${strangerHost}:${port}` }
+/** The others reach c through the attacker, as through a router that it controls. */
+const servers = { a: `${hosts.a}:${port}`, b: `${hosts.b}:${port}`, c: `${attackerHost}:${port}` }
 
 /** Long enough that the middle of its message is a part of it. */
 const longValue = 'U'.repeat(3000)
 
 /** Each attack resolves with whether it has succeeded. Those that do damage come last. */
 const attacks = {
-  read: ({ stranger }) => stranger('read'),
-  'overhear the servers': ({ stranger }) => stranger('overhear'),
-  write: async ({ stranger, tls }) => {
-    await stranger('write')
+  read: ({ attacker }) => attacker('read'),
+  'overhear the servers': ({ attacker }) => attacker('overhear'),
+  write: async ({ attacker, tls }) => {
+    await attacker('write')
     return (await get(hosts.a, tls, 'stranger')) !== undefined
   },
-  'replay recorded traffic': async ({ stranger, tls }) => {
-    await put(strangerHost, tls, 'door', 'open')
+  'replay recorded traffic': async ({ attacker, tls }) => {
+    await put(attackerHost, tls, 'door', 'open')
     await put(hosts.a, tls, 'door', 'closed')
-    await stranger('replay')
+    await attacker('replay')
     return (await get(hosts.a, tls, 'door')) === 'open'
   },
-  'flip a bit of a client': async ({ stranger, tls }) => {
-    await stranger('flipNext', etcdPort)
-    await put(strangerHost, tls, 'first', longValue).catch(() => {})
-    await waitFor('the flipped bit', () => stranger('hasFlipped'))
+  'flip a bit of a client': async ({ attacker, tls }) => {
+    await attacker('flipNext', etcdPort)
+    await put(attackerHost, tls, 'first', longValue).catch(() => {})
+    await waitFor('the flipped bit', () => attacker('hasFlipped'))
     return ![undefined, longValue].includes(await get(hosts.a, tls, 'first'))
   },
-  join: async ({ stranger, admin }) => {
-    await stranger('join')
+  join: async ({ attacker, admin }) => {
+    await attacker('join')
     return (await admin.members(patiently)).members.some(({ id }) => id === 'x')
   },
-  'depose the leader': async ({ stranger, admin }) => {
-    await stranger('depose')
+  'depose the leader': async ({ attacker, admin }) => {
+    await attacker('depose')
     return (await admin.members(patiently)).leaderId !== 'a'
   },
-  'flip a bit between servers': async ({ stranger, tls }) => {
-    await stranger('flipNext', port)
+  'flip a bit between servers': async ({ attacker, tls }) => {
+    await attacker('flipNext', port)
     await put(hosts.a, tls, 'second', longValue)
-    await waitFor('the flipped bit', () => stranger('hasFlipped'))
+    await waitFor('the flipped bit', () => attacker('hasFlipped'))
     const local = { serializable: true }
     return (await waitFor('the value', () => get(hosts.c, tls, 'second', local))) !== longValue
   },
-  'remove a member': async ({ stranger, admin }) => {
-    await stranger('remove')
+  'remove a member': async ({ attacker, admin }) => {
+    await attacker('remove')
     return !(await admin.members(patiently)).members.some(({ id }) => id === 'c')
   },
 }
 
-/** Starts the stranger in a namespace of its own, with a cable to this one. */
-async function startStranger(folder) {
+/** Starts the attacker in a namespace of its own, with a cable to this one. */
+async function startAttacker(folder) {
   const command = ['--net', process.execPath, pathOf('stranger/attacks.mjs'), folder]
   const child = spawn('unshare', command, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] })
   child.on('exit', () => child.killed || process.exit(1))
@@ -84,7 +84,7 @@ async function startStranger(folder) {
   ip(`link add servers type veth peer name stranger netns ${child.pid}`)
   for (const host of Object.values(hosts)) ip(`address add ${host}/24 dev servers`)
   ip('link set servers up')
-  const stranger = async (...order) => {
+  const attacker = async (...order) => {
     child.send(order)
     return (await once(child, 'message'))[0]
   }
@@ -92,7 +92,7 @@ async function startStranger(folder) {
     ip('link delete servers')
     child.kill()
   }
-  return { stranger, stop }
+  return { attacker, stop }
 }
 
 function startServer(cluster, id, hasTls) {
@@ -159,13 +159,13 @@ async function runCluster(hasTls) {
   const holders = Object.entries(hosts).map(([name, host]) => ({ name, host }))
   writeCertificates(folder, [...holders, { name: 'owner' }], 1)
   const tls = hasTls ? join(folder, 'owner') : undefined
-  const { stranger, stop } = await startStranger(join(folder, 'forged'))
-  await stranger('begin', hasTls)
+  const { attacker, stop } = await startAttacker(join(folder, 'forged'))
+  await attacker('begin', hasTls)
   const admin = openAdmin({ servers, tls })
   const store = connectStore({ servers, tls, ...patiently })
   try {
     await Promise.all(Object.keys(hosts).map((id) => startServer(cluster, id, hasTls)))
-    return await attack({ stranger, admin, store, tls })
+    return await attack({ attacker, admin, store, tls })
   } finally {
     await Promise.all([admin.close(), store.close()])
     await cluster.remove()

@@ -123,7 +123,7 @@ function framed(random) {
 }
 
 /** The address in the hello frames of unknown servers. */
-export const strangerAddress = 'stranger:1'
+export const intruderAddress = 'stranger:1'
 
 /** Returns a well-formed hello frame from one of these servers, or from an unknown one. */
 export function hello(random, ids) {
@@ -149,7 +149,7 @@ export function hello(random, ids) {
         rebuildTerm: number(),
       },
     },
-    address: random.pick(['', strangerAddress, random.pick(texts)]),
+    address: random.pick(['', intruderAddress, random.pick(texts)]),
     to: random.pick([...ids, random.pick(texts)]),
     toIncarnation: number(),
   }

@@ -13,7 +13,7 @@ import { MemoryStorage } from 'kontiki/internal/storage'
 import { StoreMachine } from 'kontiki/internal/store'
 import * as wire from 'kontiki/internal/wire'
 import { decodeControlFrame, encodeHello } from '../../packages/kontiki/dist/transport/handshake.js'
-import { hello, strangerAddress } from './decoders.mjs'
+import { hello, intruderAddress } from './decoders.mjs'
 import * as inputs from './inputs.mjs'
 
 /** Many times the number of events in a second of an idle cluster. */
@@ -350,7 +350,7 @@ export function peers(random) {
   }
   for (const member of [...cluster.members.values()]) requireStatus(cluster, member)
   for (const { id } of cluster.founders) cluster.restart(id)
-  if (cluster.dialled.has(strangerAddress))
+  if (cluster.dialled.has(intruderAddress))
     throw new Error('a member connects to an unknown server')
 }
 

@@ -77,7 +77,7 @@ export const mutantsOfDisks = [
     bug: 'a follower with a full disk acknowledges entries that it has not stored (§3.5)',
   },
   {
-    name: 'full-follower-refuses-strangers',
+    name: 'full-follower-refuses-foreign-leader',
     file: 'packages/kontiki/src/raft/append-entries.ts',
     replace: '  if (request.requestId === 0) return\n  const { log }',
     by: '  const { log }',

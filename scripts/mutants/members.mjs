@@ -217,7 +217,7 @@ export const mutantsOfMembership = [
     overrides: members,
   },
   {
-    name: 'stranger-let-in',
+    name: 'unauthenticated-peer-let-in',
     file: 'packages/kontiki/src/member/cluster-identity.ts',
     replace: 'wanted === null || this.#isOfOurs(peer, place) ?',
     by: 'wanted === null || this.#isOfOurs(peer, place) || peer.incarnation >= 0 ?',
@@ -229,7 +229,7 @@ export const mutantsOfMembership = [
     file: 'packages/kontiki/src/member/cluster-identity.ts',
     replace: 'return isMember && peer.committedConfigurationIndex === 0',
     by: 'return isMember',
-    bug: 'a stranger replaces a member with a hello that contradicts itself (our own)',
+    bug: 'an unauthenticated peer replaces a member with a hello that contradicts itself (our own)',
     overrides: members,
   },
   {
@@ -237,7 +237,7 @@ export const mutantsOfMembership = [
     file: 'packages/kontiki/src/member/cluster-identity.ts',
     replace: "if (by === 'peer') this.#heard",
     by: 'if (by.length > 0) this.#heard',
-    bug: 'a stranger takes part in creating the cluster under the name of a server (our own)',
+    bug: 'an unauthenticated peer joins the bootstrap under the name of a server (our own)',
     overrides: members,
   },
   {

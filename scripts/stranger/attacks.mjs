@@ -1,11 +1,11 @@
-// The stranger of scripts/stranger.mjs: a process in another network namespace. It carries out one
+// The attacker of scripts/stranger.mjs: a process in another network namespace. It carries out one
 // order at a time, and answers with the result.
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { connectStore, openAdmin, openStore } from 'kontiki'
 import { tlsFilesIn } from 'kontiki/internal/library'
 import { writeCertificates } from '../../packages/server/dist/certificates/authority.js'
-import { etcdPort, get, hosts, ip, port, put, secret, strangerHost } from './network.mjs'
+import { attackerHost, etcdPort, get, hosts, ip, port, put, secret } from './network.mjs'
 
 const servers = Object.values(hosts).map((host) => `${host}:${port}`)
 const folder = process.argv[2]
@@ -41,7 +41,7 @@ function relay(target) {
     to.pipe(from)
     from.on('error', () => {}).on('close', () => to.destroy())
     to.on('error', () => from.destroy())
-  }).listen(target.port, strangerHost)
+  }).listen(target.port, attackerHost)
 }
 
 function replay({ target, chunks }) {
@@ -73,7 +73,7 @@ const orders = {
   begin(hasTls) {
     disguises = hasTls ? [undefined, 'unverified', forged] : [undefined]
     timeoutMs = hasTls ? 3000 : 30_000
-    ip(`address add ${strangerHost}/24 dev stranger`)
+    ip(`address add ${attackerHost}/24 dev stranger`)
     for (const link of ['lo', 'stranger']) ip(`link set ${link} up`)
     relay({ host: hosts.c, port })
     relay({ host: hosts.a, port: etcdPort })
@@ -92,7 +92,7 @@ const orders = {
     ])
   },
   async join() {
-    const address = `${strangerHost}:${port + 1}`
+    const address = `${attackerHost}:${port + 1}`
     const tls = disguises.at(-1)
     await openStore({ id: 'x', servers: `x=${address}`, storage: 'memory', join: true, tls })
     await asOperator((admin) => admin.addServer('x', address, { votes: false, timeoutMs }))

@@ -1,4 +1,4 @@
-// What the cluster's owner and the stranger have in common: addresses, and requests to etcd's API.
+// What the cluster's owner and the attacker have in common: addresses, and requests to etcd's API.
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import http from 'node:http'
@@ -7,11 +7,11 @@ import { json } from 'node:stream/consumers'
 import { credentialsOf } from 'kontiki/internal/library'
 
 export const hosts = { a: '10.0.0.1', b: '10.0.0.2', c: '10.0.0.3' }
-export const strangerHost = '10.0.0.66'
+export const attackerHost = '10.0.0.66'
 export const port = 5001
 export const etcdPort = 2379
 
-/** The stranger uses this only to recognize its success. */
+/** The attacker uses this only to recognize its success. */
 export const secret = 'the combination of the safe'
 
 export function ip(words) {

@@ -72,7 +72,7 @@ export async function start(
 }
 
 /** A socket without a UdpTransport: a client, or another implementation. */
-export async function strangerSocket(
+export async function plainSocket(
   address: string,
   port = 0,
   type: SocketType = address.includes(':') ? 'udp6' : 'udp4',

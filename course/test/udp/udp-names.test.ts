@@ -3,7 +3,7 @@ import dns from 'node:dns'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { freePorts, until } from '../../../test/harness/waiting.ts'
 import { UdpTransport } from '../../src/udp/udp-transport.ts'
-import { sendFrom, server, strangerSocket, type UdpCluster, udpCluster } from './udp-cluster.ts'
+import { plainSocket, sendFrom, server, type UdpCluster, udpCluster } from './udp-cluster.ts'
 
 const closing: (() => unknown)[] = []
 
@@ -18,8 +18,8 @@ async function cluster(...given: Parameters<typeof udpCluster>): Promise<UdpClus
   return made
 }
 
-async function stranger(...given: Parameters<typeof strangerSocket>) {
-  const socket = await strangerSocket(...given)
+async function openSocket(...given: Parameters<typeof plainSocket>) {
+  const socket = await plainSocket(...given)
   closing.push(() => new Promise<void>((resolve) => socket.close(() => resolve())))
   return socket
 }
@@ -68,7 +68,7 @@ describe('names', () => {
       `${b}: server2 does not resolve (ENOTFOUND); trying again every 0.001 s`,
     ])
 
-    const peer = await stranger('127.0.0.1', ports[1])
+    const peer = await openSocket('127.0.0.1', ports[1])
     const arrived: Uint8Array[] = []
     peer.on('message', (bytes) => arrived.push(bytes))
     isKnown = true
@@ -99,7 +99,7 @@ describe('names', () => {
 
   test('of a peer that has moved are resolved again after it has sent something', async () => {
     const { transport, names, sources, ports, b } = await withMovingPeer(0)
-    const peer = await stranger('127.0.0.1', ports[1])
+    const peer = await openSocket('127.0.0.1', ports[1])
     names.server2 = '127.0.0.1'
     await sendFrom(peer, x, '127.0.0.1', ports[0])
     await until('the resolution', () => transport.counters.resolutions === 1)
@@ -114,7 +114,7 @@ describe('names', () => {
 
   test('of a peer are resolved again if sending fails', async () => {
     const { transport, names, ports, b } = await withMovingPeer(0)
-    const peer = await stranger('127.0.0.1', ports[1])
+    const peer = await openSocket('127.0.0.1', ports[1])
     const arrived: Uint8Array[] = []
     peer.on('message', (bytes) => arrived.push(bytes))
     names.server2 = '127.0.0.1'
@@ -148,7 +148,7 @@ describe('names', () => {
 
   test('are not resolved because of a client’s port', async () => {
     const { transport, asked, sources, ports } = await withMovingPeer(0)
-    const client = await stranger('127.0.0.1')
+    const client = await openSocket('127.0.0.1')
     await sendFrom(client, x, '127.0.0.1', ports[0])
     await until('the datagram', () => sources.length === 1)
     expect([asked(), transport.counters.resolutions]).toEqual([1, 0])

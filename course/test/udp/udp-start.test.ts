@@ -6,7 +6,7 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { requireLinux } from '../../../test/harness/systems.ts'
 import { freePorts, until } from '../../../test/harness/waiting.ts'
 import { UdpTransport } from '../../src/udp/udp-transport.ts'
-import { server, strangerSocket, type UdpCluster, udpCluster } from './udp-cluster.ts'
+import { plainSocket, server, type UdpCluster, udpCluster } from './udp-cluster.ts'
 
 const closing: (() => unknown)[] = []
 
@@ -20,8 +20,8 @@ async function cluster(...given: Parameters<typeof udpCluster>): Promise<UdpClus
   return made
 }
 
-async function stranger(...given: Parameters<typeof strangerSocket>) {
-  const socket = await strangerSocket(...given)
+async function openSocket(...given: Parameters<typeof plainSocket>) {
+  const socket = await plainSocket(...given)
   closing.push(() => new Promise<void>((resolve) => socket.close(() => resolve())))
   return socket
 }
@@ -82,7 +82,7 @@ describe('the UDP transport', () => {
     const sending = transport(a).send(b, x)
     await transport(b).stop()
     const before = arrived(b).length
-    await stranger('127.0.0.1', servers[1]?.port as number)
+    await openSocket('127.0.0.1', servers[1]?.port as number)
     expect([sending, arrived(b).length]).toEqual([undefined, before])
     expect(transport(b).status).toBeNull()
     await transport(b).stop()
@@ -98,13 +98,13 @@ describe('the UDP transport', () => {
       await transport.stop()
       await starting
       expect(transport.status).toBeNull()
-      await stranger('127.0.0.1', port)
+      await openSocket('127.0.0.1', port)
     }
   })
 
   test('does not bind the port if it is stopped while names are resolved', async () => {
     const [port] = (await freePorts(1)) as [number]
-    await stranger('127.0.0.1', port)
+    await openSocket('127.0.0.1', port)
     const own = server('127.0.0.1', port)
     const transport = new UdpTransport(own.id, [own])
     const starting = transport.start(() => undefined)

@@ -10,10 +10,10 @@ import {
   hasIPv6,
   hasLoopbackAliases,
   loopback,
+  plainSocket,
   sendFrom,
   server,
   start,
-  strangerSocket,
   type UdpCluster,
   udpCluster,
 } from './udp-cluster.ts'
@@ -31,8 +31,8 @@ async function cluster(...given: Parameters<typeof udpCluster>): Promise<UdpClus
   return made
 }
 
-async function stranger(...given: Parameters<typeof strangerSocket>) {
-  const socket = await strangerSocket(...given)
+async function openSocket(...given: Parameters<typeof plainSocket>) {
+  const socket = await plainSocket(...given)
   closing.push(() => new Promise<void>((resolve) => socket.close(() => resolve())))
   return socket
 }
@@ -48,8 +48,8 @@ test.for(['127.0.0.1', '::1'])(
     const transport = new UdpTransport(self.id, [self, server(peer, peerPort)])
     closing.push(() => transport.stop())
     await transport.start(() => {})
-    await expect(stranger('127.0.0.1', port)).rejects.toMatchObject({ code: 'EADDRINUSE' })
-    await expect(stranger('127.0.0.2', port)).resolves.toBeDefined()
+    await expect(openSocket('127.0.0.1', port)).rejects.toMatchObject({ code: 'EADDRINUSE' })
+    await expect(openSocket('127.0.0.2', port)).resolves.toBeDefined()
   },
 )
 
@@ -63,7 +63,7 @@ test('a datagram whose handler throws is lost and counted', async () => {
     if (first === 0) throw new Error('broken')
     heard.push(first)
   })
-  const client = await stranger('127.0.0.1')
+  const client = await openSocket('127.0.0.1')
   for (const byte of [0, 1]) await sendFrom(client, Uint8Array.of(byte), '127.0.0.1', port)
   await until('the next one', () => heard.length === 1)
   expect(transport.counters).toMatchObject({ received: 2, receiveFailed: 1 })
@@ -72,7 +72,7 @@ test('a datagram whose handler throws is lost and counted', async () => {
 describe('the sender of a datagram', () => {
   test('is a client if the address belongs to no server', async () => {
     const { ids, servers, arrived } = await cluster(['127.0.0.1', '127.0.0.1'])
-    const client = await stranger('127.0.0.1')
+    const client = await openSocket('127.0.0.1')
     await sendFrom(client, x, '127.0.0.1', servers[0]?.port as number)
     await until('the datagram', () => arrived(ids[0] as string).length > 0)
     expect(arrived(ids[0] as string)[0]?.source).toEqual({
@@ -84,7 +84,7 @@ describe('the sender of a datagram', () => {
   test('may be a client of either family on a server that has both', async () => {
     const host = hasIPv6 ? '::1' : '127.0.0.1'
     const { ids, servers, arrived } = await cluster(['127.0.0.1', host])
-    const clients = [await stranger('127.0.0.1'), await stranger(host)]
+    const clients = [await openSocket('127.0.0.1'), await openSocket(host)]
     for (const client of clients) {
       await sendFrom(client, x, client.address().address, servers[0]?.port as number)
       const count = clients.indexOf(client) + 1
@@ -105,7 +105,7 @@ describe('the sender of a datagram', () => {
     const [id] = made.ids as [string]
     const heard: string[] = []
     for (const from of ['127.0.0.1', host]) {
-      const client = await stranger(from)
+      const client = await openSocket(from)
       client.on('message', (bytes, { port }) => heard.push(`${from} ${bytes[0]} ${port}`))
       await sendFrom(client, x, client.address().address, made.servers[0]?.port as number)
     }
@@ -141,7 +141,7 @@ describe('the sender of a datagram', () => {
     closing.push(() => transport.stop())
     const sources: unknown[] = []
     await transport.start((source) => sources.push(source))
-    const peer = await stranger('0.0.0.0', theirs)
+    const peer = await openSocket('0.0.0.0', theirs)
     await sendFrom(peer, x, '127.0.0.1', ours)
     await until('the datagram', () => sources.length > 0)
     expect(sources).toEqual([{ kind: 'server', id: b }])
@@ -156,7 +156,7 @@ describe('the sender of a datagram', () => {
   test('always uses the one socket that is bound to its own address', async () => {
     const { ids, servers, transport } = await cluster([loopback(2), '127.0.0.1'])
     await transport(ids[1] as string).stop()
-    const peer = await stranger('127.0.0.1', servers[1]?.port as number)
+    const peer = await openSocket('127.0.0.1', servers[1]?.port as number)
     const from: string[] = []
     peer.on('message', (_, { address, port }) => from.push(`${address}:${port}`))
     await until('the datagram', () => {
@@ -238,7 +238,7 @@ describe('limits and counters', () => {
     const options = { clientDatagramsPerTurnMax: 1, clientInboxDatagramsMax: 2 }
     const { ids, servers, transport, arrived } = await cluster(['127.0.0.1', '127.0.0.1'], options)
     const [a, b] = ids as [string, string]
-    const client = await stranger('127.0.0.1')
+    const client = await openSocket('127.0.0.1')
     // All of these are in the socket's buffer before it is read.
     const port = servers[1]?.port as number
     const sent: Promise<void>[] = []

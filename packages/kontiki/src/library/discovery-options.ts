@@ -82,7 +82,7 @@ export function isAlone({ id, servers, discover, listen, bootstrap, join }: Give
   return [id, servers, discover, listen, bootstrap, join].every((one) => one === undefined)
 }
 
-/** Returns null without `discover`. `isProtected`: strangers cannot connect. */
+/** Returns null without `discover`. `isProtected`: unauthenticated peers cannot connect. */
 export function discoverySetup(settings: Given, isProtected: boolean): DiscoverySetup | null {
   const { discover, size = 3, replaceAfterMs = 10_000, insecure } = settings
   const { clusterName, handOverTimeoutMs = defaultHandOverTimeoutMs } = settings

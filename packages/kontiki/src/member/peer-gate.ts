@@ -85,8 +85,8 @@ export class PeerGate {
     if (code === 'NOT_ADDED' || (this.#discovers && passingWithDiscovery.includes(code))) return
     if (this.#repairsStaleDirectory(refusal)) return
     const members = serversOf(this.#phase.configuration)
-    const isStranger = by === 'us' && !this.#parts.servers.has(peer) && !members.includes(peer)
-    const text = this.refusals.refused(refusal, isStranger, this.#parts.clock.now())
+    const isUnknown = by === 'us' && !this.#parts.servers.has(peer) && !members.includes(peer)
+    const text = this.refusals.refused(refusal, isUnknown, this.#parts.clock.now())
     if (by === 'peer' && code === 'DATA_OLD' && this.#phase.takesPart)
       this.#phase.continueAs('outdated')
     if (text !== null) this.#parts.warn(isLossOfOurs(refusal) ? 'DATA_LOST' : code, text)

@@ -12,8 +12,8 @@ const linesMax = 64
  * Limit for log lines about unknown servers, which are neither members nor listed by the operator:
  * this many lines per period. The next line includes the number of omitted connections.
  */
-const strangerLinesMax = 10
-const strangerPeriodMs = 10 * 60_000
+const unknownLinesMax = 10
+const unknownPeriodMs = 10 * 60_000
 
 /** A refused server tries again every second. If it has stopped trying, it is no longer listed. */
 const shownMs = 60_000
@@ -40,13 +40,13 @@ export class Refusals {
   /** By the server's name. All unknown servers share one place, under ''. */
   readonly #told = new Map<string, Told>()
   /** The lines about unknown servers that were logged in this period. */
-  readonly #ofStrangers = new Set<string>()
+  readonly #ofUnknown = new Set<string>()
   #periodEndsAt = Number.NEGATIVE_INFINITY
   /**
    * Numbers of refused connections of unknown servers: since the start, and since the last log
    * line.
    */
-  #strangers = 0
+  #unknownCount = 0
   #unlogged = 0
 
   constructor(id: string, address: string) {
@@ -58,22 +58,22 @@ export class Refusals {
   lines(now: Milliseconds): readonly string[] {
     const recent = [...this.#told].filter(([, { at }]) => now - at <= shownMs)
     return recent.map(([place, { line }]) => {
-      return place === '' ? line + andMore(this.#strangers - 1) : line
+      return place === '' ? line + andMore(this.#unknownCount - 1) : line
     })
   }
 
   /**
-   * Records a refusal. Returns its line if it should be logged, otherwise null. `isStranger`: the
+   * Records a refusal. Returns its line if it should be logged, otherwise null. `isUnknown`: the
    * other server is neither a member nor listed by the operator, so its name may be invented.
    */
-  refused(refusal: RefusedServer, isStranger: boolean, now: Milliseconds): string | null {
+  refused(refusal: RefusedServer, isUnknown: boolean, now: Milliseconds): string | null {
     const line = this.#lineOf(refusal)
     const { by, peer } = refusal
-    const place = isStranger ? '' : peer
+    const place = isUnknown ? '' : peer
     const before = this.#told.get(place)
     this.#told.delete(place)
     this.#told.set(place, { by, peer, line, at: now })
-    if (isStranger) return this.#lineOfStranger(line, now)
+    if (isUnknown) return this.#lineOfUnknown(line, now)
     if (before?.line === line) return null
     const [oldest] = this.#told.keys()
     if (this.#told.size > linesMax && oldest !== undefined) this.#told.delete(oldest)
@@ -97,14 +97,14 @@ export class Refusals {
     }
   }
 
-  #lineOfStranger(line: string, now: Milliseconds): string | null {
-    const lines = this.#ofStrangers
-    this.#strangers += 1
+  #lineOfUnknown(line: string, now: Milliseconds): string | null {
+    const lines = this.#ofUnknown
+    this.#unknownCount += 1
     if (now >= this.#periodEndsAt) {
-      this.#periodEndsAt = now + strangerPeriodMs
+      this.#periodEndsAt = now + unknownPeriodMs
       lines.clear()
     }
-    if (lines.has(line) || lines.size >= strangerLinesMax) {
+    if (lines.has(line) || lines.size >= unknownLinesMax) {
       this.#unlogged += 1
       return null
     }

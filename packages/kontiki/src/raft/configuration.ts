@@ -119,8 +119,9 @@ export function configurationProblem(configuration: Configuration): string | nul
   const both = learners.find((learner) => voters.includes(learner))
   if (both !== undefined) return `${both} is a voter or a learner, not both`
   const members = new Set(serversOf(configuration))
-  const stranger = [...addresses.keys()].find((id) => !members.has(id))
-  if (stranger !== undefined) return `${stranger} has an address and no place in the configuration`
+  const nonMember = [...addresses.keys()].find((id) => !members.has(id))
+  if (nonMember !== undefined)
+    return `${nonMember} has an address and no place in the configuration`
   return incarnationsProblem(configuration.incarnations ?? new Map(), members)
 }
 

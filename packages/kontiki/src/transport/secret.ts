@@ -14,7 +14,7 @@ import { OptionError } from '../base/options.ts'
 import type { TlsFiles } from './tls.ts'
 import { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'
 
-/** A stranger who has seen a certificate can test guesses without a limit. */
+/** An unauthenticated peer that has seen a certificate can test guesses without a limit. */
 const secretLengthMin = 32
 
 /** The date for a certificate that does not expire (RFC 5280, 4.1.2.5). */

@@ -391,7 +391,7 @@ interface Handshake {
 
 /**
  * The connections that have not completed the handshake of TLS. They have places of their own, so
- * that strangers at this port cannot take those of clients and servers.
+ * that unauthenticated peers at this port cannot take those of clients and servers.
  */
 class Handshakes {
   readonly #acceptor: TlsAcceptor

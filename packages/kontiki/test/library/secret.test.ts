@@ -47,14 +47,14 @@ test('the secret changes in three rolling restarts; then the old one gets nothin
 test('a server with another secret is refused, and both sides report it', async () => {
   const cluster = await start(2, 1)
   const ofMember = warningsOf(cluster, 'a')
-  const stranger = await cluster.open('b', { secret: next })
-  const ofStranger = warningsOf(cluster, 'b')
-  await waitFor('the warning of b', () => ofStranger.some((one) => /another secret/.test(one)))
+  const outsider = await cluster.open('b', { secret: next })
+  const ofOutsider = warningsOf(cluster, 'b')
+  await waitFor('the warning of b', () => ofOutsider.some((one) => /another secret/.test(one)))
   await waitFor('the warning of a', () =>
     ofMember.some((one) => /from 127.0.0.1: it has another/.test(one)),
   )
-  expect(stranger.status().cluster?.clusterId ?? null).toBe(null)
-  expect([...ofMember, ...ofStranger].join()).not.toMatch(new RegExp(`${old}|${next}`))
+  expect(outsider.status().cluster?.clusterId ?? null).toBe(null)
+  expect([...ofMember, ...ofOutsider].join()).not.toMatch(new RegExp(`${old}|${next}`))
 })
 
 test('a connection uses TLS 1.3 with a key exchange of its own', async () => {

@@ -148,8 +148,10 @@ test('workers reach the leader through a follower, with a secret and access cont
   ] as const) {
     await waitFor('the change', () => b.propose({ kind: 'access', change }))
   }
-  const stranger = connectStore({ servers, secret: common.secret, timeoutMs })
-  await expect(stranger.get('k').finally(() => stranger.close())).rejects.toThrow(/user/)
+  const unauthenticated = connectStore({ servers, secret: common.secret, timeoutMs })
+  await expect(unauthenticated.get('k').finally(() => unauthenticated.close())).rejects.toThrow(
+    /user/,
+  )
   await endHolder(workers, dataDir, 'kill')
   for (const worker of workers) {
     await worker.run(`(kept = store.watch('k'), store.put('k', ${worker.pid}))`)

@@ -13,9 +13,9 @@ test('many unknown names are summarized, and do not hide a member', () => {
   const logged: (string | null)[] = [refusals.refused(refusal('b'), false, 0)]
   for (let i = 1; i <= 1999; i++) logged.push(refusals.refused(refusal(`x${i}`), true, i))
   expect(logged.filter((line) => line !== null)).toHaveLength(11)
-  const [ofMember, ofStrangers, ...others] = refusals.lines(2000)
+  const [ofMember, ofUnknown, ...others] = refusals.lines(2000)
   expect(ofMember).toContain('b is not a member')
-  expect(ofStrangers).toMatch(/x1999 is not a member.* \(and 1,998 more connections of unknown /)
+  expect(ofUnknown).toMatch(/x1999 is not a member.* \(and 1,998 more connections of unknown /)
   expect(others).toEqual([])
   // A new one is logged again after a while, with the number of those that were not.
   const later = refusals.refused(refusal('d'), true, 700_000)

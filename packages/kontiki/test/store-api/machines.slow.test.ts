@@ -145,8 +145,8 @@ test('users need the permissions of the key machines/NAME', async () => {
   for (const change of changes) await member.propose({ kind: 'access', change })
   const servers = member.server.address
   const ada = connectStore({ servers, machines, login: { user: 'ada', password: 'secret' } })
-  const stranger = connectStore({ servers, machines })
-  onTestFinished(() => ada.close().then(() => stranger.close()))
+  const unauthenticated = connectStore({ servers, machines })
+  onTestFinished(() => ada.close().then(() => unauthenticated.close()))
   expect(await ada.machines.counter.commands.add()).toBe(1)
   const taken = ada.machines.seats.commands.take({ seat: '12A', name: 'Ada' })
   await expect(taken).rejects.toMatchObject({ code: 'permissionDenied' })
@@ -161,7 +161,7 @@ test('users need the permissions of the key machines/NAME', async () => {
   const ends = await Promise.allSettled([...calls, secrets.query(bytesOf(''))])
   const results = ends.map((end) => ('value' in end ? textOf(end.value) : end.reason.code))
   expect(results).toEqual(['1', 'permissionDenied', '2', 'permissionDenied'])
-  await expect(stranger.machines.seats.queries.owner('12A')).rejects.toThrow(/user/)
+  await expect(unauthenticated.machines.seats.queries.owner('12A')).rejects.toThrow(/user/)
 })
 
 test.each([

@@ -313,7 +313,7 @@ function remarks(view: ClusterView): string[] {
     ...servers.flatMap((server) => standing(server)),
     ...servers.flatMap((server) => unwell(server)),
     ...servers.flatMap((server) => gone(server, leader)),
-    ...servers.flatMap((server) => strangerIn(server)),
+    ...servers.flatMap((server) => unexpectedServerAt(server)),
     ...releases(view),
     ...deployment(view),
     ...deployLines(view).map((line) => printable(line)),
@@ -368,7 +368,7 @@ function gone({ id, status }: ReportedServer, leader: ServerStatus | null): stri
 }
 
 /** Reports a server at an address that the configuration has for another server. */
-function strangerIn({ address, status }: ReportedServer): string[] {
+function unexpectedServerAt({ address, status }: ReportedServer): string[] {
   if (status === null) return []
   const known = Object.entries(status.addresses).find(([, at]) => at === address)
   if (known === undefined || known[0] === status.id) return []

@@ -28,7 +28,7 @@ import {
 } from 'kontiki/internal/transport'
 import { end, Site } from './site.ts'
 
-/** Strangers must not use up the files that the server may open. */
+/** Unauthenticated peers must not use up the files that the server may open. */
 const connectionsMax = 128
 
 /** Time between two events of the stream. An event has everything that was reported since then. */

@@ -203,9 +203,9 @@ describe("Kontiki's own port", () => {
     }
     expect(await root('command', read)).toMatchObject({ status: 'ok' })
     expect(await app('command', read)).toMatchObject({ status: 'sessionExpired' })
-    const stranger = await rawClient(servers)
-    await stranger('login', { user: '', password: 'guess' })
-    expect(await stranger('status', {})).toMatchObject(refused)
+    const unauthenticated = await rawClient(servers)
+    await unauthenticated('login', { user: '', password: 'guess' })
+    expect(await unauthenticated('status', {})).toMatchObject(refused)
   })
 
   test('prepares clients before access control is enabled', async () => {

@@ -1,4 +1,7 @@
-/** TLS with the certificates of `kontiki certs`: what members, clients and strangers can do. */
+/**
+ * TLS with the certificates of `kontiki certs`: what members, clients and unauthenticated peers can
+ * do.
+ */
 import { X509Certificate } from 'node:crypto'
 import { cpSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'

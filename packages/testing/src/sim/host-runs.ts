@@ -23,7 +23,7 @@ import { Ledger } from './workloads/ledger.ts'
 import { Operator } from './workloads/operator.ts'
 import { RollingDeploy } from './workloads/rolling-deploy.ts'
 import { StoreClients } from './workloads/store.ts'
-import { Stranger } from './workloads/stranger.ts'
+import { UnauthenticatedPeer } from './workloads/unauthenticated-peer.ts'
 import { Upgrade } from './workloads/upgrade.ts'
 import type { FaultKind, HostRunKind } from './world/options.ts'
 
@@ -41,7 +41,7 @@ export function createHostWorld(
 function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
   const { kind, hasStore, hasLedger, hasUpgrade } = world.options
   const rows: [boolean, new (world: HostWorld) => Workload][] = [
-    [kind !== 'onDisk', Stranger],
+    [kind !== 'onDisk', UnauthenticatedPeer],
     [kind !== 'onDisk', Damage],
     [true, SelfRepair],
     [kind === 'discovery', DiscoveryChecks],

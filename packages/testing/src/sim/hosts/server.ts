@@ -140,7 +140,7 @@ export class WorldServer extends SimHost implements Struck {
     return {
       id: this.id,
       start: this.startsBy,
-      // Without the id, a server that joins might enter the cluster of a stranger.
+      // Without the id, a server that joins might enter the cluster of an unauthenticated peer.
       clusterId: this.startsBy === 'join' ? this.#world.clusterId : '',
       rebuild: true,
       machine: storeWith(),

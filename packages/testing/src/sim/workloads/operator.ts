@@ -105,8 +105,8 @@ export class Operator implements Deployment {
   }
 
   /**
-   * A server that bootstraps a cluster alone may learn from a stranger that it belongs to another
-   * one. The operator then removes the file that records this.
+   * A server that bootstraps a cluster alone may learn from an unauthenticated peer that it belongs
+   * to another one. The operator then removes the file that records this.
    */
   excuses({ disk }: WorldServer, error: Error): boolean {
     if (this.#world.clusterId !== '' || error.name !== 'SecondClusterError') return false

@@ -31,9 +31,9 @@ const everyMs: Milliseconds = 150
 /** For how long it disturbs servers that are creating their cluster. */
 const disturbedMs: Milliseconds = 1000
 
-const strangerAddress = 'stranger:1'
+const peerAddress = 'stranger:1'
 
-export class Stranger implements Workload {
+export class UnauthenticatedPeer implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   readonly #process: ClusterProcess
@@ -45,13 +45,13 @@ export class Stranger implements Workload {
     const dialled = (hello: Hello): never => {
       world.fail(
         'strangers stay outside',
-        `${hello.from.serverId} connects to a stranger: ${hello.to}`,
+        `${hello.from.serverId} connects to an unauthenticated peer: ${hello.to}`,
       )
-      throw new Error('a server has connected to a stranger')
+      throw new Error('a server has connected to an unauthenticated peer')
     }
     const clients = (): { frame(): void; closed(): void } => ({ frame() {}, closed() {} })
     const listener = world.lines.listener('stranger', (_, hello) => dialled(hello), clients)
-    world.connections.listen(strangerAddress, this.#process, listener)
+    world.connections.listen(peerAddress, this.#process, listener)
     this.#callLater()
   }
 
@@ -102,7 +102,7 @@ export class Stranger implements Workload {
       kind: 'hello',
       lane: this.#random.pick(['normal', 'bulk']),
       from,
-      address: this.#random.pick([strangerAddress, strangerAddress, '', 'garbage', server.address]),
+      address: this.#random.pick([peerAddress, peerAddress, '', 'garbage', server.address]),
       to: server.id,
       toIncarnation: this.#random.pick([0, server.incarnation, 7]),
     }
@@ -116,10 +116,10 @@ export class Stranger implements Workload {
   }
 
   /**
-   * Draws the identity that the stranger uses. Its name is invented, or that of a voter whose
+   * Draws the identity that the peer uses. Its name is invented, or that of a voter whose
    * incarnation the server has. Names without a recorded incarnation are left out, because a server
-   * that is just being added cannot be told from a stranger. While the cluster is being created,
-   * all names are used.
+   * that is just being added cannot be told from an unauthenticated peer. While the cluster is
+   * being created, all names are used.
    */
   #identity({ state }: WorldServer): ServerIdentity {
     const random = this.#random
@@ -147,7 +147,7 @@ export class Stranger implements Workload {
   ): void {
     if (answer === 'refusal') this.#world.marks.hit('stranger refused')
     if (answer !== 'welcome') return
-    this.#world.tell(`${to} accepts a stranger as ${from}`)
+    this.#world.tell(`${to} accepts an unauthenticated peer as ${from}`)
     if (!this.#isBootstrapped) {
       this.#world.marks.hit('stranger accepted while the cluster was created')
     }
