@@ -4,7 +4,7 @@ services:
   kontiki:
     build: { context: .., dockerfile: deploy/Dockerfile }
     restart: unless-stopped
-    # A voter waits up to 20 seconds for a learner to take its seat.
+    # A voter waits up to 20 seconds for a learner to take over its vote.
     stop_grace_period: 30s
     deploy: { replicas: 3 }
     # With /readyz, `up --wait` ends when the cluster serves and would survive the loss of a server.

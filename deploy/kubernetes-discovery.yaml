@@ -28,7 +28,7 @@ metadata:
   name: kontiki
 spec:
   serviceName: kontiki
-  # Any number from 3. Three pods vote, and the others are ready to take their seats.
+  # Any number from 3. Three pods vote, and the others are ready to replace them.
   replicas: 3
   # A server alone never becomes ready, so OrderedReady would never start the second pod.
   # Before an update, read "Rolling updates" in docs/guide/deploying.md: without the feature gate

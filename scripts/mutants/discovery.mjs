@@ -43,7 +43,7 @@ export const mutantsOfDiscovery = [
     file: `${folder}/autopilot.ts`,
     replace: 'isInTheWay || voters.length > size',
     by: 'isInTheWay || voters.length >= size',
-    bug: 'a silent voter is removed although no learner takes its seat',
+    bug: 'a silent voter is removed although no learner takes over its vote',
     overrides,
   },
   {

@@ -10,7 +10,7 @@ export const mutantsOfWorkers = [
     file: `${folder}/attachment.ts`,
     replace: 'if (handOverTimeoutMs === null) this.close()',
     by: 'if (handOverTimeoutMs !== 0) this.close()',
-    bug: 'if all workers close together, the holder keeps its seat for a worker that closes too',
+    bug: 'if all workers close together, the holder keeps its vote for a worker that closes too',
     tests: ['packages/kontiki/test/link/decisions.test.ts'],
   },
   {

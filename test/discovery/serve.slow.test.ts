@@ -57,7 +57,7 @@ test('a pod that loses its volume is replaced', async ({ skip }) => {
   expect(await run('kv', 'get', 'color', '--timeout', '1m')).toBe('green\n')
   const explained = await run('explain', '--timeout', '30s')
   expect(explained).toMatch(/ removes \S+: another instance has the address of \S+ \(.* ago\)/)
-  expect(explained).toMatch(/ gives \S+ a vote: it has caught up, and 2 of 3 seats are taken/)
+  expect(explained).toMatch(/ gives \S+ a vote: it has caught up, and there are only 2 of 3 voters/)
 })
 
 test.each([

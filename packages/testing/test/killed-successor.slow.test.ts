@@ -1,4 +1,4 @@
-/** The check that the last worker of a host hands over the seat, if a fault prevents that. */
+/** The check that the last worker of a host hands over the vote, if a fault prevents that. */
 import { Random } from 'kontiki/internal/base/random.js'
 import { expect, test } from 'vitest'
 import { Members } from '../src/programs/members.ts'
@@ -38,7 +38,7 @@ function killingSuccessor(stage: Stage, members: Members): Workload {
   }
 }
 
-test('a worker that has taken over may be killed before it hands over the seat', async () => {
+test('a worker that has taken over may be killed before it hands over the vote', async () => {
   let seed = 1
   while (programOptions(seed, overrides).kind !== 'discovery') seed += 1
   const calm = { faults: [], activities: ['keys' as const], hasUpgrade: false, workersChance: 0 }

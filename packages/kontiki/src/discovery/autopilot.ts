@@ -46,7 +46,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
     return exchange && { ...exchange, successor }
   }
   if (successor !== undefined && voters.length < size) {
-    const why = `it has caught up, and ${voters.length} of ${size} seats are taken`
+    const why = `it has caught up, and there are only ${voters.length} of ${size} voters`
     const promotion = step(view, { kind: 'promote', id: successor.id }, why)
     return promotion && { ...promotion, successor }
   }

@@ -20,10 +20,10 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
   const leads = (): boolean => member.status().role === 'leader'
   const leave = (): void => {
     const hasLed = leads()
-    // If another process takes over the data directory, the member keeps its seat.
-    const keepsSeat = discovery !== null && host.workers?.hasSuccessor === true
+    // If another process takes over the data directory, the member keeps its vote.
+    const keepsVote = discovery !== null && host.workers?.hasSuccessor === true
     // The successor may have begun to close meanwhile.
-    const end = (): void => (keepsSeat && host.workers?.hasSuccessor !== true ? leave() : done())
+    const end = (): void => (keepsVote && host.workers?.hasSuccessor !== true ? leave() : done())
     const handOver = (): void => {
       member.handOver(() => {
         // A former leader redirects clients for a moment. Without an answer, a command that is on
@@ -32,7 +32,7 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
         else parts.defer(end)
       })
     }
-    if (discovery === null || keepsSeat) handOver()
+    if (discovery === null || keepsVote) handOver()
     else discovery.leave(() => parts.defer(handOver))
   }
   let steps = 2

@@ -10,7 +10,7 @@ export interface AttachmentParts {
   readonly startedAt: number
   /** The features of the worker's program. */
   readonly features: FeatureStatus | null
-  /** The limit of {@link Attachment.leave}; null if the member has no seat to hand over. */
+  /** The limit of {@link Attachment.leave}; null if the member has no vote to hand over. */
   readonly handOverTimeoutMs: number | null
   readonly later: Later
   /** Returns the links to all processes that may hold the directory. Throws if it is unusable. */
@@ -74,9 +74,9 @@ export class Attachment {
   }
 
   /**
-   * Like `close`, but never leaves a member with a seat behind. The holder may have kept the seat
+   * Like `close`, but never leaves a member with a vote behind. The holder may have kept the vote
    * for this worker. So the worker waits until a holder lets it go, or until it runs the member
-   * itself. Then the caller closes that member, which hands the seat over.
+   * itself. Then the caller closes that member, which hands the vote over.
    */
   leave(done: () => void): void {
     assert(this.#left === null, 'a worker leaves once')
@@ -148,7 +148,7 @@ export class Attachment {
     const { later } = this.#parts
     this.#become('takingOver')
     this.#cancel = later(rank * rankMs, () => {
-      // A worker that keeps running goes first, so that the member can keep its seat.
+      // A worker that keeps running goes first, so that the member can keep its vote.
       if (this.#left === null) this.#search(1)
       else this.#cancel = later(successors * rankMs, () => this.#search(1))
     })

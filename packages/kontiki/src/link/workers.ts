@@ -59,7 +59,7 @@ export class Workers {
   readonly #expected = new Map<Features, () => void>()
   readonly #connections = new Set<Connection>()
   #cancelReport = (): void => {}
-  /** `closing`: the member has kept or given up its seat. `released`: the directory is free. */
+  /** `closing`: the member has kept or given up its vote. `released`: the directory is free. */
   #state: 'open' | 'closing' | 'released' = 'open'
 
   constructor(host: SharedHost, parts: WorkersParts) {
@@ -119,8 +119,8 @@ export class Workers {
   }
 
   /**
-   * Called when the member closes. The member may have kept its seat for a successor, so from now
-   * on no report lets a worker leave. A worker that closes too takes over, and hands the seat over.
+   * Called when the member closes. The member may have kept its vote for a successor, so from now
+   * on no report lets a worker leave. A worker that closes too takes over, and hands the vote over.
    */
   close(): void {
     assert(this.#state === 'open', 'the member of the workers closes once')

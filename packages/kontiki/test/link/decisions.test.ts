@@ -99,7 +99,7 @@ test('a closing worker leaves as soon as the holder no longer relies on it', () 
   expect([worker.events, directory.holder.hasSuccessor]).toEqual([['left'], false])
 })
 
-test('if the holder has kept its seat, exactly one closing worker takes over', () => {
+test('if the holder has kept its vote, exactly one closing worker takes over', () => {
   const directory = new Directory()
   const workers = ['old', 'new'].map((name) => directory.attach(name))
   directory.holder.close()
@@ -126,12 +126,12 @@ test('a worker that keeps running takes over before a newer one that closes', ()
 test('a holder that hangs delays close up to the limit, and a new worker for 30 s', () => {
   const directory = new Directory()
   const limited = directory.attach('with discovery', program(1), 7000)
-  const seatless = directory.attach('without discovery', program(1), null)
+  const withoutVote = directory.attach('without discovery', program(1), null)
   directory.isHung = true
   const late = directory.attach('late')
-  for (const worker of [limited, seatless]) worker.stop()
+  for (const worker of [limited, withoutVote]) worker.stop()
   pass(6999)
-  expect([limited.events, seatless.events]).toEqual([[], ['left']])
+  expect([limited.events, withoutVote.events]).toEqual([[], ['left']])
   pass(1)
   expect([limited.events, late.events]).toEqual([['left'], []])
   pass(23_000)

@@ -192,7 +192,7 @@ test('a module beside the member, such as the console, starts with the takeover'
   expect(await extended).toBe('a')
 })
 
-test('with discovery, a member that another worker takes over keeps its seat', async () => {
+test('with discovery, a member that another worker takes over keeps its vote', async () => {
   const { dataDir, timeoutMs, servers } = await place()
   const common = { discover: [servers.a], size: 1, timeoutMs, replaceAfterMs: 120_000 }
   const open = () => new Worker().open({ ...common, dataDir, listen: servers.a })

@@ -146,7 +146,7 @@ const rows = {
     type: 'time',
     range: ['0s', '1h'],
     otherwise: '20s',
-    help: 'the longest time that a stopping voter waits for a learner to take its seat',
+    help: 'the longest time that a stopping voter waits for a learner to take over its vote',
   },
 
   bootstrap: {

@@ -61,9 +61,9 @@ export class Shutdown {
     // A transfer may take the longest election timeout, which grows after pauses.
     const transferMs = this.#server?.status().electionTimeoutMs[1] ?? 0
     const { electionTimeoutMs, discover, handOverTimeoutMs } = this.#settings
-    // With discovery, a voter first waits for a learner to take its seat.
-    const seatMs = discover === undefined ? 0 : (handOverTimeoutMs ?? defaultHandOverTimeoutMs)
-    const timeoutMs = stopTimeoutMs + seatMs + Math.max(transferMs, 2 * electionTimeoutMs)
+    // With discovery, a voter first waits for a learner to take over its vote.
+    const handOverMs = discover === undefined ? 0 : (handOverTimeoutMs ?? defaultHandOverTimeoutMs)
+    const timeoutMs = stopTimeoutMs + handOverMs + Math.max(transferMs, 2 * electionTimeoutMs)
     setTimeout(() => {
       this.failed(new Error(`the disk has not answered for ${timeoutMs / 1000} s`))
     }, timeoutMs)

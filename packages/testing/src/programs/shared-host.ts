@@ -31,8 +31,8 @@ export class SharedHost {
   #endsAlone = false
   /** Whether this workload has ended a holder, so that no other one will restart the server. */
   #isOrphaned = false
-  /** Whether a holder has kept its seat for a successor that has not taken over yet. */
-  #hasKeptSeat = false
+  /** Whether a holder has kept its vote for a successor that has not taken over yet. */
+  #hasKeptVote = false
   /** Called when all processes have ended after `stopAll`; null at other times. */
   #stopped: (() => void) | null = null
 
@@ -67,11 +67,11 @@ export class SharedHost {
       },
       limit: (features) => served.limit(features),
       close: () => {
-        this.#hasKeptSeat = hasSuccessor() && this.#world.options.kind === 'discovery'
+        this.#hasKeptVote = hasSuccessor() && this.#world.options.kind === 'discovery'
         served.close()
       },
     }
-    this.#hasKeptSeat = false
+    this.#hasKeptVote = false
     this.#served = served
     this.#socket = { process, accept: served.accept }
     this.#sharing = { identity }
@@ -85,7 +85,7 @@ export class SharedHost {
     this.#isOrphaned ||= this.#leavesWorkers
     this.#served?.release()
     this.#endsAlone = false
-    if (goesDown) this.#hasKeptSeat = false
+    if (goesDown) this.#hasKeptVote = false
     for (const worker of this.workers) if (goesDown || worker === this.holder) this.#end(worker)
     this.holder = null
     this.#whenEmpty()
@@ -162,8 +162,8 @@ export class SharedHost {
   #whenEmpty(): void {
     const { server } = this
     if (server.isUp || this.workers.size > 0) return
-    if (this.#hasKeptSeat) {
-      this.#world.fail('seats are kept', `no process of ${server.id} has handed over its seat`)
+    if (this.#hasKeptVote) {
+      this.#world.fail('seats are kept', `no process of ${server.id} has handed over its vote`)
     }
     const stopped = this.#stopped
     this.#stopped = null

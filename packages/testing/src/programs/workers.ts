@@ -1,7 +1,7 @@
 /**
  * Instances with several workers that share one member. Workers take over, stop together, and are
  * reloaded with a new version. Each command is applied once, the last process of a host hands over
- * the seat, and no version becomes active that a worker of a member lacks.
+ * the vote, and no version becomes active that a worker of a member lacks.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
@@ -89,7 +89,7 @@ export class SharedMembers implements Workload {
     return null
   }
 
-  /** Scales up and down again. A learner must have the seat when the last worker has ended. */
+  /** Scales up and down again. A learner must have the vote when the last worker has ended. */
   *afterRecovery(): Script {
     const world = this.#world
     const platform = world.workload(Platform)
@@ -108,7 +108,7 @@ export class SharedMembers implements Workload {
       server.isRetired ? null : `the workers of ${server.id} do not close`,
     )
     if (voters().includes(server.id))
-      world.fail('seats are kept', `${server.id} took its seat along`)
+      world.fail('seats are kept', `${server.id} ended without handing over its vote`)
     yield* world.waitForRecovery('the stop of all workers')
   }
 
