@@ -90,7 +90,7 @@ async function restart(id, program, admin, client) {
   await statusesWhen(client, `${id} has caught up`, (all) => all.every(hasAll))
 }
 
-async function upgradeAndGoBack(release) {
+async function upgradeAndDowngrade(release) {
   const old = join(folder, `${release}.mjs`)
   writeFileSync(old, readRelease(release))
   writeCertificates(folder, [...names.map((name) => ({ name, host })), { name: 'app' }], 1)
@@ -114,7 +114,7 @@ async function upgradeAndGoBack(release) {
 
 try {
   const { values } = parseArgs({ options: { from: { type: 'string' }, json: { type: 'boolean' } } })
-  const result = await upgradeAndGoBack(values.from ?? bundledReleases().at(-1))
+  const result = await upgradeAndDowngrade(values.from ?? bundledReleases().at(-1))
   const { release, written, failed, applied, perSecond, longestMs } = result
   const lines = [
     `three servers went from ${release} to the current code and back`,

@@ -98,7 +98,8 @@ describe.each(
   test('Kontiki changes first, and then the initial values', patient, async () => {
     const { old, member, calls, replace, expectOnAll } = await start()
     for (const at of [0, 1]) await replace(at, current, seatsOf(current, 1))
-    // Until all members have the new release, commands behave as before, and one can go back.
+    // Until all members have the new release, commands behave as before, and a downgrade is
+    // possible.
     const hasFormat2 = library !== '0.2.1'
     expect(await calls(0).date()).toEqual(hasFormat2 ? expect.any(Number) : null)
     const reason = hasFormat2 ? { limit: 2 } : 'full'

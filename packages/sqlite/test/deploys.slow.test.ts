@@ -1,4 +1,4 @@
-/** Databases in a deploy: readiness, health, and the way back to the earlier program. */
+/** Databases in a deploy: readiness, health, and the rollback to the earlier program. */
 import { readdirSync, writeFileSync } from 'node:fs'
 import { connectStore, defineMachine, type MemberStore, openAdmin, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'

@@ -142,7 +142,7 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
   },
   DivergenceError: {
     DIVERGED: `During a deploy, first
-    [go back to the old program](../guide/changing-a-machine.md#what-to-do-for-each-change). Look
+    [roll back to the old program](../guide/changing-a-machine.md#what-to-do-for-each-change). Look
     for a command that uses a new field too early, or that reads the clock, random numbers or other
     outside data. Then
       [replace the member](../operations/runbook.md#a-server-has-lost-its-directory).`,

@@ -97,7 +97,7 @@ export class StateVersions {
       if (!this.#unstable.has(activation.version)) return null
       throw new Error('its migration gave two results for one state, so it is not deterministic')
     } catch (error) {
-      const advice = 'correct the migration and deploy again, or go back to the previous program'
+      const advice = 'correct the migration and deploy again, or roll back to the previous program'
       return `version ${activation.version} is not activated: ${textOf(error)}; ${advice}`
     }
   }

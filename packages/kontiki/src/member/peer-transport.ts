@@ -207,7 +207,7 @@ export class PeerTransport implements Transport {
 
   send(to: string, bytes: Uint8Array, lane: Lane = 'normal'): void {
     const peer = this.#peers.get(to)
-    const incoming = peer?.links.normal.state === 'open' ? null : this.#wayBack(to, lane)
+    const incoming = peer?.links.normal.state === 'open' ? null : this.#returnPath(to, lane)
     if (incoming !== null) {
       this.#count(incoming.send(bytes), bytes, 'sendDroppedQueueFull')
       return
@@ -226,7 +226,7 @@ export class PeerTransport implements Transport {
   }
 
   /** Returns the connection of a server over which it may be answered; null if there is none. */
-  #wayBack(to: string, lane: Lane): ServerConnection | null {
+  #returnPath(to: string, lane: Lane): ServerConnection | null {
     const { address = '', incarnation = 0 } = this.#peers.get(to)?.peer ?? {}
     // Anyone can claim a newer configuration. An invited server must present its token first.
     const mayBeNewer = !isInvitation(incarnation)

@@ -484,7 +484,7 @@ export class StoreMachine implements ByteMachine {
    */
   #uses(feature: string, command: StoreCommand, by: Principal): boolean {
     if (this.features.has(feature)) return true
-    // An activation ends the way back to an older program, so a denied command asks for none.
+    // An activation prevents a rollback to an older program, so a denied command asks for none.
     const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
     const parts = command.kind === 'batch' ? command.puts : [command]
     if (parts.some(isAllowed)) this.features.want(feature)

@@ -1,4 +1,4 @@
-/** What the status of the servers shows about a deploy: failing migrations, and the way back. */
+/** What the status of the servers shows about a deploy: failing migrations, and rollbacks. */
 import { featuresOfGuest, neededFeatures } from 'kontiki/internal/state-machine'
 import type { ClusterView } from './cluster-view.ts'
 

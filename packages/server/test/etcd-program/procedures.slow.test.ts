@@ -142,7 +142,7 @@ class Cluster {
       this.server = 'etcd'
       this.#keys.pop()
       await this.#startAll()
-      await this.#check('the way back')
+      await this.#check('the rollback')
     }
     await stopAll(this.#members, 'SIGKILL')
     this.server = 'Kontiki'

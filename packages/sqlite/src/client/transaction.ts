@@ -242,7 +242,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   /**
    * The first entries make every counter a condition. That form needs no `revision3`, whose
-   * activation ends the way back to earlier releases. After a conflict, a new trial finds the
+   * activation prevents a downgrade to earlier releases. After a conflict, a new trial finds the
    * present counters. Only if other writes keep changing those does the entry leave them open.
    */
   async #commit(): Promise<void> {
