@@ -247,7 +247,7 @@ export const mutantsOfLeadership = [
   {
     name: 'closed-connection-splits-votes',
     file: 'packages/kontiki/src/raft/election.ts',
-    replace: '  if (voteGranted) giveWay(raft, request)\n  else noteRefusal(',
+    replace: '  if (voteGranted) yieldElection(raft, request)\n  else noteRefusal(',
     by: '  if (!voteGranted) noteRefusal(',
     bug: 'followers that lose their leader together all become candidates',
     tests: ['packages/kontiki/test/raft/lost-leader.test.ts'],

@@ -43,7 +43,7 @@ export const mutantsOfRepair = [
     file: 'packages/kontiki/src/member/member.ts',
     replace: '    replica.rebuildFrom(rebuildTerm)\n',
     by: '',
-    bug: 'a stale member takes part again with the votes and entries of the copy',
+    bug: 'a stale member participates again with the votes and entries of the copy',
     overrides: members,
   },
   {
@@ -113,7 +113,7 @@ export const mutantsOfRepair = [
   {
     name: 'waiting-stale-directory-sends',
     file: 'packages/kontiki/src/member/member.ts',
-    replace: 'if (this.#phase.takesPart) this.transport.send',
+    replace: 'if (this.#phase.participates) this.transport.send',
     by: 'this.transport.send',
     bug: 'a stale member asks for votes while it waits for a leader',
     tests: selfRepair,

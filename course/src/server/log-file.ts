@@ -89,7 +89,7 @@ export class LogFile implements LineSink {
   }
 
   /**
-   * Compares the start of an existing file with the server's log, before the server takes part in
+   * Compares the start of an existing file with the server's log, before the server participates in
    * the cluster. Throws {@link LogFileError} if the file belongs to another run. Lines after the
    * first may be missing in the log, if the server was killed before their entries were on its
    * disk.

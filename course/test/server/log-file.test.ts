@@ -286,7 +286,7 @@ describe('an existing file', () => {
     expect(() => open('\u0000'.repeat(100)).log.line('1,2,insert')).toThrow(/\\u0000/)
   })
 
-  describe('is compared with the log before the server takes part', () => {
+  describe('is compared with the log before the server participates', () => {
     /** A log of a no-op and these lines. */
     function logOf(...lines: string[]) {
       const entries = ['1,1,', ...lines].map((line, i) => {

@@ -31,7 +31,7 @@ describe('a list of locks', () => {
   test.each([
     ['a', 'b'],
     ['b', 'a'],
-  ])('gives way to an action that holds %s and asks for %s', async (outer, inner) => {
+  ])('yields to an action that holds %s and asks for %s', async (outer, inner) => {
     const { ada, bob } = open()
     const order: string[] = []
     let list: Promise<unknown> = Promise.resolve()

@@ -1,8 +1,8 @@
 /**
  * Cloned members (clones) are running instances whose data directories are copies of one directory.
  * They have the same name and incarnation, so Raft would take them for one member. An instance
- * whose directory may be a copy is therefore held: it takes no part in its cluster until it has
- * looked for clones. docs/decisions/0043-copies-names-and-addresses.md has the reasons and the
+ * whose directory may be a copy is therefore held: it does not participate in its cluster until it
+ * has looked for clones. docs/decisions/0043-copies-names-and-addresses.md has the reasons and the
  * limits.
  */
 import { type Configuration, type Milliseconds, serversOf } from '../raft/index.ts'
@@ -48,7 +48,7 @@ export interface CloneSearchInput extends Omit<BootstrapInput, 'size'> {
   readonly sinceFirstAnswerMs: Milliseconds
 }
 
-/** Returns why a held instance must keep looking; null if it may take part. */
+/** Returns why a held instance must keep looking; null if it may participate. */
 export function whyHeld(input: CloneSearchInput): string | null {
   const { own, search, uptimeMs, hasLookedUp, sinceFirstAnswerMs, probes } = input
   const pending = probes.find(({ pendingMs }) => pendingMs !== null)
@@ -77,8 +77,8 @@ function isRival(own: InstanceInfo, { info, members }: ProbeResult, search: Clon
   if (info === null || info.clusterId === '') return false
   if (info.clusterId === own.clusterId) return info.isLeader && !info.isHeld
   // A held instance may serve a moment later. Of those that have only run alone, one goes first.
-  const givesWay = info.isLeaving || (members === 1 && info.incarnation > own.incarnation)
-  if (info.isHeld && givesWay) return false
+  const yields = info.isLeaving || (members === 1 && info.incarnation > own.incarnation)
+  if (info.isHeld && yields) return false
   return search === 'complete' && compareNames(own, info) !== 'other'
 }
 
@@ -116,7 +116,7 @@ function outranks(one: Instance, other: Instance): boolean {
 function rank({ info, directory }: Instance): number[] {
   const isServing = !info.isHeld && info.clusterId !== ''
   return [
-    // An earlier release does not look for clones, and never gives way.
+    // An earlier release does not look for clones, and never withdraws.
     Number(info.startId === 0),
     Number(isServing),
     Number(!(info.isHeld && info.isLeaving)),

@@ -111,7 +111,7 @@ export class Discovery {
   #cloneSearch: CloneSearch | null = null
   #firstAnswerAt: Milliseconds | null = null
   /** The instance has a copied directory. It only answers probes until it is closed. */
-  #hasSteppedAside = false
+  #hasWithdrawn = false
   #hasEntered = false
   #waiting = { line: '', since: 0, isLogged: true }
   /** The last report of the leader, and when it was requested. */
@@ -222,7 +222,7 @@ export class Discovery {
     const leaving = new Leaving(now(), handOverTimeoutMs, isUninformed)
     this.#leaving = leaving
     this.#wait(() => {
-      if (this.#state === null || this.#hasSteppedAside) return true
+      if (this.#state === null || this.#hasWithdrawn) return true
       const isNew = this.#readiness !== null && this.#readiness.at >= leaving.since
       return leaving.isOver(now(), this.#state, isNew ? this.#readiness : null)
     }, done)
@@ -257,7 +257,7 @@ export class Discovery {
   }
 
   get #isHeld(): boolean {
-    return this.#cloneSearch !== null || this.#hasSteppedAside
+    return this.#cloneSearch !== null || this.#hasWithdrawn
   }
 
   /** A leader of an earlier release reports readiness for its own `size`, which may be smaller. */
@@ -272,12 +272,12 @@ export class Discovery {
       // Instances that have seen a restored directory must never bootstrap an empty cluster.
       hasMetCluster: presence.hasMetCluster || presence.backup !== undefined,
       // Instances of earlier releases would otherwise take the copy for the member.
-      ...(this.#hasSteppedAside && { clusterId: '', founders: null }),
+      ...(this.#hasWithdrawn && { clusterId: '', founders: null }),
       ...(this.#parts.names?.() ?? { clusterName: '', dnsName: '' }),
       startId: this.#startId,
       size: this.#parts.size,
       isLeader: this.#leading !== null,
-      isLeaving: isOld || this.#leaving !== null || this.#hasSteppedAside,
+      isLeaving: isOld || this.#leaving !== null || this.#hasWithdrawn,
       isHeld: this.#isHeld,
     }
   }
@@ -326,7 +326,7 @@ export class Discovery {
     this.#reportOtherClusters()
     const isAwaited = this.#waits.size > 0 && this.#parts.now() - this.#waitBeganAt < busyWaitMs
     let isBusy = isAwaited || this.#leaving !== null
-    if (this.#hasSteppedAside) isBusy = false
+    if (this.#hasWithdrawn) isBusy = false
     else if (leader !== null) isBusy = this.#lead(leader) || isBusy
     else if (this.#cloneSearch === null && this.#member.clusterId !== null) {
       this.#follow(isBusy ? busyMs : reportMs)
@@ -352,16 +352,16 @@ export class Discovery {
     this.#member.resume()
   }
 
-  /** A member that has already taken part cannot be held again, so it stops. */
-  #giveWay(why: string): void {
+  /** A member that has already participated cannot be held again, so it stops. */
+  #withdraw(why: string): void {
     const line =
-      `server ${this.#member.id} takes no part: ${why}; start it with an empty directory, and ` +
-      'keep data directories out of images'
+      `server ${this.#member.id} does not participate: ${why}; start it with an empty ` +
+      'directory, and keep data directories out of images'
     if (this.#cloneSearch === null && this.#member.clusterId !== null) {
       this.#member.fail(new KontikiError('DIRECTORY_COPIED', 'notApplied', line))
       return
     }
-    this.#hasSteppedAside = true
+    this.#hasWithdrawn = true
     this.#waiting.line = line
     this.#parts.warn('DIRECTORY_COPIED', line)
   }
@@ -486,7 +486,7 @@ export class Discovery {
     const { info } = probe
     const own = this.#info
     const response = { info: own, directory: this.#directory, readiness: null, reachability: null }
-    if (isSameProcess(own, info) || this.#hasSteppedAside) return { ...response, others: [] }
+    if (isSameProcess(own, info) || this.#hasWithdrawn) return { ...response, others: [] }
     const isKnown = this.#contacts.called(probe)
     if (isKnown) this.#locate(info)
     const leader = isKnown && info.clusterId === own.clusterId ? this.#leading : null
@@ -507,13 +507,13 @@ export class Discovery {
   #answered(address: string, answer: ProbeResponse): void {
     const { info, readiness, reachability } = answer
     const own = this.#info
-    if (isSameProcess(own, info) || this.#hasSteppedAside) return
+    if (isSameProcess(own, info) || this.#hasWithdrawn) return
     this.#firstAnswerAt ??= this.#parts.now()
     const configuration = this.#state?.configuration
     const isHeldVoter = own.isHeld && configuration !== undefined && isOnlyVoter(own, configuration)
     const why = whyCopy({ info: own, directory: this.#directory }, answer, isHeldVoter)
     if (why !== null) {
-      this.#giveWay(why)
+      this.#withdraw(why)
       return
     }
     const isFellowMember = info.clusterId !== '' && info.clusterId === own.clusterId

@@ -38,9 +38,11 @@ export interface InstanceInfo extends ClusterNames {
   /** See `ServerIdentity.isMigrated`. */
   readonly isMigrated: boolean
   readonly isLeader: boolean
-  /** The instance is closing, or cannot take part any more. */
+  /** The instance is closing, or cannot participate any more. */
   readonly isLeaving: boolean
-  /** The instance takes no part: it is looking for clones, or has found one. See clones.ts. */
+  /**
+   * The instance does not participate: it is looking for clones, or has found one. See clones.ts.
+   */
   readonly isHeld: boolean
   /** Its setting `size`; 0 from an earlier release. */
   readonly size: number

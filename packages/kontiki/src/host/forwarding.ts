@@ -20,7 +20,7 @@ import {
 } from '../wire/index.ts'
 
 interface ForwardingParts {
-  readonly member: Pick<ClusterMember, 'id' | 'replica' | 'takesPart'>
+  readonly member: Pick<ClusterMember, 'id' | 'replica' | 'participates'>
   readonly random: Random
   readonly defer: (callback: () => void) => void
   readonly responseBytesMax: number
@@ -104,7 +104,7 @@ export class Forwarding {
       const call = this.#byTicket.get(receipt.ticket)
       if (call === null || receipt.index !== index || term !== this.#term) continue
       // A failure may have its cause in this member, so the caller waits for the leader's answer.
-      if (outcome.kind === 'failed' || !this.#parts.member.takesPart) continue
+      if (outcome.kind === 'failed' || !this.#parts.member.participates) continue
       const response = outcomeResponse(call, outcome, index, this.#parts.responseBytesMax)
       // The caller may send another command, which must not reach the core during one of its steps.
       if (this.#answers.push([call, response]) === 1) this.#parts.defer(() => this.#deliver())
@@ -118,9 +118,10 @@ export class Forwarding {
   }
 
   #withTerm(request: ClientRequestMessage): ClientRequestMessage {
-    const { id, replica, takesPart } = this.#parts.member
+    const { id, replica, participates } = this.#parts.member
     if (request.kind !== 'clientQueryRequest') return request
-    if (!takesPart || replica === null || replica.isStopped || replica.isSuspended) return request
+    if (!participates || replica === null || replica.isStopped || replica.isSuspended)
+      return request
     const { role, currentTerm } = replica.state
     if (role.kind !== 'follower' || role.leaderId === null) return request
     const { requestId, consistency, query } = request

@@ -77,7 +77,7 @@ export class MachineRecord implements Migration {
     }
   }
 
-  /** Writes the record, unless it is up to date. Call it before the server takes part. */
+  /** Writes the record, unless it is up to date. Call it before the server participates. */
   save(): void {
     const disk = this.#disk
     if (disk === null) return

@@ -127,8 +127,8 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
   readonly joinToken?: string | undefined
   /**
    * Whether a server whose files are damaged, or whose data directory is stale, quarantines the
-   * files and gets its data from the other servers. The server takes no part in elections until its
-   * copy is complete. With false, `openServer` rejects such a directory. Default: true.
+   * files and gets its data from the other servers. The server does not participate in elections
+   * until its copy is complete. With false, `openServer` rejects such a directory. Default: true.
    */
   readonly rebuild?: boolean
   /** @deprecated Use `rebuild`. */

@@ -140,7 +140,7 @@ export class ClusterMember {
     this.transport.become(this.#identity.own)
     this.transport.start((source, bytes) => {
       if (source.kind !== 'server') return
-      if (this.#phase.takesPart) this.replica?.receive(bytes, source.id)
+      if (this.#phase.participates) this.replica?.receive(bytes, source.id)
       else this.#repairs.receive(bytes, source.id)
     })
     if (this.#repairs.damageAtStart === null) this.#run()
@@ -176,8 +176,8 @@ export class ClusterMember {
   }
 
   /** Whether the member's votes and acknowledgements count. With a stale directory, they do not. */
-  get takesPart(): boolean {
-    return this.#phase.takesPart
+  get participates(): boolean {
+    return this.#phase.participates
   }
 
   get presence(): Presence {
@@ -342,7 +342,7 @@ export class ClusterMember {
   #replicaTransport(): Transport {
     return {
       send: (to, bytes, lane) => {
-        if (this.#phase.takesPart) this.transport.send(to, bytes, lane)
+        if (this.#phase.participates) this.transport.send(to, bytes, lane)
       },
       onDisconnected: (listener) => this.transport.onDisconnected(listener),
       onArriving: (listener) => this.transport.onArriving(listener),

@@ -87,7 +87,7 @@ export class PeerGate {
     const members = serversOf(this.#phase.configuration)
     const isUnknown = by === 'us' && !this.#parts.servers.has(peer) && !members.includes(peer)
     const text = this.refusals.refused(refusal, isUnknown, this.#parts.clock.now())
-    if (by === 'peer' && code === 'DATA_OLD' && this.#phase.takesPart)
+    if (by === 'peer' && code === 'DATA_OLD' && this.#phase.participates)
       this.#phase.continueAs('outdated')
     if (text !== null) this.#parts.warn(isLossOfOurs(refusal) ? 'DATA_LOST' : code, text)
     if (!this.#phase.isClosed) this.#member.bootstrap.refused(refusal)

@@ -1,4 +1,4 @@
-/** The phases of a member, which decide whether it takes part in Raft, and their transitions. */
+/** The phases of a member, which decide whether it participates in Raft, and their transitions. */
 import { assert } from '../base/assert.ts'
 import { type Configuration, emptyConfiguration } from '../raft/index.ts'
 import type { Replica } from '../replica/index.ts'
@@ -55,7 +55,7 @@ export class MemberPhase {
   }
 
   /** Whether the replica's messages are sent and received. */
-  get takesPart(): boolean {
+  get participates(): boolean {
     return this.#current.kind === 'running'
   }
 

@@ -142,7 +142,7 @@ export class Refusals {
     if (code === 'DATA_OLD') {
       return (
         `this data directory is stale, reports server ${peer}: ${text}; ` +
-        `server ${this.#id} no longer takes part; ${rejoin}`
+        `server ${this.#id} no longer participates; ${rejoin}`
       )
     }
     return (

@@ -91,7 +91,7 @@ export class Repairs {
     const { id } = this.#parts.plan
     if (this.isWaiting) {
       return (
-        `server ${id} takes no part until it reaches a leader, from which it gets its data: ` +
+        `server ${id} does not participate until it reaches a leader, to get its data from it: ` +
         `${this.#problem}; if the other members cannot elect a leader, start them, and ` +
         'restart those that wait like this one; if that does not help, run kontiki recover with ' +
         'a whole directory, or restore a backup'

@@ -1,5 +1,5 @@
 /**
- * Skips log indexes and revisions (continuation.ts) before a server first takes part in a cluster
+ * Skips log indexes and revisions (continuation.ts) before a server first participates in a cluster
  * that is made from old data. The commands that write the data directory cannot always do that:
  *
  * - Each initial member is restored at another time, but all need the same snapshot. The

@@ -12,7 +12,7 @@ import { diskIsStalled, isSavingTerm } from './disk.ts'
 import type { RoleChangeReason } from './effects.ts'
 import { campaignBy, resetElectionTimer } from './election-timer.ts'
 import { quorumContactAt } from './leadership.ts'
-import { giveWay } from './lost-leader.ts'
+import { yieldElection } from './lost-leader.ts'
 import {
   type PreVoteRequest,
   type PreVoteResponse,
@@ -171,7 +171,7 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
   const mayVote = !isRebuilding(raft) && !knowsWorkingLeader(raft)
   const voteGranted = request.term > currentTerm && logIsUpToDate && mayVote && !waitsForDisk(raft)
   raft.refusedPreVote = voteGranted ? null : { request, at: raft.now }
-  if (voteGranted) giveWay(raft, request)
+  if (voteGranted) yieldElection(raft, request)
   else noteRefusal(raft, request)
   if (mayVote && !logIsUpToDate) campaignDespitePauses(raft)
   sendAfterSave(raft, preVoteResponse(request, currentTerm, voteGranted))

@@ -45,7 +45,7 @@ export function handleDisconnected(raft: RaftState, { from }: Disconnected): voi
  * name. This applies only shortly after the loss of the leader. Otherwise a server that asks and
  * can never win could keep all others from campaigning.
  */
-export function giveWay(raft: RaftState, request: PreVoteRequest): void {
+export function yieldElection(raft: RaftState, request: PreVoteRequest): void {
   const { role, log, now, options } = raft
   if (now >= raft.leaderLostAt + options.electionTimeoutMinMs) return
   if (role.kind === 'preCandidate') {

@@ -88,7 +88,7 @@ export interface RaftOptions {
   readonly tolerateSlowDisks: boolean
   /**
    * How long the disk may acknowledge nothing while a save is pending. After that a server starts
-   * no election, and a leader gives way: with `tolerateSlowDisks` only to a server with a faster
+   * no election, and a leader steps down: with `tolerateSlowDisks` only for a server with a faster
    * disk. Null: the longest election timeout.
    */
   readonly diskStallTimeoutMs: Milliseconds | null

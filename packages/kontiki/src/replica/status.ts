@@ -124,7 +124,7 @@ export interface EventLoopStatus {
   readonly pauses: number
 }
 
-/** The cluster to which a server belongs, and what prevents it from taking part. */
+/** The cluster to which a server belongs, and what prevents it from participating. */
 export interface ClusterStatus {
   /** Null if not known yet. */
   readonly clusterId: string | null
@@ -138,7 +138,7 @@ export interface ClusterStatus {
    * servers. `joining`: it will join an existing cluster.
    */
   readonly standing: 'member' | 'founding' | 'joining'
-  /** What the server waits for before it takes part; null if it does not wait. */
+  /** What the server waits for before it participates; null if it does not wait. */
   readonly waiting: string | null
   /** Why this server and others reject each other's connections, one line each. */
   readonly refusals: readonly string[]

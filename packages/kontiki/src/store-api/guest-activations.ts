@@ -1,4 +1,4 @@
-/** Lets the machines beside a store take part in the activations of the store's features. */
+/** Lets the machines beside a store participate in the activations of the store's features. */
 import {
   type Activation,
   type ActivationHooks,

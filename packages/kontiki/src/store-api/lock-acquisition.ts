@@ -57,7 +57,7 @@ export interface Holding extends Place, HeldKeys {
 const requestMs = 1000
 
 /** A list that holds up another client enters its queues again after this time, then twice it. */
-const giveWayMs = 1000
+const yieldMs = 1000
 
 /** A lock that is released within this time is not watched: its release shows a deleted key. */
 const unwatchedMs = 10
@@ -96,7 +96,7 @@ export async function acquire(
   const waitMs = waitMsOf(wait)
   const deadline = connection.runtime.now() + waitMs
   const request = { names, queues, value, ttl, signal, waitMs, deadline, sharesLease }
-  for (let patienceMs = giveWayMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
+  for (let patienceMs = yieldMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
     signal?.throwIfAborted()
     const held = await new Attempt(connection, request, patienceMs).run()
     if (held !== null) return held
@@ -261,7 +261,7 @@ class Attempt {
       })
       const outcomes: Promise<unknown>[] = [Promise.all(turns), this.#warnOfOwnAction(signal)]
       if (this.#request.deadline < Infinity) outcomes.push(this.#failAtDeadline(signal))
-      if (this.#places.size > 1) outcomes.push(this.#giveWay(signal))
+      if (this.#places.size > 1) outcomes.push(this.#yieldToOthers(signal))
       return Promise.race(outcomes)
         .catch((error) => Promise.reject(ended.aborted ? ended.reason : error))
         .finally(() => over.abort())
@@ -281,7 +281,7 @@ class Attempt {
    * leaves if it makes no progress while it holds up another client. Its patience doubles each
    * time, so that it outlasts the other actions in the end.
    */
-  async #giveWay(signal: AbortSignal): Promise<never> {
+  async #yieldToOthers(signal: AbortSignal): Promise<never> {
     for (;;) {
       const waitingBefore = this.#waiting.size
       await this.#connection.sleep(this.#patienceMs, signal)

@@ -29,7 +29,7 @@ export class UpdateTurns {
     this.#connection = connection
   }
 
-  /** Notes an update of a key. Returns true if that update must call `giveWay` first. */
+  /** Notes an update of a key. Returns true if that update must call `yieldToOthers` first. */
   isTimeToLook(name: string): boolean {
     const now = this.#connection.runtime.now()
     if (now >= this.#forgetAtMs) {
@@ -43,7 +43,7 @@ export class UpdateTurns {
   }
 
   /** Waits while another program has the turn, at most until the time that `endMs` returns. */
-  async giveWay(name: string, endMs: () => number, signal: AbortSignal): Promise<void> {
+  async yieldToOthers(name: string, endMs: () => number, signal: AbortSignal): Promise<void> {
     const connection = this.#connection
     const query = { kind: 'lease', leaseId: leaseIdOf(name), withoutKeys: true } as const
     const leftMs = (): number => endMs() - connection.runtime.now() - pauseMs

@@ -56,7 +56,7 @@ interface Queue {
   readonly calls: Set<Call>
   /** When the cluster last answered a write of these updates. */
   answeredAtMs: number
-  /** When the most urgent call has used half of its time. No round gives way after that. */
+  /** When the most urgent call has used half of its time. No round yields after that. */
   urgentAtMs: number
 }
 
@@ -64,7 +64,7 @@ interface Queue {
 interface Round {
   readonly queue: Queue
   readonly startedAtMs: number
-  readonly givesWayUntilMs: number
+  readonly yieldsUntilMs: number
   /** A call leaves this set when it ends. */
   readonly calls: Set<Call>
   /** The deadline of the present request: the latest one of the calls. */
@@ -73,7 +73,7 @@ interface Round {
   readonly abandoned: AbortController
   /** Whether a transaction is on its way. */
   isWriting: boolean
-  /** Resolves with whether other programs give way to this round; null unless it has asked. */
+  /** Resolves with whether other programs yield to this round; null unless it has asked. */
   turn: Promise<boolean> | null
 }
 
@@ -96,8 +96,8 @@ const requestLagMs = 50
 /** A round that has lost for this time asks for a turn. */
 const losingMs = 250
 
-/** A round gives way to other programs for at most this time. */
-const giveWayMs = 1000
+/** A round yields to other programs for at most this time. */
+const yieldMs = 1000
 
 export class Updates {
   readonly #connection: StoreConnection
@@ -173,7 +173,7 @@ export class Updates {
     const round: Round = {
       queue,
       startedAtMs,
-      givesWayUntilMs: Math.min(startedAtMs + giveWayMs, queue.urgentAtMs),
+      yieldsUntilMs: Math.min(startedAtMs + yieldMs, queue.urgentAtMs),
       calls: new Set(calls),
       deadlineMs: 0,
       abandoned: new AbortController(),
@@ -200,12 +200,12 @@ export class Updates {
     const query = { ...datedRange, keys: { kind: 'key', key } } as const
     const reading = Promise.all([
       this.#send(round, 'range', (limits) => connection.range(query, limits)),
-      this.#giveWay(round),
+      this.#yieldToOthers(round),
     ]).then(([present]) => present)
     let attempt = await this.#attemptEarly(round, query, reading)
     const { end, calls: laterCalls } = round.queue
     if (attempt?.kind === 'stored') {
-      // Only the calls that already wait need the read. The next round gives way all the same.
+      // Only the calls that already wait need the read. The next round yields all the same.
       if (laterCalls.size === 0) round.queue.end = new KeyEnd()
       settle(round, attempt.failures)
     }
@@ -215,7 +215,7 @@ export class Updates {
     while (attempt.kind === 'conflict' || attempt.kind === 'again') {
       if (attempt.kind === 'conflict') {
         this.#askForTurn(round)
-        await this.#giveWay(round)
+        await this.#yieldToOthers(round)
       }
       attempt = await this.#attempt(round, attempt.entry)
     }
@@ -321,10 +321,10 @@ export class Updates {
     })
   }
 
-  #giveWay({ queue, turn, givesWayUntilMs, abandoned }: Round): Promise<void> | null {
+  #yieldToOthers({ queue, turn, yieldsUntilMs, abandoned }: Round): Promise<void> | null {
     if (turn !== null || !this.#turns.isTimeToLook(queue.name)) return null
-    const endMs = (): number => Math.min(givesWayUntilMs, queue.urgentAtMs)
-    return this.#turns.giveWay(queue.name, endMs, abandoned.signal)
+    const endMs = (): number => Math.min(yieldsUntilMs, queue.urgentAtMs)
+    return this.#turns.yieldToOthers(queue.name, endMs, abandoned.signal)
   }
 
   /** Returns the settings for the next request of a round. Throws if its time is over. */

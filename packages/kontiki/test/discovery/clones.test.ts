@@ -80,12 +80,12 @@ test('of two only members that serve, the one with the longer log continues', ()
   expect(whyCopy(clone, original, false)).not.toBeNull()
 })
 
-test('a clone gives way to one of an earlier release, which never would', () => {
+test('a clone withdraws in favour of one of an earlier release, which never would', () => {
   const old = instance({ startId: 0 }, { starts: 0, members: 0, lastIndex: 0 })
   expect(whyCopy(instance(), old, false)).toContain('on a copy of the same data directory')
 })
 
-test('an only voter gives way if its cluster has committed entries that it lacks', () => {
+test('an only voter withdraws if its cluster has committed entries that it lacks', () => {
   const later = (committedIndex: number) =>
     instance({ id: 'i2', incarnation: 2 }, { committedIndex })
   expect(whyCopy(instance(), later(11), true)).toContain('is stale')

@@ -141,7 +141,7 @@ test('a cluster with a list of servers changes to discovery, one server at a tim
   expect(await valueIn(((await instances.ready('d')) as Three)[0])).toBe('v')
 })
 
-test('of three copies of a directory that ran alone, one serves and two step aside', async () => {
+test('of three copies of a directory that ran alone, one serves and two withdraw', async () => {
   const instances = new Instances()
   const laptop = await openStore({ dataDir: instances.path('image'), segmentBytes: 64 * 1024 })
   await laptop.put('k', 'v')
@@ -149,13 +149,15 @@ test('of three copies of a directory that ran alone, one serves and two step asi
   for (const letter of 'abc')
     cpSync(instances.path('image'), instances.path(letter), { recursive: true })
   const copies = await Promise.all([...'abc'].map((letter) => instances.open(letter)))
-  const aside = () =>
-    copies.filter(({ server }) => server.status().cluster?.waiting?.includes('takes no part'))
-  await waitFor('two copies to step aside', () => aside().length === 2)
+  const withdrawn = () =>
+    copies.filter(({ server }) =>
+      server.status().cluster?.waiting?.includes('does not participate'),
+    )
+  await waitFor('two copies to withdraw', () => withdrawn().length === 2)
   await instances.hears(/^DIRECTORY_COPIED .* on a copy of the same data directory/)
-  const serving = copies.find((store) => !aside().includes(store)) as MemberStore
+  const serving = copies.find((store) => !withdrawn().includes(store)) as MemberStore
   expect(await valueIn(serving)).toBe('v')
-  for (const store of aside())
+  for (const store of withdrawn())
     await expect(store.put('k', 'w', { timeoutMs: 300 })).rejects.toThrow()
   for (const store of await instances.ready('de')) expect(await valueIn(store)).toBe('v')
 })

@@ -7,7 +7,7 @@ import { clientRequest } from '../../src/wire/index.ts'
 
 /** Plays a random history. Returns the id of each answered request, with the command's result. */
 function play(random: Random): (readonly [requestId: number, result: number | undefined])[] {
-  const member = { id: 'follower', replica: null, takesPart: true }
+  const member = { id: 'follower', replica: null, participates: true }
   const forwarding = new Forwarding({ member, random, defer: (run) => run(), responseBytesMax: 9 })
   const answers: ReturnType<typeof play> = []
   /** The leader's entries that the follower has not applied. A command is its request's id. */

@@ -93,7 +93,7 @@ describe('a server whose log is damaged', () => {
     const before = contentsOf(cluster, id)
     const back = await cluster.open(id, settings)
     expect(identityOf(back).waiting).toMatch(
-      /takes no part until it reaches a leader.*kontiki recover/,
+      /does not participate until it reaches a leader.*kontiki recover/,
     )
     await expect(other.propose({ add: 1 }, { timeoutMs: 1500 })).rejects.toThrow()
     expect(back.status()).toMatchObject({ votedFor: null, lastLogIndex: 0 })

@@ -74,7 +74,7 @@ async function openBeside(
 const rejoin = /kontiki member remove \w\), start it on an empty directory to join, and add it/
 
 describe('a stale data directory', () => {
-  test('is detected by its promises, and takes no part if rebuild is off', async () => {
+  test('is detected by its promises, and does not participate if rebuild is off', async () => {
     const [cluster, leader, follower, third] = await start()
     const { id } = follower
     const copy = copyOf(cluster, id)

@@ -162,7 +162,7 @@ expect leader 2; expect logs equal
     script: `servers 1 2 3
 # Phase 1a, prepare(1): s1 proposes to lead under number 1.
 timeout 1; deliver RequestVoteRequest
-# Phase 1b, promise(1): s2 and s3 take part in no smaller number from now on.
+# Phase 1b, promise(1): s2 and s3 ignore smaller numbers from now on.
 deliver RequestVoteResponse
 expect leader 1
 # Phase 2a, accept(1, value): s1 sends a value for the first place of the log.

@@ -72,7 +72,7 @@ function serverFindings(
 }
 
 /**
- * Reports what the server waits for before it takes part, and which servers reject it or are
+ * Reports what the server waits for before it participates, and which servers reject it or are
  * rejected by it.
  */
 function standing({ id, cluster }: ServerStatus): Finding[] {

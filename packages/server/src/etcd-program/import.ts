@@ -77,7 +77,7 @@ export async function importEtcd(settings: ImportSettings, log: ServerLog): Prom
     const source = fingerprintOf(dataDir)
     const etcd = await readDirectory(settings, progress)
     try {
-      await takePart(etcd, source, settings, log)
+      await participate(etcd, source, settings, log)
     } finally {
       etcd.close()
     }
@@ -121,7 +121,7 @@ async function readDirectory(settings: ImportSettings, progress: Progress): Prom
   }
 }
 
-async function takePart(
+async function participate(
   etcd: EtcdDirectory,
   source: string,
   settings: ImportSettings,

@@ -139,7 +139,7 @@ export class DatabaseFile implements DiskState {
       index: () => this.#index,
       lock: (job) => this.#writes.add(job),
     })
-    this.#writes.onWait = () => this.requests.trials.giveWay()
+    this.#writes.onWait = () => this.requests.trials.yieldLock()
   }
 
   get version(): string {

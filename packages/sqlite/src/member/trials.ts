@@ -1,6 +1,6 @@
 /**
  * Decides where the trials of one server run, and stops them. A trial in the database's own file
- * holds SQLite's only lock for writing, so it gives way to entries of the log and to other trials:
+ * holds SQLite's only lock for writing, so it yields to entries of the log and to other trials:
  *
  * - Between two statements it is rolled back at once, and its client sends the statements again.
  * - A running statement gets a time of grace. Then its helper is killed, and the client asks for a
@@ -116,7 +116,7 @@ export class Trials {
   }
 
   /** Makes the trial that has the lock return it soon. */
-  giveWay(): void {
+  yieldLock(): void {
     const session = this.#holder
     if (session === null || session.isInTheWay || session.isClosed) return
     session.isInTheWay = true
@@ -194,7 +194,7 @@ export class Trials {
 
   /** Resolves when the session has the lock, or is closed. Only one session at a time asks. */
   #openInFile(session: Session): Promise<void> {
-    this.giveWay()
+    this.yieldLock()
     this.#queued += 1
     return new Promise((opened, failed) => {
       const hold = async (): Promise<void> => {

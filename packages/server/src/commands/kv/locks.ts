@@ -185,7 +185,7 @@ async function lock(
 export function electCommand(): Command {
   return holding(
     'elect',
-    'Takes part in an election. Runs a command while it is the leader, or leads until it is ' +
+    'Participates in an election. Runs a command while it is the leader, or leads until it is ' +
       'interrupted. If it is no longer the leader, it stops the command, and starts it again ' +
       'after the next election.',
   )

@@ -78,7 +78,7 @@ export class HashComparison {
     this.#isFirstDue = checksHashAtStart
   }
 
-  /** Takes part until the member closes. `report` receives each difference, and any bug. */
+  /** Participates until the member closes. `report` receives each difference, and any bug. */
   async run(report: (error: unknown) => void): Promise<void> {
     const { store } = this.#member
     for (;;) {

@@ -104,7 +104,7 @@ export class DiskBooks {
    */
   startsNewLog(recovered: Recovered): boolean {
     const { rebuildTerm = 0, currentTerm, entries, snapshot } = recovered
-    // A rebuild may begin again in the same term, as long as no leader has taken part in it.
+    // A rebuild may begin again in the same term, as long as no leader has participated in it.
     const isUnused =
       this.currentTerm === rebuildTerm && (this.#entries.at(-1)?.term ?? 0) < rebuildTerm
     const isRepeated = isUnused && rebuildTerm === this.#rebuildTerm && currentTerm === rebuildTerm

@@ -1,4 +1,6 @@
-/** Starts instances on copies of data directories, and checks that at most one clone takes part. */
+/**
+ * Starts instances on copies of data directories, and checks that at most one clone participates.
+ */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
@@ -29,9 +31,9 @@ export class CopiedDirectories implements Workload {
     const names = leaders.map(({ name }) => name).join(' and ')
     if (leaders.length > 1)
       this.#world.fail('one cluster', `${names} serve copies of one directory`)
-    const undecided = this.#pods.find(({ hasLed, hasGivenWay }) => !hasLed && !hasGivenWay)
-    if (undecided !== undefined) return `${undecided.name} neither serves nor gives way`
-    return this.#pods.length > 0 && leaders.length === 0 ? 'all clones have given way' : null
+    const undecided = this.#pods.find(({ hasLed, hasWithdrawn }) => !hasLed && !hasWithdrawn)
+    if (undecided !== undefined) return `${undecided.name} neither serves nor withdraws`
+    return this.#pods.length > 0 && leaders.length === 0 ? 'all clones have withdrawn' : null
   }
 
   *afterRecovery(): Script {
@@ -81,8 +83,9 @@ export class CopiedDirectories implements Workload {
     platform.names.addStale(clone.address, 6000)
     yield* world.waitUntil(() => {
       const isHeard = (clone.state?.commitIndex ?? 0) > (original.state?.commitIndex ?? 0)
-      if (clone.hasLed || isHeard) world.fail('one cluster', `a copy of ${original.id} takes part`)
-      return clone.hasGivenWay ? null : `the copy of ${original.id} does not give way`
+      if (clone.hasLed || isHeard)
+        world.fail('one cluster', `a copy of ${original.id} participates`)
+      return clone.hasWithdrawn ? null : `the copy of ${original.id} does not withdraw`
     })
     world.marks.hit('copy of a directory gave way to its twin')
     // The original must keep its place while the copy still answers probes.

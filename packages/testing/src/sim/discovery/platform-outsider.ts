@@ -28,7 +28,7 @@ export class Outsider extends SimHost {
   /** Whether the instance has ever led a cluster. */
   hasLed = false
   /** Whether the instance has reported that its directory is a copy. */
-  hasGivenWay = false
+  hasWithdrawn = false
   readonly #world: HostWorld
   readonly #settings: OutsiderSettings
 
@@ -60,7 +60,7 @@ export class Outsider extends SimHost {
   }
 
   protected override failed(error: Error): void {
-    if ((error as { code?: string }).code === 'DIRECTORY_COPIED') this.hasGivenWay = true
+    if ((error as { code?: string }).code === 'DIRECTORY_COPIED') this.hasWithdrawn = true
     else this.#world.fail('one cluster', `${this.name} stops: ${error.message}`)
   }
 
@@ -68,7 +68,7 @@ export class Outsider extends SimHost {
     if (name === 'role') this.hasLed ||= (event as ServerEvents['role']).role === 'leader'
     if (name !== 'warning') return
     const { code, text } = event as ServerEvents['warning']
-    this.hasGivenWay ||= code === 'DIRECTORY_COPIED'
+    this.hasWithdrawn ||= code === 'DIRECTORY_COPIED'
     this.#world.tell(`${this.name} warns: ${code} ${text}`)
   }
 }

@@ -1,5 +1,5 @@
 /**
- * A process that is no member of the cluster but tries to take part. It connects under invented
+ * A process that is no member of the cluster but tries to participate. It connects under invented
  * names and those of members, with no cluster id or a wrong one. If a server accepts it, it sends
  * invented entries, votes and terms. It never has the cluster's real id. Leaders also get invented
  * responses about snapshots.
