@@ -18,7 +18,7 @@ const (
 	objectBytes = 2048
 	pageObjects = 500
 	watchers    = 200
-	// So many puts may be ahead of the watchers.
+	// This many puts may be ahead of the watchers.
 	putsAhead = 1000
 )
 

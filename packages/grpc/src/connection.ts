@@ -48,7 +48,7 @@ export interface Limits {
   readonly idleFramesMax: number
   /**
    * Closes a connection whose client reads nothing for this time while answers wait (60 s). Also
-   * ends a call whose window stays closed for so long while more than 16 MiB wait.
+   * ends a call whose window stays closed for this long while more than 16 MiB wait.
    */
   readonly stalledMs: number
   /** Sends a ping if a connection was silent for this time, and closes it 20 s later (120 s). */

@@ -61,7 +61,7 @@ function repeated(count: number, part: Buffer): Buffer {
   return Buffer.concat(new Array<Buffer>(count).fill(part))
 }
 
-/** Returns frames for so many calls. The ids of a client's calls increase. */
+/** Returns frames for this many calls. The ids of a client's calls increase. */
 function calls(count: number, framesOf: (id: number) => Buffer[]): Buffer {
   return Buffer.concat(Array.from({ length: count }, (_, i) => framesOf(2 * i + 1)).flat())
 }

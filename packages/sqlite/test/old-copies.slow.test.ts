@@ -119,19 +119,22 @@ test.each([
   expect(requests.admit(early) !== early).toBe(isAdmitted)
 })
 
-test.each([1, 2])('a transaction that spans %i terms asks so often for its turn', async (terms) => {
-  const { db, leader, follower, route } = await openFollower()
-  const status = { ...follower.file.requests.status(), term: 1 }
-  follower.file.requests.status = () => status
-  const asked = vi.spyOn(route, 'query')
-  route.propose = async (command) => {
-    await new Promise((resolve) => setImmediate(resolve))
-    status.term = terms
-    return leader.route.propose(command)
-  }
-  await using _ = await db.begin()
-  expect(asked).toHaveBeenCalledTimes(terms)
-})
+test.each([1, 2])(
+  'a transaction that spans %i terms asks that often for its turn',
+  async (terms) => {
+    const { db, leader, follower, route } = await openFollower()
+    const status = { ...follower.file.requests.status(), term: 1 }
+    follower.file.requests.status = () => status
+    const asked = vi.spyOn(route, 'query')
+    route.propose = async (command) => {
+      await new Promise((resolve) => setImmediate(resolve))
+      status.term = terms
+      return leader.route.propose(command)
+    }
+    await using _ = await db.begin()
+    expect(asked).toHaveBeenCalledTimes(terms)
+  },
+)
 
 test('a transaction asks again if its turn may have expired while it set the flag', async () => {
   const { db, leader, route, clock } = await openFollower()

@@ -82,7 +82,7 @@ interface Job {
   readonly failed: (error: unknown) => void
 }
 
-/** So many jobs advance in rotation. The others wait, so that they need no memory yet. */
+/** This many jobs advance in rotation. The others wait, so that they need no memory yet. */
 const rotatingMax = 8
 
 /** Runs one step in each turn of the event loop, however many jobs there are. */

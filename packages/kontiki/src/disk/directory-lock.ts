@@ -31,7 +31,7 @@ interface DirectoryLockOptions {
 }
 
 /**
- * Two processes that start at the same moment both give up. Each makes so many attempts before it
+ * Two processes that start at the same moment both give up. Each makes this many attempts before it
  * fails.
  */
 const attemptsMax = 4

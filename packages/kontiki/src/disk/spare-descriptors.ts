@@ -11,7 +11,7 @@ import type { FileSystem } from './node-file.ts'
 import { hasCode } from './system.ts'
 
 /**
- * A log has about so many files open at the same time: two for each of a few segments, two
+ * A log has about this many files open at the same time: two for each of a few segments, two
  * snapshots that are being written, one snapshot for each follower that receives one, and the
  * directory.
  */

@@ -36,7 +36,7 @@ const [heldMax, heldBytesMax] = [16_384, 64 * 1024 * 1024]
 /** While a member has not answered, a short interval of checks repeats no question sooner. */
 const unansweredMs = 100
 
-/** While features are only unused, the leader looks for a rollback at most so often. */
+/** While features are only unused, the leader looks for a rollback at most this often. */
 const unusedMs = 900
 
 /** An entry without effect. Its response shows that all earlier requests have been applied. */

@@ -50,7 +50,7 @@ interface ReadingParts extends Pick<ClientServiceParts, 'isAdmitted'> {
 /** Time for queries in one turn of the event loop, well below a heartbeat interval. */
 const turnMs: Milliseconds = 10
 
-/** So many long queries may be in progress. Each holds the memory of its first step. */
+/** This many long queries may be in progress. Each holds the memory of its first step. */
 const longQueriesMax = 1024
 
 export const replaying: Failure = failure(

@@ -362,7 +362,7 @@ interface StoredTermBound extends Stored, Omit<TermBound, 'rebuildTerm'> {
 
 export const termBoundName = 'terms.json'
 
-/** How far ahead the bound is written. Elections take years to use up so many terms. */
+/** How far ahead the bound is written. Elections take years to use up this many terms. */
 export const termMargin: Term = 2 ** 20
 
 /**

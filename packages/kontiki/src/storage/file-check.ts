@@ -12,11 +12,11 @@ import type { SegmentedLog } from './segmented-log.ts'
 import { encodeHeader, segmentName } from './segments.ts'
 import { snapshotName } from './snapshot-files.ts'
 
-/** One step reads so many pieces of this size. */
+/** One step reads this many pieces of this size. */
 const piecesInStep = 4
 const pieceBytes = 256 * 1024
 
-/** One step checks the headers of so many older segments, in turn. */
+/** One step checks the headers of this many older segments, in turn. */
 const headersInStep = 32
 
 /** The steps that are skipped after all files were read. Small logs would be read in each step. */

@@ -48,7 +48,9 @@ import { WatchBeginnings } from './watch-beginnings.ts'
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
 export const requestBytesMax: number = 1.5 * 1024 * 1024
 
-/** After a server of an earlier release has refused to read expiries, none are read so long. */
+/**
+ * After a server of an earlier release has refused to read expiries, none are read for this long.
+ */
 const noExpiriesMs = 1000
 
 /** The clocks and random numbers of a store's client. Simulated clusters have their own. */

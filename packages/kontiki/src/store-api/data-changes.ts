@@ -7,7 +7,7 @@ import { StoreError } from './errors.ts'
 import { isInternal, isTaskKey, mayBeCandidate } from './internal-keys.ts'
 import { patiently } from './retry.ts'
 
-/** So many keys are read at a time, without their values. */
+/** This many keys are read at a time, without their values. */
 const pageSize = 10_000
 
 /** The filter of one watch. It must see each change of the watch, in their order. */

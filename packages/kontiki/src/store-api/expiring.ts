@@ -22,7 +22,9 @@ import { StoreError } from './errors.ts'
 import type { EndOfPut } from './key-end.ts'
 import type { Updates } from './updates.ts'
 
-/** The first refused command asks for the feature. Calls wait so long for its activation, once. */
+/**
+ * The first refused command asks for the feature. Calls wait this long for its activation, once.
+ */
 const activationMs = 2000
 
 /** The pauses between the attempts during that time. Each is twice as long as the one before. */

@@ -42,7 +42,7 @@ export interface UpkeepLimits {
 /** How long this server may be behind the one that has returned a large result. */
 const largeResultMs = 5000
 
-/** So many changes of a watch are reported in one turn of the event loop, at most. */
+/** This many changes of a watch are reported in one turn of the event loop, at most. */
 const changesPerTurn = 1000
 
 /** Reaches a store through its server in this process. Its own requests are always allowed. */

@@ -65,7 +65,7 @@ export interface StoreLimits {
    * minutes. Infinity: forever, and the size grows with each change.
    */
   readonly historyMs?: number
-  /** So many of the last revisions are kept even after `historyMs`. Default: none. */
+  /** This number of recent revisions is kept even after `historyMs`. Default: none. */
   readonly historyRevisions?: number
   /**
    * Maximum size of all keys, values and their history, in bytes. Beyond it, changes that need

@@ -29,7 +29,7 @@ interface Batch {
   readonly callers: PutCaller[]
 }
 
-/** So many batches are sent at once, so that the leader can begin while more puts are encoded. */
+/** This many batches are sent at once, so that the leader can begin while more puts are encoded. */
 const waitingMax = 8
 
 export class PutBatches {

@@ -15,7 +15,7 @@ import {
 } from './requests.ts'
 import { examinedMax, type Watch, type Watches, wholeWatch } from './watch.ts'
 
-/** A result has at most so many bytes, or only one change. So it fits into a message. */
+/** A result has at most this many bytes, or only one change. So it fits into a message. */
 const changesBytesMax = 256 * 1024
 
 /** The size of a change, in addition to its key and its value. */

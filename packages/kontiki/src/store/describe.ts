@@ -11,7 +11,7 @@ const textBytesMax = 100
 /** Longer commands are not decoded. */
 const commandBytesMax = 16 * 1024
 
-/** So many operations of a batch or a transaction are named. */
+/** This many operations of a batch or a transaction are named. */
 const operationsMax = 3
 
 /** Returns null for an invalid or a long command. Hashes of passwords and secrets are left out. */

@@ -15,7 +15,7 @@ export const expiryBytes = 160
 /** A Map whose keys are replaced can fail with more than 2^23 of them. */
 const expiriesMax = 8_000_000
 
-/** `hasOverdue` examines at most so many keys for a range. */
+/** `hasOverdue` examines at most this many keys for a range. */
 const examinedMax = 1024
 
 /**

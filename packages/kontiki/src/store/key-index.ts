@@ -57,7 +57,7 @@ export class KeyIndex {
   #isFound = false
   /** The most bytes that the key has in common with another key of its leaf. */
   #common = 0
-  /** Whether the key before the position is one with which it has so many bytes in common. */
+  /** Whether the key before the position is one with which it has this many bytes in common. */
   #isAbove = false
 
   /** Tests use small leaves. */

@@ -25,7 +25,7 @@ const savedShare = 0.1
 /** The most leases that are examined for one command. */
 const examinedMax = 4096
 
-/** The next command waits so long for the end of the round. */
+/** The next command waits this long for the end of the round. */
 const roundMs: Milliseconds = 1000
 
 /** The replicated state. The lists have a number for each lease, in the order of their grants. */

@@ -110,7 +110,9 @@ export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps
   return keys
 }
 
-/** Sorting a key of a lease and searching for it costs as much as passing so many in the index. */
+/**
+ * Sorting a key of a lease and searching for it costs as much as passing this many in the index.
+ */
 const keysPassedPerSearch = 8
 
 /** Visits the latest records of a lease's keys in their order. No changes may be pending before. */

@@ -16,10 +16,10 @@ export interface View {
   readonly pace: Pace
 }
 
-/** A page has at most so many bytes of keys and values, or only one key. */
+/** A page has at most this many bytes of keys and values, or only one key. */
 const pageBytesMax = 1024 * 1024
 
-/** A page has at most so many keys. So it fits into a message, and is decoded quickly. */
+/** A page has at most this many keys. So it fits into a message, and is decoded quickly. */
 const pageKeysMax = 10_000
 
 /** Reads a range. `revision` is that of the store, with the earlier changes of the request. */

@@ -116,7 +116,7 @@ export interface PutRequest {
   readonly leaseId: bigint | null
   /** Returns the key as it was before. */
   readonly withPrevious: boolean
-  /** With `leaseId` 0n: the key expires so long after the date of the command (dates.ts). */
+  /** With `leaseId` 0n: the key expires this long after the date of the command (dates.ts). */
   readonly ttlMs?: Milliseconds
 }
 
@@ -232,7 +232,7 @@ export interface CheckpointCommand {
   readonly checkpoints: readonly (readonly [leaseId: bigint, seconds: number])[]
 }
 
-/** So many ids of leases fit into an answer. */
+/** This many ids of leases fit into an answer. */
 export const leasePageMax = 200_000
 
 /** The queries, which change nothing. A transaction may only read. */

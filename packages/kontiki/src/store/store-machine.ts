@@ -100,7 +100,9 @@ const leaseBytes = 512
 /** About what a change takes in a snapshot, in addition to its key and value. */
 const snapshotEntryBytes = 12
 
-/** So many expired keys share a revision. A watch of etcd's API gets a revision as one message. */
+/**
+ * This many expired keys share a revision. A watch of etcd's API gets a revision as one message.
+ */
 const expiredPerRevision = 1000
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }

@@ -24,7 +24,7 @@ export interface Branch {
   readonly parts: readonly (Action | Branch)[]
 }
 
-/** A transaction can read or delete each key of the store twice, and so many keys in addition. */
+/** A transaction can read or delete each key of the store twice, and this many keys in addition. */
 const repeatedKeysMax = 100_000
 
 /** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */

@@ -9,13 +9,13 @@ import { QuotaWarnings } from './quota-warnings.ts'
 import type { StoreCommand, StoreStats } from './requests.ts'
 import type { StoreMachine } from './store-machine.ts'
 
-/** The history is compacted in so many steps during its time. */
+/** The history is compacted in this many steps during its time. */
 const steps = 10
 
 /** How often a server looks for leases and history whose time is over. */
 const tickMs: Milliseconds = 250
 
-/** So many commands that end leases wait for the log at a time. Those of clients fit between. */
+/** This many commands that end leases wait for the log at a time. Those of clients fit between. */
 const endingMax = 512
 
 /** The memory of a compaction is freed in turns of at most this time, and this many steps. */

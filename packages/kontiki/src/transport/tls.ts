@@ -81,7 +81,7 @@ export function clusterOf({ subject }: Partial<PeerCertificate>): string {
 
 export const dayMs: number = 24 * 60 * 60 * 1000
 
-/** A server warns so long before a certificate expires, but only in its last quarter. */
+/** A server warns this long before a certificate expires, but only in its last quarter. */
 const expiryWarningMs = 30 * dayMs
 const expiryCheckMs = 60_000
 

@@ -98,7 +98,7 @@ describe('an unknown server', () => {
     const { transport } = memberOf(a)
     expect(transport.status.map(({ id }) => id)).toEqual(['b', 'c'])
     expect(connections).toHaveLength(0)
-    // On a busy machine there may have been an election, but not so many.
+    // On a busy machine there may have been an election, but not that many.
     expect(a.status().term).toBeLessThan(term + inventedTerms)
     expect(await three.client().propose({ add: 1 })).toBe(2)
   })

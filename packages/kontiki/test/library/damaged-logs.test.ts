@@ -9,7 +9,7 @@ import { Cluster } from './simulated.ts'
 
 const [first, second] = ['segment-0000000001.log', 'segment-0000000002.log']
 
-/** Server a leads, and all servers have so many commands. */
+/** Server a leads, and all servers have this many commands. */
 async function start(servers: number, commands: number): Promise<[Cluster, CounterServer]> {
   const cluster = await Cluster.start(servers)
   const a = cluster.running.get('a') as CounterServer

@@ -85,7 +85,7 @@ export class Ledgers {
     return folders
   }
 
-  /** Waits until all running servers have so many lines, and no repair is pending. */
+  /** Waits until all running servers have this many lines, and no repair is pending. */
   async reach(lines: number): Promise<void> {
     await this.cluster.waitFor(`${lines} lines`, () => {
       return [...this.cluster.running].every(([id, server]) => {

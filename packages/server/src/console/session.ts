@@ -44,7 +44,7 @@ const keyHasChanged = 'the key has changed in the meantime'
 /** The audit log has the beginning of a longer key. */
 const auditedBytesMax = 1024
 
-/** The health line names at most so many locks, and so many tasks. */
+/** The health line names at most this many locks, and this many tasks. */
 const namedMax = 5
 
 /** A request for a run ends after this time, so that the run cannot begin much later. */

@@ -59,7 +59,7 @@ const generalRows = {
   ],
   'clients-max': ['NUMBER', 'connections of clients; not a flag of etcd (4096)'],
   'clients-per-address': ['NUMBER', 'those from one address; not a flag of etcd (three quarters)'],
-  'grpc-keepalive-interval': ['TIME', 'ping a client that is silent for so long; 0 never', '2m'],
+  'grpc-keepalive-interval': ['TIME', 'ping a client that is silent for this long; 0 never', '2m'],
   'enable-grpc-gateway': ['', 'serve the API as JSON over HTTP too', 'true'],
   'host-whitelist': ['HOST,...', 'the hosts that requests over HTTP without TLS may name', '*'],
   cors: ['ORIGIN,...', 'the web pages that may read health and metrics', '*'],

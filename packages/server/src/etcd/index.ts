@@ -71,7 +71,7 @@ export interface EtcdOptions extends HashChecks {
   readonly progressMs?: number
   /** How long changes can be read and watched. All of them are in memory. Default: 5 minutes. */
   readonly historyMs?: number
-  /** So many of the last revisions are kept even after that time. */
+  /** This number of recent revisions is kept even after that time. */
   readonly historyRevisions?: number
   /** Maximum size of the store. Default: 2 GiB, or less with little memory. */
   readonly quotaBytes?: number
@@ -123,7 +123,7 @@ const defaultCallsMax = 65_536
 /** The pause after a read has failed at the start. */
 const retryMs = 100
 
-/** Requests that are so much longer than the limit are rejected before they are complete. */
+/** Requests that exceed the limit by this much are rejected before they are complete. */
 const messageBytesMore = 512 * 1024
 
 /**

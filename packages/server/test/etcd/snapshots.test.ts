@@ -12,7 +12,7 @@ function put(machine: StoreMachine, name: string, bytes: number, leaseId = 0n): 
   machine.execute({ kind: 'put', key, value, leaseId, withPrevious: false }, 1)
 }
 
-/** Returns a store with leases, deletions, a compaction, and then so many puts. */
+/** Returns a store with leases, deletions, a compaction, and then this many puts. */
 function storeWith(puts: number): StoreMachine {
   const machine = new StoreMachine()
   for (const leaseId of [7n, -7n]) {

@@ -65,8 +65,8 @@ export interface TransactionSettings extends OperationSettings {
   readonly holdMs?: number | undefined
   /**
    * Makes other writes wait until the transaction ends, as they do for a migration. A write that
-   * cannot wait so long fails with `TIMEOUT`, and is not applied. A string names the transaction in
-   * that error. Default: false, so that a write goes ahead after half of its timeout.
+   * cannot wait that long fails with `TIMEOUT`, and is not applied. A string names the transaction
+   * in that error. Default: false, so that a write goes ahead after half of its timeout.
    */
   readonly exclusive?: boolean | string | undefined
 }

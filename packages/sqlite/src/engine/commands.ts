@@ -51,7 +51,7 @@ export type TransactionCommand =
 export type PieceCommand =
   /** The next piece of a large command `write` or `commit`. */
   | readonly ['piece', id: string, bytes: Uint8Array]
-  /** Runs the command that so many pieces form. With 0, it only discards the pieces. */
+  /** Runs the command that this many pieces form. With 0, it only discards the pieces. */
   | readonly ['join', id: string, count: number]
 
 export type Command =

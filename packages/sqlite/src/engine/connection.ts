@@ -203,7 +203,7 @@ export class Connection {
     return remembered(this.#writes, sql, () => statement)
   }
 
-  /** Runs a statement, and returns all rows, or for a `rowsMax` of 1 or 0 so many. */
+  /** Runs a statement, and returns all rows, or for a `rowsMax` of 1 or 0 that many. */
   run(
     statement: Statement,
     params: unknown,

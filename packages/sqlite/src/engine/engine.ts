@@ -68,7 +68,7 @@ export const ownTables = `
 /** After this time, the remaining commands wait for the next transaction. */
 const transactionMs = 10
 
-/** So many reports of comparisons are kept. */
+/** This many reports of comparisons are kept. */
 const reportsMax = 1000
 
 /** A server leaves longer SQL to a helper, because reading it takes several milliseconds. */

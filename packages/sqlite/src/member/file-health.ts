@@ -9,7 +9,7 @@ import { decode, encode, errorCodeOf } from '../engine/values.ts'
 import type { HelperPool } from './helper-pool.ts'
 
 /**
- * A wrong index fails each query in a file with intact pages. The checks then pause for so long.
+ * A wrong index fails each query in a file with intact pages. The checks then pause for this long.
  */
 const pauseMs = 60_000
 

@@ -164,7 +164,7 @@ export async function holdLeases(
       recorder.call(`lease ${number}`, { kind: 'revokeLease', leaseId: lease.id, term: null })
       const key = utf8Encode(`lease/${number}`)
       const put = putOf(key, key, lease.id)
-      // A lease can end before the key is put, if the cluster has no leader for so long.
+      // A lease can end before the key is put, if the cluster has no leader for that long.
       if ((await recorder.perform('leases', client, put, longestHoldMs)) !== null) continue
       await restUntil(over, random.integer(0, longestHoldMs))
       const { count } = await client.range({ ...wholeRange, keys: { kind: 'key', key } })

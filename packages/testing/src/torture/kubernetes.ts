@@ -71,7 +71,7 @@ export class KubernetesClients {
     this.#over = over
   }
 
-  /** Runs so many controllers and informers, and waits for the operations in progress. */
+  /** Runs this many controllers and informers, and waits for the operations in progress. */
   async run(clients: number, seeds: Random): Promise<void> {
     const { servers, report } = this.#surroundings
     const repeat = async (name: string, step: (actor: Actor) => Promise<void>): Promise<void> => {

@@ -69,7 +69,7 @@ const headerTag = 0x0a
 /** Precedes the revision in a header: field 3, a varint. */
 const revisionTag = 0x18
 
-/** After so many election timeouts without a leader, streams that need one end. */
+/** After this many election timeouts without a leader, streams that need one end. */
 const electionTimeouts = 3
 
 /** The cluster's member that serves the API. */

@@ -8,7 +8,7 @@ import { listed } from '../protocol/responses.ts'
 import type { EtcdBackend, Methods } from './backend.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
-/** A lease lasts at least so many election timeouts, so that it survives an election. */
+/** A lease lasts at least this many election timeouts, so that it survives an election. */
 const electionTimeouts = 1.5
 
 export function leaseMethods(member: EtcdBackend): Methods {

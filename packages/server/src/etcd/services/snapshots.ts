@@ -76,7 +76,7 @@ export interface StoredMember {
 
 /* From a store to a file. */
 
-/** About so many bytes are encoded in one turn of the event loop, and sent in one message. */
+/** About this many bytes are encoded in one turn of the event loop, and sent in one message. */
 const turnBytes = 64 * 1024
 
 /** The storage version of the server, as in `Status`. The file has the layout of etcd 3.4. */

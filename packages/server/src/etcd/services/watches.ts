@@ -50,7 +50,7 @@ export function watchMethods(
 /** Maximum number of watches in all streams of a server. */
 const defaultWatchesMax = 250_000
 
-/** A watch keeps its keys in memory, so it takes one more place for each so many bytes of them. */
+/** A watch keeps its keys in memory, so it takes one more place for each block of this size. */
 const keyBytesPerPlace = 1024
 
 /** The limits that all streams of a server share. */
