@@ -1,6 +1,6 @@
 // A queue whose jobs take effect exactly once. A worker claims a job with a lease, so the job is
 // free again if the worker fails. A job can therefore begin several times. But its changes are in
-// the transaction that finishes it, and that succeeds only for the worker with the present claim.
+// the transaction that finishes it, and that succeeds only for the worker with the current claim.
 
 /** An id is recognized for this long after its job has ended. */
 const outcomeTtl = '30d'

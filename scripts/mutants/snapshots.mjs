@@ -250,7 +250,7 @@ export const mutantsOfSnapshots = [
     file: 'packages/kontiki/src/raft/install-snapshot.ts',
     replace: ' || request.term !== raft.currentTerm) return\n',
     by: ') return\n',
-    bug: 'an answer to a former leader is used by the present one',
+    bug: 'an answer to a former leader is used by the current one',
     tests: ['packages/kontiki/test/raft/receiving.test.ts'],
   },
   {

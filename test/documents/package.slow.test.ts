@@ -154,8 +154,8 @@ test('the former packages have the same classes, and the same .proto files', asy
   const code = `
     for (const path of ['', '/sim', '/linearizability']) {
       const former = await import('@kontiki/testing' + path)
-      const present = Object.entries(await import('kontiki' + (path || '/testing')))
-      console.log(present.every(([name, value]) => former[name] === value))
+      const current = Object.entries(await import('kontiki' + (path || '/testing')))
+      console.log(current.every(([name, value]) => former[name] === value))
     }
     const [library, testing] = [await import('kontiki'), await import('@kontiki/testing')]
     console.log(library.OptionError === testing.OptionError)

@@ -79,7 +79,7 @@ test('a new member replays the old log, unless it has another machine', async ()
   const members = await Promise.all([open(places[0]), open(places[2])])
   const admin = openAdmin({ servers: places[0].servers })
   onTestFinished(() => admin.close())
-  // The log has the addresses of the recording, so the new servers list the present ones.
+  // The log has the addresses of the recording, so the new servers list the current ones.
   const [d, e] = (await newPlaces('d', 'e')).map((one) => {
     return { ...one, servers: { ...places[0].servers, [one.id]: one.servers[one.id] as string } }
   }) as [Place, Place]

@@ -20,17 +20,17 @@ function without(all: Names, other: Names): string[] {
 }
 
 test('the exports, options, commands and flags are the recorded ones', async () => {
-  const present = new Map([...(await exportedNames()), ...(await commandNames())])
+  const current = new Map([...(await exportedNames()), ...(await commandNames())])
   const rows = readText(path)
     .trimEnd()
     .split('\n')
     .map((line) => line.split('\t'))
   const recorded: Names = new Map(rows.map(([name = '', ...members]) => [name, members]))
-  expect(without(recorded, present), 'removed names').toEqual([])
+  expect(without(recorded, current), 'removed names').toEqual([])
   if (process.env.UPDATE === '1') {
-    const lines = [...present].map(([name, members]) => [name, ...new Set(members)].join('\t'))
+    const lines = [...current].map(([name, members]) => [name, ...new Set(members)].join('\t'))
     writeFileSync(join(root, path), `${lines.sort().join('\n')}\n`)
   } else {
-    expect(without(present, recorded), 'new names: record them with UPDATE=1').toEqual([])
+    expect(without(current, recorded), 'new names: record them with UPDATE=1').toEqual([])
   }
 })

@@ -231,7 +231,7 @@ export class LogFile implements LineSink {
     )
   }
 
-  /** Returns bytes of the existing file from the position of the present line. */
+  /** Returns bytes of the existing file from the position of the current line. */
   #existing(length: number): Uint8Array {
     const from = this.#position - this.#aheadAt
     if (from < 0 || from + length > this.#ahead.length) {

@@ -130,7 +130,7 @@ class Tour {
     const find = () => this.#instances.find(({ running }) => running?.[role])
     await this.#waitFor(() => find() !== undefined || !this.#hasMajority)
     const found = find()
-    if (found === undefined) throw new Error(`there is no ${name} at present`)
+    if (found === undefined) throw new Error(`there is no ${name} at the moment`)
     return found
   }
 

@@ -154,7 +154,7 @@ export class AddressBook {
 
   /**
    * Resolves the peers' names again, one after the other. Returns the number of failures. Those
-   * peers keep their present addresses.
+   * peers keep their current addresses.
    */
   async resolveAgain(): Promise<number> {
     let failures = 0

@@ -21,11 +21,11 @@ test('a program of an earlier release shares the slots', async () => {
   const cluster = openCluster(3, { store: true })
   onTestFinished(() => cluster.close())
   const [ada, bob] = [cluster.connect('ada'), cluster.connect('bob')]
-  const [earlier, present] = [[] as number[], [] as number[]]
+  const [earlier, current] = [[] as number[], [] as number[]]
   everyOfEarlierRelease(ada, () => cluster.nowMs, earlier).catch(() => {})
-  void bob.every('task', '10s', ({ time }) => present.push(+time))
+  void bob.every('task', '10s', ({ time }) => current.push(+time))
   await cluster.run(395_000)
-  expect([earlier.length > 0, present.length > 0]).toEqual([true, true])
-  const all = [...earlier, ...present].sort((one, other) => one - other)
+  expect([earlier.length > 0, current.length > 0]).toEqual([true, true])
+  const all = [...earlier, ...current].sort((one, other) => one - other)
   expect(all).toEqual(Array.from({ length: 40 }, (_, at) => at * 10_000))
 })

@@ -231,7 +231,7 @@ export const serverWarnings: Advice = {
     The text names a file with a copy of the entries.`,
   CONTRADICTION: `Another member has sent something that Raft rules out, so a member may have lost
     data. Make a [backup](../operations/backup.md) before you restart this one.`,
-  MIGRATION_FAILED: `A migration of this program fails on the present state, so its version stays
+  MIGRATION_FAILED: `A migration of this program fails on the current state, so its version stays
     inactive. Deploy a corrected program, or roll back.`,
   'MEMBER_LOST MEMBER_BACK': `Another member has been unreachable for two seconds, or is reachable
     again. A member that has closed gets a minute. Check its process and the network.`,

@@ -162,7 +162,7 @@ export const updateCases: Cases<Store> = {
       () => store.update(key, (value) => value && 1),
       () => read(store, key),
     ),
-  async 'update returns nothing for a present key'(store, key) {
+  async 'update returns nothing for an existing key'(store, key) {
     await store.put(key, 1)
     return inTurn(
       () => store.update(key, () => {}),

@@ -29,8 +29,8 @@ export async function eventStream(
   const options = { schema: { headers }, exposeHeadRoute: false }
   app.get<Resumed>('/events', options, async (request, reply) => {
     const user = requireUser(request)
-    const presentId = await events.presentId(user)
-    const after = request.headers['last-event-id'] ?? presentId
+    const currentId = await events.currentId(user)
+    const after = request.headers['last-event-id'] ?? currentId
     const ended = new AbortController()
     finished(reply.raw, () => ended.abort())
     setTimeout(() => ended.abort(), streamMs).unref()
@@ -47,7 +47,7 @@ export async function eventStream(
         if (signal.aborted) return
         if (!(error instanceof StoreError && error.code === 'compacted')) throw error
         // Events may be missing, so the page must read its orders again.
-        yield `event: reset\nid: ${presentId}\ndata:\n\n`
+        yield `event: reset\nid: ${currentId}\ndata:\n\n`
       }
     }
 

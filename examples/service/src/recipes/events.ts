@@ -27,7 +27,7 @@ export class Events<Event> {
   }
 
   /** Returns an id that separates the past events of the channel from its future events. */
-  async presentId(channel: string): Promise<number> {
+  async currentId(channel: string): Promise<number> {
     return (await this.#channels.transaction({ do: [{ get: channel }] })).revision
   }
 

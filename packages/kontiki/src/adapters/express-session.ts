@@ -155,7 +155,7 @@ class Sessions {
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
       const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)
       const isShorter = this.#leftMs(stored) > leftMs
-      // A request that has seen the present session may give a browser session a `maxAge`.
+      // A request that has seen the current session may give a browser session a `maxAge`.
       if (!stored.cookie?.expires) return isShorter && isOutdated ? null : value
       return isShorter || (isOutdated && !seen.cookie?.expires) ? null : value
     })

@@ -42,7 +42,7 @@ export type KontikiErrorCode =
    * `defineMachine`.
    */
   | 'NOT_ACTIVE'
-  /** A migration of this program's `defineMachine` fails on the present state. */
+  /** A migration of this program's `defineMachine` fails on the current state. */
   | 'MIGRATION_FAILED'
   /**
    * The state machine threw an exception while it applied the command, on every server alike. The
@@ -116,14 +116,14 @@ function isInstance(this: typeof KontikiError, value: unknown): boolean {
 
 /**
  * Returns a copy of a Kontiki error whose message begins with a subject, such as `put 'a'`. Returns
- * any other value unchanged. The copy has the present stack. So the stack shows the caller if an
+ * any other value unchanged. The copy has the current stack. So the stack shows the caller if an
  * async function that the caller awaits makes the copy in its `catch`.
  */
 export function withSubject(error: unknown, subject: string): unknown {
   return error instanceof KontikiError ? copyError(error, `${subject}: ${error.message}`) : error
 }
 
-/** Returns an error of the same class and with the same fields, but with the present stack. */
+/** Returns an error of the same class and with the same fields, but with the current stack. */
 export function copyError<Failure extends Error>(
   error: Failure,
   message: string = error.message,

@@ -126,7 +126,7 @@ export class ClientCore implements OperationOwner {
     if (this.#ending === null) this.#sending.follow(leader)
   }
 
-  /** Sets the present addresses of the servers, beside the configured ones. */
+  /** Sets the current addresses of the servers, beside the configured ones. */
   useServers(addresses: readonly string[]): void {
     this.#sending.useServers(addresses)
   }

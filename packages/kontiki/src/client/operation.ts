@@ -213,7 +213,7 @@ export class OperationList {
     return this.#size
   }
 
-  /** Adds an operation at the end. Removes it from its present list first. */
+  /** Adds an operation at the end. Removes it from its current list first. */
   add(operation: ClientOperation): void {
     operation.list?.remove(operation)
     const last = this.#last

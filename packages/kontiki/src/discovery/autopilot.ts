@@ -1,5 +1,5 @@
 /**
- * The decisions of a leader about its members, one step at a time. Each depends only on the present
+ * The decisions of a leader about its members, one step at a time. Each depends only on the current
  * members and on the reports of the instances, so the next leader continues where this one ends. A
  * voter loses its vote only if it is gone, so no step reduces the failures that a cluster survives.
  */

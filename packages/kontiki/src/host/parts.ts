@@ -48,7 +48,7 @@ export interface HostParts
   readonly clientDialer: Dialer
   /** Null for a server with a fixed list of servers. */
   readonly discovery: HostDiscovery | null
-  /** Calls `callback` as soon as the present call stack has ended. */
+  /** Calls `callback` as soon as the current call stack has ended. */
   readonly defer: (callback: () => void) => void
   /** Calls `callback` regularly, without keeping the process alive. The result stops the calls. */
   readonly repeat: (everyMs: Milliseconds, callback: () => void) => () => void

@@ -52,7 +52,7 @@ export type KvCommand =
   | {
       readonly kind: 'compareAndSet'
       readonly key: string
-      /** The present value; null if the key must not exist. */
+      /** The current value; null if the key must not exist. */
       readonly expected: Uint8Array | null
       readonly value: Uint8Array
     }

@@ -82,7 +82,7 @@ export function holdersOf(dataDir: string): HostLink[] {
   }
 }
 
-/** Connects a client to any member through the present holder of a directory. */
+/** Connects a client to any member through the current holder of a directory. */
 export function channelsAt(dataDir: string): OpenChannel {
   // Without a holder, the connections of this link fail, and the client tries again.
   const none = socketLink(dataDir, 'lock', 0)

@@ -44,7 +44,7 @@ export class LocatedCluster {
     else this.listed = parseServers('servers', servers)
   }
 
-  /** Resolves with the present servers. Rejects if they cannot be looked up. */
+  /** Resolves with the current servers. Rejects if they cannot be looked up. */
   async servers(): Promise<readonly GivenServer[]> {
     return (await this.#source?.lookUp())?.map((address) => ({ address })) ?? this.listed
   }

@@ -78,7 +78,7 @@ export interface KontikiServer<
    * With `discover`, it also waits until it is safe to stop the next instance: this one has caught
    * up, and the cluster would survive the loss of any member.
    *
-   * Rejects with `MIGRATION_FAILED` if a migration of `defineMachine` fails on the present state.
+   * Rejects with `MIGRATION_FAILED` if a migration of `defineMachine` fails on the current state.
    */
   ready(settings?: OperationSettings): Promise<void>
   /** Returns the state of this server: role, term, log positions, and more. */

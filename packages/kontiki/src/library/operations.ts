@@ -33,7 +33,7 @@ export class Operations<Command, Query, Result, Answer> extends PortableOperatio
   Result,
   Answer
 > {
-  /** Returns a decoder that runs in the async context of the present call. */
+  /** Returns a decoder that runs in the async context of the current call. */
   protected override decoderOf<T>(codec: Codec<T>): Pick<Codec<T>, 'decode'> {
     return givenCodecs.has(codec) ? new BoundDecoder(codec) : codec
   }

@@ -70,7 +70,7 @@ function problemWith(
   try {
     if (machine.restoreInSteps) finish(machine.restoreInSteps(chunks))
   } catch (error) {
-    return `this program cannot read the present state: ${textOf(error)}`
+    return `this program cannot read the current state: ${textOf(error)}`
   }
   const [trial] = machine.features?.hooks?.trials(activation) ?? []
   return trial === undefined ? null : finish(trial.run())

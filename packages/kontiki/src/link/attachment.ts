@@ -53,7 +53,7 @@ export class Attachment {
   #state: State = 'takingOver'
   /** Cancels the timer or closes the connection for which the worker waits. */
   #cancel = (): void => {}
-  /** Asks the present holder to stop relying on this worker. */
+  /** Asks the current holder to stop relying on this worker. */
   #askToLeave = (): void => {}
   /** Ends `leave`; null unless the worker is leaving. */
   #left: (() => void) | null = null

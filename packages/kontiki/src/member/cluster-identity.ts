@@ -50,7 +50,7 @@ interface ClusterStart {
 
 /** Another server's place in the configurations of this server's log. */
 export interface PeerPlace {
-  /** The newest configuration has the server with its present data directory. */
+  /** The newest configuration has the server with its current data directory. */
   readonly isExpected: boolean
   /** The server is in the newest configuration, or in the one before. */
   readonly isMember: boolean

@@ -29,7 +29,7 @@ export class PeerGate {
   readonly #parts: MemberParts
   readonly #phase: MemberPhase
   readonly #member: GatedMember
-  /** The peers that have accepted this process with its present count of starts. */
+  /** The peers that have accepted this process with its current count of starts. */
   readonly #acceptedBy = new Set<string>()
   readonly #staleCopies = new StaleCopyDetector((id) => {
     const { replica } = this.#phase

@@ -35,7 +35,7 @@ interface LinkOwner {
   readonly dialer: ServerDialer
   /** The address at which the peer last answered, on either lane; '' if it never did. */
   provenAddress: string
-  /** Returns a hello with the present identities of this server and the peer. */
+  /** Returns a hello with the current identities of this server and the peer. */
   hello(lane: Lane): Hello
   /** Returns why the server that answered is not the expected peer; null if it is. */
   objection(identity: ServerIdentity): Objection | null

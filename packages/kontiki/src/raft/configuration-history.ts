@@ -85,7 +85,7 @@ export class ConfigurationHistory {
   /** Returns the configuration as of the entry at `index`, as a snapshot must contain it. */
   asOf(index: LogIndex): Configuration {
     const item = this.#items.findLast((one) => one.index <= index)
-    assert(item !== undefined, 'no snapshot ends before the present one')
+    assert(item !== undefined, 'no snapshot ends before the current one')
     return item.configuration
   }
 
@@ -191,7 +191,7 @@ export function mayCampaign(raft: RaftState): boolean {
 /**
  * Reports once that the newest configuration is committed, and whether it has added or removed this
  * server. A server that returns under its old name with an empty directory receives entries about
- * its former self. They say nothing about its present membership.
+ * its former self. They say nothing about its current membership.
  */
 export function noteCommitted(raft: RaftState): void {
   const { configurations, commitIndex, configuration, id, incarnation } = raft

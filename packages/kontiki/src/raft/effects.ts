@@ -142,7 +142,7 @@ export type TransferAnswer =
   | {
       readonly kind: 'transferred'
       readonly transferId: TransferId
-      /** The present leader and its term. */
+      /** The current leader and its term. */
       readonly leaderId: ServerId
       readonly term: Term
     }

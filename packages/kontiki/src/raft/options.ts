@@ -128,9 +128,9 @@ export const defaultOptions: RaftOptions = {
 
 /** Returns the defaults, overridden by `given`. Throws {@link OptionError} for invalid values. */
 export function raftOptions(given: Partial<RaftOptions> = {}): RaftOptions {
-  const { diskSilenceMaxMs = null, ...present } = given
-  checkNames('raft', present, Object.keys(defaultOptions))
-  const options = { ...defaultOptions, ...present }
+  const { diskSilenceMaxMs = null, ...current } = given
+  checkNames('raft', current, Object.keys(defaultOptions))
+  const options = { ...defaultOptions, ...current }
   options.diskStallTimeoutMs ??= diskSilenceMaxMs
   checkSwitch('preVote', options.preVote)
   checkSwitch('campaignsEarly', options.campaignsEarly)

@@ -198,7 +198,7 @@ const serversMax = 100
 
 /**
  * Checks the names and addresses that a membership change adds. Returns a description of the
- * problem, or null. Names and addresses of present members are not checked: if several are invalid,
+ * problem, or null. Names and addresses of current members are not checked: if several are invalid,
  * a change must be able to remove one and keep the others.
  */
 export function changeProblem(

@@ -422,7 +422,7 @@ class SnapshotTaker {
     return this.#bytes >= logBytesAfter(size, options) || this.#entries >= options.logEntriesMax
   }
 
-  /** Starts a snapshot of the present state. */
+  /** Starts a snapshot of the current state. */
   take(point: SnapshotPoint): void {
     assert(this.#taking === null, 'one snapshot is taken at a time')
     assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')

@@ -36,7 +36,7 @@ export interface ActivationHooks {
 export interface MigrationTrial {
   /** The machine's name beside the store, or ''. */
   readonly machine: string
-  /** Migrates a copy of the present state. Returns the problem; null if there is none. */
+  /** Migrates a copy of the current state. Returns the problem; null if there is none. */
   run(): Steps<string | null>
   /** Returns the activation without this machine; null if nothing is left. */
   withhold(activation: Activation): Activation | null

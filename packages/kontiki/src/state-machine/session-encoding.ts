@@ -198,7 +198,7 @@ interface SessionRecord {
   readonly responses: readonly (readonly [number, Response])[]
 }
 
-/** Returns the present sessions in chunks. Each chunk is encoded when it is read. */
+/** Returns the current sessions in chunks. Each chunk is encoded when it is read. */
 export function sessionChunks(header: SessionsHeader, table: SessionTable): Iterable<Uint8Array> {
   const records: SessionRecord[] = []
   for (const session of table) {

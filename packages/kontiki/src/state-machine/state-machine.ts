@@ -47,7 +47,7 @@ export interface StateMachine<
   Answer = Result,
 > {
   /**
-   * Applies a command. The result and the new state must depend only on the present state and the
+   * Applies a command. The result and the new state must depend only on the current state and the
    * arguments.
    *
    * It may throw {@link CommandRefused} before it has changed anything. After any other exception

@@ -131,7 +131,7 @@ export class SegmentedLog implements Storage {
     return { kept: this.#kept.all, spare: this.#supply.spare, active, sequence, lastFrame }
   }
 
-  /** Makes the next frame begin a new segment, because the present or the next one is damaged. */
+  /** Makes the next frame begin a new segment, because the current or the next one is damaged. */
   leaveSegment(): void {
     this.#isLeaving = true
   }

@@ -361,7 +361,7 @@ export interface KeptSegment {
   readonly number: number
   /**
    * The log's last entry before this segment. The earlier segments hold no later entry of the
-   * present log. 0 if a snapshot has replaced the log since: then they hold nothing of it.
+   * current log. 0 if a snapshot has replaced the log since: then they hold nothing of it.
    */
   startIndex: LogIndex
 }

@@ -283,7 +283,7 @@ export abstract class StoreConnection {
       result = resultOf(response, 'notApplied')
     }
     if (settings?.consistency !== 'stale') this.confirmedAtMs = this.runtime.now()
-    // A member takes its first answer for the present revision, which a stale one may not be.
+    // A member takes its first answer for the current revision, which a stale one may not be.
     if (settings?.consistency !== 'stale' || this.#seenRevision > 0) this.answered(result.revision)
     return result
   }

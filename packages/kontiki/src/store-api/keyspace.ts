@@ -571,7 +571,7 @@ export class Keyspace<Value = unknown> {
   }
 
   /**
-   * Reports the present entries, and all of them again after each change. If they change quickly,
+   * Reports the current entries, and all of them again after each change. If they change quickly,
    * some states are left out, but never the last one. It continues after any outage. Each report
    * reads all entries, so use `watch` for many keys. An entry whose value cannot be decoded is left
    * out, and its error goes to `onError`.

@@ -28,7 +28,7 @@ export class LinkedConnection extends RemoteConnection {
 
   /**
    * A watch must report every write that is made after this call. If the member does not know the
-   * present revision yet, either thread may see such a write first, so the watch starts at the
+   * current revision yet, either thread may see such a write first, so the watch starts at the
    * lower of their two revisions.
    */
   override nextRevision(signal?: AbortSignal): number | Promise<number> {

@@ -85,7 +85,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       stopUpkeep()
       this.ended(`server ${server.id} was closed`)
     })
-    this.#findPresent(term)
+    this.#findCurrentRevision(term)
   }
 
   /** Uses the host of the server for local reads, for warnings, and for the time of day. */
@@ -183,7 +183,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
    * takes the revision at the first entry of a term in which this server has voted since its start:
    * that entry is no command, and all changes after the start come later in the log.
    */
-  #findPresent(startTerm: Term): void {
+  #findCurrentRevision(startTerm: Term): void {
     const { server } = this
     const ask = (): void => {
       if (this.seenRevision > 0 || server.status().leaderId === null) return

@@ -250,7 +250,7 @@ export class Election {
   }
 
   /**
-   * Resolves with the present leader, or with null if there is none.
+   * Resolves with the current leader, or with null if there is none.
    *
    * @example
    * ```ts
@@ -263,7 +263,7 @@ export class Election {
   }
 
   /**
-   * Reports the present leader, and then each new one. Null means that there is none. If leaders
+   * Reports the current leader, and then each new one. Null means that there is none. If leaders
    * change quickly, some are left out, but never the last one.
    *
    * @example

@@ -302,7 +302,7 @@ export class RunningStore extends LocalConnection {
     return this.#member.replica
   }
 
-  /** The shortest election timeout at present, without the cost of the whole status. */
+  /** The shortest election timeout at the moment, without the cost of the whole status. */
   get electionTimeoutMs(): number {
     const { replica } = this.#member
     return replica?.state.options.electionTimeoutMinMs ?? this.server.status().electionTimeoutMs[0]

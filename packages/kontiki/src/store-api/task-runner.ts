@@ -10,7 +10,7 @@ import { StatusWriter, taskKeys } from './task-status.ts'
 export interface Slot extends HeldLock {
   /**
    * When the slot began: a multiple of the interval since 1970, or a time of the expression. A run
-   * that an operator has requested in the console gets the time of the present slot.
+   * that an operator has requested in the console gets the time of the current slot.
    */
   readonly time: Date
   /** Whether this instance still has the task's lock. The answer is right even after a pause. */

@@ -1,5 +1,5 @@
 /**
- * Changes values depending on their present ones. The updates of one key take turns: those that
+ * Changes values depending on their current ones. The updates of one key take turns: those that
  * wait are computed one after the other, and their last result is written by one transaction, if
  * the key is still unchanged. So only programs compete for a key, not each call.
  */
@@ -67,7 +67,7 @@ interface Round {
   readonly yieldsUntilMs: number
   /** A call leaves this set when it ends. */
   readonly calls: Set<Call>
-  /** The deadline of the present request: the latest one of the calls. */
+  /** The deadline of the current request: the latest one of the calls. */
   deadlineMs: number
   /** Aborts when no call is left. */
   readonly abandoned: AbortController
@@ -201,7 +201,7 @@ export class Updates {
     const reading = Promise.all([
       this.#send(round, 'range', (limits) => connection.range(query, limits)),
       this.#yieldToOthers(round),
-    ]).then(([present]) => present)
+    ]).then(([current]) => current)
     let attempt = await this.#attemptEarly(round, query, reading)
     const { end, calls: laterCalls } = round.queue
     if (attempt?.kind === 'stored') {
@@ -209,9 +209,9 @@ export class Updates {
       if (laterCalls.size === 0) round.queue.end = new KeyEnd()
       settle(round, attempt.failures)
     }
-    const present = await reading
-    end.read(present, connection.runtime.now())
-    attempt ??= await this.#attempt(round, present.entries[0])
+    const current = await reading
+    end.read(current, connection.runtime.now())
+    attempt ??= await this.#attempt(round, current.entries[0])
     while (attempt.kind === 'conflict' || attempt.kind === 'again') {
       if (attempt.kind === 'conflict') {
         this.#askForTurn(round)

@@ -1,5 +1,5 @@
 /**
- * Finds the revision at which a watch "from now on" begins, if only the cluster has the present
+ * Finds the revision at which a watch "from now on" begins, if only the cluster has the current
  * revision. The watch asks for it, but later requests of the same client can overtake that query.
  * So their answers count too: the watch reports the later changes of this client, and everything
  * that its later reads do not contain.

@@ -57,7 +57,7 @@ function nameOf(keys: KeyRange, { revision, skip }: HistoryPosition): string {
 /** What a query needs from its store. */
 export interface ChangesParts {
   readonly watches: Watches
-  /** Returns the bookmarks for the present records of `watches`. */
+  /** Returns the bookmarks for the current records of `watches`. */
   readonly bookmarks: () => Bookmarks
   readonly pace: Pace
   readonly bytesMax: number | undefined

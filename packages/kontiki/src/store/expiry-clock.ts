@@ -76,7 +76,7 @@ export function asksForDate(bytes: Uint8Array): boolean {
   return hasDatePrefix(splitPrincipal(bytes)[1])
 }
 
-/** Returns the keys whose present state a query reads. */
+/** Returns the keys whose current state a query reads. */
 function rangesReadBy(query: StoreQuery | Operation): KeyRange[] {
   if (query.kind === 'range' || query.kind === 'page') return query.revision > 0 ? [] : [query.keys]
   if (query.kind !== 'transaction') return []

@@ -79,7 +79,7 @@ export class Leases {
 
 /**
  * Returns the keys of a lease in their order, as they are before the pending changes. The history
- * of the present revision must be kept meanwhile.
+ * of the current revision must be kept meanwhile.
  */
 export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps<Uint8Array[]> {
   const { leaseId } = lease

@@ -30,7 +30,7 @@ export interface KeyValue {
   readonly version: number
   /** The lease that deletes the key when it ends; 0n if there is none. */
   readonly leaseId: bigint
-  /** The key's present expiry, if it has one, and a query has asked `withExpiries`. */
+  /** The key's current expiry, if it has one, and a query has asked `withExpiries`. */
   readonly expiresAt?: Milliseconds
 }
 

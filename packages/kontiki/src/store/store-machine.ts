@@ -527,7 +527,7 @@ export class StoreMachine implements ByteMachine {
     return result
   }
 
-  /** Reads the present value of one key. Returns null for any other query. */
+  /** Reads the current value of one key. Returns null for any other query. */
   #getAtOnce(query: StoreQuery, by: Principal): StoreResult | null {
     if (query.kind !== 'range' || query.keys.kind !== 'key') return null
     if (query.revision !== 0 || query.keysOnly || !isPlainRange(query)) return null

@@ -140,7 +140,7 @@ export class Watch {
   }
 
   /**
-   * Whether all changes up to the store's present revision are reported. If so, that revision can
+   * Whether all changes up to the store's current revision are reported. If so, that revision can
    * be sent to the client as the progress of the watch.
    */
   get isUpToDate(): boolean {

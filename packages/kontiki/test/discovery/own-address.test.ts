@@ -12,7 +12,7 @@ function start() {
       host.address = address
     },
   })
-  /** Reports about the present address after some time, and returns the address then in use. */
+  /** Reports about the current address after some time, and returns the address then in use. */
   const report = (afterMs: number, isReached: boolean): string => {
     host.now += afterMs
     own.reported({ address: host.address, isReached })

@@ -204,7 +204,7 @@ describe('a server whose directory was emptied', () => {
       const before = (await a.query(value)) as number
       await cluster.close('c')
       expect(await b.propose({ add: 1 })).toBe(before + 1)
-      // Its present data is recorded, too.
+      // Its current data is recorded, too.
       await cluster.open('c', brisk)
       await cluster.close('b')
       empty(cluster, 'b')

@@ -15,7 +15,7 @@ function planOf(settings: object) {
   return serverPlan(parseSettings('openServer', { ...usual, ...settings } as never))
 }
 
-test('the former names refill and diskSilenceMaxMs have the effect of the present ones', () => {
+test('the former names refill and diskSilenceMaxMs have the effect of the current ones', () => {
   const { rebuild, raft } = planOf({ refill: false, raft: { diskSilenceMaxMs: 7000 } })
   expect([rebuild, raftOptions(raft).diskStallTimeoutMs]).toEqual([false, 7000])
   const both = planOf({ raft: { diskSilenceMaxMs: 7000, diskStallTimeoutMs: 900 } })

@@ -111,14 +111,14 @@ test('an answer to a request of an earlier term proves nothing in a later one', 
   const bench = new Bench({ log: [1, 1] }).lead(2)
   const obsolete = bench.takeSent('appendEntriesRequest').find(({ to }) => to === 's2')
   bench.receive(requestVote('s3', { term: 3, last: [9, 2] })).lead(4)
-  const present = bench.takeSent('appendEntriesRequest').find(({ to }) => to === 's2')
-  if (obsolete === undefined || present === undefined) throw new Error('nothing was sent')
+  const current = bench.takeSent('appendEntriesRequest').find(({ to }) => to === 's2')
+  if (obsolete === undefined || current === undefined) throw new Error('nothing was sent')
   const follower = new Bench({ id: 's2', log: [1, 1, 2], currentTerm: 3 })
-  follower.receive(present, obsolete)
+  follower.receive(current, obsolete)
   const [accepts, refuses] = follower.takeSent('appendEntriesResponse')
   if (accepts === undefined || refuses === undefined) throw new Error('nothing was answered')
   expect(accepts.success).toBe(true)
-  expect(refuses).toMatchObject({ term: 4, success: false, requestId: present.requestId })
+  expect(refuses).toMatchObject({ term: 4, success: false, requestId: current.requestId })
 
   bench.receive(accepts)
   const { role } = bench.elapse(1).state

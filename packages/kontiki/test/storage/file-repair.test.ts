@@ -82,7 +82,7 @@ describe('a repair', () => {
     expect(disk.list()).toContain('segment-0000000001.log')
   })
 
-  test('leaves the present segment before it can be removed', () => {
+  test('leaves the current segment before it can be removed', () => {
     const { disk, repair, check } = running()
     disk.remove('segment-0000000003.log')
     expect(check()).toEqual(['/fake/segment-0000000003.log is missing'])

@@ -9,7 +9,7 @@ const sizes = { blockUnits: 64, leafKeys: 16 }
 const entriesOf = (machine: StoreMachine) =>
   machine.page(everyKey, machine.describe().revision, Infinity)
 
-/** Returns the size of the buffers that hold the present values. */
+/** Returns the size of the buffers that hold the current values. */
 function keptBytes(machine: StoreMachine): number {
   const buffers = new Set(entriesOf(machine).map(({ value }) => value.buffer))
   return [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0)

@@ -116,7 +116,7 @@ const oldEntry: Situation = {
   about: 'An entry of an earlier term is on a majority, and a later leader replaces it.',
   question: 'The entry is on two of three servers. May the leader regard it as committed?',
   answer:
-    'In ALPO it may, and the entry is lost. Raft counts copies only of entries of the present ' +
+    'In ALPO it may, and the entry is lost. Raft counts copies only of entries of the current ' +
     'term, and commits the older ones with them.',
   command,
   script: oldEntryScript,

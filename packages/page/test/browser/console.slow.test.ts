@@ -158,7 +158,7 @@ test('a key is added once, and the console asks before its JSON becomes a text',
   await page.click('text=Edit')
   await page.fill('textarea', 'light')
   await page.click('text=Save…')
-  await page.waitForSelector('dialog >> text=The present value is JSON, and the new one is not')
+  await page.waitForSelector('dialog >> text=The current value is JSON, and the new one is not')
   expect(await cluster.store.get('config/theme')).toMatchObject({ value: '"dark"' })
   await page.click('dialog .destructive >> text=Save a value that is not JSON')
   await page.waitForSelector('pre.value >> text=light')

@@ -11,7 +11,7 @@ export interface ConsoleCalls {
   /** Waits for a newer measurement than the one with this number. */
   health(request: { readonly after: number }): Health
   keys(request: { readonly prefix: Base64; readonly from: Base64 }): KeyPage
-  /** `revision` is 0 for the present value. */
+  /** `revision` is 0 for the current value. */
   key(request: { readonly key: Base64; readonly revision: number }): KeyDetails
   leases(request: { readonly skip: number }): LeasePage
   locks(request: object): LockList
@@ -167,7 +167,7 @@ export interface KeyPage {
 export interface KeyDetails {
   /** Null if the key does not exist. */
   readonly entry: ShownEntry | null
-  /** The present value and the earlier ones, the newest first. */
+  /** The current value and the earlier ones, the newest first. */
   readonly history: readonly (Preview & { readonly revision: number; readonly version: number })[]
   /** Why the history has no earlier values. */
   readonly historyEnd: 'created' | 'compacted' | 'limit'
@@ -242,7 +242,7 @@ export interface TaskRow {
   readonly timeZone: string | null
   readonly nextAt: number | null
   readonly isOverdue: boolean
-  /** Whether the present run has taken much longer than a slot. */
+  /** Whether the current run has taken much longer than a slot. */
   readonly isOverrunning: boolean
   /** Whether a request for an extra run waits for an instance. */
   readonly isRequested: boolean

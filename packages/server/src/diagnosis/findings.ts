@@ -30,7 +30,7 @@ export function findingsOf(clusters: readonly ClusterPart[], view: ClusterView):
   return [{ server: null, weight: 'fault', text: clustersLine(clusters) }, ...each]
 }
 
-/** Older refusals are left out: they no longer explain the present state. */
+/** Older refusals are left out: they no longer explain the current state. */
 const refusalAgeMaxMs = 60_000
 
 /** A follower with a smaller lag is only waiting for the next messages. */

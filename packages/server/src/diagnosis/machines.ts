@@ -12,7 +12,7 @@ export interface MachineSummary {
   /** A version that waits for its activation, and the answering members that lack it. */
   readonly waiting: { readonly version: number; readonly members: readonly string[] } | null
   readonly bytes: number | null
-  /** Whether `bytes` is the size of the last snapshot, and not that of the present state. */
+  /** Whether `bytes` is the size of the last snapshot, and not that of the current state. */
   readonly isFromSnapshot: boolean
   /** For a database: the version of SQLite, and the number of migrations that have run. */
   readonly sqlite: string | null
@@ -51,15 +51,15 @@ function summarize(
   const isOnDisk = statuses.some((status) => knownBy(status)?.names.includes(diskFeature))
   const sqlite = isOnDisk && typeof stat('sqlite') === 'string' ? String(stat('sqlite')) : null
   const fileBytes = number('fileBytes')
-  const present = fileBytes === null ? number('stateBytes') : fileBytes + (number('walBytes') ?? 0)
+  const current = fileBytes === null ? number('stateBytes') : fileBytes + (number('walBytes') ?? 0)
   const earlier = name === null && !isOnDisk ? snapshotBytes || null : number('snapshotBytes')
   return {
     name,
     kind: sqlite !== null ? 'database' : isOnDisk ? 'disk' : 'memory',
     version,
     waiting: latest > (version ?? 0) ? { version: latest, members } : null,
-    bytes: present ?? earlier,
-    isFromSnapshot: present === null && earlier !== null,
+    bytes: current ?? earlier,
+    isFromSnapshot: current === null && earlier !== null,
     sqlite,
     migrations: number('migrations'),
   }

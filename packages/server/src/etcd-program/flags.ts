@@ -160,7 +160,7 @@ function parse(args: readonly string[]): Map<string, string> {
     if (arg === '--' && at === args.length - 1) break
     const match = /^--?([a-z][\w.-]*)(?:=(.*))?$/s.exec(arg)
     if (match === null) throw new UsageError(`'${arg}' is not a flag`)
-    const name = presentName(match[1] as string)
+    const name = currentName(match[1] as string)
     if (!isKnown(name)) throw new UsageError(`unknown flag --${match[1]}`)
     let value = match[2] ?? (isSwitch(name) ? 'true' : undefined)
     if (value === undefined) {
@@ -176,12 +176,12 @@ function parse(args: readonly string[]): Map<string, string> {
 }
 
 /** Many flags lost their beginning in version 3.6 of etcd, and one got an ending in 3.4. */
-function presentName(name: string): string {
+function currentName(name: string): string {
   return name.replace(/^experimental-/, '').replace(/^log-output$/, 'log-outputs')
 }
 
 function flagOfVariable(variable: string): string {
-  return presentName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
+  return currentName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
 }
 
 /** Returns the flags in the environment. Those of other programs also begin with `ETCD_`. */
@@ -206,7 +206,7 @@ export async function flagsInFile(path: string): Promise<FlagsInFile> {
   const { readEtcdFile } = await import('./config-file.ts')
   const flags = Object.assign(new Map<string, string>(), { places: new Map<string, string>() })
   for (const { name: written, value, place, isMap } of readEtcdFile(path)) {
-    const name = presentName(written)
+    const name = currentName(written)
     if (isMap && name in generalFlags) throw new Error(`${place}: ${name} must be a single value`)
     flags.set(name, plainValue(name, value))
     flags.places.set(name, place)

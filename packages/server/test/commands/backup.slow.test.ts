@@ -127,7 +127,7 @@ test('after a restore, fencing tokens are higher, and old watches fail', async (
   const x = await open('x', servers)
   await x.ready()
   expect(x.server.status().machine).toMatchObject({ keys: 1, historyBytes: 0 })
-  // A snapshot before the first change has no key with the present revision.
+  // A snapshot before the first change has no key with the current revision.
   expect(await backup(servers, 'second')).toMatchObject({ status: 0 })
   await x.close()
   const again = await open('x', servers)

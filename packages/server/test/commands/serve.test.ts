@@ -20,7 +20,7 @@ test('a flag sets the setting of its row, which can have another name', async ()
   })
 })
 
-test('former names work as flags and as variables, and the present name wins', async () => {
+test('former names work as flags and as variables, and the current name wins', async () => {
   const expected = { rebuildFromPeers: true, diskStallTimeoutMs: 3000 }
   expect(await settingsOf('--refill --disk-silence 3s')).toMatchObject(expected)
   onTestFinished(() => void vi.unstubAllEnvs())

@@ -38,7 +38,7 @@ export class Requests {
   revision = 1
   compactRevision = 0
   #shortLeases = 0n
-  /** Of the present transaction: the keys that keep their value or lease, and the deletions. */
+  /** Of the current transaction: the keys that keep their value or lease, and the deletions. */
   #kept: Buffer[] = []
   #deleted: Range[] = []
 

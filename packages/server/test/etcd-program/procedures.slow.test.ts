@@ -31,7 +31,7 @@ class Cluster {
   /** The expected members and keys. The first member is never removed. */
   #members: Machine[]
   #keys: string[] = []
-  /** The ids of the cluster and of its present and former members, since the last restore. */
+  /** The ids of the cluster and of its current and former members, since the last restore. */
   readonly #ids = new Map<Machine | 'cluster', string>()
   /** The advertised URLs of the members that have moved. Their flags stay as they were. */
   readonly #firstUrls = new Map<Machine, string>()

@@ -243,7 +243,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   /**
    * The first entries make every counter a condition. That form needs no `revision3`, whose
    * activation prevents a downgrade to earlier releases. After a conflict, a new trial finds the
-   * present counters. Only if other writes keep changing those does the entry leave them open.
+   * current counters. Only if other writes keep changing those does the entry leave them open.
    */
   async #commit(): Promise<void> {
     for (let attempt = 1; ; attempt++) {

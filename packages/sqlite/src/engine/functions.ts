@@ -105,7 +105,7 @@ export class Functions {
       if (positions.includes(i) && /^(now|subsec|subsecond)$/.test(word)) {
         if (this.#entry !== null && this.stored.includes(name)) {
           const reason = `an index, a CHECK or a generated column also uses ${name}()`
-          throw refusal(`${name}('now')`, `${reason}; use CURRENT_TIMESTAMP for the present time`)
+          throw refusal(`${name}('now')`, `${reason}; use CURRENT_TIMESTAMP for the current time`)
         }
         // With Z, as 'now', it is not changed by the modifier 'utc'.
         values[i] = `${this.#now()}Z`

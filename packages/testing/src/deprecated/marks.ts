@@ -1,7 +1,7 @@
 /** Coverage marks that can also be hit and counted by their names of version 0.1. */
 import * as sim from '../sim/index.ts'
 
-const presentNames = {
+const currentNames = {
   'snapshot made needless by entries': 'snapshot made unnecessary by entries',
   'proposal refused for want of room on disk': 'proposal refused because a disk is full',
   'request given up with its leader': 'request lost with its leader',
@@ -19,21 +19,21 @@ const presentNames = {
 } as const
 
 /** The name of a mark, or a former one. */
-export type Mark = sim.Mark | keyof typeof presentNames
+export type Mark = sim.Mark | keyof typeof currentNames
 
-function presentName(mark: Mark): sim.Mark {
-  const names: Partial<Record<Mark, sim.Mark>> = presentNames
+function currentName(mark: Mark): sim.Mark {
+  const names: Partial<Record<Mark, sim.Mark>> = currentNames
   return names[mark] ?? (mark as sim.Mark)
 }
 
-/** How often each mark was hit. Its lists have the present names. */
+/** How often each mark was hit. Its lists have the current names. */
 export class Marks extends sim.Marks {
   override hit(mark: Mark): void {
-    super.hit(presentName(mark))
+    super.hit(currentName(mark))
   }
 
   override count(mark: Mark): number {
-    return super.count(presentName(mark))
+    return super.count(currentName(mark))
   }
 }
 

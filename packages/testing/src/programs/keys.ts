@@ -34,8 +34,8 @@ export class Keys {
     const stage = this.#stage
     const key = `counters/${how}`
     const { generation } = stage.history
-    const present = (): number => Number(stage.history.existing(key)[0]?.value ?? 0)
-    const before = present()
+    const current = (): number => Number(stage.history.existing(key)[0]?.value ?? 0)
+    const before = current()
     this.#calls.set(key, (this.#calls.get(key) ?? 0) + 1)
     const count = await (how === 'increment'
       ? store.increment(key)
@@ -44,8 +44,8 @@ export class Keys {
     const name = `${count} from ${how}`
     if (this.#counts.has(`${name} in ${generation}`)) {
       stage.fail('exactly once', `two calls have received ${name}`)
-    } else if (count <= before || count > present()) {
-      stage.fail('linearizability', `${name}, while the key went from ${before} to ${present()}`)
+    } else if (count <= before || count > current()) {
+      stage.fail('linearizability', `${name}, while the key went from ${before} to ${current()}`)
     } else if (count > (this.#calls.get(key) ?? 0)) {
       stage.fail('exactly once', `${name} is more than the number of calls`)
     }

@@ -28,7 +28,7 @@ interface WorkerParts {
   readonly version: number
   /** False for a worker of a release that reports no features. */
   readonly reportsFeatures: boolean
-  /** Returns the socket of the present or last holder. */
+  /** Returns the socket of the current or last holder. */
   socket(): Socket
   /** Starts the member, or rejects with the code `LOCKED`. */
   open(sharing: Sharing): Promise<RunningStore>

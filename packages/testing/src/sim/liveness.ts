@@ -8,7 +8,7 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import { isJoint, type Milliseconds } from 'kontiki/internal/raft'
 import { among, bothWays, oneAndRest, oneWay } from './network/topology.ts'
 import type { Probe } from './world/clients.ts'
-import { concerned, decides, drawCore, presentConfiguration } from './world/damage-policy.ts'
+import { concerned, currentConfiguration, decides, drawCore } from './world/damage-policy.ts'
 import type { SimServer } from './world/machine.ts'
 import { ttlSecondsMax } from './world/sim-client.ts'
 import type { Director, World } from './world/world.ts'
@@ -68,7 +68,7 @@ const quietWays: readonly string[] = ['down', 'cut off', 'mute', 'paused']
 export function runLiveness(world: World): Milliseconds | null {
   const random = world.random.fork('liveness')
   // A leader that is cut off is the hardest to replace, so half of the runs do not heal it.
-  const without = random.chance(0.5) ? presentLeader(world) : null
+  const without = random.chance(0.5) ? currentLeader(world) : null
   const core = drawCore(world, random, without)
   const rest = world.servers.filter((server) => !core.includes(server))
   const ways = rest.map((server) => breakForGood(world, random, server))
@@ -88,7 +88,7 @@ export function runLiveness(world: World): Milliseconds | null {
  * still start an election.
  */
 function allConcerned(world: World, core: readonly SimServer[]): boolean {
-  const configuration = presentConfiguration(world, presentLeader(world))
+  const configuration = currentConfiguration(world, currentLeader(world))
   return concerned(core, configuration).length === core.length
 }
 
@@ -101,7 +101,7 @@ function requireStable(world: World, one: SimServer): void {
   const timeoutMs = longestTimeoutMs(world)
   world.run(world.now + settlingTimeouts * timeoutMs + world.options.network.detourMaxMs)
   const { elections } = world.observer
-  const leader = presentLeader(world)
+  const leader = currentLeader(world)
   if (leader !== null && leader !== one) one.loseConnection(leader)
   world.run(world.now + stableTimeouts * timeoutMs)
   if (world.failure !== null || world.observer.elections === elections) return
@@ -149,7 +149,7 @@ function watch(world: World, random: Random, core: readonly SimServer[]): Millis
     world.now < Math.min(end, progressAt + livenessTimeouts * timeoutMs)
   ) {
     if (wantsProbe(probes, world.now - probeTimeouts * timeoutMs)) {
-      probes.push(world.clients?.probe() ?? (presentLeader(world) ?? random.pick(core)).propose())
+      probes.push(world.clients?.probe() ?? (currentLeader(world) ?? random.pick(core)).propose())
     }
     const unsettled = unsettledOf(core)
     world.run(world.now + timeoutMs / 4)
@@ -220,7 +220,7 @@ function watchman(world: World, core: readonly SimServer[]): Director {
 /**
  * The active leader with the highest term. It can be a broken server, such as one whose disk hangs.
  */
-function presentLeader(world: World): SimServer | null {
+function currentLeader(world: World): SimServer | null {
   let leader: SimServer | null = null
   for (const server of world.servers) {
     const { state, isActive } = server
@@ -241,8 +241,8 @@ function presentLeader(world: World): SimServer | null {
 function hasGoneOn(world: World, core: readonly SimServer[], probes: readonly Probe[]): boolean {
   const probe = probes.find(({ status }) => status === 'committed')
   if (probe === undefined) return false
-  const leader = presentLeader(world)
-  const configuration = presentConfiguration(world, leader)
+  const leader = currentLeader(world)
+  const configuration = currentConfiguration(world, leader)
   const asked = concerned(core, configuration)
   const isDone = ({ life }: SimServer): boolean => {
     return life !== null && life.state.lastApplied >= probe.index && life.unsettled === 0

@@ -28,7 +28,7 @@ const smallFiles = [
 
 /** The names of the files that change their names, by their part in the log. */
 const logFiles: Record<string, (names: string[]) => string | undefined> = {
-  'present segment': (names) => names.filter((name) => /^segment.*log$/.test(name)).at(-2),
+  'current segment': (names) => names.filter((name) => /^segment.*log$/.test(name)).at(-2),
   'next segment': (names) => names.filter((name) => /^segment.*log$/.test(name)).at(-1),
   snapshot: (names) => names.findLast((name) => /^snapshot.*snap$/.test(name)),
 }

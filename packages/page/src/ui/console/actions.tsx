@@ -140,7 +140,7 @@ export function changing(
   const endsJson = isJson(bytesOf(old.value)) && !isJson(value)
   return {
     title: endsJson ? 'Save a value that is not JSON' : 'Change the key',
-    warning: endsJson && `The present value is JSON, and the new one is not. ${notJson}`,
+    warning: endsJson && `The current value is JSON, and the new one is not. ${notJson}`,
     effect: (
       <>
         <Name of={key} /> gets a new value of {size(value.length)}, unless it has changed since

@@ -30,7 +30,7 @@ export function warnOfLostJson(key: string, before: Uint8Array | null, after: Ui
   return true
 }
 
-/** Reads the present value, but only if the new value is not JSON. */
+/** Reads the current value, but only if the new value is not JSON. */
 export async function warnBeforePut(
   { store, settings }: OperationContext,
   key: string,

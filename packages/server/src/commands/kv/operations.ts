@@ -241,7 +241,7 @@ async function changeIf(
 }
 
 /**
- * Changes a value depending on the present one, which is null if the key does not exist. The key
+ * Changes a value depending on the current one, which is null if the key does not exist. The key
  * keeps its lease.
  */
 async function update(

@@ -140,10 +140,10 @@ function isOfNewServer({ server, machine }: EtcdBackend, question: AdminQuestion
   if (question.kind !== 'change' || question.force || question.invited !== undefined) return false
   const named = question.learners.find((id) => !learners.includes(id)) ?? ''
   const tag = named.slice(nameOf(named).length)
-  const isKept = (present: readonly string[], wanted: readonly string[]): boolean => {
+  const isKept = (current: readonly string[], wanted: readonly string[]): boolean => {
     return (
-      present.length === wanted.length &&
-      present.every((id) => {
+      current.length === wanted.length &&
+      current.every((id) => {
         const after = id === tag ? named : id
         return wanted.includes(after) && question.addresses[after] === addresses[id]
       })
@@ -302,10 +302,10 @@ function checkRemoval(view: MembersAnswer, leaving: Member, rules: MembershipRul
 /** The server need not answer at the address: operators of etcd move it after the update. */
 function update(memberId: bigint, addresses: Addresses): NextStep {
   return (view) => {
-    const { id, address: present } = required(view, memberId)
+    const { id, address: current } = required(view, memberId)
     requireFree(view, id, addresses)
     // A member that only gets a further URL stays where it listens.
-    const address = addresses.includes(present) ? present : addresses[0]
+    const address = addresses.includes(current) ? current : addresses[0]
     return nextMembershipStep({ kind: 'update', id, address }, view, false)
   }
 }

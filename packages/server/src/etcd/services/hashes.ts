@@ -36,7 +36,7 @@ export function* hashOf({ machine }: EtcdBackend, revision: number): Steps<numbe
   return hash
 }
 
-/** The list with the id, the revision and the last compaction of the present round. */
+/** The list with the id, the revision and the last compaction of the current round. */
 const roundName = 'hash round'
 
 /** The list with the id of a round, and the checksum of a member. */

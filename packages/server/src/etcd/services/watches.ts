@@ -148,7 +148,7 @@ class WatchStream {
     for await (const bytes of this.#call) {
       const request = decode('WatchRequest', bytes)
       const next = this.#member.itself.store.nextRevision(this.#call.signal)
-      // A member that has just started waits for the present revision.
+      // A member that has just started waits for the current revision.
       this.#receive(request, (typeof next === 'number' ? next : await next) - 1)
       await this.#call.drained()
     }
@@ -352,7 +352,7 @@ class WatchStream {
     return this.#send({ header, watch_id: one.id, canceled: true, cancel_reason })
   }
 
-  /** Whether a watch has reported every change up to the present revision of this member. */
+  /** Whether a watch has reported every change up to the current revision of this member. */
   #isCurrent({ watch }: OpenWatch): boolean {
     if (this.#reporting?.watch === watch) return false
     const { revision } = this.#member.machine.watches

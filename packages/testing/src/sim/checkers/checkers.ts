@@ -221,7 +221,7 @@ export class Checkers {
     return [this.committedConfiguration(), ...this.appended.open(this.ledger)]
   }
 
-  /** What was last seen of the server's present process. */
+  /** What was last seen of the server's current process. */
   #seen(id: ServerId): Seen {
     const watched = this.#watched(id)
     const { state } = watched.view

@@ -31,7 +31,7 @@ export class NameService {
     this.#stale.set(address, this.#world.now + forMs)
   }
 
-  /** Keeps answering with the present addresses for a while. */
+  /** Keeps answering with the current addresses for a while. */
   freeze(forMs: Milliseconds): void {
     this.#frozen = { at: this.#world.now, until: this.#world.now + forMs }
   }

@@ -147,7 +147,7 @@ function ask(
   else if (isVoter(configuration, id)) voters = others(voters)
   else if (isWhole(configuration, server)) [voters, learners] = [[...voters, id], others(learners)]
   else if (nemesis.random.chance(0.5)) learners = others(learners)
-  // A learner's new incarnation can also be recorded by requesting the present members again.
+  // A learner's new incarnation can also be recorded by requesting the current members again.
   if (voters.length === 0 || !isReliable(nemesis, voters)) return
   const kept = [...addresses].filter(([one]) => voters.includes(one) || learners.includes(one))
   const what = `is asked for voters ${voters.join(' ')} and learners ${learners.join(' ')}`

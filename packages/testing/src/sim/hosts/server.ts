@@ -20,7 +20,7 @@ export class WorldServer extends SimHost implements Struck {
   readonly place: number
   /** What the server does if it starts with an empty directory. */
   startsBy: Start = 'discover'
-  /** The version of the program in its present or last process. */
+  /** The version of the program in its current or last process. */
   version = 1
   /** The incarnation of its data directory; 0 before the first start. */
   incarnation = 0
@@ -41,7 +41,7 @@ export class WorldServer extends SimHost implements Struck {
   /** The number of partitions that affect the server now. */
   cuts = 0
   #disturbedUntil: Milliseconds = 0
-  /** The codes of the warnings of the present process. */
+  /** The codes of the warnings of the current process. */
   readonly #warnings = new Set<string>()
   readonly #world: HostWorld
 

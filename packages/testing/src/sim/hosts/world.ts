@@ -68,7 +68,7 @@ export class HostWorld extends CheckedSimulation {
   /** Set when the cluster has been created with this id. */
   clusterId = ''
   isHealed = false
-  /** When the present wait for a recovery began. */
+  /** When the current wait for a recovery began. */
   recoveringSince: Milliseconds = 0
   #isAbandoned = false
   readonly #byName: ReadonlyMap<string, WorldServer>

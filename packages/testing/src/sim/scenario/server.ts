@@ -378,7 +378,7 @@ class PlayMachine {
     if (entry.kind === 'command') this.#add(lineOf(entry.command))
   }
 
-  /** Returns the present state; entries applied later do not change it. */
+  /** Returns the current state; entries applied later do not change it. */
   snapshot(): Iterable<Uint8Array> {
     return [...this.#lines]
   }

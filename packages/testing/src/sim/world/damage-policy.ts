@@ -91,7 +91,7 @@ export function drawCore(world: World, random: Random, without: SimServer | null
 }
 
 /** The configuration in use: the leader's, or the newest committed one. */
-export function presentConfiguration(world: World, leader: SimServer | null): Configuration {
+export function currentConfiguration(world: World, leader: SimServer | null): Configuration {
   return leader?.state?.configuration ?? world.checkers.committedConfiguration()
 }
 

@@ -127,7 +127,7 @@ export class SimServer implements CheckedServer {
   /** Requests a membership change, without delay. */
   change(change: Omit<ChangeMembership, 'kind' | 'changeId'>): void {
     const take = (life: ServerProcess): void => {
-      // A paused server may get it only after a quorum of the present members was healed.
+      // A paused server may get it only after a quorum of the current members was healed.
       if (this.#world.now >= this.#world.options.safetyMs) return
       life.replica.driver.changeMembership({ ...change, changeId: life.nextChangeId++ })
     }
