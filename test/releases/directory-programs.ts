@@ -1,5 +1,5 @@
 /**
- * Programs whose whole data directory is recorded: state machines beside the store, databases,
+ * Programs whose whole data directory is recorded: additional state machines, databases,
  * keys that expire, tasks, locks of other hosts, repairs, discovery and etcd's import. Do not
  * change what they read.
  */

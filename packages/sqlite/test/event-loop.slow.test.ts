@@ -21,7 +21,7 @@ const machine = defineMachine({
   queries: { n: (state) => state.n },
 })
 
-test('the calls of a store, and of the state machines beside it', async () => {
+test('the calls of a store, and of its additional state machines', async () => {
   const settings = {
     dataDir: newFolder(),
     machines: { counter: machine, db: defineDatabase({ migrations }) },

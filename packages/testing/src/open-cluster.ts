@@ -67,7 +67,7 @@ export function openCluster<Machines extends SimulatedMachines>(
   servers: number,
   settings: StoreClusterSettings & StoreMachinesSettings<Machines>,
 ): StoreCluster<WithMachines<Machines>>
-/** Creates a simulated cluster with the store, and no state machines beside it. */
+/** Creates a simulated cluster with the store, and no additional state machines. */
 export function openCluster(servers: number, settings: StoreClusterSettings): StoreCluster
 /**
  * Creates a simulated cluster with a SQLite database in temporary files.

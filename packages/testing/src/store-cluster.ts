@@ -43,7 +43,7 @@ export type SimulatedMachines = Readonly<
   Record<string, Machine<unknown, unknown> | DiskMachine<Database>>
 >
 
-/** The settings of `openCluster` for state machines beside the store. */
+/** The settings of `openCluster` for additional state machines. */
 export interface StoreMachinesSettings<Machines> {
   /** The results of `defineMachine` and `defineDatabase` that the clients call. */
   readonly machines: Machines
@@ -111,7 +111,7 @@ export class StoreSimulation {
         const own = checkedMachines(machinesOn(id))
         const machine = storeWith(own, this.stamps)
         this.#programs.set(machine, own)
-        // `checkMachine` also accepts the router of a store with guests.
+        // `checkMachine` also accepts the router of a store with additional state machines.
         return machine as StoreMachine
       },
     }

@@ -65,7 +65,7 @@ export {
 export { machinesFolder, portOf } from './disk-states.ts'
 export type { DiscoverSetting } from './look-up.ts'
 export { addressSource } from './look-up.ts'
-export { hasGuests } from './machine-kind.ts'
+export { hasAdditionalMachines } from './machine-kind.ts'
 export { hasMigratedStore, hasStore, isMigratedDirectory, markStore } from './machine-record.ts'
 export { ObservingClient } from './observing-client.ts'
 export type {

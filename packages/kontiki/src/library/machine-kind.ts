@@ -75,8 +75,13 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
   return { kind: isStore ? 'store' : 'stateMachine' }
 }
 
-/** Whether the data of a store has machines beside it, which only their program can apply. */
-export function hasGuests(snapshot: Iterable<Uint8Array> | null, log: readonly Entry[]): boolean {
+/**
+ * Whether the data of a store has additional state machines, which only their program can apply.
+ */
+export function hasAdditionalMachines(
+  snapshot: Iterable<Uint8Array> | null,
+  log: readonly Entry[],
+): boolean {
   const stored = snapshot && readMachineSection(snapshot, readStoreSnapshot)
   const activated = log.map(({ kind, command }) => {
     const session = kind === 'session' ? decodeSessionCommand(command) : null

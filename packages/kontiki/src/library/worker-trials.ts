@@ -8,7 +8,7 @@ import {
   type Activation,
   type ByteMachine,
   type Features,
-  featuresOfGuest,
+  featuresOfMachine,
   Runner,
   textOf,
 } from '../state-machine/index.ts'
@@ -32,10 +32,11 @@ const retryMs = 50
 /** Rejects if a migration keeps failing. Resolves with false if the holder has sent no state. */
 export async function tryMigrations(trial: Trial): Promise<boolean> {
   const { machine, active, clock, deadline } = trial
-  const machines = machine instanceof Runner ? machine.guests() : new Map([['', machine]])
+  const machines =
+    machine instanceof Runner ? machine.additionalMachines() : new Map([['', machine]])
   for (const [name, one] of machines) {
     const { version = 0 } =
-      (name === '' || active === null ? active : featuresOfGuest(name, active)) ?? {}
+      (name === '' || active === null ? active : featuresOfMachine(name, active)) ?? {}
     const { known, initialStates } = one.features?.status ?? {}
     const migrates = (feature: string) => Number(/^migrate\.(\d+)$/.exec(feature)?.[1]) > version
     // Without a record of its initial state, a program may have only one object for its state.

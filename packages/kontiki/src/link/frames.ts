@@ -11,7 +11,7 @@ export type WorkerRequest =
   | AttachRequest
   /** Answered when the server is ready. */
   | { readonly kind: 'ready' }
-  /** See state-copies.ts. `machine` is the name beside the store, or ''. */
+  /** See state-copies.ts. `machine` names an additional state machine, or is ''. */
   | { readonly kind: 'state'; readonly machine: string }
   /** Client messages follow: for the server at an address, or for the holder's own server. */
   | { readonly kind: 'channel'; readonly address: string | null }

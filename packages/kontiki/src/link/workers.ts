@@ -165,7 +165,7 @@ export class Workers {
       const { machine } = this.#parts
       return sendState(
         connection,
-        request.machine ? machine?.guests().get(request.machine) : machine,
+        request.machine ? machine?.additionalMachines().get(request.machine) : machine,
       )
     }
     if (request.kind === 'ready') {

@@ -35,7 +35,7 @@ type StampedCall = readonly [dateMs: number, seed: string, ...call: Call]
 
 /**
  * `inactive`: not all members have the command or query. `starting`: nothing is active yet.
- * `absent`: the same for a machine beside the store, which waits for all members. A refusal with a
+ * `absent`: the same for an additional state machine, which waits for all members. A refusal with a
  * reason counts as `inactive`, which tells clients of earlier releases that it had no effect.
  */
 export type Reply =

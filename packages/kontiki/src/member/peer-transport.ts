@@ -230,8 +230,10 @@ export class PeerTransport implements Transport {
     const { address = '', incarnation = 0 } = this.#peers.get(to)?.peer ?? {}
     // Anyone can claim a newer configuration. An invited server must present its token first.
     const mayBeNewer = !isInvitation(incarnation)
-    const usable = this.#incoming.from(to).filter(({ isGuest, hello }) => {
-      return (isGuest && address === '') || (mayBeNewer && knowsBetter(hello.from, this.#identity))
+    const usable = this.#incoming.from(to).filter(({ lacksAddress, hello }) => {
+      return (
+        (lacksAddress && address === '') || (mayBeNewer && knowsBetter(hello.from, this.#identity))
+      )
     })
     return (usable.find(({ hello }) => hello.lane === lane) ?? usable[0])?.connection ?? null
   }
@@ -370,7 +372,7 @@ export class PeerTransport implements Transport {
     this.#events.identified(hello.from, hello.address, 'us')
     const { serverId: id } = hello.from
     const isKnown = this.#noteIncoming(hello)
-    const remove = this.#incoming.add({ connection, hello, isGuest: !isKnown })
+    const remove = this.#incoming.add({ connection, hello, lacksAddress: !isKnown })
     const source: Source = { kind: 'server', id }
     const joinToken = isInvitation(hello.toIncarnation) ? this.#options.joinToken : undefined
     // A server that joins learns the cluster's id from the welcome, and then connects again.
@@ -521,7 +523,7 @@ interface Incoming {
   /**
    * The server's address was unknown when it connected, so answers are sent over this connection.
    */
-  readonly isGuest: boolean
+  readonly lacksAddress: boolean
 }
 
 /**

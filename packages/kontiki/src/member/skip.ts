@@ -127,8 +127,8 @@ export class Skip {
     const { index, term, command } = entries.at(-1) as Entry
     const save = (ended: Ended<Iterable<Uint8Array>>): void => {
       if ('error' in ended) throw ended.error
-      // A store comes here if it has machines beside it.
-      const isStore = machine.guests().size > 0
+      // A store comes here if it has additional state machines.
+      const isStore = machine.additionalMachines().size > 0
       const revision = isStore ? Number(machine.describe().revision) : 0
       const lastIndex = continuationOf(Math.max(index, revision), this.#parts.clock.now())
       const raised = isStore ? withRevision(ended.value, lastIndex) : ended.value

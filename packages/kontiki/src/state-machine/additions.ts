@@ -7,7 +7,7 @@ import {
   type ActiveFeatures,
   commonStatus,
   type FeatureStatus,
-  featuresOfGuest,
+  featuresOfMachine,
   hasName,
   unionOf,
   unusedPrefix,
@@ -33,13 +33,15 @@ export function activationOf(features: ActiveFeatures, round: Round): Activation
   // A member that does not answer is assumed to have kept its program.
   const kept = { version: active.version, names: unused.filter((one) => known.names.includes(one)) }
   const all = unionOf(unionOf(active, kept), agreed ?? kept)
-  const lacksGuest = (name: string, host = active): boolean => {
-    const guest = guestOf(name)
-    return guest !== undefined && featuresOfGuest(guest, host) === null
+  const lacksMachine = (name: string, host = active): boolean => {
+    const machine = machineNameOf(name)
+    return machine !== undefined && featuresOfMachine(machine, host) === null
   }
-  const names = all.names.filter((name) => !name.startsWith(unusedPrefix) && !lacksGuest(name, all))
+  const names = all.names.filter(
+    (name) => !name.startsWith(unusedPrefix) && !lacksMachine(name, all),
+  )
   const added = names.filter((name) => !hasName(active, name))
-  const additions = added.filter((name) => lacksGuest(name) || use?.additions.includes(name))
+  const additions = added.filter((name) => lacksMachine(name) || use?.additions.includes(name))
   const raisesVersion =
     all.version > active.version ||
     added.some((name) => /@\d+$/.test(name) && !additions.includes(name))
@@ -50,11 +52,14 @@ export function activationOf(features: ActiveFeatures, round: Round): Activation
   return features.isChangedBy(activation) ? activation : null
 }
 
-/** Whether a feature is in a list, where `machines.seats` stands for all features of that guest. */
+/**
+ * Whether a feature is in a list, where `machines.seats` stands for all features of that state
+ * machine.
+ */
 export function isAmong(name: string, used: readonly string[]): boolean {
-  return used.includes(name) || used.includes(`machines.${guestOf(name) ?? ''}`)
+  return used.includes(name) || used.includes(`machines.${machineNameOf(name) ?? ''}`)
 }
 
-function guestOf(name: string): string | undefined {
+function machineNameOf(name: string): string | undefined {
   return /^machines\.([\w-]+)/.exec(name)?.[1]
 }

@@ -14,7 +14,7 @@ export interface Features {
   readonly names: readonly string[]
 }
 
-/** Encoded initial states: that of a machine by the name '', and those of its guests by theirs. */
+/** Encoded initial states: the main state machine's under '', additional ones under their names. */
 export type InitialStates = Readonly<Record<string, string>>
 
 /** The content of an entry that activates features. */
@@ -34,7 +34,7 @@ export interface ActivationHooks {
 
 /** A test of the migrations that an activation would run on one machine. */
 export interface MigrationTrial {
-  /** The machine's name beside the store, or ''. */
+  /** The name of an additional state machine, or ''. */
   readonly machine: string
   /** Migrates a copy of the current state. Returns the problem; null if there is none. */
   run(): Steps<string | null>
@@ -72,7 +72,7 @@ export interface FeatureStatus {
   readonly initialStates?: InitialStates
   /**
    * Present while the program has inactive migrations: those that fail on the server's state, or
-   * null until the server has tried them. `machine` is the name beside the store, or ''.
+   * null until the server has tried them. `machine` names an additional state machine, or is ''.
    */
   readonly failedMigrations?:
     | readonly { readonly machine: string; readonly problem: string }[]
@@ -266,7 +266,7 @@ export function featuresToActivate(
 function oldestStates(members: readonly FeatureStatus[]): InitialStates {
   const states = Object.keys(members[0]?.initialStates ?? {}).flatMap((name) => {
     const programs = members.flatMap(({ known, initialStates }) => {
-      const features = name === '' ? known : featuresOfGuest(name, known)
+      const features = name === '' ? known : featuresOfMachine(name, known)
       const state = initialStates?.[name]
       return features === null || typeof state !== 'string' ? [] : [{ ...features, state }]
     })
@@ -320,23 +320,23 @@ export function hasName({ names }: Features, name: string): boolean {
   return names.includes(name) || names.some((later) => supersedes(later, name))
 }
 
-/** Whether both name a version of the same guest, and the first is higher. */
+/** Whether both name a version of the same state machine, and the first is higher. */
 function supersedes(later: string, name: string): boolean {
   const [one, other] = [versionPattern.exec(later), versionPattern.exec(name)]
   return one !== null && one[1] === other?.[1] && Number(one[2]) > Number(other?.[2])
 }
 
-/** Returns the names by which its host has the features of a guest. */
-export function guestFeatures(guest: string, { version, names }: Features): string[] {
-  return [`machines.${guest}@${version}`, ...names.map((name) => `machines.${guest}.${name}`)]
+/** Returns the names under which the store lists the features of an additional state machine. */
+export function qualifiedFeatures(machine: string, { version, names }: Features): string[] {
+  return [`machines.${machine}@${version}`, ...names.map((name) => `machines.${machine}.${name}`)]
 }
 
-/** Returns the features of a guest among those of its host; null if it has none. */
-export function featuresOfGuest(guest: string, host: Features): Features | null {
-  const [version] = after(`machines.${guest}@`, host.names)
+/** Returns an additional state machine's features among those of the store; null if it has none. */
+export function featuresOfMachine(machine: string, host: Features): Features | null {
+  const [version] = after(`machines.${machine}@`, host.names)
   if (version === undefined) return null
   const names = ['', unusedPrefix].flatMap((mark) => {
-    return after(`${mark}machines.${guest}.`, host.names).map((name) => mark + name)
+    return after(`${mark}machines.${machine}.`, host.names).map((name) => mark + name)
   })
   return { version: Number(version), names }
 }

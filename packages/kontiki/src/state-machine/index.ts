@@ -50,12 +50,12 @@ export {
   ActiveFeatures,
   canRun,
   commonStatus,
-  featuresOfGuest,
+  featuresOfMachine,
   featuresToActivate,
-  guestFeatures,
   includesFeatures,
   neededFeatures,
   ProgramOutdated,
+  qualifiedFeatures,
   withUnused,
 } from './features.ts'
 export type { Answering, Runnable } from './runner.ts'

@@ -24,7 +24,7 @@ export type Answering = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
 
 /**
  * A method has the meaning that it has in {@link ByteMachine}. The defaults are those of a state
- * machine without guests, files and watches.
+ * machine without files, watches and additional state machines.
  */
 export abstract class Runner {
   abstract readonly features: ActiveFeatures | undefined
@@ -58,21 +58,21 @@ export abstract class Runner {
   }
 
   /** Returns the state machines that run beside this one, by their names. */
-  guests(): ReadonlyMap<string, Runner> {
+  additionalMachines(): ReadonlyMap<string, Runner> {
     return new Map()
   }
 
-  /** Returns the snapshots of the guests, as of this call. */
-  snapshotGuests(): Iterable<Uint8Array>[] {
+  /** Returns the snapshots of the additional state machines, as of this call. */
+  snapshotAdditional(): Iterable<Uint8Array>[] {
     return []
   }
 
-  /** Restores the snapshot of one guest, after `restoreInSteps`. */
-  restoreGuest(_section: Iterable<Uint8Array>): Steps<void> {
+  /** Restores the snapshot of one additional state machine, after `restoreInSteps`. */
+  restoreAdditional(_section: Iterable<Uint8Array>): Steps<void> {
     throw new SnapshotError('the snapshot goes on after its end')
   }
 
-  /** Returns the state machines on disk by their names: this one as '', or its guests. */
+  /** Returns the state machines on disk by their names: this one as '', or the additional ones. */
   diskRunners(): ReadonlyMap<string, DiskRunner> {
     return new Map()
   }
@@ -164,12 +164,12 @@ class MemoryRunner extends Runner {
     return this.#machine.nextSnapshotBytes?.() ?? 0
   }
 
-  override snapshotGuests(): Iterable<Uint8Array>[] {
+  override snapshotAdditional(): Iterable<Uint8Array>[] {
     return this.#machine.snapshotGuests?.() ?? []
   }
 
-  override restoreGuest(section: Iterable<Uint8Array>): Steps<void> {
-    return this.#machine.restoreGuest?.(section) ?? super.restoreGuest(section)
+  override restoreAdditional(section: Iterable<Uint8Array>): Steps<void> {
+    return this.#machine.restoreGuest?.(section) ?? super.restoreAdditional(section)
   }
 }
 

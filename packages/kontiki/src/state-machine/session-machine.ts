@@ -189,10 +189,10 @@ export class SessionMachine {
     assert(!this.isApplying, 'a snapshot is taken between two entries')
     const header = { timeMs: this.#timeMs, digest: this.#digest, rules: this.#rules }
     const parts = [sessionChunks(header, this.#sessions), begun(this.#machine.snapshot())]
-    const guests = this.#machine.snapshotGuests()
-    if (origin !== null || guests.length > 0)
+    const additional = this.#machine.snapshotAdditional()
+    if (origin !== null || additional.length > 0)
       parts.push(origin === null ? [] : [utf8Encode(origin)])
-    return sections([...parts, ...guests])
+    return sections([...parts, ...additional])
   }
 
   /**
@@ -222,7 +222,7 @@ export class SessionMachine {
     const origin = reader.isAtEnd ? null : originIn([...reader.section()], reader.isAtEnd)
     while (!reader.isAtEnd) {
       const section = reader.section()
-      yield* this.#machine.restoreGuest(section)
+      yield* this.#machine.restoreAdditional(section)
       for (const _ of section);
     }
     this.#sessions = sessions

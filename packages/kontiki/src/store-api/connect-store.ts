@@ -38,7 +38,7 @@ export type ConnectedStoreSettings<Value = unknown> = Omit<
 > & {
   /** Converts values to bytes and back. Default: JSON. */
   readonly values?: Codec<Value>
-  /** Machines that the members run beside the store. `store.machines` has their calls. */
+  /** The additional state machines that the members run. `store.machines` has their calls. */
   readonly machines?: StoreMachines
 }
 
@@ -57,7 +57,7 @@ export type ConnectedStoreSettings<Value = unknown> = Omit<
 export function connectStore<Value = unknown, Machines extends StoreMachines = StoreMachines>(
   settings: ConnectedStoreSettings<Value> & { readonly machines: Machines },
 ): Store<Value> & WithMachines<Machines>
-/** Connects to a store, without calls of machines beside it. */
+/** Connects to a store, without the calls of additional state machines. */
 export function connectStore<Value = unknown>(settings: ConnectedStoreSettings<Value>): Store<Value>
 export function connectStore<Value = unknown>(given: ConnectedStoreSettings<Value>): Store<Value> {
   const settings = parseSettings('connectStore', given)

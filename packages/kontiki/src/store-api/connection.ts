@@ -229,7 +229,7 @@ export abstract class StoreConnection {
     return this.#propose(command, settings, (result) => result)
   }
 
-  /** Sends bytes to the machines beside the store, in their order with other commands. */
+  /** Sends bytes to the additional state machines, in their order with other commands. */
   readonly bytes: ByteClient = {
     propose: (command, settings) => {
       this.#sendBatches()

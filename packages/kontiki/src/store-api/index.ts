@@ -69,6 +69,6 @@ export {
 export type { PutCaller } from './put-batches.ts'
 export { scheduleOf } from './schedule.ts'
 export { Store } from './store.ts'
-export { guestPrefix, StoreRouter } from './store-router.ts'
+export { machinePrefix, StoreRouter } from './store-router.ts'
 export type { EndedRun, TaskRun, TaskStatus } from './task-status.ts'
 export { decodeTaskStatus, lostRun, taskKeys } from './task-status.ts'

@@ -26,9 +26,9 @@ import { StoreError } from './errors.ts'
 import type { Member } from './open-store.ts'
 import { withStateSize } from './state-size.ts'
 import { addPreparation } from './store.ts'
-import { guestMark, guestPrefix, StoreRouter } from './store-router.ts'
+import { machineMark, machinePrefix, StoreRouter } from './store-router.ts'
 
-/** Machines beside a store, by their names. */
+/** The additional state machines of a store, by their names. */
 export type StoreMachines = Readonly<
   Record<string, Machine<unknown, unknown> | DiskMachine<unknown>>
 >
@@ -79,12 +79,12 @@ export function storeWith(
   machines: StoreMachines = {},
   host?: Parameters<Machine<unknown, unknown>['create']>[0],
 ): MigratingStore | StoreRouter {
-  const guests = Object.entries(machines).map(([name, machine]): [string, Runnable] => {
+  const additional = Object.entries(machines).map(([name, machine]): [string, Runnable] => {
     if (machine instanceof DiskMachine) return [name, machine.create()]
     return [name, withStateSize(checkMachine(machine.create(host), undefined))]
   })
   const store = new MigratingStore()
-  return guests.length === 0 ? store : new StoreRouter(store, new Map(guests))
+  return additional.length === 0 ? store : new StoreRouter(store, new Map(additional))
 }
 
 /** Adds the calls of the machines to a store. `timeoutMs` is that of its settings. */
@@ -150,17 +150,17 @@ function targetOf(
   client: ByteClient,
   codecs: MachineCodecs<unknown, unknown, unknown, unknown>,
 ): Parameters<AnyMachine['callsOf']>[0] {
-  const prefix = guestPrefix(name)
+  const prefix = machinePrefix(name)
   const absent = { refusal: 'absent' }
   return {
     propose: async (command, settings) => {
       const bytes = concatBytes([prefix, encodeValue(codecs.command, command, 'the command')])
-      const result = guestResultOf(await client.propose(bytes, settings), 'unknown')
+      const result = machineResultOf(await client.propose(bytes, settings), 'unknown')
       return result === null ? absent : codecs.result.decode(result)
     },
     query: async (query, settings) => {
       const bytes = concatBytes([prefix, encodeValue(codecs.query, query, 'the query')])
-      const answer = guestResultOf(await client.query(bytes, settings), 'notApplied')
+      const answer = machineResultOf(await client.query(bytes, settings), 'notApplied')
       return answer === null ? absent : codecs.answer.decode(answer)
     },
   }
@@ -169,9 +169,12 @@ function targetOf(
 type AnyMachine = StoreMachines[string]
 
 /** Returns null if the machine is not active. Throws the errors of the store. */
-function guestResultOf(response: Uint8Array, outcome: 'unknown' | 'notApplied'): Uint8Array | null {
+function machineResultOf(
+  response: Uint8Array,
+  outcome: 'unknown' | 'notApplied',
+): Uint8Array | null {
   const [, rest] = splitPrincipal(response)
-  if (rest[0] === guestMark) return rest.subarray(1)
+  if (rest[0] === machineMark) return rest.subarray(1)
   try {
     return unexpected(resultOf(response, outcome))
   } catch (error) {

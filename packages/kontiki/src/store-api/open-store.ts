@@ -54,7 +54,7 @@ type ByteServerSettings = ServerSettings<Uint8Array, Uint8Array, Uint8Array, Uin
 /** The settings of a member: those of `openServer`, and how long the history is kept. */
 export type StoreMemberSettings = Omit<ByteServerSettings, 'stateMachine' | 'codecs'> &
   StoreLimits & {
-    /** Machines that run beside the store, in its log. `store.machines` has their calls. */
+    /** Additional state machines, which share the store's log. `store.machines` has their calls. */
     readonly machines?: StoreMachines
   }
 
@@ -102,7 +102,7 @@ export type StoreSettings<Value = unknown> = StoreMemberSettings & {
 export function openStore<Value = unknown, Machines extends StoreMachines = StoreMachines>(
   settings: StoreSettings<Value> & { readonly machines: Machines },
 ): Promise<MemberStore<Value> & WithMachines<Machines>>
-/** Starts a member of a store without machines beside it. */
+/** Starts a member of a store without additional state machines. */
 export function openStore<Value = unknown>(
   settings: StoreSettings<Value>,
 ): Promise<MemberStore<Value>>
@@ -276,7 +276,7 @@ export class RunningStore extends LocalConnection {
   readonly connectionPlaces: GuardedServer['places']
   /** The setting with which further clients of this member reach the others. */
   readonly tls: StoreMemberSettings['tls']
-  /** The state machines on disk that run beside the store, by their names. */
+  /** The additional state machines on disk, by their names. */
   readonly disks: ServerParts['disks']
   readonly #member: GuardedServer['member']
 

@@ -1,7 +1,8 @@
 /**
- * A store with other machines beside it, its guests. They share its log, its sessions and its
- * snapshots. A guest and its features are features of the store, so they have no effect until all
- * members have them: a request for an inactive guest is malformed, as it is for a plain store.
+ * A store with additional state machines. They share its log, its sessions and its
+ * snapshots. Such a state machine and its features are features of the store, so they have no
+ * effect until all members have them: a request for an inactive one is malformed, as it is for a
+ * plain store.
  */
 import { assert } from '../base/assert.ts'
 import { ByteReader } from '../base/byte-reader.ts'
@@ -17,10 +18,10 @@ import {
   type DiskCall,
   DiskRunner,
   type Features,
-  featuresOfGuest,
+  featuresOfMachine,
   firstChunkOf,
-  guestFeatures,
   type MachineStats,
+  qualifiedFeatures,
   type Runnable,
   Runner,
   runnerOf,
@@ -35,52 +36,57 @@ import {
   type Principal,
   splitPrincipal,
 } from '../store/index.ts'
-import { hooksForGuests } from './guest-activations.ts'
+import { hooksForMachines } from './machine-activations.ts'
 
-/** Begins the requests and results of guests, where those of the store have their version. */
-export const guestMark = 0x81
+/**
+ * Begins the requests and results of additional state machines, in place of the store's version.
+ */
+export const machineMark = 0x81
 
-/** Returns the bytes before each request for a guest. */
-export function guestPrefix(name: string): Uint8Array {
-  return new ByteWriter().byte(guestMark).text(name).finish()
+/** Returns the bytes before each request for an additional state machine. */
+export function machinePrefix(name: string): Uint8Array {
+  return new ByteWriter().byte(machineMark).text(name).finish()
 }
 
-/** A request for an active guest. */
+/** A request for an additional state machine that is active. */
 interface Routed {
-  readonly guest: Runner
+  readonly machine: Runner
   readonly request: Uint8Array
-  /** The bytes before the guest's result, or the whole result if `isDenied`. */
+  /** The bytes before the state machine's result, or the whole result if `isDenied`. */
   readonly head: Uint8Array
   readonly isDenied: boolean
 }
 
-/** Passes each request to the store or to one of its guests. */
+/** Passes each request to the store or to an additional state machine. */
 export class StoreRouter extends Runner {
   readonly store: MigratingStore
   readonly features: ActiveFeatures
   override readonly describeCommand: Runner['describeCommand']
   readonly #store: Runner
-  readonly #guests: ReadonlyMap<string, Runner>
-  /** The features of the store when they were last passed to the guests. */
+  readonly #machines: ReadonlyMap<string, Runner>
+  /** The features of the store when they were last passed to the additional state machines. */
   #passed: Features | null = null
 
-  constructor(store: MigratingStore, guests: ReadonlyMap<string, Runnable>) {
+  constructor(store: MigratingStore, machines: ReadonlyMap<string, Runnable>) {
     super()
-    assert(!guests.has(''), 'the empty name stands for the store')
+    assert(!machines.has(''), 'the empty name stands for the store')
     this.store = store
     this.features = store.features
     this.describeCommand = store.describeCommand
     this.#store = runnerOf(store)
-    this.#guests = new Map([...guests].map(([name, guest]) => [name, runnerOf(guest)]))
+    this.#machines = new Map([...machines].map(([name, machine]) => [name, runnerOf(machine)]))
     const [additions, onDemand]: [string[], string[]] = [[], []]
-    for (const [name, { features }] of guests) {
+    for (const [name, { features }] of machines) {
       if (features === undefined) continue
-      this.features.add(guestFeatures(name, features.known), within(name, features.use?.onDemand))
+      this.features.add(
+        qualifiedFeatures(name, features.known),
+        within(name, features.use?.onDemand),
+      )
       additions.push(...within(name, features.use?.additions))
       onDemand.push(...within(name, features.use?.onDemand))
       features.onSnapshotWanted = () => this.features.onSnapshotWanted()
     }
-    this.features.hooks = hooksForGuests(this.features, this.#guests)
+    this.features.hooks = hooksForMachines(this.features, this.#machines)
     this.features.use = {
       additions,
       onDemand,
@@ -91,15 +97,15 @@ export class StoreRouter extends Runner {
   applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
     const routed = this.#route(bytes, 'command')
     if (routed === null) return this.#store.applyInSteps(bytes, context)
-    const { guest, request, head, isDenied } = routed
-    return after(head, isDenied ? null : guest.applyInSteps(request, context))
+    const { machine, request, head, isDenied } = routed
+    return after(head, isDenied ? null : machine.applyInSteps(request, context))
   }
 
   answering(bytes: Uint8Array, bytesMax: number): Answering {
     const routed = this.#route(bytes, 'query')
     if (routed === null) return this.#store.answering(bytes, bytesMax)
-    const { guest, request, head, isDenied } = routed
-    const answering = isDenied ? null : guest.answering(request, bytesMax)
+    const { machine, request, head, isDenied } = routed
+    const answering = isDenied ? null : machine.answering(request, bytesMax)
     if (typeof answering !== 'function') return after(head, answering)
     return (done) => {
       answering((ended) => {
@@ -129,54 +135,54 @@ export class StoreRouter extends Runner {
   }
 
   reset(): void {
-    for (const runner of [...this.#guests.values(), this.#store]) runner.reset()
+    for (const runner of [...this.#machines.values(), this.#store]) runner.reset()
   }
 
-  override guests(): ReadonlyMap<string, Runner> {
-    return this.#guests
+  override additionalMachines(): ReadonlyMap<string, Runner> {
+    return this.#machines
   }
 
-  /** Each active guest has a section, which begins with its name. */
-  override snapshotGuests(): Iterable<Uint8Array>[] {
-    const names = [...this.#guests.keys()].sort()
+  /** Each active additional state machine has a section, which begins with its name. */
+  override snapshotAdditional(): Iterable<Uint8Array>[] {
+    const names = [...this.#machines.keys()].sort()
     return names.flatMap((name) => {
       const chunks = this.#active(name)?.snapshot()
       return chunks === undefined ? [] : [named(name, begun(chunks))]
     })
   }
 
-  override restoreGuest(section: Iterable<Uint8Array>): Steps<void> {
-    const guest = this.#guests.get(utf8Decode(firstChunkOf(section[Symbol.iterator]())) ?? '')
-    if (guest === undefined) throw new SnapshotError('the snapshot has an unknown machine')
-    return guest.restoreInSteps(section)
+  override restoreAdditional(section: Iterable<Uint8Array>): Steps<void> {
+    const machine = this.#machines.get(utf8Decode(firstChunkOf(section[Symbol.iterator]())) ?? '')
+    if (machine === undefined) throw new SnapshotError('the snapshot has an unknown machine')
+    return machine.restoreInSteps(section)
   }
 
   override diskRunners(): ReadonlyMap<string, DiskRunner> {
     const runners = new Map<string, DiskRunner>()
-    for (const [name, guest] of this.#guests)
-      if (guest instanceof DiskRunner) runners.set(name, guest)
+    for (const [name, machine] of this.#machines)
+      if (machine instanceof DiskRunner) runners.set(name, machine)
     return runners
   }
 
   override diskCallOf(bytes: Uint8Array): DiskCall | null {
     const routed = this.#route(bytes, 'command')
     if (routed === null || routed.isDenied) return null
-    return routed.guest.diskCallOf(routed.request)
+    return routed.machine.diskCallOf(routed.request)
   }
 
-  /** The guest need not be active yet. */
+  /** The additional state machine need not be active yet. */
   stamped(bytes: Uint8Array): Uint8Array {
     const [name, request] = addressOf(splitPrincipal(bytes)[1])
-    const guest = this.#guests.get(name)
-    if (guest === undefined) return this.#store.stamped(bytes)
-    const stamped = guest.stamped(request)
+    const machine = this.#machines.get(name)
+    if (machine === undefined) return this.#store.stamped(bytes)
+    const stamped = machine.stamped(request)
     return concatBytes([bytes.subarray(0, bytes.length - request.length), stamped])
   }
 
-  /** Adds the values of the guests in memory to those of the store, each after a guest's name. */
+  /** Adds the values of the additional in-memory state machines, each prefixed with its name. */
   describe(): MachineStats {
-    const stats = [...this.#guests].flatMap(([name, guest]) => {
-      const values = guest instanceof DiskRunner ? {} : this.#active(name)?.describe()
+    const stats = [...this.#machines].flatMap(([name, machine]) => {
+      const values = machine instanceof DiskRunner ? {} : this.#active(name)?.describe()
       return Object.entries(values ?? {}).map(([key, value]) => [`${name}.${key}`, value])
     })
     return { ...this.#store.describe(), ...Object.fromEntries(stats) }
@@ -185,20 +191,20 @@ export class StoreRouter extends Runner {
   #active(name: string): Runner | null {
     const { active } = this.features
     if (active !== this.#passed && active !== null) {
-      for (const [one, { features }] of this.#guests) {
-        features?.restore(featuresOfGuest(one, active))
+      for (const [one, { features }] of this.#machines) {
+        features?.restore(featuresOfMachine(one, active))
       }
       this.#passed = active
     }
-    const guest = this.#guests.get(name)
-    return guest?.features?.active == null ? null : guest
+    const machine = this.#machines.get(name)
+    return machine?.features?.active == null ? null : machine
   }
 
   /** A denied request uses no feature. */
   #usedBy(bytes: Uint8Array, use: 'command' | 'query'): string[] {
     const [by, rest] = splitPrincipal(bytes)
     const [name, request] = addressOf(rest)
-    const features = this.#guests.get(name)?.features
+    const features = this.#machines.get(name)?.features
     if (features === undefined) return []
     const whole = this.#active(name) === null ? [`machines.${name}`] : []
     const used = [...whole, ...within(name, features.lackedBy(request, use))]
@@ -219,34 +225,34 @@ export class StoreRouter extends Runner {
   /** Returns null for a request that the store answers itself. */
   #route(bytes: Uint8Array, use: 'command' | 'query'): Routed | null {
     const isNamed = hasPrincipal(bytes) && this.features.has(accessFeature)
-    if (!isNamed && bytes[0] !== guestMark) return null
+    if (!isNamed && bytes[0] !== machineMark) return null
     const [by, rest] = splitPrincipal(bytes)
     const [name, request] = addressOf(rest)
-    const guest = this.#active(name)
-    if (guest === null) return null
+    const machine = this.#active(name)
+    if (machine === null) return null
     const code = this.#refusalOf(by, name, use)
     const sender = use === 'command' ? bytes.subarray(0, bytes.length - rest.length) : noBytes
     const end = code === null ? marked : encodeStoreResult({ kind: 'error', code })
-    return { guest, request, head: concatBytes([sender, end]), isDenied: code !== null }
+    return { machine, request, head: concatBytes([sender, end]), isDenied: code !== null }
   }
 }
 
-const marked = Uint8Array.of(guestMark)
+const marked = Uint8Array.of(machineMark)
 
-/** Returns the names by which the store has some features of a guest. */
-function within(guest: string, names: readonly string[] = []): string[] {
-  return names.map((name) => `machines.${guest}.${name}`)
+/** Returns the names by which the store has some features of an additional state machine. */
+function within(machine: string, names: readonly string[] = []): string[] {
+  return names.map((name) => `machines.${machine}.${name}`)
 }
 
-/** Returns the name of a request's guest, or '', and the rest. */
+/** Returns the name of the additional state machine that a request is for, or '', and the rest. */
 function addressOf(bytes: Uint8Array): readonly [string, Uint8Array] {
-  if (bytes[0] !== guestMark) return ['', noBytes]
+  if (bytes[0] !== machineMark) return ['', noBytes]
   const reader = new ByteReader(bytes.subarray(1))
   const name = reader.text()
   return reader.hasFailed ? ['', noBytes] : [name, reader.bytes(reader.remaining)]
 }
 
-/** Puts `head` before the result of a guest. `steps` is null if the request was denied. */
+/** Puts `head` before the result of a state machine. `steps` is null if the request was denied. */
 function* after(head: Uint8Array, steps: Steps<Uint8Array> | null): Steps<Uint8Array> {
   return steps === null ? head : concatBytes([head, yield* steps])
 }

@@ -93,7 +93,10 @@ export function encodeStoreRequest(request: Request): Uint8Array {
   return writer.finishIn(slab)
 }
 
-/** Whether bytes without a sender and a date are for the store, and not for a machine beside it. */
+/**
+ * Whether bytes without a sender and a date are for the store, and not for an additional state
+ * machine.
+ */
 export function isStoreRequest(bytes: Uint8Array): boolean {
   return bytes[0] === formatVersion
 }

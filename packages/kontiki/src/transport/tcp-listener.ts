@@ -62,7 +62,7 @@ interface Occupant {
 }
 
 /** A connection that this listener has accepted. */
-interface Guest extends Occupant {
+interface Incoming extends Occupant {
   readonly socket: FramedSocket
   handlers: ConnectionHandlers | null
 }
@@ -88,7 +88,7 @@ export class TcpListener {
   readonly #options: TcpListenerOptions
   readonly #shared: SharedByConnections
   readonly #sharedByServers: SharedByConnections
-  readonly #guests: Readonly<Record<Guest['role'], Places<Occupant>>>
+  readonly #places: Readonly<Record<Incoming['role'], Places<Occupant>>>
   readonly sharedPlaces: SharedPlaces = this.#sharePlaces()
   /**
    * Why the listener accepts fewer clients than configured, in one line; null if it accepts as
@@ -115,7 +115,7 @@ export class TcpListener {
     const undecidedMax = Math.min(this.#options.undecidedMax, Math.floor(filesMax / 4))
     const { clientsPerAddressMax } = this.#options
     const shareOf = (places: number): number => Math.ceil(places * shareOfAddress)
-    this.#guests = {
+    this.#places = {
       undecided: new Places(undecidedMax, shareOf(undecidedMax)),
       client: new Places(clientsMax, clientsPerAddressMax ?? shareOf(clientsMax)),
       server: new Places(serversMax, serversMax),
@@ -161,7 +161,7 @@ export class TcpListener {
 
   /** The current number of connections, and the memory of their buffers. */
   get status(): { clients: number; servers: number; undecided: number; bufferBytes: number } {
-    const { undecided, client, server } = this.#guests
+    const { undecided, client, server } = this.#places
     const bufferBytes = this.#shared.budget.bytes + this.#sharedByServers.budget.bytes
     return { clients: client.size, servers: server.size, undecided: undecided.size, bufferBytes }
   }
@@ -185,7 +185,7 @@ export class TcpListener {
   }
 
   *#all(): Iterable<Occupant> {
-    for (const { all } of Object.values(this.#guests)) yield* all
+    for (const { all } of Object.values(this.#places)) yield* all
   }
 
   #sharePlaces(): SharedPlaces {
@@ -204,7 +204,7 @@ export class TcpListener {
       admit: (socket) => {
         const occupant = occupants.get(socket)
         if (occupant === undefined || socket.destroyed) return
-        const others = this.#guests.client.inTheWayOf(occupant.address, shareOfOtherPorts)
+        const others = this.#places.client.inTheWayOf(occupant.address, shareOfOtherPorts)
         if (others === null || this.#evict(ofOtherPorts(others))) this.#move(occupant, 'client')
         else this.#dismiss(occupant)
       },
@@ -218,68 +218,68 @@ export class TcpListener {
     const remote = formatAddress(address, remotePort)
     const framed = new FramedSocket(socket, remote, this.#options.clientLimits, this.#shared, {
       opened: () => undefined,
-      frame: (bytes) => this.#frame(guest, bytes),
-      arriving: (where) => guest.handlers?.arriving?.(where),
+      frame: (bytes) => this.#frame(incoming, bytes),
+      arriving: (where) => incoming.handlers?.arriving?.(where),
       control: (frame) => {
         const isChecked = frame?.kind === 'hello' && this.#options.tls?.provesNames === true
         const problem = isChecked ? identityProblem(socket, frame.from.serverId) : null
-        if (problem === null) this.#control(guest, frame)
+        if (problem === null) this.#control(incoming, frame)
         else framed.refuse('OTHER_SERVER', problem)
       },
-      closed: (error) => this.#closed(guest, error),
+      closed: (error) => this.#closed(incoming, error),
     })
-    const guest: Guest = { socket: framed, address, role: 'undecided', handlers: null }
-    this.#arrive(guest)
+    const incoming: Incoming = { socket: framed, address, role: 'undecided', handlers: null }
+    this.#arrive(incoming)
     if (this.#server === null) framed.refuse('STOPPING', 'this server is stopping')
   }
 
-  #arrive(guest: Occupant): void {
-    const { undecided } = this.#guests
+  #arrive(incoming: Occupant): void {
+    const { undecided } = this.#places
     // The oldest undecided connection is closed: a live client or server sends its first frame
     // soon.
-    const [oldest] = undecided.inTheWayOf(guest.address) ?? []
+    const [oldest] = undecided.inTheWayOf(incoming.address) ?? []
     if (oldest !== undefined) this.#dismiss(oldest)
-    undecided.add(guest)
+    undecided.add(incoming)
   }
 
   /** Closes a connection at once in favour of another. */
-  #dismiss(guest: Occupant): void {
-    guest.socket.dismiss(...noPlace)
-    this.#leave(guest)
+  #dismiss(incoming: Occupant): void {
+    incoming.socket.dismiss(...noPlace)
+    this.#leave(incoming)
   }
 
   /** Frees the place of a connection. Its `closed` event still follows. */
-  #leave(guest: Occupant): void {
-    this.#guests[guest.role].delete(guest)
+  #leave(incoming: Occupant): void {
+    this.#places[incoming.role].delete(incoming)
   }
 
-  #become(guest: Guest, role: 'client' | 'server', handlers: ConnectionHandlers): void {
-    this.#move(guest, role)
-    guest.handlers = handlers
+  #become(incoming: Incoming, role: 'client' | 'server', handlers: ConnectionHandlers): void {
+    this.#move(incoming, role)
+    incoming.handlers = handlers
   }
 
-  #move(guest: Occupant, role: Occupant['role']): void {
-    this.#leave(guest)
-    guest.role = role
-    this.#guests[role].add(guest)
+  #move(incoming: Occupant, role: Occupant['role']): void {
+    this.#leave(incoming)
+    incoming.role = role
+    this.#places[role].add(incoming)
   }
 
-  #frame(guest: Guest, bytes: Uint8Array): void {
-    if (guest.role === 'undecided') this.#admitClient(guest)
-    if (guest.socket.isOpen) guest.handlers?.frame(bytes)
+  #frame(incoming: Incoming, bytes: Uint8Array): void {
+    if (incoming.role === 'undecided') this.#admitClient(incoming)
+    if (incoming.socket.isOpen) incoming.handlers?.frame(bytes)
   }
 
-  #admitClient(guest: Guest): void {
-    const { client } = this.#guests
-    const others = client.inTheWayOf(guest.address)
+  #admitClient(incoming: Incoming): void {
+    const { client } = this.#places
+    const others = client.inTheWayOf(incoming.address)
     if (others !== null && !this.#evict(others)) {
-      guest.socket.refuse(...noPlace)
+      incoming.socket.refuse(...noPlace)
       return
     }
     assert(this.#takeIn !== null, 'connections are accepted only after the start')
     this.counters.clients++
-    this.#become(guest, 'client', noHandlers)
-    guest.handlers = this.#takeIn.client(guest.socket)
+    this.#become(incoming, 'client', noHandlers)
+    incoming.handlers = this.#takeIn.client(incoming.socket)
   }
 
   /**
@@ -288,8 +288,8 @@ export class TcpListener {
    */
   #evict(clients: Iterable<Occupant>): boolean {
     let longest: Occupant | null = null
-    for (const guest of clients) {
-      if (guest.socket.sweepsSilent > (longest?.socket.sweepsSilent ?? 0)) longest = guest
+    for (const incoming of clients) {
+      if (incoming.socket.sweepsSilent > (longest?.socket.sweepsSilent ?? 0)) longest = incoming
     }
     const least = this.#shared.sweeper.sweepsIn(this.#options.evictAfterMs)
     if (longest === null || longest.socket.sweepsSilent < least) return false
@@ -298,40 +298,40 @@ export class TcpListener {
     return true
   }
 
-  #control(guest: Guest, frame: ControlFrame | null): void {
-    const { socket } = guest
-    const { server } = this.#guests
+  #control(incoming: Incoming, frame: ControlFrame | null): void {
+    const { socket } = incoming
+    const { server } = this.#places
     const listener = this.#takeIn?.server ?? null
     if (frame?.kind === 'refusal') {
       socket.abandon(frame.code, frame.text)
-    } else if (frame?.kind !== 'hello' || guest.role !== 'undecided') {
+    } else if (frame?.kind !== 'hello' || incoming.role !== 'undecided') {
       socket.refuse('NOT_OUR_PROTOCOL', 'unexpected control frame')
     } else if (listener === null) {
       socket.refuse('NOT_OUR_PROTOCOL', 'this port accepts only clients')
     } else if (server.size >= this.#options.serversMax) {
       socket.refuse(...noPlace)
-    } else this.#judge(guest, listener, frame)
+    } else this.#judge(incoming, listener, frame)
   }
 
-  #judge(guest: Guest, listener: ServerListener, hello: Hello): void {
-    const { socket } = guest
+  #judge(incoming: Incoming, listener: ServerListener, hello: Hello): void {
+    const { socket } = incoming
     const verdict = listener(socket, hello)
     if ('code' in verdict) {
       socket.refuse(verdict.code, verdict.text)
       return
     }
     this.counters.servers++
-    this.#become(guest, 'server', verdict.handlers)
+    this.#become(incoming, 'server', verdict.handlers)
     socket.setLimits(this.#options.serverLimits, this.#sharedByServers)
     socket.sendControl(encodeWelcome(verdict.welcome))
   }
 
-  #closed(guest: Guest, error: ConnectionError | null): void {
-    this.#leave(guest)
-    this.counters.framesNotTaken += guest.socket.framesNotTaken
+  #closed(incoming: Incoming, error: ConnectionError | null): void {
+    this.#leave(incoming)
+    this.counters.framesNotTaken += incoming.socket.framesNotTaken
     if (error !== null) this.#countFailure(error.code)
     try {
-      guest.handlers?.closed(error)
+      incoming.handlers?.closed(error)
     } catch {
       this.#countFailure('INTERNAL_ERROR')
     }
@@ -435,12 +435,12 @@ function endsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
 }
 
 /** Limits the number of connections of one kind, in total and per remote address. */
-export class Places<Guest extends { readonly address: string }> {
+export class Places<Item extends { readonly address: string }> {
   readonly #max: number
   readonly #perAddressMax: number
   /** Both sets are in the order of arrival. */
-  readonly #all = new Set<Guest>()
-  readonly #byAddress = new Map<string, Set<Guest>>()
+  readonly #all = new Set<Item>()
+  readonly #byAddress = new Map<string, Set<Item>>()
 
   constructor(max: number, perAddressMax: number) {
     this.#max = max
@@ -451,7 +451,7 @@ export class Places<Guest extends { readonly address: string }> {
     return this.#all.size
   }
 
-  get all(): Iterable<Guest> {
+  get all(): Iterable<Item> {
     return this.#all
   }
 
@@ -459,25 +459,25 @@ export class Places<Guest extends { readonly address: string }> {
    * Returns the connections of which one must be closed before another one from `address` is
    * accepted; null if there is a free place within `share` of the limits.
    */
-  inTheWayOf(address: string, share = 1): Iterable<Guest> | null {
+  inTheWayOf(address: string, share = 1): Iterable<Item> | null {
     const neighbours = this.#byAddress.get(address)
     if (neighbours !== undefined && neighbours.size >= share * this.#perAddressMax)
       return neighbours
     return this.#all.size >= share * this.#max ? this.#all : null
   }
 
-  add(guest: Guest): void {
-    const { address } = guest
+  add(item: Item): void {
+    const { address } = item
     const neighbours = this.#byAddress.get(address) ?? new Set()
-    this.#byAddress.set(address, neighbours.add(guest))
-    this.#all.add(guest)
+    this.#byAddress.set(address, neighbours.add(item))
+    this.#all.add(item)
   }
 
-  delete(guest: Guest): void {
-    const { address } = guest
+  delete(item: Item): void {
+    const { address } = item
     const neighbours = this.#byAddress.get(address)
-    neighbours?.delete(guest)
+    neighbours?.delete(item)
     if (neighbours?.size === 0) this.#byAddress.delete(address)
-    this.#all.delete(guest)
+    this.#all.delete(item)
   }
 }

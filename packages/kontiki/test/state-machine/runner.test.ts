@@ -21,7 +21,7 @@ test('queryLater answers the queries that it takes, and query answers the others
   expect(await ask(Uint8Array.of())).toEqual({ value: Uint8Array.of(0) })
 })
 
-test('the snapshots of guests are taken and restored', () => {
+test('the snapshots of additional state machines are taken and restored', () => {
   const restored: Uint8Array[] = []
   const runner = runnerWith({
     snapshotGuests: () => [[Uint8Array.of(1)]],
@@ -30,6 +30,6 @@ test('the snapshots of guests are taken and restored', () => {
       yield
     },
   })
-  for (const section of runner.snapshotGuests()) finish(runner.restoreGuest(section))
+  for (const section of runner.snapshotAdditional()) finish(runner.restoreAdditional(section))
   expect(restored).toEqual([Uint8Array.of(1)])
 })

@@ -1,4 +1,4 @@
-/** Machines beside the store: one log, rolling deploys, snapshots, clients and access control. */
+/** Additional state machines: one log, rolling deploys, snapshots, clients and access control. */
 import { expect, expectTypeOf, onTestFinished, test } from 'vitest'
 import { bytesOf, Notebook, textOf } from '../../../../test/harness/notebook.ts'
 import { waitFor } from '../../../../test/harness/waiting.ts'
@@ -45,7 +45,7 @@ const counter = defineMachine({
 
 const alone = { id: 'a', servers: { a: '127.0.0.1:0' }, storage: 'memory' } as const
 
-test('members and clients call machines beside the keys, with their types', async () => {
+test('members and clients call additional state machines, with their types', async () => {
   const machines = { seats, counter }
   const store = await openStore({ ...alone, machines })
   const client = connectStore({ servers: store.server.address, machines })

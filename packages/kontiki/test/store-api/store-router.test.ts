@@ -1,4 +1,4 @@
-/** A store with guests that is reset, as when its server rebuilds its data from the others. */
+/** The reset of a store with additional state machines, as when its server rebuilds its data. */
 import { expect, test } from 'vitest'
 import { concatBytes, utf8Encode } from '../../src/base/bytes.ts'
 import { defineMachine } from '../../src/index.ts'
@@ -6,7 +6,7 @@ import { entry } from '../../src/raft/index.ts'
 import { encodeSessionCommand, SessionMachine } from '../../src/state-machine/index.ts'
 import { encodeStoreRequest, wholeWatch } from '../../src/store/index.ts'
 import { storeWith } from '../../src/store-api/machines.ts'
-import { guestPrefix, type StoreRouter } from '../../src/store-api/store-router.ts'
+import { machinePrefix, type StoreRouter } from '../../src/store-api/store-router.ts'
 
 function routerWith(state: () => { count: number }): StoreRouter {
   const commands = { add: (own: { count: number }) => ++own.count }
@@ -18,7 +18,7 @@ test('after a reset the same log gives the same state, and a watch repeats nothi
   const features = router.features.nextActivation([]) as never
   const [key, value] = [utf8Encode('key'), utf8Encode('1')]
   const put = encodeStoreRequest({ kind: 'put', key, value, leaseId: 0n, withPrevious: false })
-  const add = concatBytes([guestPrefix('counter'), utf8Encode('[0,"AA","add"]')])
+  const add = concatBytes([machinePrefix('counter'), utf8Encode('[0,"AA","add"]')])
   const log = [
     entry(1, 1, 'session', encodeSessionCommand({ kind: 'activate', timeMs: 0, features })),
     entry(2, 1, 'command', put),
@@ -41,7 +41,7 @@ test('after a reset the same log gives the same state, and a watch repeats nothi
   expect(watch.take()).toBeNull()
 })
 
-test('a guest whose state() returns a shared object cannot be reset', () => {
+test('an additional state machine whose state() returns a shared object cannot be reset', () => {
   const shared = { count: 0 }
   expect(() => routerWith(() => shared).reset()).toThrow('state() returns no new object')
 })

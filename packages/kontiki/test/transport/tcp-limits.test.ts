@@ -405,12 +405,12 @@ describe('with the maximum number of clients', () => {
     expect(await refusal(third)).toBe('TOO_MANY_CONNECTIONS')
     expect(served.listener.status.clients).toBe(2)
     const places = new Places(4, 3)
-    const guests = ['a', 'a', 'a', 'b'].map((address) => ({ address }))
-    for (const guest of guests.slice(0, 3)) places.add(guest)
-    expect([...(places.inTheWayOf('a') ?? [])]).toEqual(guests.slice(0, 3))
+    const connections = ['a', 'a', 'a', 'b'].map((address) => ({ address }))
+    for (const incoming of connections.slice(0, 3)) places.add(incoming)
+    expect([...(places.inTheWayOf('a') ?? [])]).toEqual(connections.slice(0, 3))
     expect(places.inTheWayOf('b')).toBe(null)
-    places.add(guests[3] as { address: string })
-    expect([...(places.inTheWayOf('c') ?? [])]).toEqual(guests)
+    places.add(connections[3] as { address: string })
+    expect([...(places.inTheWayOf('c') ?? [])]).toEqual(connections)
   })
 
   test('clients take half of the files that the process may open, new ones a quarter', async () => {

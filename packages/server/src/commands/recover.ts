@@ -13,7 +13,7 @@ import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { ReadOnlyDisk, syncPath } from 'kontiki/internal/disk'
 import { MigratingStore, migrationCommand } from 'kontiki/internal/key-value'
 import {
-  hasGuests,
+  hasAdditionalMachines,
   hasMigratedStore,
   hasStore,
   machinesFolder,
@@ -199,7 +199,7 @@ export interface OldData {
   readonly snapshot: (SnapshotPoint & { readonly content: Iterable<Uint8Array> }) | null
   /** The entries after the snapshot. */
   readonly entries: readonly Entry[]
-  /** Whether it is that of a store without other machines beside it. */
+  /** Whether it is that of a store without additional state machines. */
   readonly isStore: boolean
   /** Whether the log of the store begins with the key-value machine. */
   readonly isMigrated?: boolean
@@ -226,7 +226,7 @@ export async function writeDirectory(
   const { entries } = best.log
   const isStore =
     (isMigrated || hasStore(best.path)) &&
-    !hasGuests(point && snapshotContent(disk, point, crc32), entries)
+    !hasAdditionalMachines(point && snapshotContent(disk, point, crc32), entries)
   const old = { snapshot, entries, isStore, isMigrated, term }
   const logBytes = entries.reduce((sum, { command }) => sum + command.length, point?.size ?? 0)
   const dataBytes = logBytes + (replaysFiles ? 0 : bytesBelow(files))

@@ -107,7 +107,7 @@ export interface StoreFigures {
   readonly quotaBytes: number
 }
 
-/** A state machine or a database beside the store. See `MachineSummary` for the fields. */
+/** An additional state machine or a database. See `MachineSummary` for the fields. */
 export interface MachineRow {
   readonly name: string | null
   readonly kind: 'memory' | 'disk' | 'database'

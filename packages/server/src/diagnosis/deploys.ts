@@ -1,5 +1,5 @@
 /** What the status of the servers shows about a deploy: failing migrations, and rollbacks. */
-import { featuresOfGuest, neededFeatures } from 'kontiki/internal/state-machine'
+import { featuresOfMachine, neededFeatures } from 'kontiki/internal/state-machine'
 import type { ClusterView } from './cluster-view.ts'
 
 /** The features that come from a program, and not from its release of Kontiki. */
@@ -17,8 +17,10 @@ export function deployLines({ servers, leader }: ClusterView): string[] {
   const used = { ...active, names: active.names.filter((name) => !unused.includes(name)) }
   const added = programs.flatMap(({ known }) => neededFeatures(used, known))
   const isRaised = (name: string): boolean => {
-    const guest = /^machines\.([\w-]+)@/.exec(name)?.[1]
-    return guest === undefined ? name.startsWith('version ') : featuresOfGuest(guest, used) !== null
+    const machine = /^machines\.([\w-]+)@/.exec(name)?.[1]
+    return machine === undefined
+      ? name.startsWith('version ')
+      : featuresOfMachine(machine, used) !== null
   }
   const names = [...new Set(added)].filter((name) => ofProgram.test(name))
   if (names.length === 0) return failures

@@ -1,10 +1,10 @@
 /** The state machines and databases of a cluster, from the status of its servers. */
 import type { ServerStatus } from 'kontiki'
-import { diskFeature, type Features, featuresOfGuest } from 'kontiki/internal/state-machine'
+import { diskFeature, type Features, featuresOfMachine } from 'kontiki/internal/state-machine'
 import { type ClusterView, highest } from './cluster-view.ts'
 
 export interface MachineSummary {
-  /** The name beside the store; null for a state machine that has the cluster for itself. */
+  /** The name of an additional state machine; null for one that has the cluster for itself. */
   readonly name: string | null
   readonly kind: 'memory' | 'disk' | 'database'
   /** The active version; null until all members have the state machine. */
@@ -37,7 +37,7 @@ function summarize(
   statuses: readonly ServerStatus[],
 ): MachineSummary {
   const own = (features: Features | null = null): Features | null => {
-    return name === null || features === null ? features : featuresOfGuest(name, features)
+    return name === null || features === null ? features : featuresOfMachine(name, features)
   }
   const knownBy = (status: ServerStatus): Features | null => own(status.features?.known)
   // During a deploy, the newest status can be from a member without this state machine.

@@ -52,7 +52,7 @@ async function own(id: string, servers: Servers, folder: string): Promise<Member
   return { take: () => server.commands.take(null), close: () => server.close() }
 }
 
-/** The token is the store's, and the count that of a machine beside it. */
+/** The token is the store's, and the count that of an additional state machine. */
 async function both(id: string, servers: Servers, folder: string): Promise<Member> {
   const member = await openStore({ ...settingsOf(id, servers, folder), machines: { tokens } })
   const take = (): Promise<[number, number]> => {

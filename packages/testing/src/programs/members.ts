@@ -10,14 +10,17 @@ import { bank } from './bank.ts'
 import { RecordedStore } from './history.ts'
 import type { Stage } from './stage.ts'
 
-/** The state machines beside the store. A run has only those that its activities need. */
-export type Guests = {
+/** The additional state machines. A run has only those that its activities need. */
+export type AdditionalMachines = {
   readonly ledger: Machine<{ add(state: { count: number }): number }, unknown>
   readonly bank: DiskMachine<Database>
 }
 
 /** Returns the state machines of one version of the program. */
-export function guestsOf({ options: { activities } }: Stage, version: number): Guests {
+export function additionalMachinesOf(
+  { options: { activities } }: Stage,
+  version: number,
+): AdditionalMachines {
   const ledger = defineMachine({
     version,
     state: () => ({ count: 0 }),
@@ -25,7 +28,7 @@ export function guestsOf({ options: { activities } }: Stage, version: number): G
     commands: { add: (state) => ++state.count },
   })
   const [hasLedger, hasBank] = [activities.includes('machine'), activities.includes('bank')]
-  return { ...(hasLedger && { ledger }), ...(hasBank && { bank }) } as Guests
+  return { ...(hasLedger && { ledger }), ...(hasBank && { bank }) } as AdditionalMachines
 }
 
 /** Replaces scrypt, which runs on another thread, and so in real time. */
@@ -120,10 +123,10 @@ export class Members implements Workload {
   #machine(version: number): RecordedStore | StoreRouter {
     const stage = this.#stage
     const store = new RecordedStore(stage.history)
-    const usual = storeWith(guestsOf(stage, version), {
+    const usual = storeWith(additionalMachinesOf(stage, version), {
       stamp: () => ({ dateMs: Math.floor(stage.now), seed: new Uint8Array(16) }),
       migrationFailed: (problem) => stage.fail('promises are kept', problem),
     })
-    return usual instanceof StoreRouter ? new StoreRouter(store, usual.guests()) : store
+    return usual instanceof StoreRouter ? new StoreRouter(store, usual.additionalMachines()) : store
   }
 }

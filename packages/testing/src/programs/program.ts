@@ -16,7 +16,7 @@ import { Bank } from './bank.ts'
 import { Holders, ttlSeconds } from './holders.ts'
 import { Intervals, intervalSeconds, taskName } from './intervals.ts'
 import { Keys } from './keys.ts'
-import { type Guests, guestsOf } from './members.ts'
+import { type AdditionalMachines, additionalMachinesOf } from './members.ts'
 import type { ActivityName } from './options.ts'
 import { ignoreOutage, isOwnFailure } from './outages.ts'
 import { usePrivateKeys } from './private-keys.ts'
@@ -63,7 +63,7 @@ export class Program {
   observedLeader: number | null = null
   readonly #stage: Stage
   readonly #checks: Checks
-  readonly #store: Store & WithMachines<Guests>
+  readonly #store: Store & WithMachines<AdditionalMachines>
   readonly #connection: StoreConnection
   /** The changes that were acknowledged before the program started, or to the program itself. */
   #acknowledged: number
@@ -88,7 +88,7 @@ export class Program {
     this.#store = runtime.addMachines(
       store,
       connection.bytes,
-      guestsOf(stage, version),
+      additionalMachinesOf(stage, version),
       timeoutMs,
       member,
     )

@@ -10,7 +10,7 @@ import type { Connection, ConnectionHandlers, Listener } from 'kontiki/internal/
 import { LinkedConnection, type RunningStore, storeWith } from 'kontiki/internal/store-api'
 import { ClusterProcess } from '../sim/index.ts'
 import { background, ProcessRuntime } from '../simulated-program.ts'
-import { guestsOf } from './members.ts'
+import { additionalMachinesOf } from './members.ts'
 import { type Checks, Program } from './program.ts'
 import type { Stage } from './stage.ts'
 
@@ -71,7 +71,9 @@ export class SimWorker {
     this.#stage = stage
     this.#runtime = runtime
     this.#server = server
-    const machine = parts.reportsFeatures ? storeWith(guestsOf(stage, parts.version)) : {}
+    const machine = parts.reportsFeatures
+      ? storeWith(additionalMachinesOf(stage, parts.version))
+      : {}
     const begun = server.begin({ identity, machine, open: (_, sharing) => parts.open(sharing) })
     this.#opened = begun.then(() => {
       this.program = new Program(stage, checks, new WorkerConnection(server, runtime), this.version)

@@ -1,4 +1,4 @@
-/** The view of the state machines and databases beside the store, with a prompt for queries. */
+/** The view of the additional state machines and databases, with a prompt for queries. */
 import type { Health, MachineRow, SqlResult } from '@kontiki/server/internal/console/messages.js'
 import { counted } from 'kontiki/internal/base/counted.js'
 import type { JSX } from 'preact'

@@ -37,14 +37,14 @@ export function monitoringPlaces(): ConnectionPlaces {
   const places = new Places<{ address: string; socket: Socket }>(max, Math.ceil((3 / 4) * max))
   return {
     add(socket) {
-      const guest = { address: socket.remoteAddress ?? 'unknown', socket }
-      const [oldest] = places.inTheWayOf(guest.address) ?? []
+      const incoming = { address: socket.remoteAddress ?? 'unknown', socket }
+      const [oldest] = places.inTheWayOf(incoming.address) ?? []
       if (oldest !== undefined) {
         oldest.socket.destroy()
         places.delete(oldest)
       }
-      places.add(guest)
-      socket.on('close', () => places.delete(guest))
+      places.add(incoming)
+      socket.on('close', () => places.delete(incoming))
     },
   }
 }

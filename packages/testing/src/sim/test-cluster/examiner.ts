@@ -25,8 +25,8 @@ import {
 interface ExaminerParts {
   readonly id: ServerId
   readonly machine: Runner
-  /** The name of a machine beside the store. */
-  readonly guest?: string
+  /** The name of an additional state machine. */
+  readonly name?: string
   readonly agreement: Agreement
   /** Creates a new machine of the same kind. */
   readonly another: () => Runner
@@ -47,17 +47,17 @@ interface Unread {
 
 export class Examiner {
   readonly #parts: ExaminerParts
-  readonly #guests: readonly Examiner[]
+  readonly #additional: readonly Examiner[]
   #unread: Unread | null = null
   #looks = 0
   #replay: Applier | null = null
 
   constructor(parts: ExaminerParts) {
     this.#parts = parts
-    this.#guests = [...parts.machine.guests()].map(([guest, machine]) => {
-      // The program of the other server may lack this guest, until it is active.
-      const another = () => parts.another().guests().get(guest) as Runner
-      return new Examiner({ ...parts, machine, guest, another, spare: null })
+    this.#additional = [...parts.machine.additionalMachines()].map(([name, machine]) => {
+      // The program of the other server may lack this state machine, until it is active.
+      const another = () => parts.another().additionalMachines().get(name) as Runner
+      return new Examiner({ ...parts, machine, name, another, spare: null })
     })
     const { spare } = parts
     if (spare?.features === undefined || spare.diskRunners().size > 0) return
@@ -79,7 +79,7 @@ export class Examiner {
   /** Handles a restored snapshot: the machine's earlier snapshot is not read any more. */
   restored(index: LogIndex): void {
     this.#unread = null
-    for (const guest of this.#guests) guest.restored(index)
+    for (const one of this.#additional) one.restored(index)
     this.#compareWithReplay(index)
   }
 
@@ -94,11 +94,11 @@ export class Examiner {
     if (spare === null || this.#replay?.lastApplied !== index) return
     const both = new Agreement(problem)
     const report = (by: string, runner: Runner): void => {
-      const guests = runner.guests()
-      for (const [guest, one] of guests.size > 0 ? guests : [[undefined, runner] as const]) {
+      const additional = runner.additionalMachines()
+      for (const [name, one] of additional.size > 0 ? additional : [[undefined, runner] as const]) {
         if (one.features?.active == null) continue
         const whole = comparable(Array.from(one.snapshot(), (chunk) => chunk.slice()))
-        both.snapshot(by, index, whole, one.compared?.digestState?.(true)?.digest, guest)
+        both.snapshot(by, index, whole, one.compared?.digestState?.(true)?.digest, name)
       }
     }
     report('a replay of the log', spare)
@@ -111,14 +111,14 @@ export class Examiner {
    */
   look(index: LogIndex): void {
     this.#readOn()
-    const { id, machine, agreement, guest } = this.#parts
+    const { id, machine, agreement, name } = this.#parts
     // Equal databases can have different files, so checksums in the log compare them.
     if (machine instanceof DiskRunner) return
-    if (guest !== undefined && machine.features?.active == null) return
-    for (const one of this.#guests) one.look(index)
+    if (name !== undefined && machine.features?.active == null) return
+    for (const one of this.#additional) one.look(index)
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())
     const whole = comparable(chunks)
-    agreement.snapshot(id, index, whole, machine.compared?.digestState?.(true)?.digest, guest)
+    agreement.snapshot(id, index, whole, machine.compared?.digestState?.(true)?.digest, name)
     this.#restore(index, chunks, whole)
     const rest = machine.snapshot()[Symbol.iterator]()
     const taken: Uint8Array[] = []
@@ -215,8 +215,8 @@ export class Agreement {
    * States with the same `digest` agree even if their bytes differ: a restored state has a copy
    * where others have a constant of the program.
    */
-  snapshot(by: ServerId, index: LogIndex, what: Uint8Array, digest?: number, guest?: string): void {
-    const subject = `at index ${index} the snapshot${guest === undefined ? '' : ` of ${guest}`}`
+  snapshot(by: ServerId, index: LogIndex, what: Uint8Array, digest?: number, name?: string): void {
+    const subject = `at index ${index} the snapshot${name === undefined ? '' : ` of ${name}`}`
     const said = this.#snapshots.get(subject)
     if (said === undefined) this.#snapshots.set(subject, { by, what, digest })
     else if (digest === undefined || digest !== said.digest) {

@@ -8,8 +8,8 @@ import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
-import { featuresOfGuest, isDamage, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
-import { guestPrefix, storeWith } from 'kontiki/internal/store-api'
+import { featuresOfMachine, isDamage, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
+import { machinePrefix, storeWith } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
 import { SimFolders } from '../disk/folders.ts'
 import type { WorldServer } from '../hosts/server.ts'
@@ -19,8 +19,8 @@ import type { HostWorld } from '../hosts/world.ts'
 import type { ClusterProcess } from '../time/process.ts'
 import { bytesOfNumber, LedgerFiles, numberIn } from './ledger-files.ts'
 
-/** The name of the state machine beside the store. */
-const guest = 'ledger'
+/** The name of the additional state machine. */
+const machineName = 'ledger'
 
 /** The most bytes that the sessions and the features take in a snapshot. */
 const snapshotBaseBytes = 500
@@ -36,7 +36,8 @@ export function activeVersion(
   const active = running?.parts.plan.machine.features?.active ?? null
   if (active === null) return 0
   if (!hasStore) return active.version
-  if (!versions.has(active)) versions.set(active, featuresOfGuest(guest, active)?.version ?? 0)
+  if (!versions.has(active))
+    versions.set(active, featuresOfMachine(machineName, active)?.version ?? 0)
   return versions.get(active) as number
 }
 
@@ -66,14 +67,14 @@ export class Ledger implements Workload {
     this.#folders = world.servers.map(
       ({ disk }) => new SimFolders(disk, () => new LedgerFiles(disk)),
     )
-    this.#prefix = world.options.hasStore ? guestPrefix(guest) : noBytes
+    this.#prefix = world.options.hasStore ? machinePrefix(machineName) : noBytes
   }
 
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
     const { marks, options } = this.#world
     const open = (): never => broken('the simulator opens the files itself')
     const ledger = defineDiskMachine({ version: server.version, open })
-    const machine = options.hasStore ? storeWith({ [guest]: ledger }) : ledger.create()
+    const machine = options.hasStore ? storeWith({ [machineName]: ledger }) : ledger.create()
     const [runner] = runnerOf(machine).diskRunners().values()
     const schedule = (delayMs: number, callback: () => void) => process.after(delayMs, callback)
     const snapshotIndex = parts.data.snapshots.latest?.lastIndex ?? 0
