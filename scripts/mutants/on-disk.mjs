@@ -1,4 +1,4 @@
-// Mutants of machines on disk, and of SQLite's transactions. list.mjs describes the fields.
+// Mutants of on-disk state machines, and of SQLite's transactions. list.mjs describes the fields.
 
 const runner = 'packages/kontiki/src/state-machine/disk-runner.ts'
 const overrides = { onDisk: true }
@@ -10,7 +10,7 @@ export const mutantsOfMachinesOnDisk = [
     file: runner,
     replace: '    else this.#sync(taking)\n',
     by: '    else taking.next = { value: null }\n',
-    bug: 'a snapshot does not sync the machine on disk: a power failure leaves a gap',
+    bug: 'a snapshot does not sync the on-disk state machine: a power failure leaves a gap',
     overrides,
   },
   {
@@ -26,7 +26,7 @@ export const mutantsOfMachinesOnDisk = [
     file: 'packages/kontiki/src/replica/disk-machines.ts',
     replace: 'Math.min(commitIndex, durableIndex, index',
     by: 'Math.min(commitIndex, index',
-    bug: 'a machine on disk executes entries that a crash removes from its own log',
+    bug: 'an on-disk state machine executes entries that a crash removes from its own log',
     overrides,
   },
   {

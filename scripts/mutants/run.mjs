@@ -226,7 +226,7 @@ function tell(folder, seed, overrides) {
   const options = [...servers, ...foreign, ...minutes, ...flags]
   const args = ['bin/kontiki.js', 'sim', '--seed', String(seed), ...options]
   spawnSync(process.execPath, args, { cwd: folder, stdio: ['ignore', 'inherit', 'inherit'] })
-  // Scenarios have no programs, no discovery, and no state machine on disk.
+  // Scenarios have no programs, no discovery, and no on-disk state machine.
   if (only.some((name) => name !== 'members')) return
   const job = JSON.stringify({
     seed,

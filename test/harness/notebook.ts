@@ -1,6 +1,6 @@
 /**
- * A machine on disk for tests: a list of texts in one file, with a line of JSON for each batch. It
- * reads the whole file at its start, so it suits small states only.
+ * An on-disk state machine for tests: a list of texts in one file, with a line of JSON for each
+ * batch. It reads the whole file at its start, so it suits small states only.
  */
 import { appendFileSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

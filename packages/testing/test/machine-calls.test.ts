@@ -149,7 +149,7 @@ test('a cluster runs while the timers are faked, and needs no queries', async ()
   expect(await store.get('sum')).toMatchObject({ value: 1 })
 })
 
-test('a store that is simulated has no machines on disk other than SQLite', () => {
+test('a store that is simulated has no on-disk state machines other than SQLite', () => {
   const db = defineDiskMachine({ version: 1, open: () => Promise.reject() })
   expect(() => openCluster(1, { store: true, machines: { db: db as never } })).toThrow(
     'machines.db has its state on disk',

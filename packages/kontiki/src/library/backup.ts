@@ -157,8 +157,8 @@ async function newEntry(core: ClientCore, settings: OperationSettings): Promise<
 }
 
 /**
- * Waits while a server copies its machines on disk into a snapshot, which `begin` asks it to do.
- * That snapshot needs a new entry, and so does the small one that replaces it.
+ * Waits while a server copies its on-disk state machines into a snapshot, which `begin` asks it to
+ * do. That snapshot needs a new entry, and so does the small one that replaces it.
  */
 async function withFiles<Part>(
   core: ClientCore,

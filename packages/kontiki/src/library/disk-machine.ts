@@ -20,10 +20,10 @@ import type { ByteClient } from './operations.ts'
 /** A value, or a promise of it. */
 export type MaybePromise<Value> = Value | Promise<Value>
 
-/** The calls of a machine on disk: `propose` and `query`, with bytes. */
+/** The calls of an on-disk state machine: `propose` and `query`, with bytes. */
 export type DiskCalls = ByteClient
 
-/** The definition of a machine on disk; see {@link defineDiskMachine}. */
+/** The definition of an on-disk state machine; see {@link defineDiskMachine}. */
 export interface DiskMachineDefinition<Calls = DiskCalls> {
   /** A whole number from 1. Increase it with each change of the rules, and use `batch.version`. */
   readonly version: number
@@ -44,14 +44,14 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
   calls?(raw: DiskCalls, member?: DiskMember, timeoutMs?: number): Calls
 }
 
-/** The member on which a machine on disk runs beside the store. */
+/** The member on which an on-disk state machine runs beside the store. */
 export interface DiskMember {
   readonly server: Pick<KontikiServer, 'id' | 'status' | 'on'>
   /** Passes each result of `open`: at once, after a takeover of the member, and after a repair. */
   whenOpen(use: (state: DiskState) => void): void
 }
 
-/** The whole state of a machine on disk, at one moment. */
+/** The whole state of an on-disk state machine, at one moment. */
 export interface DiskSnapshot {
   /** Chunks of up to about a MiB, whose memory is not used again. */
   readonly chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
@@ -60,8 +60,8 @@ export interface DiskSnapshot {
 }
 
 /**
- * The open files of a machine on disk. A method that takes longer than a few milliseconds must
- * return a promise, and do its work outside of the event loop.
+ * The open files of an on-disk state machine. A method that takes longer than a few milliseconds
+ * must return a promise, and do its work outside of the event loop.
  */
 export interface DiskState {
   /** Returns how far the files have come. Called after `open` and `restore`. */
@@ -182,7 +182,7 @@ const replyCodec: Codec<unknown> = {
     bytes.length > 0 ? { value: bytes.subarray(1) } : { refusal: 'starting' },
 }
 
-/** The codecs of the targets of a machine on disk. */
+/** The codecs of the targets of an on-disk state machine. */
 export const diskCodecs: MachineCodecs<unknown, unknown, unknown, unknown> = {
   command: bytesCodec,
   query: bytesCodec,

@@ -1,4 +1,6 @@
-/** Runs a server with a machine on disk in a worker thread, whose program defines it again. */
+/**
+ * Runs a server with an on-disk state machine in a worker thread, whose program defines it again.
+ */
 import { parseSettings } from '../settings/index.ts'
 import { realTime } from './define-machine.ts'
 import type { Sharing } from './directory-holder.ts'

@@ -127,7 +127,7 @@ export function hasBrokenMachine(raft: RaftState, leader: Leader): boolean {
 
 function hasStalledMachine(raft: RaftState, { peers }: Leader): boolean {
   if (!raft.machineIsStalled || backlogMs(raft) < stallMs(raft) / 2) return false
-  // A machine on disk applies nothing while it begins a copy of its files for a follower.
+  // An on-disk state machine applies nothing while it begins a copy of its files for a follower.
   const mayBeCopying = [...peers.values()].some(({ install }) => install !== null)
   return !mayBeCopying || (backlogMs(raft) >= diskPatienceMs(raft) && !isSettling(raft))
 }

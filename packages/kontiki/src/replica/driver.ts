@@ -56,7 +56,7 @@ export class RaftDriver {
   #isDraining = false
   /** True if a later turn will continue with committed entries. */
   #moreIsDue = false
-  /** True if the next entry waits for a machine on disk. */
+  /** True if the next entry waits for an on-disk state machine. */
   #isWaiting = false
   /** The time for which the timer was last set. */
   #alarmAt = Number.POSITIVE_INFINITY

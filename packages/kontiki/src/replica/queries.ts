@@ -261,7 +261,7 @@ export class Reading {
     caller.reply(queryResponse(caller, answer, this.#lastApplied, options.responseBytesMax))
   }
 
-  /** Passes a query to a machine on disk. Returns false if it is for another machine. */
+  /** Passes a query to an on-disk state machine. Returns false if it is for another machine. */
   #readLater(caller: Caller, query: Uint8Array): boolean {
     const { machine, options } = this.#parts
     const index = this.#lastApplied

@@ -619,7 +619,9 @@ export interface ReplicaParts {
   readonly events?: Partial<ReplicaEvents>
   /** An entry that was committed before the start, if one is known. Its loss is reported. */
   readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
-  /** The machines on disk are lost. The replica applies nothing, and fetches a full snapshot. */
+  /**
+   * The on-disk state machines are lost. The replica applies nothing, and fetches a full snapshot.
+   */
   readonly lacksState?: boolean
   /** Returns the argument for `retire` after a failure; null if the server must stop. */
   readonly repairFor?: (error: Error) => (() => void) | null
@@ -649,7 +651,7 @@ export interface ReplicaEvents {
   snapshotFailed(error: unknown): void
   /** The disk has failed to store a snapshot, as `text` describes. */
   snapshotNotStored(text: string): void
-  /** A machine on disk has no space for a batch, which it will repeat. */
+  /** An on-disk state machine has no space for a batch, which it will repeat. */
   machineLacksSpace(): void
   /** The state of another server differs from that of this one, as `text` describes. */
   statesDiffer(text: string): void

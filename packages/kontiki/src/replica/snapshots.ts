@@ -58,7 +58,7 @@ export interface SnapshotParts {
   readonly threw?: (error: unknown) => void
   /** Called with a description if the disk fails to store a snapshot. */
   readonly notStored?: ((text: string) => void) | undefined
-  /** The machines on disk, if there are any. */
+  /** The on-disk state machines, if there are any. */
   readonly disks?: DiskMachines | null
 }
 
@@ -81,7 +81,7 @@ export class Snapshots {
   #postponed: LogIndex = 0
   /** The remaining steps of a received snapshot. */
   readonly #restoring: StepQueue
-  /** Steps that wait for a machine on disk. They continue in the driver's next turn. */
+  /** Steps that wait for an on-disk state machine. They continue in the driver's next turn. */
   readonly #waiting: (() => void)[] = []
 
   constructor(parts: SnapshotParts, driver: SnapshotDriver) {
@@ -109,7 +109,9 @@ export class Snapshots {
     this.#downloads = new SnapshotDownloads(parts.store, () => driver.raft.state.now)
   }
 
-  /** Restores the latest snapshot at the start: at once, unless a machine on disk needs time. */
+  /**
+   * Restores the latest snapshot at the start: at once, unless an on-disk state machine needs time.
+   */
   restoreLatest(): void {
     const { store, disks } = this.#parts
     if (store.latest === null) return

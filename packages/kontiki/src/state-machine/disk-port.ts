@@ -1,8 +1,8 @@
-/** What a machine on disk (§5.2) needs from its files, and from its server. */
+/** What an on-disk state machine (§5.2) needs from its files, and from its server. */
 import type { LogIndex, Milliseconds } from '../raft/index.ts'
 import type { MachineStats } from './state-machine.ts'
 
-/** A command for a machine on disk. All its fields are the same on every server. */
+/** A command for an on-disk state machine. All its fields are the same on every server. */
 export interface DiskCommand {
   readonly command: Uint8Array
   /** The command's index in the log. */
@@ -13,7 +13,7 @@ export interface DiskCommand {
   readonly seed: Uint8Array
 }
 
-/** Commands that a machine on disk stores in one atomic change. */
+/** Commands that an on-disk state machine stores in one atomic change. */
 export interface DiskBatch {
   readonly commands: readonly DiskCommand[]
   /** The version that all members have. */
@@ -63,7 +63,7 @@ export interface DiskPort {
   stamp(): Pick<DiskCommand, 'dateMs' | 'seed'>
 }
 
-/** The server of a machine on disk. */
+/** The server of an on-disk state machine. */
 export interface DiskHost {
   now(): Milliseconds
   /** Returns the commands from `index` on that the machine may execute now; perhaps none. */

@@ -5,7 +5,7 @@
  * results since the snapshot, so the sessions are rebuilt, and no command is executed again.
  *
  * A snapshot is only a mark that the files are durable, unless another server or a backup needs it.
- * docs/decisions/0034-machines-on-disk.md has the reasons.
+ * docs/decisions/0034-on-disk-state-machines.md has the reasons.
  */
 
 import { assert } from '../base/assert.ts'
@@ -235,7 +235,7 @@ export class DiskRunner extends Runner {
     const active = json.decode(rest.next().value ?? noBytes) as Features | null
     const mark = json.decode(rest.next().value ?? noBytes) as Mark | undefined
     if (mark?.format !== 1)
-      throw new SnapshotError('the snapshot of a machine on disk is not known')
+      throw new SnapshotError('the snapshot of an on-disk state machine is not known')
     // Throws in the first step if this program is too old.
     new ActiveFeatures(this.features.known).restore(active)
     if (mark.hasFiles) this.host.foundFiles()
@@ -425,7 +425,7 @@ export function lacksSpace(error: unknown): boolean {
 }
 
 function failure(when: string, cause: unknown): LocalFailure {
-  return new LocalFailure(`the machine on disk failed ${when}: ${textOf(cause)}`, { cause })
+  return new LocalFailure(`the on-disk state machine failed ${when}: ${textOf(cause)}`, { cause })
 }
 
 /** Returns the error for files that do not fit the log. */
@@ -433,7 +433,7 @@ export function lostFiles(problem: string): LocalFailure {
   const remedy =
     'keep this directory; let the server join again with an empty data directory if other ' +
     'members have the data, and restore a backup otherwise'
-  const error = new LocalFailure(`the files of the machine on disk ${problem}; ${remedy}`)
+  const error = new LocalFailure(`the files of the on-disk state machine ${problem}; ${remedy}`)
   return Object.assign(error, { code: 'CORRUPT' })
 }
 

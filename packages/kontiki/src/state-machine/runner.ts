@@ -1,6 +1,6 @@
 /**
  * The one interface through which a server runs its state machine. `MemoryRunner` adapts a
- * `ByteMachine`, `DiskRunner` runs a state machine on disk, and a router combines several runners.
+ * `ByteMachine`, `DiskRunner` runs an on-disk state machine, and a router combines several runners.
  */
 import { assert } from '../base/assert.ts'
 import { finish, type Steps } from '../base/steps.ts'
@@ -72,12 +72,12 @@ export abstract class Runner {
     throw new SnapshotError('the snapshot goes on after its end')
   }
 
-  /** Returns the state machines on disk by their names: this one as '', or the additional ones. */
+  /** Returns the on-disk state machines by their names: this one as '', or the additional ones. */
   diskRunners(): ReadonlyMap<string, DiskRunner> {
     return new Map()
   }
 
-  /** Returns the state machine on disk that would execute a command now; null if none would. */
+  /** Returns the on-disk state machine that would execute a command now; null if none would. */
   diskCallOf(_command: Uint8Array): DiskCall | null {
     return null
   }

@@ -49,7 +49,9 @@ type Request = SessionCommand & { kind: 'request' }
 export type ExceptionListener = (error: unknown, index: LogIndex) => void
 
 export class SessionMachine {
-  /** Passes a query to a machine on disk, or returns false. Undefined without such machines. */
+  /**
+   * Passes a query to an on-disk state machine, or returns false. Undefined without such machines.
+   */
   readonly queryLater: ByteMachine['queryLater']
   readonly #machine: Runner
   readonly #threw: ExceptionListener
@@ -134,7 +136,10 @@ export class SessionMachine {
   /** Starts a query that `queryLater` has not taken. */
   queryInSteps(query: Uint8Array, bytesMax: number): Steps<Uint8Array> {
     const answering = this.#machine.answering(query, bytesMax)
-    assert(typeof answering !== 'function', 'a query for a machine on disk goes to queryLater')
+    assert(
+      typeof answering !== 'function',
+      'a query for an on-disk state machine goes to queryLater',
+    )
     return answering
   }
 
@@ -151,7 +156,7 @@ export class SessionMachine {
 
   /**
    * Returns the command in progress, which is the first entry, and the following commands that will
-   * certainly be executed. A machine on disk executes them as one batch.
+   * certainly be executed. An on-disk state machine executes them as one batch.
    */
   *certainCommands(entries: readonly Entry[]): Generator<readonly [LogIndex, Uint8Array]> {
     const sessionsAhead = new Map<ClientId, SessionAhead>()
@@ -335,7 +340,7 @@ export class SessionMachine {
     if (session.responseCount >= responsesMax) {
       return { kind: 'overloaded', message: `${session.responseCount} requests are unanswered` }
     }
-    // A machine on disk has executed its batch before the sizes of the results are known.
+    // An on-disk state machine has executed its batch before the sizes of the results are known.
     if (session.responsesBytes >= responsesBytesMax && !this.#machine.diskCallOf(command)) {
       return {
         kind: 'overloaded',

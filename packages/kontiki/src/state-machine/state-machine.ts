@@ -151,7 +151,7 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   queryLater?(query: Uint8Array, done: Done<Uint8Array>): boolean
 }
 
-/** A command as a machine on disk gets it. */
+/** A command as an on-disk state machine gets it. */
 export interface DiskCall {
   readonly runner: DiskRunner
   readonly command: Uint8Array

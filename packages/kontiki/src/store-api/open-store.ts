@@ -276,7 +276,7 @@ export class RunningStore extends LocalConnection {
   readonly connectionPlaces: GuardedServer['places']
   /** The setting with which further clients of this member reach the others. */
   readonly tls: StoreMemberSettings['tls']
-  /** The additional state machines on disk, by their names. */
+  /** The additional on-disk state machines, by their names. */
   readonly disks: ServerParts['disks']
   readonly #member: GuardedServer['member']
 

@@ -98,7 +98,10 @@ export interface MembersAnswer {
   readonly commitIndex: LogIndex
   readonly electionTimeoutMaxMs: Milliseconds
   readonly members: readonly Member[]
-  /** The bytes of its machines on disk that the leader has copied for a transfer, while it does. */
+  /**
+   * The bytes of its on-disk state machines that the leader has copied for a transfer, while it
+   * does.
+   */
   readonly preparedBytes?: number | undefined
 }
 

@@ -90,7 +90,7 @@ test('snapshots run in the context of the opener', async () => {
   expect([...seen]).toEqual(['opener'])
 })
 
-test('a machine on disk runs in the context of the opener', async () => {
+test('an on-disk state machine runs in the context of the opener', async () => {
   const { storage, asEach, user } = contexts()
   const machine = defineDiskMachine({
     version: 1,

@@ -1,4 +1,4 @@
-/** Repairs of machines on disk, in simulated time. */
+/** Repairs of on-disk state machines, in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { SectorFile } from '../../../testing/src/sim/disk/files.ts'
 import { DiskSession } from '../../../testing/src/sim/disk/session.ts'

@@ -1,4 +1,6 @@
-/** Machines on disk in real servers. The simulator tests them under crashes and failing disks. */
+/**
+ * On-disk state machines in real servers. The simulator tests them under crashes and failing disks.
+ */
 import {
   cpSync,
   existsSync,
@@ -145,7 +147,7 @@ test('a failed sync stops the server, and trims nothing', async () => {
   const stopped = new Promise<Error>((resolve) => server.on('error', resolve))
   files.before = (call) => call === 'sync' && failure('EIO')()
   await Promise.allSettled(Array.from({ length: 20 }, () => add('more')))
-  expect((await stopped).message).toBe('the machine on disk failed to sync: EIO')
+  expect((await stopped).message).toBe('the on-disk state machine failed to sync: EIO')
   expect(server.status().snapshotIndex).toBe(0)
 })
 

@@ -1,4 +1,6 @@
-/** Three simulated servers with a machine on disk, whose files a test can change or delete. */
+/**
+ * Three simulated servers with an on-disk state machine, whose files a test can change or delete.
+ */
 import { expect } from 'vitest'
 import { SimFolders } from '../../../testing/src/sim/disk/folders.ts'
 import { bytesOfNumber, LedgerFiles } from '../../../testing/src/sim/workloads/ledger-files.ts'

@@ -31,7 +31,7 @@ const rows: Readonly<Record<string, readonly Case[]>> = {
     ['rebuildAll', 'log', { state: 'damaged' }],
     ['rejoin', 'staleDirectory'],
   ],
-  'databases or other state machines on disk are damaged': [
+  'databases or other on-disk state machines are damaged': [
     ['fetchState', 'state'],
     ['swapFiles', 'supersededState', { state: 'damaged', hasReplacedState: true }],
   ],

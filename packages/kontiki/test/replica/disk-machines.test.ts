@@ -1,4 +1,4 @@
-/** When a server takes a snapshot that contains the files of its machines on disk. */
+/** When a server takes a snapshot that contains the files of its on-disk state machines. */
 import { expect, test } from 'vitest'
 import { DiskMachines } from '../../src/replica/disk-machines.ts'
 

@@ -1,4 +1,4 @@
-/** The commands that `SessionMachine` chooses for a batch of a machine on disk. */
+/** The commands that `SessionMachine` chooses for a batch of an on-disk state machine. */
 import { expect, test } from 'vitest'
 import { noBytes } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'

@@ -128,7 +128,7 @@ function sourceLines(
   const hasFiles = !replaysFiles && existsSync(join(best.path, machinesFolder))
   return [
     ...(snapshot === null ? [] : [`from ${best.path}: the snapshot to ${snapshot.lastIndex}`]),
-    ...(hasFiles ? [`from ${best.path}: the files of the state machines on disk`] : []),
+    ...(hasFiles ? [`from ${best.path}: the files of the on-disk state machines`] : []),
     ...sources.map(({ path, range }) => `from ${path}: ${describeRange(range)}`),
     ...assumed.map(
       (index) =>

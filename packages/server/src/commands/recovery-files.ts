@@ -1,4 +1,4 @@
-/** Judges the files of the state machines on disk, for `kontiki inspect` and `recover`. */
+/** Judges the files of the on-disk state machines, for `kontiki inspect` and `recover`. */
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'

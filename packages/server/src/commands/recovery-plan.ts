@@ -50,7 +50,7 @@ export interface RecoveryPlan {
   readonly best: Survivor
   /** How the log of `best` was put together, if directories are damaged. */
   readonly merged?: MergedLog
-  /** What speaks against the files of state machines on disk, in any directory. */
+  /** What speaks against the files of on-disk state machines, in any directory. */
   readonly doubts?: readonly string[]
   /** Whether the files of `best` are left out, because they are in doubt and not needed. */
   readonly replaysFiles?: boolean
@@ -138,7 +138,7 @@ function planFromParts(directories: readonly Directory[], weightOf: WeightOf): R
     )
   })
   requireOneCluster(survivors)
-  // A snapshot omits the files of a state machine on disk, so both must come from one directory.
+  // A snapshot omits the files of an on-disk state machine, so both must come from one directory.
   read.sort((one, other) => weightOf(one) - weightOf(other) || other.covered - one.covered)
   const logs = new Map(read.map(({ path, salvaged }) => [path, salvaged]))
   const mergeAfter = ({ inspection }: Directory): MergedLog =>

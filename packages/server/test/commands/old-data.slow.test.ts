@@ -145,7 +145,7 @@ test('after a recovery, a held lock stays held, and a watch of the old cluster f
   await expect(resumed.next()).rejects.toMatchObject({ code: 'compacted' })
 })
 
-test('a machine on disk is restored, and recovered with its files', async () => {
+test('an on-disk state machine is restored, and recovered with its files', async () => {
   const onDisk = async (id: string, servers: Servers, folder: string): Promise<Member> => {
     const machine = defineDiskMachine({ version: 1, open: (path) => new Notebook(path) })
     const server = await openServer({ ...settingsOf(id, servers, folder), machine })

@@ -110,7 +110,7 @@ test.for([
     store.server.on('error', () => {})
     return notes().finally(() => store.close())
   }
-  await expect(read()).rejects.toThrow(/the files of the machine on disk/)
+  await expect(read()).rejects.toThrow(/the files of the on-disk state machine/)
   copy('kept', 'own/machines')
   expect(await read()).toEqual(['common', 'production'])
 })

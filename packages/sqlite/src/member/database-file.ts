@@ -1,6 +1,6 @@
 /**
- * One server's copy of the database, as a machine on disk. Short statements run on the event loop,
- * and all other work in helper processes.
+ * One server's copy of the database, as an on-disk state machine. Short statements run on the event
+ * loop, and all other work in helper processes.
  *
  * The file is `N.sqlite`. A restore or an import renames a complete file to the next number, so an
  * old write-ahead log can never be applied to a new file.

@@ -23,7 +23,7 @@ export interface SimulatedProcess {
   helperMs(): number
 }
 
-/** Whether a state machine on disk is the result of `defineDatabase`. */
+/** Whether an on-disk state machine is the result of `defineDatabase`. */
 export function isDatabase(machine: DiskMachine<unknown>): boolean {
   return definitionOf(machine.create() as DefinedRunner) !== undefined
 }

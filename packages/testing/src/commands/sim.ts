@@ -106,7 +106,7 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
     .option('--discovery', 'test only discovery (default: in addition, for every 20th seed)')
     .option(
       '--on-disk',
-      'test only a state machine on disk (default: in addition, for every tenth seed)',
+      'test only an on-disk state machine (default: in addition, for every tenth seed)',
     )
     .addOption(
       new Option(

@@ -153,7 +153,7 @@ function isRestricted({ members, discovery, onDisk, programs }: Overrides): bool
 function plays(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
   const { foreign, faults, workload, members } = overrides
   const isPlain = [foreign, faults, workload].every((given) => given == null)
-  // `members: false` has always left out the run with a state machine on disk too.
+  // `members: false` has always left out the run with an on-disk state machine too.
   const given = overrides[kind] ?? (kind === 'onDisk' && members === false ? false : null)
   return given ?? (isPlain && !isRestricted(overrides) && usualSeeds[kind](seed))
 }

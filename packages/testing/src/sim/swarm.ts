@@ -37,7 +37,7 @@ export interface Overrides {
   readonly members?: boolean | null
   /** The same for the run of hosts with discovery. */
   readonly discovery?: boolean | null
-  /** The same for the run of hosts with a state machine on disk, and failing disks. */
+  /** The same for the run of hosts with an on-disk state machine, and failing disks. */
   readonly onDisk?: boolean | null
   /** The same for the run of programs that use the store. Only `kontiki sim` adds that run. */
   readonly programs?: boolean | null

@@ -1,4 +1,4 @@
-/** A state machine on disk in the simulator. `kontiki sim` runs it for one seed in ten. */
+/** An on-disk state machine in the simulator. `kontiki sim` runs it for one seed in ten. */
 import { expect, test } from 'vitest'
 import { Marks, runSeed, Summary } from '../../src/sim/index.ts'
 

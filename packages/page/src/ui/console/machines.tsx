@@ -9,7 +9,7 @@ import { Table, Text } from './parts.tsx'
 
 const kinds = {
   memory: 'state machine in memory',
-  disk: 'state machine on disk',
+  disk: 'on-disk state machine',
   database: 'SQLite database',
 } as const
 

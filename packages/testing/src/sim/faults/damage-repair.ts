@@ -31,7 +31,7 @@ export const repairFaults: readonly Fault[] = [
   },
   {
     name: 'lostFiles',
-    description: 'a file of a data directory, or of a state machine on disk, is deleted',
+    description: 'a file of a data directory, or of an on-disk state machine, is deleted',
     everyMsOnHosts: { members: 6000, discovery: 12_000, onDisk: 6000 },
     strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('lostFiles', 'lost'),
   },

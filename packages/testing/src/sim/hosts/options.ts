@@ -18,7 +18,7 @@ export interface HostOptions
   /** The time in which the workloads run before the faults begin. */
   readonly calmMs: Milliseconds
   readonly hasStore: boolean
-  /** Whether the servers run a state machine on disk. */
+  /** Whether the servers run an on-disk state machine. */
   readonly hasLedger: boolean
   /** Whether a new version of that state machine is rolled out. */
   readonly hasUpgrade: boolean

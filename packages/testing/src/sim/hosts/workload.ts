@@ -51,7 +51,7 @@ export interface Workload {
   takeOver?(server: WorldServer): void
   /** Sends SIGTERM to all processes of a server. */
   stopWorkers?(server: WorldServer): void
-  /** Deletes the files of a server's state machine on disk. */
+  /** Deletes the files of a server's on-disk state machine. */
   loseFiles?(server: WorldServer): void
   /** Damages a file of a server's database, and describes the damage. */
   damageDatabase?(server: WorldServer, how: FileDamage): string

@@ -45,7 +45,7 @@ export interface TestClusterOptions {
   readonly makeMachine: (id: ServerId) => ByteMachine
   /** Creates a machine that is used only for comparison. */
   readonly anotherMachine: (id?: ServerId) => ByteMachine
-  /** Opens the files of a state machine on disk. The result is called when the process ends. */
+  /** Opens the files of an on-disk state machine. The result is called when the process ends. */
   readonly openFiles?: (
     world: TestCluster,
     server: TestServer,

@@ -1,5 +1,5 @@
 /**
- * A rolling upgrade from version 1 to version 2 of the state machine on disk, during the faults.
+ * A rolling upgrade from version 1 to version 2 of the on-disk state machine, during the faults.
  * Version 2 must not become active while a member runs version 1, and must be active in the end.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
