@@ -11,7 +11,7 @@ test.for([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])('no member stops, with seed %i
 })
 
 test.for([1, 2, 3, 4, 5, 6, 7, 8])(
-  'unused additions are rolled back, with seed %i',
+  'unused features are rolled back, with seed %i',
   async (seed) => {
     expect(await playRollbacks(seed, () => {})).toBeNull()
   },

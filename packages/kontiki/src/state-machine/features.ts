@@ -2,7 +2,8 @@
  * The features of a state machine: its commands, its queries, and the version of its rules. While a
  * new program is rolled out, the servers have different features. Each server uses only those that
  * the log has activated, so all servers compute the same. The leader activates new features as soon
- * as all members have them. It marks a mere addition as unused, which an older program may lack.
+ * as all members have them. It marks a new command or procedure as unused, so that an older program
+ * may lack it.
  */
 import type { Steps } from '../base/steps.ts'
 import { LocalFailure } from './state-machine.ts'

@@ -1,6 +1,5 @@
 /** State machines: the interface, client sessions, codecs and the command log. */
 
-export { activationOf, isAmong } from './additions.ts'
 export { Applier, ApplyError } from './applier.ts'
 export type { Codec, MachineCodecs } from './codecs.ts'
 export {
@@ -97,3 +96,4 @@ export type {
   WaitingQuery,
 } from './state-machine.ts'
 export { AnswerTooLarge, CommandRefused, isLocalFailure, LocalFailure } from './state-machine.ts'
+export { activationOf, isAmong } from './unused-features.ts'

@@ -23,7 +23,7 @@ test('the status names failing migrations, and what would forbid a rollback', ()
   ])
 })
 
-test('the status names the additions that have not been used', () => {
+test('the status names the new features that have not been used', () => {
   const active = { version: 1, names: ['commands.add', 'commands.reset'] }
   const features = { known: active, active, unused: ['commands.reset'] }
   expect(statusLines(viewOf([answering(leads('a', { features }))]), noPaint).at(-1)).toBe(

@@ -1,6 +1,6 @@
 /**
  * Deploys a program with a further command and a further state machine, and rolls it back, under
- * requests and restarts. The additions must work once all members have them, also with one down.
+ * requests and restarts. The new features must work once all members have them, also with one down.
  */
 import { Random } from 'kontiki/internal/base/random.js'
 import { defineMachine } from 'kontiki/internal/library'

@@ -1,6 +1,6 @@
 /**
  * Decides which features wait for their first use. The reasons are in
- * docs/decisions/0051-additions-wait-for-their-first-use.md.
+ * docs/decisions/0051-new-commands-wait-for-their-first-use.md.
  */
 import {
   type Activation,
