@@ -467,7 +467,7 @@ export const mutantsOfPrograms = [
   {
     name: 'interval-runs-twice',
     file: storeApi('every'),
-    replace: 'const now = this.#connection.runtime.date()',
+    replace: 'const now = this.#connection.runtime.wallClock()',
     by: 'const now = this.#triedMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
     tests: ['packages/testing/test/task-attempts.test.ts'],

@@ -1,4 +1,4 @@
-/** An on-disk state machine that lists its commands with their dates and seeds. */
+/** An on-disk state machine that lists its commands with their timestamps and seeds. */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'

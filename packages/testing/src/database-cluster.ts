@@ -11,7 +11,7 @@ import type { RunningHost, TestServer } from './sim/index.ts'
 import { EmbeddedServer } from './simulated-member.ts'
 import { ProcessRuntime } from './simulated-program.ts'
 
-/** The time of day at which the cluster starts. */
+/** The wall-clock time at which the cluster starts. */
 const startDateMs = Date.UTC(2030, 0, 1)
 
 export function openDatabaseCluster(

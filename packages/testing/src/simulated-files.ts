@@ -101,7 +101,7 @@ export class SimulatedFiles {
       restore: (chunks, done) => port.restore(chunks, inProcess(done, true)),
       stamp: () => {
         const seed = Uint8Array.from({ length: 16 }, () => disk.random.integer(0, 255))
-        return { dateMs: runtime.date(), seed }
+        return { dateMs: runtime.wallClock(), seed }
       },
     }
   }

@@ -51,7 +51,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly process: ClusterProcess
   /** Called before the program sends a command, and with null before a query. */
   onRequest: (command: Uint8Array | null) => void = () => {}
-  /** How far its time of day is ahead of the true one. */
+  /** How far its wall-clock time is ahead of the true one. */
   aheadMs = 0
   readonly #world: ProgramWorld
   readonly #time: Waits
@@ -84,7 +84,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
     return this.#world.now
   }
 
-  date(): number {
+  wallClock(): number {
     return (this.#world.startDateMs ?? 0) + Math.floor(this.#world.now) + this.aheadMs
   }
 

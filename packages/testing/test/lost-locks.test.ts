@@ -122,7 +122,7 @@ describe('an action that deletes the prefix of its own lock', () => {
   )
 })
 
-describe('a jump of the time of day', () => {
+describe('a jump of the wall-clock time', () => {
   function jumping(): () => undefined {
     let missedMs = 0
     Object.assign(SimulatedProgram.prototype, { suspendedMs: () => missedMs })

@@ -59,7 +59,7 @@ describe.each(['alone', 'beside the store'])('a state machine %s', (place) => {
     return { cluster, ...('connect' in cluster ? cluster.connect('a').machines.machine : cluster) }
   }
 
-  test('gets the time of day and random numbers, which a restart repeats', async () => {
+  test('gets the wall-clock time and random numbers, which a restart repeats', async () => {
     const { cluster, commands } = start()
     const one = await commands.draw()
     await cluster.run(5000)

@@ -1,4 +1,4 @@
-/** Members of a simulated store restart many times while one has a wrong time of day. */
+/** Members of a simulated store restart many times while one has a wrong wall-clock time. */
 import { ClusterMember } from 'kontiki/internal/member'
 import { describe, expect, test, vi } from 'vitest'
 import { hourMs, open } from './wrong-clocks.ts'

@@ -1,4 +1,4 @@
-/** Simulated stores in which one member has a wrong time of day, and the warnings of stores. */
+/** Simulated stores in which one member has a wrong wall-clock time, and the warnings of stores. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster } from '../src/index.ts'
 import { hourMs, listen, open } from './wrong-clocks.ts'

@@ -5,10 +5,10 @@ import { open } from './key-users.ts'
 
 const dayMs = 86_400_000
 
-/** Lets a test move the time of day ahead, without the millions of heartbeats in between. */
+/** Lets a test move the wall-clock time ahead, without the millions of heartbeats in between. */
 function calendar(cluster: { readonly nowMs: number }) {
   const clock = { aheadMs: 0, date: () => Math.floor(cluster.nowMs) + clock.aheadMs }
-  const spy = vi.spyOn(SimulatedProgram.prototype, 'date').mockImplementation(clock.date)
+  const spy = vi.spyOn(SimulatedProgram.prototype, 'wallClock').mockImplementation(clock.date)
   onTestFinished(() => spy.mockRestore())
   return clock
 }

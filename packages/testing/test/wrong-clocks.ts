@@ -1,4 +1,4 @@
-/** A simulated store whose members can have a wrong time of day. */
+/** A simulated store whose members can have a wrong wall-clock time. */
 import { EventEmitter } from 'node:events'
 import { expect, onTestFinished, vi } from 'vitest'
 import { openCluster } from '../src/index.ts'
@@ -16,10 +16,10 @@ export async function open() {
   /** How far the clocks of servers are ahead. */
   const ahead = new Map<string, number>()
   // A spy would record each of the many calls.
-  SimulatedProgram.prototype.date = function (this: SimulatedProgram & { id?: string }) {
+  SimulatedProgram.prototype.wallClock = function (this: SimulatedProgram & { id?: string }) {
     return 1_800_000_000_000 + Math.floor(this.now()) + (ahead.get(this.id ?? '') ?? 0)
   }
-  onTestFinished(() => void Reflect.deleteProperty(SimulatedProgram.prototype, 'date'))
+  onTestFinished(() => void Reflect.deleteProperty(SimulatedProgram.prototype, 'wallClock'))
   const warnings = listen('CLOCK_SKEW')
   const cluster = openCluster(3, { store: true })
   onTestFinished(() => cluster.close().then(() => void vi.restoreAllMocks()))

@@ -248,7 +248,7 @@ export const serverWarnings: Advice = {
     [the event loop](../guide/processes.md#the-event-loop).`,
   THREAD_POOL: `Writes to the log wait for
     [Node's thread pool](../guide/processes.md#the-thread-pool).`,
-  CLOCK_SKEW: `A member's time of day differs from that of the others by more than a second.
+  CLOCK_SKEW: `A member's wall-clock time differs from that of the others by more than a second.
     [Keys expire](../guide/keys.md#keys-that-expire) by the time of the majority. Set the clock.`,
   STORE_NEARLY_FULL: `The store uses 80 % of its [quota](limits.md#the-store), without the history
     that it can compact. Delete keys, or raise the quota.`,

@@ -150,7 +150,7 @@ class Sessions {
       const storedAge = stored.cookie?.originalMaxAge
       const isSame = (age?: number | null) =>
         storedAge && age && Math.abs(storedAge - age) < sameLifeMs
-      // The dates are not compared then, because another instance may have a wrong clock.
+      // The timestamps are not compared then, because another instance may have a wrong clock.
       if (isSame(loadedAges.get(session)) || isSame(seen.cookie?.originalMaxAge)) return value
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
       const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)

@@ -1,4 +1,4 @@
-/** Chooses the time of day among the clocks of the members, and describes the wrong clocks. */
+/** Chooses the wall-clock time among the clocks of the members, and describes the wrong clocks. */
 import type { Milliseconds, ServerId } from '../raft/index.ts'
 
 /** Two clocks agree if they differ by at most this time. A warning needs twice as much. */
@@ -29,7 +29,7 @@ export function clockOfQuorum(
 
 /**
  * Chooses among clocks without a quorum: the nearest to the time of an earlier quorum. If there was
- * none, the earliest clock is the safest, unless the log already has a later date.
+ * none, the earliest clock is the safest, unless the log already has a later timestamp.
  */
 export function clockWithoutQuorum(
   clocks: readonly ClockReading[],

@@ -25,7 +25,7 @@ import {
 import { StorageError } from '../storage/index.ts'
 import { Activator } from './activation.ts'
 import { withdraw } from './closing.ts'
-import { ClusterDate } from './cluster-date.ts'
+import { ClusterClock } from './cluster-clock.ts'
 import { type AskStatus, leaderComparison } from './comparison.ts'
 import { notesDeparture } from './departure.ts'
 import { Forwarding } from './forwarding.ts'
@@ -47,8 +47,8 @@ export class Host {
   readonly elsewhere: OpenChannel
   /** The server's own client. It reaches this server without the network. */
   readonly client: ClientCore
-  /** The time of day on which the members agree. */
-  readonly date: ClusterDate
+  /** The wall-clock time on which the members agree. */
+  readonly wallClock: ClusterClock
   /** Null if no other process can use this server. */
   workers: HostWorkers | null = null
   readonly #parts: HostParts
@@ -70,7 +70,7 @@ export class Host {
     this.id = plan.id
     this.#parts = parts
     this.#warnings = new Warnings(parts)
-    this.date = new ClusterDate(this, parts)
+    this.wallClock = new ClusterClock(this, parts)
     this.member = new ClusterMember({
       ...parts,
       ...{ appendEntry: () => this.#appendEntry() },
@@ -78,11 +78,11 @@ export class Host {
       measured: () => ({
         ...parts.measured?.(),
         ...this.#features(),
-        ...this.date.status,
+        ...this.wallClock.status,
       }),
       holds: (request, reply) =>
         notesDeparture(this.member, request, reply) ||
-        this.date.holds(request, reply) ||
+        this.wallClock.holds(request, reply) ||
         this.#activator.holds(request, reply),
       events: this.#replicaEvents(),
       warn: this.warn,
@@ -201,7 +201,7 @@ export class Host {
     this.member.close()
     this.#trials.close()
     this.#activator.release()
-    this.date.release()
+    this.wallClock.release()
     this.#parts.release(() => {
       assert(this.#state === 'closing', 'a host releases its parts once')
       this.#state = 'closed'
@@ -307,7 +307,7 @@ export class Host {
     if (this.#state !== 'running') return
     const { replica } = this.member
     const leaderId = replica === null ? null : leaderIdOf(replica.state)
-    this.date.check()
+    this.wallClock.check()
     this.#warnings.checkLeader(this.member, leaderId !== null)
     this.#warnings.checkPages(this.member)
     if (leaderId !== null) this.#compareWith(leaderId)

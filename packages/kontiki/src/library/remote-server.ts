@@ -74,7 +74,7 @@ type Open<Opened> = (attempt: Attempt, sharing: Sharing) => Promise<Opened>
 export interface RemoteParts {
   readonly clock: CallClock
   /** Milliseconds since 1970. */
-  date(): number
+  wallClock(): number
   /** Creates the clock and the random numbers of the handle's client. */
   client(): { readonly clock: Clock; readonly random: Random }
   /** Returns links to the processes that may hold a directory. */
@@ -85,7 +85,7 @@ export interface RemoteParts {
 
 const realParts: RemoteParts = {
   clock: realClock,
-  date: () => Date.now(),
+  wallClock: () => Date.now(),
   client: () => ({ clock: new NodeClock(), random: makeRandom() }),
   holdersOf,
   linkTo,
@@ -292,7 +292,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     // The working directory can change before a takeover.
     const dataDir = resolve(this.#settings.dataDir as string)
     return new Attachment({
-      startedAt: this.#parts.date(),
+      startedAt: this.#parts.wallClock(),
       features: machine.features?.status ?? null,
       handOverTimeoutMs: discover === undefined ? null : handOverTimeoutMs,
       later: (ms, action) => this.#parts.clock.after(ms, action),

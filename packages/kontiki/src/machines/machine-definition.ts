@@ -13,8 +13,8 @@ export interface CommandContext extends ApplyContext {
    */
   readonly version: number
   /**
-   * The time of day: `Date.now()` of the leader that accepted the command. It can go back when the
-   * leader changes.
+   * The wall-clock time: `Date.now()` of the leader that accepted the command. It can go back when
+   * the leader changes.
    */
   readonly dateMs: number
   /** 16 random bytes of that leader, good enough for a secret token. */

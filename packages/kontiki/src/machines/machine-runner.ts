@@ -110,7 +110,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     }
   }
 
-  /** Inserts the time of day and a seed at the beginning of a call's JSON. */
+  /** Inserts a timestamp and a seed at the beginning of a call's JSON. */
   stamped(command: Uint8Array): Uint8Array {
     if (this.#versions.baseline === null || command[0] !== openingBracket) return command
     const { dateMs, seed } = this.#host.stamp()

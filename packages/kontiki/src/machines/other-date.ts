@@ -1,4 +1,4 @@
-/** Shows whether a migration depends on the clock: its second trial runs at another date. */
+/** Shows whether a migration depends on the clock: its second trial runs with another timestamp. */
 
 /** Changes each part of a date, from the year to the millisecond. */
 const shiftMs = 400 * 86_400_000 + 3_661_001

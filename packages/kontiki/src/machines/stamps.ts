@@ -1,4 +1,4 @@
-/** The time of day and the random bytes that a leader adds to a command. */
+/** The timestamp and the random bytes that a leader adds to a command. */
 import { randomBytes } from 'node:crypto'
 
 export interface Stamp {

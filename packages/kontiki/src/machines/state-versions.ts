@@ -29,8 +29,8 @@ import {
 import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
 
 /**
- * The feature of Kontiki itself with which activations have initial states, commands have the time
- * of day, and results have more types than JSON.
+ * The feature of Kontiki itself with which activations have initial states, commands have a
+ * timestamp, and results have more types than JSON.
  */
 export const runnerFeature = 'defineMachine format 2'
 

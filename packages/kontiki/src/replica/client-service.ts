@@ -59,7 +59,7 @@ export interface ClientServiceParts {
   readonly server: Pick<RaftDriver, 'propose' | 'read' | 'soon' | 'state'>
   readonly machine: Pick<SessionMachine, 'query' | 'openWatch' | 'timeMs' | 'rules'> &
     Partial<Pick<SessionMachine, 'queryInSteps'>>
-  /** Whether the state machine adds facts to its commands, such as the time of day. */
+  /** Whether the state machine adds facts to its commands, such as a timestamp. */
   readonly hasStamps?: boolean
   readonly clock: Pick<Clock, 'now'>
   /** Returns a new number for a proposal or a read. No number is used twice. */

@@ -110,8 +110,8 @@ export interface ServerStatus {
   /** When the server's certificate expires, in milliseconds since 1970. Absent without TLS. */
   readonly certificateExpiresAt?: number
   /**
-   * The time of day on a member of a store, and how far that is ahead of the time of the majority.
-   * `aheadMs` is 0 for a right clock, and null if the clocks have not been compared.
+   * The wall-clock time on a member of a store, and how far that is ahead of the time of the
+   * majority. `aheadMs` is 0 for a right clock, and null if the clocks have not been compared.
    */
   readonly clock?: { readonly dateMs: number; readonly aheadMs: Milliseconds | null }
 }

@@ -59,7 +59,7 @@ export interface DiskPort {
   restore(chunks: Iterable<Uint8Array>, done: Done<StoredCommands>): void
   comparedIndex?(): LogIndex | null
   describe(): MachineStats
-  /** Returns the time of day and a seed for a new command. */
+  /** Returns a timestamp and a seed for a new command. */
   stamp(): Pick<DiskCommand, 'dateMs' | 'seed'>
 }
 

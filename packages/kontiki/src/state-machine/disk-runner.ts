@@ -40,7 +40,7 @@ export const diskFeature = 'disk'
 
 const seedBytes = 16
 
-/** A leader appends the time of day, a double, and the seed to each command. */
+/** A leader appends the timestamp, a double, and the seed to each command. */
 const stampBytes = 8 + seedBytes
 
 /** This many bytes of a seed tell the commands of two clusters apart. */
@@ -48,8 +48,8 @@ export const comparedSeedBytes = 6
 
 /** Memory of its own would cost more than the rest of a short command's stamping. */
 const stampedCommands = new Slab()
-const dateBytes = new Uint8Array(8)
-const dateView = new DataView(dateBytes.buffer)
+const timestampBytes = new Uint8Array(8)
+const timestampView = new DataView(timestampBytes.buffer)
 
 /** Begins each result and answer. An empty one means that nothing is active yet. */
 const resultMark = Uint8Array.of(1)
@@ -166,8 +166,8 @@ export class DiskRunner extends Runner {
     const { dateMs, seed } = this.#port.stamp()
     const bytes = stampedCommands.piece(command.length + stampBytes)
     bytes.set(command)
-    dateView.setFloat64(0, dateMs)
-    bytes.set(dateBytes, command.length)
+    timestampView.setFloat64(0, dateMs)
+    bytes.set(timestampBytes, command.length)
     bytes.set(seed, command.length + 8)
     return bytes
   }

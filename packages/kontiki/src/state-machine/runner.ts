@@ -28,7 +28,7 @@ export type Answering = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
  */
 export abstract class Runner {
   abstract readonly features: ActiveFeatures | undefined
-  /** Whether `stamped` adds facts to commands, such as the time of day. */
+  /** Whether `stamped` adds facts to commands, such as a timestamp. */
   readonly hasStamps: boolean = true
   /** The state machine whose states the servers compare; null if they compare only results. */
   readonly compared: ByteMachine | null = null

@@ -21,7 +21,7 @@ export interface ApplyContext {
   readonly term: Term
   /**
    * The cluster's time: how long the cluster has had a leader that served sessions. It is stored in
-   * the log entries (§6.3) and never goes back. It is not the time of day.
+   * the log entries (§6.3) and never goes back. It is not the wall-clock time.
    */
   readonly timeMs: Milliseconds
 }

@@ -56,7 +56,7 @@ const noExpiriesMs = 1000
 /** The clocks and random numbers of a store's client. Simulated clusters have their own. */
 export interface StoreRuntime extends CallClock {
   /** Milliseconds since 1970. */
-  date(): number
+  wallClock(): number
   /** The total time that `now` has missed, because the host was suspended. */
   suspendedMs?(): number
   leaseId(): bigint
@@ -68,7 +68,7 @@ export interface StoreRuntime extends CallClock {
 
 const nodeRuntime: StoreRuntime = {
   ...realClock,
-  date: () => Date.now(),
+  wallClock: () => Date.now(),
   suspendedMs,
   leaseId: randomLeaseId,
   warn: warnOnce,

@@ -132,7 +132,7 @@ export class PeriodicTask {
     const { record, request, attempt } = taskKeys(name)
     this.#key = record
     this.#requestKey = request
-    this.#firstMs = schedule.firstAt(connection.runtime.date())
+    this.#firstMs = schedule.firstAt(connection.runtime.wallClock())
     this.#dueMs = this.#firstMs
     const definition = { name, schedule, task, onError, attempts, timeLimitMs }
     this.#runner = new TaskRunner(connection, definition, this.#firstMs)
@@ -154,7 +154,7 @@ export class PeriodicTask {
       return this.#runOnce(lock, held, ended)
     }
     while (!ended.aborted) {
-      this.#triedMs = this.#schedule.slotAt(connection.runtime.date())
+      this.#triedMs = this.#schedule.slotAt(connection.runtime.wallClock())
       try {
         await patiently(connection, ended, () => {
           return holdLock(connection, this.#key, runOnce, { signal: ended })
@@ -208,7 +208,7 @@ export class PeriodicTask {
       ended,
     )
     if (claim.kind !== 'transaction' || !claim.succeeded) return
-    const slotMs = this.#schedule.slotAt(this.#connection.runtime.date())
+    const slotMs = this.#schedule.slotAt(this.#connection.runtime.wallClock())
     await withFirstOf([lock.signal, ended], async (signal) => {
       if (!held.lease.isValid || signal.aborted) return
       const slot = { time: new Date(slotMs), fencingToken: claim.revision, signal }
@@ -218,13 +218,13 @@ export class PeriodicTask {
 
   /** Waits until the slot has ended, or its next attempt is due. */
   async #leaveSlot(slotMs: number, ended: AbortSignal): Promise<void> {
-    let now = this.#connection.runtime.date()
+    let now = this.#connection.runtime.wallClock()
     if (this.#schedule.slotAt(now) !== slotMs) return
     const endMs = this.#schedule.after(now)
     while (slotMs <= now && now < endMs && this.#attempts.leftMs > 0 && !ended.aborted) {
       const ms = Math.min(endMs - now, Math.ceil(this.#attempts.leftMs), sleepMaxMs)
       await this.#connection.sleep(ms, ended).catch(() => {})
-      now = this.#connection.runtime.date()
+      now = this.#connection.runtime.wallClock()
     }
   }
 
@@ -232,7 +232,7 @@ export class PeriodicTask {
     const keys = { kind: 'key', key: bytesOf(this.#key) } as const
     const { entry: last } = await readKey(this.#connection, this.#key)
     // Only a time from after the read shows whether the record is ahead of it.
-    const now = this.#connection.runtime.date()
+    const now = this.#connection.runtime.wallClock()
     const slotMs = this.#schedule.slotAt(now)
     this.#triedMs = slotMs
     const lastMs = last === undefined ? Number.NaN : recordedTime(last.value)

@@ -9,7 +9,7 @@ import {
   addToCounter,
   encodeCounter,
   type IncrementRequest,
-  needsDate,
+  needsTimestamp,
   type Operation,
   type PutRequest,
   problemOf,
@@ -76,7 +76,7 @@ export class ExpiringWrites {
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
     const send = (left: Left) => this.#connection.propose(command, left())
     // An invalid condition is `malformed` too, which must not look like an inactive feature.
-    if (!needsDate(command) || problemOf(command) !== null) return send(() => settings)
+    if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
     return this.#ifActive(send, (left) => this.#transactWithLeases(command, left), settings)
   }
 
@@ -138,7 +138,7 @@ export class ExpiringWrites {
       ? [command.failure, failure]
       : [command.success, success]
     for (const [at, one] of unused.entries()) {
-      if (one.kind !== 'put' || !one.leaseId || !needsDate(given[at] as Operation)) continue
+      if (one.kind !== 'put' || !one.leaseId || !needsTimestamp(given[at] as Operation)) continue
       // If this fails, the lease ends with its time to live.
       const revocation = { kind: 'revokeLease', leaseId: one.leaseId, term: null } as const
       this.#connection.propose(revocation).catch(() => {})

@@ -87,7 +87,7 @@ export class Lease {
   async #renew(): Promise<void> {
     const sentAt = this.#actions.runtime.now()
     try {
-      // The lease seems to be over after the time of day was set forward. A renewal corrects that.
+      // The lease seems to be over after the wall clock was set forward. A renewal corrects that.
       await this.#actions.renew(Math.max(this.#ttlMs / 3, this.#validUntil - sentAt))
       if (this.#end === null) this.#extend(sentAt)
     } catch (error) {

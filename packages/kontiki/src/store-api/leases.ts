@@ -59,7 +59,7 @@ export class Leases {
     return this.#leases.size + this.#requested.size === 0 && this.#spares.isEmpty
   }
 
-  /** The total time of the host's suspends. A time of day that is set forward counts too. */
+  /** The total time of the host's suspends. A wall clock that is set forward counts too. */
   get suspendedMs(): number {
     return this.#connection.runtime.suspendedMs?.() ?? 0
   }

@@ -7,7 +7,7 @@ import { onAbort } from '../library/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import {
-  asksForDate,
+  asksForTimestamp,
   expiryFeature,
   type KeyRange,
   type KeyValue,
@@ -74,7 +74,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     const upkeep = new StoreUpkeep(machine, historyMs, quotaBytes, historyRevisions, keptQuotaBytes)
     const stopUpkeep = upkeep.start({
       now: () => this.runtime.now(),
-      date: () => this.#host?.date.now() ?? this.runtime.date(),
+      wallClock: () => this.#host?.wallClock.now() ?? this.runtime.wallClock(),
       warn: (code, text) => this.#host?.warn(code, text),
       after: (ms, action) => this.runtime.after(ms, action),
       // An idle follower should not build a whole status at each tick.
@@ -88,16 +88,18 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     this.#findCurrentRevision(term)
   }
 
-  /** Uses the host of the server for local reads, for warnings, and for the time of day. */
+  /** Uses the host of the server for local reads, for warnings, and for the wall-clock time. */
   useHost(host: Host): void {
     const { machine } = this
     this.#host = host
     this.readFrom(host.member, machine)
-    host.date.start({
-      ownDate: () => this.runtime.date(),
-      loggedDate: () => machine.lastDateMs,
-      needsDate: (command) => {
-        return machine.features.has(expiryFeature) || (command !== null && asksForDate(command))
+    host.wallClock.start({
+      ownWallClock: () => this.runtime.wallClock(),
+      loggedTimestamp: () => machine.lastDateMs,
+      needsTimestamp: (command) => {
+        return (
+          machine.features.has(expiryFeature) || (command !== null && asksForTimestamp(command))
+        )
       },
     })
   }

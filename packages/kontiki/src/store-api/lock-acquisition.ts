@@ -322,7 +322,7 @@ class Attempt {
     const { suspendedMs } = leases
     const hasJumped = (): boolean => leases.suspendedMs > suspendedMs
     const wasKept = async (): Promise<boolean> => {
-      // Only the cluster can tell a suspend from a time of day that was set forward.
+      // Only the cluster can tell a suspend from a wall clock that was set forward.
       if (hasJumped() && !lease.signal.aborted) {
         const [{ status }] = await Promise.allSettled([this.#confirm(requestMs)])
         if (status === 'fulfilled') return true

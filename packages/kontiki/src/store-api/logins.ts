@@ -227,21 +227,21 @@ export class Tokens {
   /** A member accepts a token for this time after it was issued, or last used at that member. */
   readonly ttlMs: number
   readonly #access: AccessState
-  readonly #date: () => number
+  readonly #wallClock: () => number
   readonly #isRenewed: boolean
   readonly #used = new Map<string, UsedToken>()
   #keys = { revision: 0, signing: '', member: '' }
 
   constructor(
     access: AccessState,
-    date: () => number = Date.now,
+    wallClock: () => number = Date.now,
     ttlMs: number = defaultTokenTtlMs,
     isRenewed = true,
   ) {
     this.#isRenewed = isRenewed
     this.ttlMs = ttlMs
     this.#access = access
-    this.#date = date
+    this.#wallClock = wallClock
   }
 
   /** Identifies this server to the other members. Empty until access control is first enabled. */
@@ -254,7 +254,7 @@ export class Tokens {
   }
 
   issue(user: Principal): string {
-    const content = Buffer.from(JSON.stringify({ user, usedAt: this.#date() }))
+    const content = Buffer.from(JSON.stringify({ user, usedAt: this.#wallClock() }))
     return this.#signed(`${this.#access.revision}.${content.toString('base64url')}`)
   }
 
@@ -279,7 +279,7 @@ export class Tokens {
 
   /** Returns false if the token has expired. */
   #use(token: string, used: UsedToken): boolean {
-    const now = this.#date()
+    const now = this.#wallClock()
     if (now - used.usedAt > this.ttlMs) return false
     if (!this.#isRenewed || now === used.usedAt) return true
     used.usedAt = now

@@ -117,7 +117,7 @@ export class TaskRunner {
     return runtime.after(ms, () => {
       const problem = `${this.#titleOf(slotAt)} has not ended after ${ms / 1000} s`
       const text = `${problem}, and later runs wait for it: set timeLimit, or a longer interval`
-      const subject = `long run of ${name} in hour ${Math.floor(runtime.date() / hourMs)}`
+      const subject = `long run of ${name} in hour ${Math.floor(runtime.wallClock() / hourMs)}`
       runtime.warn?.('KONTIKI_TASK_OVERRUN', text, subject)
     })
   }

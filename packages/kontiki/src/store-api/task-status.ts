@@ -155,7 +155,7 @@ export class StatusWriter {
     given: Pick<TaskRun, 'lock' | 'slotAt' | 'isRequested'>,
   ): (outcome: EndedRun['outcome'], value: unknown) => Promise<void> {
     const { runtime } = this.#connection
-    const run = { ...given, beganAt: runtime.date(), instance: ownHolder(this.#connection) }
+    const run = { ...given, beganAt: runtime.wallClock(), instance: ownHolder(this.#connection) }
     const beganMs = runtime.now()
     const begun = this.#change((status) => withBeginning(status, run)).catch(() => {})
     return async (outcome, value) => {

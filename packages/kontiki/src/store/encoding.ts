@@ -7,7 +7,6 @@ import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { Slab } from '../base/slab.ts'
 import { readAccessChange, writeAccessChange } from './access-encoding.ts'
-import { dateRequest, hasDatePrefix, needsDate, splitDate } from './dates.ts'
 import {
   formatVersion,
   readFlag,
@@ -45,6 +44,12 @@ import {
   ttlSecondsMax,
   wholeRange,
 } from './requests.ts'
+import {
+  hasTimestampPrefix,
+  needsTimestamp,
+  splitTimestamp,
+  timestampRequest,
+} from './timestamps.ts'
 
 /** Room for everything in a put except the key and the value. */
 const besideKeyAndValue = 40
@@ -87,14 +92,14 @@ type Request = StoreCommand | StoreQuery
 export function encodeStoreRequest(request: Request): Uint8Array {
   const bytes = request.kind === 'put' ? roomFor(request) : 64
   const writer = new ByteWriter(bytes)
-  if (needsDate(request)) writer.raw(dateRequest)
+  if (needsTimestamp(request)) writer.raw(timestampRequest)
   writeRequest(writer.byte(formatVersion), request)
   if ('withExpiries' in request && request.withExpiries) writer.byte(expiriesMark)
   return writer.finishIn(slab)
 }
 
 /**
- * Whether bytes without a sender and a date are for the store, and not for an additional state
+ * Whether bytes without a sender and a timestamp are for the store, and not for an additional state
  * machine.
  */
 export function isStoreRequest(bytes: Uint8Array): boolean {
@@ -114,19 +119,19 @@ const endOfBatch = 0
 /** Encodes a batch, one put at a time. */
 export class BatchWriter {
   readonly #writer: ByteWriter
-  readonly #isDated: boolean
+  readonly #hasTimestamp: boolean
 
   constructor(first: PutRequest) {
     this.#writer = new ByteWriter(roomFor(first))
-    this.#isDated = first.ttlMs !== undefined
-    if (this.#isDated) this.#writer.raw(dateRequest)
+    this.#hasTimestamp = first.ttlMs !== undefined
+    if (this.#hasTimestamp) this.#writer.raw(timestampRequest)
     this.#writer.byte(formatVersion).byte(codes.batch)
     this.add(first)
   }
 
   /** Puts with a `ttlMs` have batches of their own, because a store can refuse such a batch. */
   hasRoomFor(put: PutRequest): boolean {
-    if (this.#isDated !== (put.ttlMs !== undefined)) return false
+    if (this.#hasTimestamp !== (put.ttlMs !== undefined)) return false
     return this.#writer.length + roomFor(put) <= batchBytesMax
   }
 
@@ -141,7 +146,7 @@ export class BatchWriter {
 
 /** Decodes a command. Returns null if the bytes are invalid. Keys and values are views of them. */
 export function decodeStoreCommand(bytes: Uint8Array): StoreCommand | null {
-  const request = decodeRequest(hasDatePrefix(bytes) ? splitDate(bytes)[1] : bytes, false)
+  const request = decodeRequest(hasTimestampPrefix(bytes) ? splitTimestamp(bytes)[1] : bytes, false)
   switch (request?.kind) {
     case 'page':
     case 'changes':

@@ -1,6 +1,6 @@
 /**
  * The times at which keys expire. They are part of the replicated state, and each key has at most
- * one. docs/decisions/0036-keys-expire-by-the-date-in-the-log.md explains the design.
+ * one. docs/decisions/0036-keys-expire-by-the-timestamps-in-the-log.md explains the design.
  */
 import { latin1Decode, latin1Encode } from '../base/bytes.ts'
 import type { Milliseconds } from '../raft/index.ts'
@@ -32,7 +32,7 @@ export interface Expiry {
   readonly dateMs: Milliseconds
 }
 
-/** The key and the date never change, so a snapshot can read them later. */
+/** The key and the expiry time never change, so a snapshot can read them later. */
 interface HeapNode extends Expiry {
   position: number
   /** The neighbours in the order in which the expiries were set, which is that of snapshots. */
@@ -46,7 +46,9 @@ export class Expiries {
   readonly #vacant: string[] = []
   #vacantBytes = 0
   #newest: HeapNode | null = null
-  /** During a command in steps: the dates that its keys had before; Infinity for no expiry. */
+  /**
+   * During a command in steps: the expiry times that its keys had before; Infinity for no expiry.
+   */
   #published: Map<string, Milliseconds> | null = null
   /** A binary heap, with the earliest expiry first. */
   readonly #heap: HeapNode[] = []
@@ -56,7 +58,7 @@ export class Expiries {
     return this.#heap.length
   }
 
-  /** Whether `dateOf` returns Infinity for every key. */
+  /** Whether `expiryOf` returns Infinity for every key. */
   get isEmpty(): boolean {
     return this.size === 0 && !this.#published?.size
   }
@@ -78,7 +80,7 @@ export class Expiries {
     return all.reverse()
   }
 
-  /** Hides the following changes from `dateOf`, until `publish`. */
+  /** Hides the following changes from `expiryOf`, until `publish`. */
   beginPending(): void {
     this.#published = new Map()
   }
@@ -88,7 +90,7 @@ export class Expiries {
   }
 
   /** Returns the time at which a key expires; Infinity if it does not. */
-  dateOf(key: Uint8Array): Milliseconds {
+  expiryOf(key: Uint8Array): Milliseconds {
     const name = latin1Decode(key)
     return this.#published?.get(name) ?? this.#byKey.get(name)?.dateMs ?? Infinity
   }

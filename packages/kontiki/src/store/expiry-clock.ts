@@ -1,21 +1,22 @@
 /**
- * The time of day on the leader. Keys expire only by the dates in the log, so the leader adds a
- * date to commands, and lets a read wait until such a command has deleted the read's overdue keys.
+ * The wall-clock time on the leader. Keys expire only by the timestamps in the log, so the leader
+ * adds a timestamp to commands, and lets a read wait until such a command has deleted the read's
+ * overdue keys.
  */
 import type { Milliseconds } from '../raft/index.ts'
 import { splitPrincipal } from './access-encoding.ts'
-import { hasDatePrefix, withDate } from './dates.ts'
 import { decodeStoreQuery, isStoreRequest } from './encoding.ts'
 import type { Expiries } from './expiries.ts'
 import type { KeyRange, KeyValue, List, Operation, RangeResult, StoreQuery } from './requests.ts'
+import { hasTimestampPrefix, withTimestamp } from './timestamps.ts'
 
 export class ExpiryClock {
   /** Returns the milliseconds since 1970. Null on a server without upkeep: no key expires there. */
-  date: (() => Milliseconds) | null = null
+  wallClock: (() => Milliseconds) | null = null
   /** Called when a read begins to wait. The upkeep then proposes the command `expire`. */
   onWaiting: () => void = () => {}
   readonly #expiries: () => Expiries
-  /** The date of the last command that has asked for one. */
+  /** The timestamp that was last added to a command that asked for one. */
   #askedAtMs: Milliseconds = 0
 
   /** `expiries` returns those of the store, which a restored snapshot replaces. */
@@ -26,20 +27,25 @@ export class ExpiryClock {
   /** Whether a key's time is over, and the key still exists. */
   get hasOverdueKeys(): boolean {
     const expiries = this.#expiries()
-    return expiries.size > 0 && this.date !== null && expiries.nextDateMs <= this.date()
+    return expiries.size > 0 && this.wallClock !== null && expiries.nextDateMs <= this.wallClock()
   }
 
   /**
-   * Adds the date to a command that asks for one, and to any command while keys may be overdue.
-   * That includes the keys of entries after `appliedDateMs`, which a follower may have answered.
+   * Adds the timestamp to a command that asks for one, and to any command while keys may be
+   * overdue. That includes the keys of entries after `appliedDateMs`, which a follower may have
+   * answered.
    */
   stamp(bytes: Uint8Array, appliedDateMs: Milliseconds): Uint8Array {
-    if (this.date === null) return bytes
+    if (this.wallClock === null) return bytes
     const [, command] = splitPrincipal(bytes)
     const mayBeOverdue = this.#askedAtMs > appliedDateMs || this.hasOverdueKeys
-    if (hasDatePrefix(command)) this.#askedAtMs = Math.floor(this.date())
+    if (hasTimestampPrefix(command)) this.#askedAtMs = Math.floor(this.wallClock())
     else if (!mayBeOverdue || !isStoreRequest(command)) return bytes
-    return withDate(bytes.subarray(0, bytes.length - command.length), command, this.date())
+    return withTimestamp(
+      bytes.subarray(0, bytes.length - command.length),
+      command,
+      this.wallClock(),
+    )
   }
 
   /** Adds the expiries to the new result of one key or of one page. */
@@ -47,33 +53,33 @@ export class ExpiryClock {
     result: RangeResult<Entries>,
   ): RangeResult<Entries | KeyValue[]> {
     const expiries = this.#expiries()
-    if (expiries.isEmpty || this.date === null) return result
+    if (expiries.isEmpty || this.wallClock === null) return result
     const entries: KeyValue[] = []
     for (const entry of result.entries) {
-      const expiresAt = expiries.dateOf(entry.key)
+      const expiresAt = expiries.expiryOf(entry.key)
       entries.push(expiresAt === Infinity ? entry : Object.assign(entry, { expiresAt }))
     }
     if (entries.every(({ expiresAt }) => expiresAt === undefined)) return result
-    return Object.assign(result, { entries, dateMs: Math.max(0, Math.floor(this.date())) })
+    return Object.assign(result, { entries, dateMs: Math.max(0, Math.floor(this.wallClock())) })
   }
 
   /** Returns null if a query reads no overdue key. Otherwise it returns the end of its wait. */
   delay(bytes: Uint8Array): (() => boolean) | null {
-    const { date } = this
-    if (date === null || !this.hasOverdueKeys) return null
+    const { wallClock } = this
+    if (wallClock === null || !this.hasOverdueKeys) return null
     const query = decodeStoreQuery(splitPrincipal(bytes)[1])
-    const askedAtMs = date()
+    const askedAtMs = wallClock()
     const isOverdue = (keys: KeyRange): boolean => this.#expiries().hasOverdue(keys, askedAtMs)
     if (query === null || !rangesReadBy(query).some(isOverdue)) return null
     this.onWaiting()
     // Keys that expire later do not prolong the wait. Neither does a clock that is set back.
-    return () => this.#expiries().nextDateMs > Math.min(askedAtMs, date())
+    return () => this.#expiries().nextDateMs > Math.min(askedAtMs, wallClock())
   }
 }
 
-/** Whether a client's command, with its sender, is valid only with a date. */
-export function asksForDate(bytes: Uint8Array): boolean {
-  return hasDatePrefix(splitPrincipal(bytes)[1])
+/** Whether a client's command, with its sender, is valid only with a timestamp. */
+export function asksForTimestamp(bytes: Uint8Array): boolean {
+  return hasTimestampPrefix(splitPrincipal(bytes)[1])
 }
 
 /** Returns the keys whose current state a query reads. */

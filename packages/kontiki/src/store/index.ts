@@ -18,7 +18,6 @@ export {
 } from './access.ts'
 export { hasPrincipal, PrincipalPrefix, splitPrincipal } from './access-encoding.ts'
 export { addToCounter, encodeCounter } from './counters.ts'
-export { needsDate } from './dates.ts'
 export {
   BatchWriter,
   decodeStoreCommand,
@@ -26,7 +25,7 @@ export {
   encodeStoreRequest,
 } from './encoding.ts'
 export { expiryFeature } from './expiries.ts'
-export { asksForDate } from './expiry-clock.ts'
+export { asksForTimestamp } from './expiry-clock.ts'
 export { checkpointsFeature } from './lease-checkpoints.ts'
 export { isPlainRange } from './ranges.ts'
 export type {
@@ -77,6 +76,7 @@ export type { SnapshotHeader } from './snapshot.ts'
 export { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 export type { StoreSizes } from './store-machine.ts'
 export { firstFeatures, StoreMachine } from './store-machine.ts'
+export { needsTimestamp } from './timestamps.ts'
 export { rangesMax } from './transactions.ts'
 export { PeriodicCompaction, StoreUpkeep } from './upkeep.ts'
 export type { Change, WatchMessage, WatchRequest } from './watch.ts'

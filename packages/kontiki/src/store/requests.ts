@@ -116,7 +116,10 @@ export interface PutRequest {
   readonly leaseId: bigint | null
   /** Returns the key as it was before. */
   readonly withPrevious: boolean
-  /** With `leaseId` 0n: the key expires this long after the date of the command (dates.ts). */
+  /**
+   * With `leaseId` 0n: the key expires this long after the timestamp of the command
+   * (timestamps.ts).
+   */
   readonly ttlMs?: Milliseconds
 }
 
@@ -202,7 +205,7 @@ export type StoreCommand =
   /** Independent puts, each with its own revision. They do not return the previous values. */
   | { readonly kind: 'batch'; readonly puts: readonly PutRequest[] }
   | IncrementRequest
-  /** Has only the effect of its date, which deletes the keys whose time is over. */
+  /** Has only the effect of its timestamp, which deletes the keys whose time is over. */
   | { readonly kind: 'expire' }
   /** Deletes the history before a revision. The keys as of that revision can still be read. */
   | { readonly kind: 'compact'; readonly revision: number }
@@ -341,7 +344,7 @@ export interface RangeResult<Entries = readonly KeyValue[]> {
   readonly count: number
   /** Whether the limit has left out keys. */
   readonly more: boolean
-  /** The server's time of day, if a key has `expiresAt`. */
+  /** The server's wall-clock time, if a key has `expiresAt`. */
   readonly dateMs?: Milliseconds
 }
 

@@ -265,7 +265,9 @@ function writeExpiry(writer: ByteWriter, { expiresAt }: KeyValue): void {
   writeNullable(writer, expiresAt ?? null)
 }
 
-/** Reads the end of the answer to a query `withExpiries`: the date, and each key's expiry. */
+/**
+ * Reads the end of the answer to a query `withExpiries`: the server's time, and each key's expiry.
+ */
 function readExpiries(reader: ByteReader, result: RangeResult): RangeResult {
   const dateMs = reader.number()
   for (const entry of result.entries) {

@@ -31,7 +31,6 @@ import {
 import { hasPrincipal, splitPrincipal } from './access-encoding.ts'
 import { Bookmarks, ChangesQuery } from './changes-query.ts'
 import { addToCounter, encodeCounter, refundsFeature } from './counters.ts'
-import { hasDatePrefix, needsDate, splitDate } from './dates.ts'
 import { describeCommand } from './describe.ts'
 import { decodeStoreCommand, decodeStoreQuery } from './encoding.ts'
 import { Expiries, expiryBytes, expiryFeature } from './expiries.ts'
@@ -72,6 +71,7 @@ import {
 import { isLarge, LargeResults, leastSizeOf, refusal, withArrays } from './results.ts'
 import { Selection } from './selection.ts'
 import { openStoreSnapshot, type SnapshotHeader, writeStoreSnapshot } from './snapshot.ts'
+import { hasTimestampPrefix, needsTimestamp, splitTimestamp } from './timestamps.ts'
 import { type Action, type Branch, decided } from './transactions.ts'
 import { Watches } from './watch.ts'
 
@@ -141,7 +141,7 @@ export class StoreMachine implements ByteMachine {
   #bookmarks = new Bookmarks()
   #leases = new Leases()
   #expiries = new Expiries()
-  /** The date of the command that is being executed, if that command has one. */
+  /** The timestamp of the command that is being executed, if that command has one. */
   #dateMs: Milliseconds = 0
   #clientUrls = new Map<string, readonly string[]>()
   #revision = firstRevision
@@ -170,7 +170,7 @@ export class StoreMachine implements ByteMachine {
     return this.#leases.values()
   }
 
-  /** The date of the last command with one that this process has applied; 0 if there was none. */
+  /** The last timestamp that this process has applied from the log; 0 if there was none. */
   get lastDateMs(): Milliseconds {
     return this.#dateMs
   }
@@ -201,7 +201,9 @@ export class StoreMachine implements ByteMachine {
     const command = decodeStoreCommand(rest)
     let result: ListedResult =
       command === null ||
-      !(hasDatePrefix(rest) ? yield* this.#takeDate(rest, command, by) : !needsDate(command)) ||
+      !(hasTimestampPrefix(rest)
+        ? yield* this.#takeTimestamp(rest, command, by)
+        : !needsTimestamp(command)) ||
       !this.#isActive(command, by)
         ? refusal('malformed')
         : (this.#putAtOnce(command, by) ?? (yield* this.executeInSteps(command, term, by)))
@@ -573,13 +575,14 @@ export class StoreMachine implements ByteMachine {
   }
 
   /**
-   * Deletes all keys whose time is over at the date of a command, so that the command cannot see
-   * them. Returns false if the command has no valid date, or if its feature is not active yet.
+   * Deletes all keys whose time is over at the timestamp of a command, so that the command cannot
+   * see them. Returns false if the command has no valid timestamp, or if its feature is not active
+   * yet.
    */
-  *#takeDate(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
-    const [dateMs] = splitDate(bytes)
+  *#takeTimestamp(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
+    const [dateMs] = splitTimestamp(bytes)
     if (dateMs === null) return false
-    // An older program cannot decode a refund, and so deletes no key at its date.
+    // An older program cannot decode a refund, and so deletes no key at its timestamp.
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
     if (!this.#uses(feature, command, by)) return false

@@ -26,7 +26,7 @@ const freeingStepsMax = 256
 interface UpkeepHost {
   now(): Milliseconds
   /** Returns the milliseconds since 1970. Without it, the store refuses keys that expire. */
-  readonly date?: () => Milliseconds
+  readonly wallClock?: () => Milliseconds
   /** Starts a timer, and returns the function that cancels it. */
   after(ms: Milliseconds, action: () => void): () => void
   isLeader(): boolean
@@ -108,7 +108,9 @@ export class StoreUpkeep {
   #startExpiry(host: UpkeepHost): () => void {
     const clock = this.#machine.expiryClock
     let isProposing = false
-    /** Whether a read has begun to wait since the last proposal, whose date may be too early. */
+    /**
+     * Whether a read has begun to wait since the last proposal, whose timestamp may be too early.
+     */
     let isAwaited = false
     const expire = (): void => {
       if (isProposing) return
@@ -122,7 +124,7 @@ export class StoreUpkeep {
         if (isAwaited) expire()
       })
     }
-    clock.date = host.date ?? null
+    clock.wallClock = host.wallClock ?? null
     clock.onWaiting = () => {
       // The server is answering a query, and must not get a proposal in the middle of that.
       if (!isAwaited) host.after(0, expire)

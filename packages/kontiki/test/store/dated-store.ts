@@ -1,4 +1,4 @@
-/** A store with a time of day, and its commands, for the tests of expiry. */
+/** A store with a wall-clock time, and its commands, for the tests of expiry. */
 import { utf8Encode as bytes, utf8Decode } from '../../src/base/bytes.ts'
 import {
   anonymous,
@@ -36,7 +36,7 @@ export class Leader extends StoreMachine {
   constructor(names = [expiryFeature], sizes?: StoreSizes) {
     super(sizes)
     this.features.activate({ version: 1, names })
-    this.expiryClock.date = () => this.dateMs
+    this.expiryClock.wallClock = () => this.dateMs
   }
 
   entryOf(command: StoreCommand, by: Principal = anonymous): Uint8Array {

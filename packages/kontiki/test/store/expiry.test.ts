@@ -4,7 +4,6 @@ import { utf8Encode as bytes, utf8Decode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
 import { withRevision } from '../../src/member/continuation.ts'
 import { ActiveFeatures, ProgramOutdated, SessionMachine } from '../../src/state-machine/index.ts'
-import { withDate } from '../../src/store/dates.ts'
 import {
   type AccessChange,
   accessFeature,
@@ -22,6 +21,7 @@ import {
   StoreMachine,
   wholeRange,
 } from '../../src/store/index.ts'
+import { withTimestamp } from '../../src/store/timestamps.ts'
 import { context, increment, Leader, one, put, stateOf } from './dated-store.ts'
 
 test.each([1, 2, 3])('keys end like those of a model, also after snapshots (seed %i)', (seed) => {
@@ -136,7 +136,7 @@ test("only the leader's date counts, and other commands stay as they are", () =>
   machine.run(put('token', 1000))
   const plain = encodeStoreRequest(put('other'))
   expect(machine.stamped(plain)).toBe(plain)
-  machine.apply(machine.stamped(withDate(bytes(''), plain, machine.dateMs + 5000)), context)
+  machine.apply(machine.stamped(withTimestamp(bytes(''), plain, machine.dateMs + 5000)), context)
   expect(machine.names()).toEqual(['other', 'token'])
   const undated = encodeStoreRequest(put('undated', 1000))
   for (const entry of [undated, undated.subarray(2)]) {

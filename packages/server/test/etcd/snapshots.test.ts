@@ -57,7 +57,7 @@ test('an empty store is restored', async () => {
 test('keys that expire get leases with their remaining time', async () => {
   const machine = new StoreMachine()
   machine.features.activate({ version: 1, names: [expiryFeature] })
-  machine.expiryClock.date = Date.now
+  machine.expiryClock.wallClock = Date.now
   const taken = 1n << 62n
   machine.execute({ kind: 'grantLease', leaseId: taken, ttlSeconds: 5 }, 1)
   const hours = { a: 2, b: 24 }

@@ -37,12 +37,12 @@ export interface Work {
   readonly features: readonly string[]
 }
 
-type EngineRuntime = Pick<Runtime, 'now' | 'date' | 'newId' | 'isSimulated'>
+type EngineRuntime = Pick<Runtime, 'now' | 'wallClock' | 'newId' | 'isSimulated'>
 
 /** With `realRuntime`, a helper would load the whole library while an entry waits for it. */
 const helperRuntime: EngineRuntime = {
   now: () => performance.now(),
-  date: () => Date.now(),
+  wallClock: () => Date.now(),
   newId: randomUUID,
   isSimulated: false,
 }
@@ -234,7 +234,7 @@ export class Engine {
       const statement = connection.query(sql, this.runtime.isSimulated)
       if (role === 'server' && !statement.isQuick) return null
       const seed = this.runtime.isSimulated ? this.runtime.newId() : undefined
-      connection.functions.begin(null, this.runtime.date(), seed)
+      connection.functions.begin(null, this.runtime.wallClock(), seed)
       if (this.runtime.isSimulated) connection.limit(statement)
       return connection.run(statement, params, bytesMax, isFirstOnly ? 1 : Infinity)
     } catch (error) {

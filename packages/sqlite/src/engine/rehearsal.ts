@@ -16,7 +16,7 @@ export function rehearse(migrations: readonly string[], runtime: Runtime): void 
     // A client needs no driver for SQLite.
     return
   }
-  const stamp = { dateMs: runtime.date(), seed: new Uint8Array(16) }
+  const stamp = { dateMs: runtime.wallClock(), seed: new Uint8Array(16) }
   const features = databaseFeatures({})
   let index = 0
   try {

@@ -4,7 +4,7 @@ import { type CallClock, realClock } from 'kontiki/internal/library'
 
 export interface Runtime extends CallClock {
   /** Milliseconds since 1970. */
-  date(): number
+  wallClock(): number
   /** Returns a name that no other process uses. */
   newId(): string
   /** Calls `action` after the events that are already waiting. */
@@ -15,7 +15,7 @@ export interface Runtime extends CallClock {
 
 export const realRuntime: Runtime = {
   ...realClock,
-  date: () => Date.now(),
+  wallClock: () => Date.now(),
   newId: () => randomUUID(),
   soon: (action) => void setImmediate(action),
   isSimulated: false,

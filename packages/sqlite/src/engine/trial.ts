@@ -104,7 +104,7 @@ export class Trial {
   #execute(executor: Executor, request: TrialRequest): TrialEnd {
     if (request.kind === 'step') return runStep(executor, request)
     const { runtime } = this.#engine
-    const entry = { index: 0, dateMs: runtime.date(), seed: Buffer.from(runtime.newId()) }
+    const entry = { index: 0, dateMs: runtime.wallClock(), seed: Buffer.from(runtime.newId()) }
     if (request.kind === 'call') {
       executor.connection.functions.begin(entry)
       return tryProcedure(this.#engine, this.#procedures, request)

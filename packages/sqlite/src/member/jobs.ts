@@ -71,7 +71,7 @@ export class Jobs {
 
   read([sql, params, isFirstOnly]: Query, bytesMax: number): PackedTable {
     if (this.#engine.runtime.isSimulated) {
-      // Only this connection has the simulated time of day, and can limit the work of a query.
+      // Only this connection has the simulated wall-clock time, and can limit the work of a query.
       this.#engine.connection.refresh()
       return this.#engine.read(sql, params, isFirstOnly, bytesMax) as PackedTable
     }

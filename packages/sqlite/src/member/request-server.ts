@@ -150,7 +150,7 @@ export class RequestServer {
       if (turns.holder !== ticket) return isNamed ? { behind: turns.claim } : 'wait'
     }
     turns.claim = claim ?? ''
-    return [this.#host.index(), this.#host.runtime.date(), this.isHeld()]
+    return [this.#host.index(), this.#host.runtime.wallClock(), this.isHeld()]
   }
 
   #keep(ticket: Ticket, claim: string | undefined): KeepAnswer {

@@ -24,7 +24,7 @@ import { electionName, lockName } from './program.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix } from './watches.ts'
 
-/** The date at which a run begins, for the tools that derive revisions from it. */
+/** The wall-clock time at which a run begins, for the tools that derive revisions from it. */
 const startDateMs = Date.UTC(2026, 0, 1)
 
 const prefixes = [`${lockName}/`, `${electionName}/`, `every/${taskName}/`, dataPrefix]

@@ -55,7 +55,7 @@ export class SimWorker {
       { dataDir: '/', codecs: bytesCodecs, timeoutMs, discover },
       {
         clock: runtime,
-        date: () => 1 + world.now,
+        wallClock: () => 1 + world.now,
         client: () => ({ clock: process, random: world.random.fork(parts.name) }),
         holdersOf: () => [this.#link(parts.socket())],
         linkTo: () => this.#link(parts.socket()),

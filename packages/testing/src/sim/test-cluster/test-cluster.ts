@@ -52,7 +52,7 @@ export interface TestClusterOptions {
     machine: Runner,
     process: ClusterProcess,
   ) => (kind: CrashKind) => void
-  /** The time of day at the start, in milliseconds since 1970. Default: 0. */
+  /** The wall-clock time at the start, in milliseconds since 1970. Default: 0. */
   readonly startDateMs?: number
   /** Receives a line for each event. */
   readonly trace: ((line: string) => void) | null

@@ -1,7 +1,7 @@
 /**
- * The time of day of the cluster. Each member regularly reads the clocks of the voters, and
+ * The wall-clock time of the cluster. Each member regularly reads the clocks of the voters, and
  * corrects its own time if a majority differs.
- * docs/decisions/0045-the-majority-has-the-time-of-day.md has the reasons.
+ * docs/decisions/0045-the-majority-decides-the-wall-clock-time.md has the reasons.
  */
 import type { ClientCore } from '../client/index.ts'
 import type { ClusterMember } from '../member/index.ts'
@@ -28,16 +28,18 @@ const answerAgeMsMax = 5000
 const holdMsMax = 1500
 const heldMax = 10_000
 
-/** The state machine that uses the time of day. Dates are in milliseconds since 1970. */
-interface DateUser {
-  ownDate(): Milliseconds
-  /** The date of the last applied command that had one; 0 if it is unknown. */
-  loggedDate(): Milliseconds
-  /** Whether the state or this command depends on the date. No clock is read before that. */
-  needsDate(command: Uint8Array | null): boolean
+/** The state machine that uses the wall-clock time. Timestamps are in milliseconds since 1970. */
+interface ClockUser {
+  ownWallClock(): Milliseconds
+  /** The last timestamp that was applied from the log; 0 if it is unknown. */
+  loggedTimestamp(): Milliseconds
+  /**
+   * Whether the state or this command depends on the wall-clock time. No clock is read before that.
+   */
+  needsTimestamp(command: Uint8Array | null): boolean
 }
 
-interface DatedHost {
+interface ClockHost {
   readonly id: ServerId
   readonly member: ClusterMember
   readonly client: ClientCore
@@ -52,8 +54,8 @@ interface ClockAnswer {
   readonly correctionMs: Milliseconds | null
 }
 
-export class ClusterDate {
-  readonly #host: DatedHost
+export class ClusterClock {
+  readonly #host: ClockHost
   readonly #parts: HostParts
   readonly #answers = new Map<ServerId, ClockAnswer>()
   readonly #held: (readonly [ClientRequestMessage, Reply])[] = []
@@ -62,10 +64,10 @@ export class ClusterDate {
   readonly #silent = new Set<ServerId>()
   /** The members whose answers are awaited. A new set makes those answers void. */
   #asked = new Set<ServerId>()
-  #user: DateUser | null = null
+  #user: ClockUser | null = null
   /** What `now` adds to the own clock. */
   #correctionMs = 0
-  /** The own time of day minus the monotonic time. It changes when the own clock is set. */
+  /** This member's wall-clock time minus its monotonic time. It changes when the clock is set. */
   #originMs = 0
   #hadQuorum = false
   #isCompared = false
@@ -73,24 +75,24 @@ export class ClusterDate {
   #waitedInTerm: Term | null = null
   #cancelHold = (): void => {}
 
-  constructor(host: DatedHost, parts: HostParts) {
+  constructor(host: ClockHost, parts: HostParts) {
     this.#host = host
     this.#parts = parts
   }
 
-  start(user: DateUser): void {
+  start(user: ClockUser): void {
     this.#user = user
-    this.#originMs = user.ownDate() - this.#parts.clock.now()
+    this.#originMs = user.ownWallClock() - this.#parts.clock.now()
   }
 
   /** Returns the milliseconds since 1970. */
   now(): Milliseconds {
-    return Math.floor(this.#ownDate() + this.#correctionMs)
+    return Math.floor(this.#ownWallClock() + this.#correctionMs)
   }
 
   get status(): Pick<ServerStatus, 'clock'> {
     if (this.#user === null) return {}
-    const dateMs = this.#ownDate()
+    const dateMs = this.#ownWallClock()
     return {
       clock: { dateMs, aheadMs: this.#hadQuorum ? 0 - Math.round(this.#correctionMs) : null },
     }
@@ -98,7 +100,7 @@ export class ClusterDate {
 
   /** Reads the other clocks, and warns once of each wrong one. Call it every second. */
   check(): void {
-    if (this.#user?.needsDate(null) !== true) return
+    if (this.#user?.needsTimestamp(null) !== true) return
     const { clocks, chosen, isAgreed } = this.#compare()
     this.#ask()
     if (clocks.length < 2) return
@@ -138,10 +140,10 @@ export class ClusterDate {
   #mustWait(request: ClientRequestMessage): boolean {
     const state = this.#host.member.replica?.state
     const command = request.kind === 'clientRequest' ? request.command : null
-    if (state === undefined || this.#user?.needsDate(command) !== true) return false
-    this.#ownDate()
+    if (state === undefined || this.#user?.needsTimestamp(command) !== true) return false
+    this.#ownWallClock()
     if (this.#isCompared || this.#waitedInTerm === state.currentTerm) return false
-    // A follower uses the date only when its own program reads from it.
+    // A follower uses the wall-clock time only when its own program reads from it.
     const isLocalRead = 'query' in request && request.query === readBarrier
     if (state.role.kind !== 'leader' && !isLocalRead) return false
     this.#compare()
@@ -149,8 +151,8 @@ export class ClusterDate {
   }
 
   /** Reads the own clock. After a jump, `now` continues evenly until other clocks confirm it. */
-  #ownDate(): Milliseconds {
-    const dateMs = this.#user?.ownDate() ?? 0
+  #ownWallClock(): Milliseconds {
+    const dateMs = this.#user?.ownWallClock() ?? 0
     const jumpMs = dateMs - this.#parts.clock.now() - this.#originMs
     this.#originMs += jumpMs
     if (Math.abs(jumpMs) > toleranceMs) {
@@ -171,14 +173,14 @@ export class ClusterDate {
 
   #ask(): void {
     const { member, client } = this.#host
-    const [ownDateMs, askedAtMs] = [this.#ownDate(), this.#parts.clock.now()]
+    const [ownDateMs, askedAtMs] = [this.#ownWallClock(), this.#parts.clock.now()]
     const asked = this.#asked
     for (const id of this.#otherVoters()) {
       const address = member.addressOf(id)
       if (asked.has(id) || address === '') continue
       asked.add(id)
       client.call('status', { isBrief: true }, { address, timeoutMs: askMs }, (result) => {
-        const answeredAt = this.#ownDate()
+        const answeredAt = this.#ownWallClock()
         asked.delete(id)
         if (asked !== this.#asked) return
         if (result.error === null) {
@@ -195,7 +197,7 @@ export class ClusterDate {
 
   /** Chooses a clock by the recent answers, and corrects the own time by it. */
   #compare() {
-    const loggedMs = (this.#user?.loggedDate() ?? 0) - this.#ownDate()
+    const loggedMs = (this.#user?.loggedTimestamp() ?? 0) - this.#ownWallClock()
     const configuration = this.#host.member.replica?.state.configuration
     const [others, oldestMs] = [this.#otherVoters(), this.#parts.clock.now() - answerAgeMsMax]
     for (const [id, { askedAtMs }] of this.#answers) {
@@ -225,7 +227,7 @@ export class ClusterDate {
   }
 }
 
-/** Reads the clock in a status, which was written between two dates of the own clock. */
+/** Reads the clock in a status, which was written between two readings of this member's clock. */
 function readClock(id: ServerId, json: string, askedAt: number, answeredAt: number) {
   const none = { clock: null, correctionMs: null }
   try {

@@ -1,0 +1,54 @@
+/**
+ * The timestamp of a command: the wall-clock time at which the leader has added the command to the
+ * log. It is a prefix after that of the sender: a mark, and the milliseconds since 1970 plus one. A
+ * client sends the prefix with 0 if its command needs a timestamp, and the leader replaces that
+ * number.
+ */
+import { ByteReader } from '../base/byte-reader.ts'
+import { ByteWriter } from '../base/byte-writer.ts'
+import type { Milliseconds } from '../raft/index.ts'
+import type { StoreCommand, StoreQuery } from './requests.ts'
+
+/** In the place of the version. Earlier releases answer such a command with `malformed`. */
+const timestampMark = 0x82
+
+/** The highest timestamp of a `Date`. With any time to live added, it is still a safe integer. */
+const dateMsMax = 8.64e15
+
+/** The prefix with which a client asks for a timestamp. */
+export const timestampRequest: Uint8Array = Uint8Array.of(timestampMark, 0)
+
+/** Whether a request is valid only with a timestamp, and so only after the feature's activation. */
+export function needsTimestamp(request: StoreCommand | StoreQuery): boolean {
+  switch (request.kind) {
+    case 'put':
+      return request.ttlMs !== undefined
+    case 'batch':
+      return request.puts.some(needsTimestamp)
+    case 'transaction':
+      return request.success.some(needsTimestamp) || request.failure.some(needsTimestamp)
+    default:
+      return request.kind === 'increment' || request.kind === 'expire'
+  }
+}
+
+export function hasTimestampPrefix(command: Uint8Array): boolean {
+  return command[0] === timestampMark
+}
+
+/** Returns the timestamp of a command, or null if no leader has set one, and the rest. */
+export function splitTimestamp(command: Uint8Array): readonly [Milliseconds | null, Uint8Array] {
+  if (!hasTimestampPrefix(command)) return [null, command]
+  const reader = new ByteReader(command.subarray(1))
+  const dateMs = reader.number() - 1
+  return [dateMs >= 0 && dateMs <= dateMsMax ? dateMs : null, reader.bytes(reader.remaining)]
+}
+
+/**
+ * Returns a command with this timestamp in place of any other. `sender` is the prefix before it.
+ */
+export function withTimestamp(sender: Uint8Array, command: Uint8Array, dateMs: number): Uint8Array {
+  const writer = new ByteWriter(sender.length + command.length + 9).raw(sender).byte(timestampMark)
+  writer.number(Math.max(0, Math.floor(dateMs)) + 1)
+  return writer.raw(splitTimestamp(command)[1]).finish()
+}
