@@ -118,18 +118,18 @@ export const mutantsOfTransactions = [
   },
   {
     name: 'write-overtakes-migration',
-    file: `${sqlite}/client/turn-taker.ts`,
+    file: `${sqlite}/client/write-lock-client.ts`,
     replace: "this.#isOverdue && this.#behind === ''",
     by: 'this.#isOverdue',
     bug: 'a write goes ahead of an exclusive transaction, which then has a conflict',
     tests,
   },
   {
-    name: 'new-leader-forgets-turn',
+    name: 'new-leader-forgets-write-lock',
     file: `${sqlite}/member/request-server.ts`,
-    replace: 'this.#turns.reserve(this.#now())',
+    replace: 'this.#lockQueue.reserve(this.#now())',
     by: '',
-    bug: 'a new leader gives out a turn beside the transaction that is still open',
+    bug: 'a new leader grants the write lock while an earlier transaction is still open',
     tests,
   },
 ]

@@ -257,7 +257,7 @@ async function transactions({ sqlite }: Release, dataDir: string, snapshots: Sna
       await tx.exec(`ALTER TABLE visits ADD round${round} DEFAULT ${round}`)
       await visits(tx).read()
     })
-    // The transaction loses its turn, so that another write makes its commit fail.
+    // The transaction loses the write lock, so that another write makes its commit fail.
     const late = await db.begin({ holdMs: 1 })
     await visits(late).read()
     await late.run(insert, ['conflict'])

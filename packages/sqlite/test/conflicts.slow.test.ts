@@ -76,7 +76,7 @@ test('a failed statement leaves no rows, in the trial and at the commit', async 
   expect(await copy.rows('SELECT key FROM t')).toEqual([['a']])
 })
 
-test('an exclusive turn of an earlier leader holds a write back', async () => {
+test('an exclusive write lock from an earlier leader holds a write back', async () => {
   const copy = await open()
   const { requests } = copy.file
   await copy.propose(['hold'])
@@ -90,12 +90,12 @@ test('an exclusive turn of an earlier leader holds a write back', async () => {
   })
 })
 
-test('a long script of migrations is applied in an exclusive turn', async () => {
+test('a long script of migrations is applied under an exclusive write lock', async () => {
   const copy = new Copy({ migrations: [`CREATE TABLE t (key); ${insert('a')}`] })
   const apply = copy.apply.bind(copy)
   let wasExclusive = false
   copy.apply = (entries) => {
-    wasExclusive = copy.file.requests.hasExclusiveTurn
+    wasExclusive = copy.file.requests.hasExclusiveLock
     return apply(entries)
   }
   await copy.db.ready()

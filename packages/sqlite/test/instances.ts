@@ -11,7 +11,8 @@ export async function openInstances(migrations: string[] = []): Promise<Three> {
   const folder = newFolder()
   const ids = ['a', 'b', 'c']
   const servers = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join()
-  // On a busy host, an election would end the turn of a transaction that a test holds open.
+  // On a busy host, an election would release the write lock of a transaction that a test holds
+  // open.
   const raft = { electionTimeoutMinMs: 1500, electionTimeoutMaxMs: 3000 }
   const members = []
   for (const id of ids) {

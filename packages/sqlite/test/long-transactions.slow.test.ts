@@ -16,7 +16,7 @@ test('after a pause, other writes wait for the transaction again', async () => {
   const tx = await db.begin()
   await tx.exec('INSERT INTO items VALUES (0)')
   await cluster.run(3000)
-  // The idle transaction has given up its turn.
+  // The idle transaction has released the write lock.
   await db.transaction((other) => other.exec('INSERT INTO visits VALUES (0)'), { timeoutMs: 1000 })
   const writes: Promise<unknown>[] = []
   for (let n = 1; n <= 60; n++) {
@@ -29,7 +29,7 @@ test('after a pause, other writes wait for the transaction again', async () => {
   expect(await db.get('SELECT count(*) AS n FROM items, visits')).toEqual({ n: 61 * 21 })
 })
 
-test('a paused transaction goes on while the holder of the turn waits for it', async () => {
+test('a paused transaction goes on while the holder of the lock waits for it', async () => {
   await using cluster = openCluster(3, { database: { migrations: ['CREATE TABLE t (n)'] } })
   const paused = await cluster.db.begin({ holdMs: 1 })
   await using _holder = await cluster.db.begin({ holdMs: Infinity })
@@ -38,7 +38,7 @@ test('a paused transaction goes on while the holder of the turn waits for it', a
   expect(await cluster.db.all('SELECT n FROM t')).toEqual([{ n: 1 }])
 })
 
-test('a transaction that is aborted while it waits for its turn again leaves it', async () => {
+test('a transaction that is aborted while it regains the write lock releases it', async () => {
   await using cluster = openCluster(3, { database: { migrations: ['CREATE TABLE t (n)'] } })
   const { db } = cluster
   const abort = new AbortController()

@@ -9,8 +9,8 @@ import { decodeEarly, encodeEarly } from '../src/engine/early-write.ts'
 import { SqlError } from '../src/engine/errors.ts'
 import type { Procedures } from '../src/engine/procedures.ts'
 import { realRuntime } from '../src/engine/runtime.ts'
-import { leaseMs } from '../src/engine/turns.ts'
 import { encode } from '../src/engine/values.ts'
+import { leaseMs } from '../src/engine/write-lock-queue.ts'
 import { RepairableReads } from '../src/member/repairable-reads.ts'
 import { Copy } from './copy.ts'
 
@@ -120,7 +120,7 @@ test.each([
 })
 
 test.each([1, 2])(
-  'a transaction that spans %i terms asks that often for its turn',
+  'a transaction that spans %i terms asks that often for the write lock',
   async (terms) => {
     const { db, leader, follower, route } = await openFollower()
     const status = { ...follower.file.requests.status(), term: 1 }
@@ -136,7 +136,7 @@ test.each([1, 2])(
   },
 )
 
-test('a transaction asks again if its turn may have expired while it set the flag', async () => {
+test('a transaction asks again if its lock may have expired while it set the flag', async () => {
   const { db, leader, route, clock } = await openFollower()
   const asked = vi.spyOn(route, 'query')
   route.propose = async (command) => {

@@ -59,7 +59,7 @@ async function runBank(seed: number, faults: boolean): Promise<[unknown[], numbe
         runs += 1
         const id = await transfer(tx, (caller + i) % 3, i % 4, i)
         await tx.run('UPDATE transfers SET target = target WHERE id = ? RETURNING random()', [id])
-        // With faults, some transactions also lose their turn.
+        // With faults, some transactions also lose the write lock.
         if (faults && runs % 9 === 0) await cluster.run(3000)
         return id
       })

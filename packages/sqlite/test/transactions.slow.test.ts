@@ -150,7 +150,7 @@ describe.each(['a member', 'a client'])('a transaction of %s', (kind) => {
     await expect(count(tx, 'ahead')).rejects.toMatchObject({ code: 'CONFLICT' })
   })
 
-  test('reports a turn that does not come, and ends with its signal', async () => {
+  test('reports a write lock that it does not get, and ends with its signal', async () => {
     const abort = new AbortController()
     const tx = await db.begin({ holdMs: Infinity, signal: abort.signal })
     const late = { code: 'TIMEOUT', outcome: 'notApplied' }

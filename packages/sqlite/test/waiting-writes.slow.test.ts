@@ -23,7 +23,7 @@ const waitedFor = (name: string) => {
   return { code: 'TIMEOUT', outcome: 'notApplied', message: expect.stringContaining(name) }
 }
 
-test('writes wait for an exclusive turn before the log, or fail with its name', async () => {
+test('writes wait for an exclusive lock before the log, or fail with its name', async () => {
   const [db, other] = all
   await using tx = await db.begin({ exclusive: 'the import' })
   const own = await tx.get<{ id: number }>(insert, ['own'])
@@ -57,7 +57,7 @@ test('writes go ahead of a busy transaction together, and later writes wait agai
   await tx.commit()
 })
 
-test('a transaction keeps its turn under a new leader', async () => {
+test('a transaction keeps the write lock under a new leader', async () => {
   const admin = openAdmin({ servers: all.map(({ server }) => server.address) })
   onTestFinished(() => admin.close())
   const next = all.find(({ server }) => server.status().role !== 'leader') ?? all[0]
@@ -82,7 +82,7 @@ test.each([1, '', 'x'.repeat(201), null])(
   },
 )
 
-test.each(['member', 'client'])('turns work with a %s of release 0.2.2', async (old) => {
+test.each(['member', 'client'])('the lock works with a %s of release 0.2.2', async (old) => {
   const earlier = (await loadRelease('0.2.2')).sqlite as unknown as typeof current
   const [ofMember, ofClient] = old === 'member' ? [earlier, current] : [current, earlier]
   const reached = { servers: `a=127.0.0.1:${await freePorts(1)}`, timeoutMs: 60_000 }

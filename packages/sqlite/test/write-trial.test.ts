@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { type Route, startDeadline } from '../src/client/route.ts'
-import { TurnTaker } from '../src/client/turn-taker.ts'
+import { WriteLockClient } from '../src/client/write-lock-client.ts'
 import { WriteTrial } from '../src/client/write-trial.ts'
 import { SqlError } from '../src/engine/errors.ts'
 import { realRuntime } from '../src/engine/runtime.ts'
@@ -28,7 +28,7 @@ async function tryWrite(ends: readonly ('passes' | 'fails')[]): Promise<string> 
   const deadline = startDeadline(route, {})
   const trial = new WriteTrial(
     route,
-    new TurnTaker(route),
+    new WriteLockClient(route),
     ['batch'] as never,
     encode([]),
     deadline,

@@ -20,7 +20,7 @@ const targets = [
   /^packages\/kontiki\/src\/disk\/(directory-lock|lock-|takeover)/,
   /^packages\/kontiki\/src\/(state-machine|client)\/session/,
   /^packages\/kontiki\/src\/store-api\/(lock|holder|lease|spare-leases|update|key-end|every|task-)/,
-  /^packages\/sqlite\/src\/\w+\/([\w-]*(transaction|trial|turn)|early-write|held-entries)/,
+  /^packages\/sqlite\/src\/\w+\/([\w-]*(transaction|trial|write-lock)|early-write|held-entries)/,
 ]
 
 /** Files of messages and reports, and the assertions of the core. */

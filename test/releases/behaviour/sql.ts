@@ -6,7 +6,7 @@ import type { Cases } from './placements.ts'
 const insert = 'INSERT INTO seats (name) VALUES (?)'
 const select = 'SELECT name FROM seats ORDER BY name'
 
-/** No pause of a busy machine ends the turn of such a transaction. */
+/** No pause of a busy machine releases the write lock of such a transaction. */
 const long = { holdMs: 60_000 }
 
 function statements(db: Statements): Promise<unknown[]> {

@@ -42,12 +42,12 @@ import { checkMigrations, checkSchema, currentSchema, schemaOfFile } from './sch
 import { noParams, Statements } from './statements.ts'
 import {
   type InteractiveTransaction,
+  lockSettingsOf,
   OpenTransaction,
   type TransactionSettings,
   transactionOptions,
-  turnSettingsOf,
 } from './transaction.ts'
-import { TurnTaker } from './turn-taker.ts'
+import { WriteLockClient } from './write-lock-client.ts'
 import { Writer } from './writer.ts'
 
 /** The settings of `Database.call`. */
@@ -82,7 +82,7 @@ export const activationPauseMs = 100
  */
 export class Database extends Statements {
   readonly #route: Route
-  readonly #turns: TurnTaker
+  readonly #lockClient: WriteLockClient
   readonly #writer: Writer
   readonly #outerWrites = new OuterWrites()
   readonly #migrations: readonly string[]
@@ -101,8 +101,8 @@ export class Database extends Statements {
   constructor(route: Route, migrations: readonly string[]) {
     super(route.runtime)
     this.#route = route
-    this.#turns = new TurnTaker(route)
-    this.#writer = new Writer(route, this.#turns)
+    this.#lockClient = new WriteLockClient(route)
+    this.#writer = new Writer(route, this.#lockClient)
     this.#migrations = migrations
     this.#isMigrated = this.#countRun(route.copy?.migrated ?? []) === migrations.length
     preparations.set(this, {
@@ -151,11 +151,11 @@ export class Database extends Statements {
    */
   async begin(given: TransactionSettings = {}): Promise<OpenTransaction> {
     const settings = knownOptions('a transaction', given, transactionOptions)
-    const turnSettings = turnSettingsOf(settings)
+    const lockSettings = lockSettingsOf(settings)
     if (!this.#isMigrated) await this.#migrated(settings)
     const deadline = startDeadline(this.#route, settings)
-    const turn = await this.#turns.beginTransaction(deadline, turnSettings)
-    return new OpenTransaction(this.#route, turn, this.#outerWrites, settings)
+    const lock = await this.#lockClient.beginTransaction(deadline, lockSettings)
+    return new OpenTransaction(this.#route, lock, this.#outerWrites, settings)
   }
 
   /** Runs a procedure of the members in one transaction, and resolves with its result. */

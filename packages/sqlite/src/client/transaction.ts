@@ -53,14 +53,14 @@ import {
 } from './route.ts'
 import { checkSchema, currentSchema, needsCheck, readSchema } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
-import type { Turn, TurnSettings } from './turn.ts'
+import type { WriteLock, WriteLockSettings } from './write-lock.ts'
 
 /** The settings of `Database.transaction` and `Database.begin`. */
 export interface TransactionSettings extends OperationSettings {
   /**
-   * How long the transaction keeps its turn while none of its statements runs. It can still commit
-   * after that, unless another write has changed one of its results. Its next statement takes the
-   * turn again. Default: 2000, or 600,000 with `exclusive`.
+   * How long the transaction keeps the write lock while none of its statements runs. It can still
+   * commit after that, unless another write has changed one of its results. Its next statement
+   * takes the lock again. Default: 2000, or 600,000 with `exclusive`.
    */
   readonly holdMs?: number | undefined
   /**
@@ -83,8 +83,10 @@ const defaultHoldMs = 2000
 const exclusiveHoldMs = 600_000
 const digestAndFrameBytes = 20
 
-/** Checks the settings that concern the turn of a transaction, and fills in their defaults. */
-export function turnSettingsOf(settings: TransactionSettings): TurnSettings {
+/**
+ * Checks the settings that concern the write lock of a transaction, and fills in their defaults.
+ */
+export function lockSettingsOf(settings: TransactionSettings): WriteLockSettings {
   const { exclusive = false, holdMs = exclusive ? exclusiveHoldMs : defaultHoldMs } = settings
   if (holdMs !== Infinity) checkTime('holdMs', holdMs)
   if (typeof exclusive === 'boolean')
@@ -101,7 +103,7 @@ export function turnSettingsOf(settings: TransactionSettings): TurnSettings {
 /** The transaction that `Database.begin` returns. Its calls run one after the other. */
 export class OpenTransaction extends Statements implements InteractiveTransaction {
   readonly #route: Route
-  readonly #turn: Turn
+  readonly #lock: WriteLock
   readonly #outerWrites: OuterWrites
   readonly #settings: OperationSettings
   readonly #recorded: RecordedStatement[] = []
@@ -136,15 +138,20 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   /** @internal */
-  constructor(route: Route, turn: Turn, outerWrites: OuterWrites, settings: OperationSettings) {
+  constructor(
+    route: Route,
+    lock: WriteLock,
+    outerWrites: OuterWrites,
+    settings: OperationSettings,
+  ) {
     super(route.runtime)
     this.#route = route
-    this.#turn = turn
+    this.#lock = lock
     this.#outerWrites = outerWrites
     this.#settings = { timeoutMs: settings.timeoutMs, signal: settings.signal }
-    this.#start = [turn.ticket, turn.dateMs, true]
+    this.#start = [lock.ticket, lock.dateMs, true]
     this.#idleSince = route.runtime.now()
-    turn.idleMs = () => (this.#calls > 0 ? 0 : route.runtime.now() - this.#idleSince)
+    lock.idleMs = () => (this.#calls > 0 ? 0 : route.runtime.now() - this.#idleSince)
     this.#stopListening = onAbort(settings.signal, () => {
       const aborted = new KontikiError('ABORTED', 'notApplied', 'the transaction was aborted')
       queueMicrotask(() => this.#finish(aborted))
@@ -171,7 +178,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
         // The last statement ran on one state together with all earlier ones, so reads are done.
         if (!this.#hasWritten) return
         if (this.#recorded.some(({ call: [sql] }) => needsCheck(sql))) await this.#checkSchema()
-        await this.#outerWrites.once(Buffer.from(this.#turn.ticket), () => this.#commit())
+        await this.#outerWrites.once(Buffer.from(this.#lock.ticket), () => this.#commit())
       } catch (error) {
         this.#finish(error as Error)
         throw error
@@ -275,7 +282,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   async #send(statements: readonly Recorded[]): Promise<void> {
     const route = this.#route
-    route.copy?.requests?.answer({ kind: 'end', ticket: this.#turn.ticket }).catch(() => {})
+    route.copy?.requests?.answer({ kind: 'end', ticket: this.#lock.ticket }).catch(() => {})
     const { settings } = startDeadline(route, this.#settings)
     const response = await route.propose(encode(['commit', this.#start, statements]), settings)
     if (this.#correct(decodeResponse(response) as Correction[] | null) === undefined) return
@@ -356,7 +363,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     await this.#route.runtime.pace?.()
     const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
     const deadline = startDeadline(this.#route, { timeoutMs, signal })
-    if (this.#turn.hasLapsed) await this.#turn.regain(deadline)
+    if (this.#lock.hasLapsed) await this.#lock.regain(deadline)
     this.#checkOpen()
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
     this.#recordedBytes += bytes + digestAndFrameBytes
@@ -407,7 +414,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       const replayed = this.#recorded.slice(from).map((one) => one.toRecorded())
       this.#place = asked ?? this.#place
       this.#isTrialCurrent = true
-      const trial = { ticket: this.#turn.ticket, place: this.#place, timeoutMs, start: this.#start }
+      const trial = { ticket: this.#lock.ticket, place: this.#place, timeoutMs, start: this.#start }
       const seen = this.#recorded.at(-1)?.digest ?? new Uint8Array(0)
       return { kind: 'step', ...trial, from, replayed, next, seen }
     })
@@ -425,7 +432,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     if (this.#end !== null) return
     this.#end = end
     this.#stopListening()
-    this.#turn.leave()
+    this.#lock.leave()
   }
 }
 

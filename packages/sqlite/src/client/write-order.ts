@@ -3,7 +3,7 @@
  * estimated or tried. Only a write whose time has no bound is overtaken, because it may never end.
  */
 import { Fifo } from 'kontiki/internal/base/fifo.js'
-import type { TurnTaker, WaitingWrite } from './turn-taker.ts'
+import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 
 /** A write waits this long for the trial of a write that may be overtaken. */
 const orderMsMax = 2000
@@ -14,13 +14,13 @@ interface Place {
 }
 
 export class WriteOrder {
-  readonly #turns: TurnTaker
+  readonly #lockClient: WriteLockClient
   readonly #places = new Fifo<Place>()
   /** The waiting writes that would now overtake an earlier write. */
   readonly #overdue = new Set<Place>()
 
-  constructor(turns: TurnTaker) {
-    this.#turns = turns
+  constructor(lockClient: WriteLockClient) {
+    this.#lockClient = lockClient
   }
 
   get isEmpty(): boolean {
@@ -54,16 +54,16 @@ export class WriteOrder {
       ms < Infinity ? deadline.clock.after(ms, action) : null
     const timers = [
       // While the earlier write waits for a transaction, overtaking it would gain nothing.
-      after(orderMsMax, () => this.#turns.hasWaitingWrites || overtake()),
+      after(orderMsMax, () => this.#lockClient.hasWaitingWrites || overtake()),
       after(patienceMs, () => {
-        this.#turns.endPatience()
+        this.#lockClient.endPatience()
         overtake()
       }),
     ]
     try {
       await deadline.within(first, '')
     } catch {
-      const what = this.#turns.behind || 'an earlier write of this program'
+      const what = this.#lockClient.behind || 'an earlier write of this program'
       throw deadline.error(`the write has waited for ${what}, and was not applied`)
     } finally {
       for (const cancel of timers) cancel?.()

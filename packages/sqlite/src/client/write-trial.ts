@@ -8,7 +8,7 @@ import type { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { Place, Ticket, TrialAnswer, TrialRequest } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
-import { renewEveryMs } from '../engine/turns.ts'
+import { renewEveryMs } from '../engine/write-lock-queue.ts'
 import type { WriteCommand } from './estimator.ts'
 import {
   ask,
@@ -21,8 +21,8 @@ import {
   reach,
   runTrial,
 } from './route.ts'
-import { leaveTurn } from './turn.ts'
-import type { TurnTaker } from './turn-taker.ts'
+import { releaseWriteLock } from './write-lock.ts'
+import type { WriteLockClient } from './write-lock-client.ts'
 
 /** The result of a write; null if it is not applied yet, as when the log has held it back. */
 export type Applied = [unknown] | null
@@ -35,7 +35,7 @@ export class WriteTrial {
   /** Whether the trial has begun on a copy that lacked a write. */
   wasOld = false
   readonly #route: Route
-  readonly #turns: TurnTaker
+  readonly #lockClient: WriteLockClient
   readonly #isCall: boolean
   readonly #bytes: Uint8Array
   readonly #deadline: Deadline
@@ -43,17 +43,17 @@ export class WriteTrial {
 
   constructor(
     route: Route,
-    turns: TurnTaker,
+    lockClient: WriteLockClient,
     [kind]: WriteCommand,
     bytes: Uint8Array,
     deadline: Deadline,
   ) {
     this.#route = route
-    this.#turns = turns
+    this.#lockClient = lockClient
     this.#isCall = kind === 'call'
     this.#bytes = bytes
     this.#deadline = deadline
-    this.#ticket = turns.newTicket()
+    this.#ticket = lockClient.newTicket()
   }
 
   /** Resolves when the trial has passed. */
@@ -66,7 +66,7 @@ export class WriteTrial {
       if (own) await catchUp(this.#route, this.#deadline.settings)
       return await this.#runOnLatest()
     } catch (error) {
-      if (this.#deadline.signal?.aborted) leaveTurn(this.#route, this.#ticket)
+      if (this.#deadline.signal?.aborted) releaseWriteLock(this.#route, this.#ticket)
       throw error
     }
   }
@@ -103,7 +103,7 @@ export class WriteTrial {
     if (index > triedAt) {
       this.wasOld = true
       // With the same ticket, the next request would get the answer of the running trial.
-      this.#ticket = this.#turns.newTicket()
+      this.#ticket = this.#lockClient.newTicket()
     }
     await reach(this.#route, index, this.#deadline)
     return this.#runOnLatest()

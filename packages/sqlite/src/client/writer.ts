@@ -1,7 +1,7 @@
 /**
  * Sends the plain writes of one client. A write that may take long runs in a trial first, so that
  * it can fail by a time limit before it enters the log. A write that meets an open transaction
- * waits for a turn, also before the log.
+ * waits for the write lock, also before the log.
  */
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
@@ -14,7 +14,7 @@ import { schemaAfter } from './definitions.ts'
 import { type Estimate, Estimator, memoryMs, type WriteCommand } from './estimator.ts'
 import { isUnknownToServer, type Route, startDeadline } from './route.ts'
 import { checkSchema, currentSchema, needsCheck } from './schema-check.ts'
-import type { TurnTaker, WaitingWrite } from './turn-taker.ts'
+import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 import { WriteOrder } from './write-order.ts'
 import { type Applied, WriteTrial } from './write-trial.ts'
 
@@ -31,21 +31,24 @@ interface Write extends WaitingWrite {
 
 export class Writer {
   readonly #route: Route
-  readonly #turns: TurnTaker
+  readonly #lockClient: WriteLockClient
   readonly #estimator: Estimator
   readonly #order: WriteOrder
   #count = 0
-  /** Until all members have trials and turns, writes are sent as earlier releases sent them. */
+  /**
+   * Until all members have trials and the write lock, writes are sent as earlier releases sent
+   * them.
+   */
   #inactiveUntil = -Infinity
   /** Beside other writes, the member's copy is usually old, so no write is sent early. */
   #oldUntil = -Infinity
   #lastSent: Promise<unknown> | null = null
 
-  constructor(route: Route, turns: TurnTaker) {
+  constructor(route: Route, lockClient: WriteLockClient) {
     this.#route = route
-    this.#turns = turns
+    this.#lockClient = lockClient
     this.#estimator = new Estimator(route)
-    this.#order = new WriteOrder(turns)
+    this.#order = new WriteOrder(lockClient)
   }
 
   /** `bytes` is the encoded command. */
@@ -116,15 +119,15 @@ export class Writer {
    */
   async #try(write: Write, settings: OperationSettings): Promise<Applied> {
     const route = this.#route
-    if (this.#turns.areWritesHeld !== false) {
+    if (this.#lockClient.areWritesHeld !== false) {
       // This trial would end that of an open transaction, and could miss the tables of a migration.
       const startedAt = route.runtime.now()
-      await this.#turns.inTurn(write, async () => {})
+      await this.#lockClient.withLock(write, async () => {})
       write.patienceMs = Math.max(0, write.patienceMs - (route.runtime.now() - startedAt))
     }
     const { command, bytes } = write
     const deadline = startDeadline(route, settings)
-    const trial = new WriteTrial(route, this.#turns, command, bytes, deadline)
+    const trial = new WriteTrial(route, this.#lockClient, command, bytes, deadline)
     // The trial of a procedure may leave statements out, so the limits on their work remain.
     write.isTried = command[0] !== 'call'
     // The write may need a table that the previous one creates.
@@ -132,7 +135,7 @@ export class Writer {
     const mayBeEarly =
       command[0] !== 'migrate' &&
       bytes.length <= pieceBytes &&
-      this.#turns.areWritesHeld === false &&
+      this.#lockClient.areWritesHeld === false &&
       route.runtime.now() >= this.#oldUntil
     const sendEarly = (triedAt: number): Promise<Applied> => {
       write.deadline = startDeadline(route, settings)
@@ -147,17 +150,20 @@ export class Writer {
   }
 
   async #send(write: Write, isHeld = false): Promise<Applied> {
-    const mustWait = this.#turns.areWritesHeld ?? isHeld
+    const mustWait = this.#lockClient.areWritesHeld ?? isHeld
     const attempt = mustWait ? null : this.#propose(write, false)
-    if (attempt !== null) this.#turns.lastAttempt = attempt
+    if (attempt !== null) this.#lockClient.lastAttempt = attempt
     const result = attempt && (await attempt)
-    return result ?? this.#turns.inTurn(write, () => this.#propose(write, true))
+    return result ?? this.#lockClient.withLock(write, () => this.#propose(write, true))
   }
 
   /** Behind a long migration in the log, other writes would time out with an unknown outcome. */
   async #migrate(write: Write): Promise<Applied> {
-    const turn = await this.#turns.take(write.deadline, { claim: 'a migration', holdMs: Infinity })
-    return this.#propose(write, true).finally(() => turn.leave())
+    const lock = await this.#lockClient.take(write.deadline, {
+      claim: 'a migration',
+      holdMs: Infinity,
+    })
+    return this.#propose(write, true).finally(() => lock.leave())
   }
 
   async #propose(

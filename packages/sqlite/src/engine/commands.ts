@@ -40,7 +40,7 @@ export type Start = readonly [seed: string, dateMs: number, hasForeignKeys: bool
 
 /** The commands that exist only under the feature `revision2`. */
 export type TransactionCommand =
-  /** Makes later commands `write` wait for a turn. */
+  /** Makes later commands `write` wait for the write lock. */
   | readonly ['hold']
   /** Wraps a command `batch`, `call` or `migrate`. */
   | readonly ['write', command: Uint8Array, isTried: boolean, hasWaited: boolean]

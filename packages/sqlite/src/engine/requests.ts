@@ -1,6 +1,6 @@
 /**
- * The requests for turns and trials. They travel as queries, because they change nothing that is
- * replicated. A request can arrive twice, and any client can send any bytes.
+ * The requests for the write lock and for trials. They travel as queries, because they change
+ * nothing that is replicated. A request can arrive twice, and any client can send any bytes.
  */
 import {
   areRecorded,
@@ -74,26 +74,26 @@ export type TrialAnswer =
       corrections?: Correction[],
     ]
 
-/** The leader's index and time when it gave out a turn, and whether plain writes wait already. */
+/** The leader's index and time when it granted the lock, and whether plain writes wait already. */
 export type Grant = readonly [index: number, dateMs: number, isHeld: boolean]
 
-/** `behind` is the name of the exclusive transaction that has the turn. */
-export type TurnAnswer = Grant | 'wait' | 'notLeader' | { readonly behind: string }
+/** `behind` is the name of the exclusive transaction that has the write lock. */
+export type WriteLockAnswer = Grant | 'wait' | 'notLeader' | { readonly behind: string }
 
-/** `notHeld`: the ticket has the turn, but a write has gone ahead and cleared the flag. */
+/** `notHeld`: the ticket has the write lock, but a write has gone ahead and cleared the flag. */
 export type KeepAnswer = 'notLeader' | 'notHeld' | null
 
-interface TurnFields {
+interface WriteLockFields {
   readonly ticket: Ticket
   /**
-   * The name of an exclusive transaction, or '' for any other turn. In `keep` and `leave`, this
-   * field also states that the ticket has had the turn. Earlier releases lack the field.
+   * The name of an exclusive transaction, or '' for any other holder. In `keep` and `leave`, this
+   * field also states that the ticket has had the write lock. Earlier releases lack the field.
    */
   readonly claim?: string | undefined
 }
 
-/** Asks for a turn. Plain writes go ahead of transactions. */
-export interface TakeRequest extends TurnFields {
+/** Asks for the write lock. Plain writes go ahead of transactions. */
+export interface TakeRequest extends WriteLockFields {
   readonly kind: 'take'
   readonly isWrite: boolean
 }
@@ -111,10 +111,10 @@ export type Request =
   | PieceRequest
   | TrialRequest
   | TakeRequest
-  /** Renews the lease of a turn. */
-  | ({ readonly kind: 'keep' } & TurnFields)
-  /** Gives up a turn or the wait for it, and ends the trial. */
-  | ({ readonly kind: 'leave' } & TurnFields)
+  /** Renews the lease of the write lock. */
+  | ({ readonly kind: 'keep' } & WriteLockFields)
+  /** Releases the write lock or stops waiting for it, and ends the trial. */
+  | ({ readonly kind: 'leave' } & WriteLockFields)
   /** Ends only the trial. */
   | { readonly kind: 'end'; readonly ticket: Ticket }
   /**

@@ -77,7 +77,7 @@ export function decodeWrapped(bytes: Uint8Array): Command {
   return command
 }
 
-/** Whether a transaction has begun since the last plain write that waited for its turn. */
+/** Whether a transaction has begun since the last plain write that waited for the write lock. */
 export function isHeld(connection: Connection): boolean {
   return connection.own('SELECT 1 FROM _kontiki_start WHERE id = 1').get() !== undefined
 }

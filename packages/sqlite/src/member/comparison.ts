@@ -71,7 +71,7 @@ export function keepComparing(
     // After a repair, the new file has its own timers.
     if (file.isClosed) return stop()
     // The entry would make a migration begin its trial again.
-    if (server.status().role !== 'leader' || file.requests.hasExclusiveTurn) return
+    if (server.status().role !== 'leader' || file.requests.hasExclusiveLock) return
     position = (await comparePart(calls, position, '').catch(() => position)) ?? ['']
   })
   server.on('closed', stop)

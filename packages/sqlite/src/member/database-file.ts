@@ -85,7 +85,7 @@ export class DatabaseFile implements DiskState {
   isReplaceable: () => boolean = () => false
   /** Passes on a copy for another member. Throws if a third member has other rows. */
   confirmed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
-  /** Answers the requests for turns and trials. */
+  /** Answers the requests for the write lock and for trials. */
   readonly requests: RequestServer
   readonly runtime: Runtime
   readonly #startHelper: (path: string) => Helper

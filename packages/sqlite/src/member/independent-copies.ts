@@ -71,7 +71,7 @@ export class IndependentCopies {
   async *#run(run: string, from: Position): Steps<boolean> {
     for (let at: Position | null = from; at !== null; yield) {
       // The entry would make a migration begin its trial again.
-      yield* this.#wait(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveTurn)
+      yield* this.#wait(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveLock)
       if (!this.#mayHaveIndependentCopy()) return false
       const part: Promise<Position | null | false> = this.#propose(at, run)
       if (!(yield* this.#waitFor(part))) return false

@@ -1,4 +1,4 @@
-/** Answers the requests for turns and trials on one server. */
+/** Answers the requests for the write lock and for trials on one server. */
 import type { ServerStatus } from 'kontiki'
 import { decodeEarly } from '../engine/early-write.ts'
 import { SqlError } from '../engine/errors.ts'
@@ -9,11 +9,11 @@ import {
   type Request,
   type TakeRequest,
   type Ticket,
-  type TurnAnswer,
+  type WriteLockAnswer,
 } from '../engine/requests.ts'
 import { answerOrThrow } from '../engine/trial.ts'
-import { askEveryMs, Turns } from '../engine/turns.ts'
 import { encode, encodeError } from '../engine/values.ts'
+import { askEveryMs, WriteLockQueue } from '../engine/write-lock-queue.ts'
 import { CallTrials } from './call-trials.ts'
 import { RequestPieces } from './request-pieces.ts'
 import { type TrialHost, Trials } from './trials.ts'
@@ -33,7 +33,7 @@ export class RequestServer {
   readonly #host: RequestHost
   readonly #calls: CallTrials
   readonly #pieces = new RequestPieces()
-  readonly #turns = new Turns()
+  readonly #lockQueue = new WriteLockQueue()
   /** Ends the wait of a ticket's request `take`. */
   readonly #waiting = new Map<Ticket, () => void>()
   /** The result of `isHeld` after the command with this index. */
@@ -62,8 +62,8 @@ export class RequestServer {
       case 'keep':
         return this.#keep(request.ticket, request.claim)
       case 'leave':
-        if (request.claim !== undefined) this.#turns.endReservation(this.#now())
-        this.#turns.leave(request.ticket, this.#now())
+        if (request.claim !== undefined) this.#lockQueue.endReservation(this.#now())
+        this.#lockQueue.leave(request.ticket, this.#now())
         this.#wakeHolder()
         this.trials.end(request.ticket)
         return null
@@ -110,13 +110,13 @@ export class RequestServer {
     return this.#held.isHeld
   }
 
-  get hasExclusiveTurn(): boolean {
-    return this.#turns.isExclusive(this.#now())
+  get hasExclusiveLock(): boolean {
+    return this.#lockQueue.isExclusive(this.#now())
   }
 
   /** Must be called when the role of this server changes, unless it is the only voter. */
   changeRole(): void {
-    this.#turns.reserve(this.#now())
+    this.#lockQueue.reserve(this.#now())
     for (const wake of this.#waiting.values()) wake()
   }
 
@@ -126,7 +126,7 @@ export class RequestServer {
     return this.trials.reset()
   }
 
-  /** Followers answer queries too, but only the leader may give out turns. */
+  /** Followers answer queries too, but only the leader may grant the write lock. */
   #isLeader(): boolean {
     this.isKnownToLead ||= this.status().role === 'leader'
     return this.isKnownToLead
@@ -136,28 +136,28 @@ export class RequestServer {
     return this.#host.runtime.now()
   }
 
-  async #take({ ticket, isWrite, claim }: TakeRequest): Promise<TurnAnswer> {
+  async #take({ ticket, isWrite, claim }: TakeRequest): Promise<WriteLockAnswer> {
     if (!this.#isLeader()) return 'notLeader'
-    const turns = this.#turns
+    const lockQueue = this.#lockQueue
     // No transaction begins without the flag, so an earlier leader has left none open.
-    if (!this.isHeld()) turns.endReservation(this.#now())
-    const isNew = !turns.isWaiting(ticket)
-    if (!turns.take(ticket, isWrite, this.#now())) {
+    if (!this.isHeld()) lockQueue.endReservation(this.#now())
+    const isNew = !lockQueue.isWaiting(ticket)
+    if (!lockQueue.take(ticket, isWrite, this.#now())) {
       this.#wakeHolder()
       // A write with a short timeout must learn at once whether it may go ahead.
-      if (!isNew || (!isWrite && turns.claim === '')) await this.#wait(ticket)
-      const isNamed = turns.claim !== '' && claim !== undefined
-      if (turns.holder !== ticket) return isNamed ? { behind: turns.claim } : 'wait'
+      if (!isNew || (!isWrite && lockQueue.claim === '')) await this.#wait(ticket)
+      const isNamed = lockQueue.claim !== '' && claim !== undefined
+      if (lockQueue.holder !== ticket) return isNamed ? { behind: lockQueue.claim } : 'wait'
     }
-    turns.claim = claim ?? ''
+    lockQueue.claim = claim ?? ''
     return [this.#host.index(), this.#host.runtime.wallClock(), this.isHeld()]
   }
 
   #keep(ticket: Ticket, claim: string | undefined): KeepAnswer {
     if (!this.#isLeader()) return 'notLeader'
-    if (claim !== undefined) this.#turns.reclaim(ticket, claim, this.#now())
-    this.#turns.keep(ticket, this.#now())
-    return this.#turns.holder === ticket && !this.isHeld() ? 'notHeld' : null
+    if (claim !== undefined) this.#lockQueue.reclaim(ticket, claim, this.#now())
+    this.#lockQueue.keep(ticket, this.#now())
+    return this.#lockQueue.holder === ticket && !this.isHeld() ? 'notHeld' : null
   }
 
   #wait(ticket: Ticket): Promise<void> {
@@ -174,7 +174,7 @@ export class RequestServer {
   }
 
   #wakeHolder(): void {
-    const { holder } = this.#turns
+    const { holder } = this.#lockQueue
     if (holder !== null) this.#waiting.get(holder)?.()
   }
 }

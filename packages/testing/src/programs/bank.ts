@@ -151,7 +151,7 @@ export class Bank implements Workload {
     }
   }
 
-  /** Computes the balances in the program. Some transactions are slow, and lose their turn. */
+  /** Computes the balances in the program. Some transactions are slow, and lose the write lock. */
   async #inTransaction(db: Database, transfer: Transfer, work: (ms: number) => Promise<void>) {
     const { random, marks } = this.#stage
     const [, source, target, amount] = transfer

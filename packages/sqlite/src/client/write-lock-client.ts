@@ -1,13 +1,14 @@
 /**
- * The client's side of the queue of turns. A transaction waits for its turn at the leader, and sets
- * the flag that holds plain writes back. While that flag is set, plain writes wait for a turn too.
+ * The client's side of the write lock. A transaction waits for the lock at the leader, and sets
+ * the flag that holds plain writes back. While that flag is set, plain writes wait for the write
+ * lock too.
  */
 import { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
-import type { Grant, TakeRequest, Ticket, TurnAnswer } from '../engine/requests.ts'
-import { leaseMs } from '../engine/turns.ts'
+import type { Grant, TakeRequest, Ticket, WriteLockAnswer } from '../engine/requests.ts'
+import { leaseMs } from '../engine/write-lock-queue.ts'
 import { ask, isUnknownToServer, type OwnRequests, type Route, reach } from './route.ts'
-import { holdWrites, leaveTurn, Turn, type TurnSettings } from './turn.ts'
+import { holdWrites, releaseWriteLock, WriteLock, type WriteLockSettings } from './write-lock.ts'
 
 /** The activation follows the last upgrade in seconds. A longer wait could block a deploy. */
 const activationAttempts = 12
@@ -21,8 +22,11 @@ export interface WaitingWrite {
   patienceMs: number
 }
 
-export class TurnTaker {
-  /** The last write that was sent without a turn. If the log holds it back, it must stay ahead. */
+export class WriteLockClient {
+  /**
+   * The last write that was sent without the write lock. If the log holds it back, it must stay
+   * ahead.
+   */
   lastAttempt: Promise<unknown> | null = null
   readonly #route: Route
   readonly #name: string
@@ -64,7 +68,7 @@ export class TurnTaker {
   }
 
   /** Like `take`, and waits a moment for the activation of transactions. */
-  async beginTransaction(deadline: Deadline, settings: TurnSettings): Promise<Turn> {
+  async beginTransaction(deadline: Deadline, settings: WriteLockSettings): Promise<WriteLock> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.take(deadline, settings)
@@ -79,8 +83,10 @@ export class TurnTaker {
     }
   }
 
-  /** Resolves when a transaction has its turn, and a member's own copy has all earlier writes. */
-  async take(deadline: Deadline, settings: TurnSettings): Promise<Turn> {
+  /**
+   * Resolves when a transaction has the write lock, and a member's own copy has all earlier writes.
+   */
+  async take(deadline: Deadline, settings: WriteLockSettings): Promise<WriteLock> {
     const route = this.#route
     const ticket = this.newTicket()
     const request = { kind: 'take', ticket, isWrite: false, claim: settings.claim } as const
@@ -96,29 +102,29 @@ export class TurnTaker {
     }
     const [index, dateMs] = await queue(route, request, deadline, onWait, this.#holding).catch(
       (error) => {
-        leaveTurn(route, ticket)
+        releaseWriteLock(route, ticket)
         if (behind === null || error.code !== 'TIMEOUT') throw error
-        const problem = `the transaction did not get its turn in time, and has waited for ${behind}`
+        const problem = `the transaction got no write lock in time, and has waited for ${behind}`
         throw deadline.error(`${problem}: keep transactions short, or raise timeoutMs`)
       },
     )
-    const turn = new Turn(route, ticket, dateMs, settings, (time) =>
+    const lock = new WriteLock(route, ticket, dateMs, settings, (time) =>
       queue(route, request, time, onWait),
     )
     try {
       await reach(route, index, deadline)
-      return turn
+      return lock
     } catch (error) {
-      turn.leave()
+      lock.leave()
       throw error
     }
   }
 
   /**
-   * Runs a step of a plain write in a turn. After `patienceMs`, the write goes ahead of any
-   * transaction that is not exclusive.
+   * Runs a step of a plain write under the write lock. After `patienceMs`, the write goes ahead of
+   * any transaction that is not exclusive.
    */
-  inTurn<Result>(write: WaitingWrite, run: () => Promise<Result>): Promise<Result> {
+  withLock<Result>(write: WaitingWrite, run: () => Promise<Result>): Promise<Result> {
     if (!this.#writes?.isWaiting) {
       this.#writes = new WaitingWrites(this.#route, this.newTicket(), this.lastAttempt)
     }
@@ -144,7 +150,7 @@ class WaitingWrites {
     const untilStopped = Deadline.start({ signal: this.#stop.signal }, route.runtime)
     const wait = () =>
       queue(route, { kind: 'take', ticket, isWrite: true, claim: '' }, untilStopped, (name) => {
-        // A new leader lacks the name until the transaction has renewed its turn.
+        // A new leader lacks the name until the transaction has renewed the write lock.
         this.#behind = name || (this.#behind ?? '')
         this.#goAheadIfOverdue()
       })
@@ -188,7 +194,7 @@ class WaitingWrites {
       this.#writes.delete(number)
       if (this.#writes.size === 0) {
         this.#endWait()
-        leaveTurn(this.#route, this.#ticket)
+        releaseWriteLock(this.#route, this.#ticket)
       }
     }
   }
@@ -207,10 +213,12 @@ class WaitingWrites {
   }
 }
 
-/** Returns whether a turn that was given out at this index is covered by the flag. */
+/** Returns whether a write lock that was granted at this index is covered by the flag. */
 type EarlyHold = (grantIndex: number) => boolean
 
-/** Sets the flag while the request for the turn is on its way, which saves two round trips. */
+/**
+ * Sets the flag while the request for the write lock is on its way, which saves two round trips.
+ */
 async function holdEarly(
   route: Route,
   own: OwnRequests,
@@ -218,7 +226,7 @@ async function holdEarly(
 ): Promise<EarlyHold | null> {
   try {
     const { term } = own.status()
-    // Nothing renews the lease of a turn during this wait.
+    // Nothing renews the lease of the write lock during this wait.
     const lateAt = route.runtime.now() + leaseMs / 2
     // The flag must not overtake a small write that the program has just called.
     await new Promise<void>((resolve) => route.runtime.soon(resolve))
@@ -227,12 +235,12 @@ async function holdEarly(
     return (grantIndex) =>
       grantIndex < index && own.status().term === term && route.runtime.now() < lateAt
   } catch {
-    // The client sets the flag again when it has the turn, and reports a failure then.
+    // The client sets the flag again when it has the write lock, and reports a failure then.
     return null
   }
 }
 
-/** Asks until the ticket has the turn. `onWait` receives the claim of the turn that is ahead. */
+/** Asks until the ticket has the write lock. `onWait` receives the claim of the lock's holder. */
 async function queue(
   route: Route,
   request: TakeRequest,
@@ -241,7 +249,7 @@ async function queue(
   holding: Promise<EarlyHold | null> | null = null,
 ): Promise<Grant> {
   do {
-    const answer = (await ask(route, request, deadline.settings)) as TurnAnswer
+    const answer = (await ask(route, request, deadline.settings)) as WriteLockAnswer
     if (answer === 'wait') onWait('')
     else if (answer === 'notLeader') await holdWrites(route, deadline.settings)
     else if ('behind' in answer) onWait(answer.behind)
@@ -250,7 +258,8 @@ async function queue(
       if (isHeld || request.isWrite) return answer
       const covers = holding && (await deadline.within(holding, 'the transaction could not begin'))
       if (covers?.(index)) return answer
-      // The client asks again afterwards, because a new leader honours only turns with the flag.
+      // The client asks again afterwards, because a new leader honours the lock only if the flag is
+      // set.
       await holdWrites(route, deadline.settings)
     }
   } while (!deadline.isOver)

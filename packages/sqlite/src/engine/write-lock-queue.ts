@@ -1,25 +1,29 @@
 /**
- * The queue in which transactions take turns. Only the leader keeps it, and only in memory. Turns
- * prevent conflicts; safety does not depend on them, because each commit checks its own results.
+ * The queue for the write lock of transactions. Only the leader keeps it, and only in memory. The
+ * lock prevents conflicts; safety does not depend on it, because each commit checks its own
+ * results.
  */
 import type { Ticket } from './requests.ts'
 
-/** A turn or a place in the queue is lost if its client is silent for this long. */
+/** The write lock or a place in the queue is lost if its client is silent for this long. */
 export const leaseMs = 2000
 
 /** A waiting client asks again after this time, before its own client would repeat the request. */
 export const askEveryMs = 400
 
-/** The client that has the turn renews its lease at this interval. */
+/** The client that has the write lock renews its lease at this interval. */
 export const renewEveryMs = 250
 
-/** A new leader waits this long for the client that has received the turn from its predecessor. */
+/**
+ * A new leader waits this long for the client that has received the write lock from its
+ * predecessor.
+ */
 export const inheritMs: number = 2 * askEveryMs
 
 const unknownHolder: Ticket = 'unknown/'
 
-export class Turns {
-  /** The name of the exclusive transaction that has the turn; otherwise ''. */
+export class WriteLockQueue {
+  /** The name of the exclusive transaction that has the write lock; otherwise ''. */
   claim = ''
   #holder: Ticket | null = null
   #expiresAt = 0
@@ -34,7 +38,9 @@ export class Turns {
     return this.#holder
   }
 
-  /** Adds a ticket to the queue, or renews its place. Returns true if the ticket has the turn. */
+  /**
+   * Adds a ticket to the queue, or renews its place. Returns true if the ticket has the write lock.
+   */
   take(ticket: Ticket, isWrite: boolean, atMs: number): boolean {
     this.keep(ticket, atMs)
     if (this.#holder === ticket) return true
@@ -45,7 +51,7 @@ export class Turns {
     return this.#holder === ticket
   }
 
-  /** Whether an exclusive transaction has the turn, and its lease has not ended. */
+  /** Whether an exclusive transaction has the write lock, and its lease has not ended. */
   isExclusive(atMs: number): boolean {
     this.#advance(atMs)
     return this.claim !== '' && this.#nowMs < this.#expiresAt
@@ -60,7 +66,7 @@ export class Turns {
     if (this.#holder === ticket) this.#expiresAt = this.#nowMs + leaseMs
   }
 
-  /** Keeps the turn free for a client that may have received it from an earlier leader. */
+  /** Keeps the write lock free for a client that may have received it from an earlier leader. */
   reserve(atMs: number): void {
     this.#writes.clear()
     this.#transactions.clear()
@@ -72,7 +78,10 @@ export class Turns {
     this.leave(unknownHolder, atMs)
   }
 
-  /** Returns the turn to a ticket that has had it, unless another ticket has received it since. */
+  /**
+   * Returns the write lock to a ticket that has had it, unless another ticket has received it
+   * since.
+   */
   reclaim(ticket: Ticket, claim: string, atMs: number): void {
     this.#advance(atMs)
     if (this.#holder === null || this.#holder === unknownHolder) this.#give(ticket, leaseMs)

@@ -1,42 +1,42 @@
-/** A turn that a transaction or a migration has received, and the renewal of its lease. */
+/** The write lock that a transaction or a migration has received, and the renewal of its lease. */
 
 import { KontikiError, type OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
 import type { KeepAnswer, Ticket } from '../engine/requests.ts'
 import { repeat } from '../engine/runtime.ts'
-import { leaseMs, renewEveryMs } from '../engine/turns.ts'
 import { decodeResponse, encode } from '../engine/values.ts'
+import { leaseMs, renewEveryMs } from '../engine/write-lock-queue.ts'
 import { ask, type Route, startDeadline } from './route.ts'
 
-export interface TurnSettings {
+export interface WriteLockSettings {
   /** The name of an exclusive transaction; otherwise ''. */
   readonly claim: string
-  /** The turn ends when its transaction has been idle for this long. */
+  /** The lock is released when its transaction has been idle for this long. */
   readonly holdMs: number
 }
 
-export class Turn {
+export class WriteLock {
   readonly ticket: Ticket
-  /** The leader's time when it gave out the turn. */
+  /** The leader's time when it granted the lock. */
   readonly dateMs: number
   /** Returns for how long the transaction has had no call in progress. */
   idleMs: () => number = () => 0
-  /** Whether the turn was given up because the transaction was idle. */
+  /** Whether the lock was released because the transaction was idle. */
   hasLapsed = false
   readonly #route: Route
-  readonly #settings: TurnSettings
+  readonly #settings: WriteLockSettings
   readonly #queue: (deadline: Deadline) => Promise<unknown>
   #stopRenewing = (): void => {}
-  /** Undefined after the end of the turn. */
+  /** Undefined after the release of the lock. */
   #claim: string | undefined
   #renewal: Promise<void> | null = null
 
-  /** `queue` waits until the ticket has the turn again. */
+  /** `queue` waits until the ticket has the write lock again. */
   constructor(
     route: Route,
     ticket: Ticket,
     dateMs: number,
-    settings: TurnSettings,
+    settings: WriteLockSettings,
     queue: (deadline: Deadline) => Promise<unknown>,
   ) {
     this.ticket = ticket
@@ -48,7 +48,7 @@ export class Turn {
   }
 
   /**
-   * Takes a lapsed turn again, because without it each other write makes all statements run again.
+   * Takes a lapsed lock again, because without it each other write makes all statements run again.
    * The holder may wait for this transaction, so the wait is short. Later renewals keep trying.
    */
   async regain({ leftMs, signal }: Deadline): Promise<void> {
@@ -59,14 +59,14 @@ export class Turn {
     else this.leave()
   }
 
-  /** Gives up the turn and ends the trial. */
+  /** Releases the lock and ends the trial. */
   leave(): void {
     const claim = this.#claim
     this.#claim = undefined
     this.hasLapsed = false
     this.#stopRenewing()
-    const leave = (): void => leaveTurn(this.#route, this.ticket, claim)
-    // A renewal that arrived later would take the turn again.
+    const leave = (): void => releaseWriteLock(this.#route, this.ticket, claim)
+    // A renewal that arrived later would take the write lock again.
     if (this.#renewal === null) leave()
     else void this.#renewal.then(leave)
   }
@@ -105,12 +105,20 @@ export async function holdWrites(route: Route, limits: OperationSettings): Promi
   } catch (error) {
     // The outcome that matters to the caller is that of its SQL, which has not been sent.
     if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error
-    throw new KontikiError(error.code, 'notApplied', 'the wait for a turn has failed', error)
+    throw new KontikiError(
+      error.code,
+      'notApplied',
+      'the wait for the write lock has failed',
+      error,
+    )
   }
 }
 
-/** Gives up a turn, or the wait for it, and its trial. If the request is lost, the lease ends. */
-export function leaveTurn(route: Route, ticket: Ticket, claim?: string): void {
+/**
+ * Releases the write lock or stops waiting for it, and ends the trial. If the request is lost, the
+ * lease ends.
+ */
+export function releaseWriteLock(route: Route, ticket: Ticket, claim?: string): void {
   route.copy?.requests?.answer({ kind: 'end', ticket }).catch(() => {})
   ask(route, { kind: 'leave', ticket, claim }).catch(() => {})
 }
