@@ -14,7 +14,7 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { lockedBy, lockedByOtherUser, lockedElsewhere, lockedHere } from './directory-errors.ts'
 import { endings, LockRecord, type LockTimes, lockTimes, mountOfHolder } from './lock-record.ts'
-import { type Accept, listenAbstractly, listenIn, probe } from './lock-socket.ts'
+import { type Accept, listenIn, listenOnAbstractSocket, probe } from './lock-socket.ts'
 import { inOwnNetwork, type Mount, mayHaveFullBacklog, mountOf, sharesSockets } from './system.ts'
 import { fenceRevoked, observeHolder, removeLock, revoke, type Waiting } from './takeover.ts'
 
@@ -182,7 +182,7 @@ export class DirectoryLock {
       this.#answer(socket.on('close', () => this.#connections.delete(socket)))
     }
     const server = await (kind === 'abstract'
-      ? listenAbstractly(this.#directory)
+      ? listenOnAbstractSocket(this.#directory)
       : listenIn(this.#directory, name, isShared ? accept : undefined))
     try {
       const isAbstract = String(server.address()).startsWith('\0')

@@ -56,7 +56,7 @@ export async function listenIn(
     server = await listen(directory.address(`${name}.new`), answer)
   } catch (error) {
     if (!hasCode(error, ...noSocketsHere)) throw error
-    if (process.platform === 'linux') return listenAbstractly(path)
+    if (process.platform === 'linux') return listenOnAbstractSocket(path)
     throw directoryProblem(path, new Error('its file system cannot hold the socket of the lock'))
   } finally {
     directory.close()
@@ -88,7 +88,7 @@ async function listenOnPipe(path: string, name: string, accept: Accept): Promise
 }
 
 /** Listens on a socket of Linux that is named after the inode, within one network namespace. */
-export async function listenAbstractly(path: string): Promise<net.Server> {
+export async function listenOnAbstractSocket(path: string): Promise<net.Server> {
   const { dev, ino } = fs.statSync(path, { bigint: true })
   const address = `\0kontiki:${dev}:${ino}`
   try {

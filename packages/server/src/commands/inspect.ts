@@ -25,7 +25,7 @@ import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'
 import { unwritable } from '../cli/signals.ts'
-import { checkFiles, doubtsAbout, weights } from './recovery-files.ts'
+import { checkFiles, problemsOfFiles, weights } from './recovery-files.ts'
 
 interface InspectFlags {
   readonly entries?: true
@@ -68,15 +68,15 @@ export function inspectCommand(): Command {
       else printLines(summaryLines(dir, inspection))
       const problems = problemsOf(inspection)
       for (const problem of problems) complain('kontiki inspect', problem)
-      const doubts =
+      const fileProblems =
         given.live || given.entries
           ? []
-          : doubtsAbout(
+          : problemsOfFiles(
               checkFiles(new ReadOnlyDisk(dir), inspection, isBeingRebuilt(inspection)),
               [],
             )
-      for (const { line } of doubts) complain('kontiki inspect', line)
-      const isDamaged = doubts.some(({ weight }) => weight >= weights.damaged)
+      for (const { line } of fileProblems) complain('kontiki inspect', line)
+      const isDamaged = fileProblems.some(({ weight }) => weight >= weights.damaged)
       process.exitCode = problems.length > 0 || isDamaged ? 1 : 0
     })
 }

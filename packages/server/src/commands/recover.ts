@@ -112,7 +112,7 @@ function planLines(plan: RecoveryPlan): string[] {
     ),
     '',
     `the voters were ${votersIn(configuration)}${gone}`,
-    ...(plan.doubts ?? []),
+    ...(plan.fileProblems ?? []),
     ...(plan.replaysFiles === true ? ['the new server will build its files from the log'] : []),
     ...(merged === undefined ? [] : sourceLines(plan, merged)),
     lossLine(plan, end),

@@ -99,20 +99,20 @@ function markIn(head: readonly Uint8Array[]): Mark | null {
   }
 }
 
-/** Each kind of doubt outweighs any usual number of the next kind. */
+/** Each kind of problem outweighs any usual number of the next kind. */
 export const weights = { unusable: 1e6, damaged: 1e4, different: 100, unchecked: 1 } as const
 
-interface Doubt {
+interface FileProblem {
   readonly line: string
   readonly weight: number
 }
 
-function doubt(kind: keyof typeof weights, problem: string): Doubt {
+function fileProblem(kind: keyof typeof weights, problem: string): FileProblem {
   return { line: `${kind.toUpperCase()}: ${problem}`, weight: weights[kind] }
 }
 
 /** Returns the reasons not to take the files of a directory. */
-export function doubtsAbout(files: StoredFiles, all: readonly StoredFiles[]): Doubt[] {
+export function problemsOfFiles(files: StoredFiles, all: readonly StoredFiles[]): FileProblem[] {
   const { path, machines, needed } = files
   // A recovery can take the later entries from any directory.
   const logs = [files, ...all].map(({ intactLog }) => intactLog)
@@ -120,21 +120,21 @@ export function doubtsAbout(files: StoredFiles, all: readonly StoredFiles[]): Do
     const own = machines.get(name)
     const folder = join(path, machinesFolder, name)
     if (own === null) return []
-    if (own === undefined) return doubt('unusable', `the files in ${folder} are missing`)
-    if (own.kind !== 'intact') return doubt(own.kind, own.problem)
+    if (own === undefined) return fileProblem('unusable', `the files in ${folder} are missing`)
+    if (own.kind !== 'intact') return fileProblem(own.kind, own.problem)
     const mark = needed.get(name)
     if (own.index < (mark?.index ?? 0)) {
-      return doubt('unusable', `the database in ${folder} lacks entry ${mark?.index}`)
+      return fileProblem('unusable', `the database in ${folder} lacks entry ${mark?.index}`)
     }
     const mismatches = logs.map((log) => (log === undefined ? null : mismatchOf(own, mark, log)))
     if (!mismatches.includes(null)) {
-      return doubt('unusable', `the database in ${folder} ${mismatches[0]}`)
+      return fileProblem('unusable', `the database in ${folder} ${mismatches[0]}`)
     }
     return all.flatMap((other) => {
       const check = other.machines.get(name)
       if (check?.kind !== 'intact' || check.index !== own.index || check.sum === own.sum) return []
       const pair = [path, other.path].sort().join(' and ')
-      return doubt('different', `${pair} have different rows in the database ${name}`)
+      return fileProblem('different', `${pair} have different rows in the database ${name}`)
     })
   })
 }
@@ -156,6 +156,6 @@ function mismatchOf(
   return `is that of another cluster: entry ${index} differs in the log`
 }
 
-export function weightOfDoubts(one: StoredFiles, all: readonly StoredFiles[]): number {
-  return doubtsAbout(one, all).reduce((sum, { weight }) => sum + weight, 0)
+export function weightOfProblems(one: StoredFiles, all: readonly StoredFiles[]): number {
+  return problemsOfFiles(one, all).reduce((sum, { weight }) => sum + weight, 0)
 }

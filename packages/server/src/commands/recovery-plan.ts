@@ -22,7 +22,7 @@ import {
 } from 'kontiki/internal/storage'
 import { isBeingRebuilt, problemsOf } from './inspect.ts'
 import { describeRange, type MergedLog, mergeLogs } from './merged-log.ts'
-import { doubtsAbout, type StoredFiles, weightOfDoubts, weights } from './recovery-files.ts'
+import { problemsOfFiles, type StoredFiles, weightOfProblems, weights } from './recovery-files.ts'
 
 /** A remaining data directory. */
 export interface Survivor {
@@ -51,7 +51,7 @@ export interface RecoveryPlan {
   /** How the log of `best` was put together, if directories are damaged. */
   readonly merged?: MergedLog
   /** What speaks against the files of on-disk state machines, in any directory. */
-  readonly doubts?: readonly string[]
+  readonly fileProblems?: readonly string[]
   /** Whether the files of `best` are left out, because they are in doubt and not needed. */
   readonly replaysFiles?: boolean
   readonly survivors: readonly Survivor[]
@@ -79,11 +79,11 @@ class NoRecoveryNeeded extends RecoveryError {}
 
 /** Plans the recovery from directories that may be damaged. Throws as {@link planRecovery} does. */
 export function planFromDirectories(directories: readonly Directory[]): RecoveryPlan {
-  const byPath = new Map(directories.map((one) => [one.path, weightOfDoubts(one, directories)]))
+  const byPath = new Map(directories.map((one) => [one.path, weightOfProblems(one, directories)]))
   const weightOf: WeightOf = ({ path }) => byPath.get(path) ?? 0
   const weightMin = Math.min(...byPath.values())
-  const doubts = directories.flatMap((one) => doubtsAbout(one, directories))
-  const refusalFor = (all: typeof doubts): RecoveryError =>
+  const fileProblems = directories.flatMap((one) => problemsOfFiles(one, directories))
+  const refusalFor = (all: typeof fileProblems): RecoveryError =>
     new RecoveryError(`${linesOf(all).join('; ')}; ${lastRemedy}`)
   let plan: RecoveryPlan | null = null
   try {
@@ -95,24 +95,24 @@ export function planFromDirectories(directories: readonly Directory[]): Recovery
   } catch (error) {
     // A majority of intact logs cannot repair a database that no member has.
     throw error instanceof NoRecoveryNeeded && weightMin >= weights.damaged
-      ? refusalFor(doubts)
+      ? refusalFor(fileProblems)
       : error
   }
   const { best } = plan
   const source = directories.find(({ path }) => path === best.path) as Directory
   // The files must match the log that the new directory gets.
-  const ofResult = doubtsAbout({ ...source, intactLog: best.log }, [])
-  const weight = Math.max(weightOf(best), ...ofResult.map((doubt) => doubt.weight))
+  const ofResult = problemsOfFiles({ ...source, intactLog: best.log }, [])
+  const weight = Math.max(weightOf(best), ...ofResult.map((one) => one.weight))
   const needsFiles = source.needed.size > 0
-  if (needsFiles && weight >= weights.unusable) throw refusalFor([...doubts, ...ofResult])
+  if (needsFiles && weight >= weights.unusable) throw refusalFor([...fileProblems, ...ofResult])
   const replaysFiles = !needsFiles && weight >= weights.different
-  return { ...plan, doubts: linesOf([...doubts, ...ofResult]), replaysFiles }
+  return { ...plan, fileProblems: linesOf([...fileProblems, ...ofResult]), replaysFiles }
 }
 
 const lastRemedy = 'name another directory too, or restore a backup'
 
-function linesOf(doubts: readonly { readonly line: string }[]): string[] {
-  return [...new Set(doubts.map(({ line }) => line))]
+function linesOf(fileProblems: readonly { readonly line: string }[]): string[] {
+  return [...new Set(fileProblems.map(({ line }) => line))]
 }
 
 function survivorAmong({ path, inspection }: Directory, all: readonly Directory[]): Survivor {

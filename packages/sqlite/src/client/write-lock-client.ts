@@ -59,8 +59,8 @@ export class WriteLockClient {
   }
 
   /** Lets the waiting writes go ahead of any transaction that is not exclusive. */
-  endPatience(): void {
-    this.#writes?.endPatience()
+  letWritesGoAhead(): void {
+    this.#writes?.letWritesGoAhead()
   }
 
   newTicket(): Ticket {
@@ -166,7 +166,7 @@ class WaitingWrites {
     return this.#behind
   }
 
-  endPatience(): void {
+  letWritesGoAhead(): void {
     this.#isOverdue = true
     this.#goAheadIfOverdue()
   }
@@ -179,7 +179,7 @@ class WaitingWrites {
     const waited = new Promise<unknown>((resolve) => {
       endWait = resolve
     })
-    const overdue = (): void => this.endPatience()
+    const overdue = (): void => this.letWritesGoAhead()
     const cancel = patienceMs < Infinity ? this.#route.runtime.after(patienceMs, overdue) : null
     this.#writes.set(number, endWait)
     try {

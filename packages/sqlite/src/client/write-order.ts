@@ -56,7 +56,7 @@ export class WriteOrder {
       // While the earlier write waits for a transaction, overtaking it would gain nothing.
       after(orderMsMax, () => this.#lockClient.hasWaitingWrites || overtake()),
       after(patienceMs, () => {
-        this.#lockClient.endPatience()
+        this.#lockClient.letWritesGoAhead()
         overtake()
       }),
     ]
