@@ -33,12 +33,12 @@ export type MachineClusterSettings<Commands, Queries> = Omit<
   UncheckedClusterSettings<unknown, unknown, unknown, unknown>,
   'stateMachine' | 'codecs'
 > & {
-  /** The machine that the client calls. */
+  /** The state machine that the client calls. */
   readonly machine: Machine<Commands, Queries>
   /**
-   * Returns the machine of a server that starts, to test servers with different programs. Default:
-   * `machine` on all servers. With this setting, every other server restarts from a snapshot of its
-   * former program, and the rest replay their whole logs.
+   * Returns the state machine of a server that starts, to test servers with different programs.
+   * Default: `machine` on all servers. With this setting, every other server restarts from a
+   * snapshot of its former program, and the rest replay their whole logs.
    */
   readonly machineOn?: (id: ServerId) => Machine<unknown, unknown>
 }
@@ -55,7 +55,7 @@ export type DatabaseClusterSettings = Omit<
 export interface UncheckedClusterSettings<Command, Query, Result, Answer> {
   /**
    * Creates a new, empty state machine. It is called for each start of a server, and for some
-   * additional machines that check snapshots.
+   * extra state machines that check snapshots.
    */
   readonly stateMachine: (id: ServerId) => StateMachine<Command, Query, Result, Answer>
   /** Converts commands, queries, results and answers to bytes and back. Default: JSON. */

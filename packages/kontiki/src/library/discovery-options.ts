@@ -34,7 +34,7 @@ export interface DiscoverySettings {
   readonly size?: number | undefined
   /**
    * With `discover`: the address `host:port` at which the others reach this instance. Default:
-   * `listen`, or the address of this machine in the network of the others.
+   * `listen`, or the address of this host in the network of the others.
    */
   readonly advertise?: string | undefined
   /** With `discover`: a member that is silent for this time is replaced. Default: 10 s. */

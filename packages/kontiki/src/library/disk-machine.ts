@@ -37,9 +37,9 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
    */
   open(directory: string): MaybePromise<DiskState>
   /**
-   * Returns what `store.machines` has for this machine. The default is the first argument. The
-   * second is there for `openStore`, and not for `connectStore`. The third is the store's setting
-   * `timeoutMs`.
+   * Returns what `store.machines` has for this state machine. The default is the first argument.
+   * The second is there for `openStore`, and not for `connectStore`. The third is the store's
+   * setting `timeoutMs`.
    */
   calls?(raw: DiskCalls, member?: DiskMember, timeoutMs?: number): Calls
 }
@@ -105,9 +105,9 @@ export interface DiskState {
    */
   check?(): void
   /**
-   * For machines with commands that return checksums. Returns the index of a command by which the
-   * results have covered the whole state since the last `restore` or `snapshot`; otherwise null.
-   * Until then, a server with a copy of another's files does not count as an independent copy
+   * For state machines with commands that return checksums. Returns the index of a command by which
+   * the results have covered the whole state since the last `restore` or `snapshot`; otherwise
+   * null. Until then, a server with a copy of another's files does not count as an independent copy
    * against a third.
    */
   comparedIndex?(): number | null

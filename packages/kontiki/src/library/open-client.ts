@@ -73,7 +73,7 @@ export type MachineClientSettings<Commands, Queries> = Omit<
   UncheckedClientSettings<unknown, unknown, unknown, unknown>,
   'codecs'
 > & {
-  /** The machine of the servers. */
+  /** The state machine of the servers. */
   readonly machine: Machine<Commands, Queries>
 }
 

@@ -148,7 +148,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
   /**
    * The address `host:port` to listen on. Default: this server's address in `servers` if it is an
    * IP address or `localhost`. If it is another host name, the server listens on all addresses of
-   * the machine, since the name may not resolve yet.
+   * its host, since the name may not resolve yet.
    */
   readonly listen?: string
   /**

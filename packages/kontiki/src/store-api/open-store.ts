@@ -70,7 +70,7 @@ export interface StoreLimits {
   /**
    * Maximum size of all keys, values and their history, in bytes. Beyond it, changes that need
    * space are rejected with the code `noSpace`. Default: 2 GiB, or what fits into the memory of the
-   * machine or container: a quarter of it, and less below 640 MiB.
+   * host or container: a quarter of it, and less below 640 MiB.
    */
   readonly quotaBytes?: number
   /** The longest request, in bytes. Default: 1.5 MiB. */

@@ -144,7 +144,7 @@ describe.concurrent('openServer', () => {
     })
   })
 
-  test('a command that makes the machine throw fails, and all servers continue', async (t) => {
+  test('a command fails if the state machine throws, and all servers continue', async (t) => {
     const three = await start(t, 3)
     const client = three.client()
     const warnings: string[] = []

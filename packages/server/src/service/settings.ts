@@ -122,7 +122,7 @@ const rows = {
     flag: '--advertise <host:port>',
     group: 'Discovery',
     type: 'address',
-    otherwise: "--listen, or this machine's address in the network of the others",
+    otherwise: "--listen, or this host's address in the network of the others",
     help: 'address at which the others reach this server',
   },
   replaceAfterMs: {
@@ -241,7 +241,7 @@ const rows = {
     flag: '--insecure',
     group: 'Security',
     type: 'switch',
-    help: 'let other machines connect without a certificate; each of them has full access',
+    help: 'let other hosts connect without a certificate; each of them has full access',
   },
   authTokenTtl: {
     flag: '--auth-token-ttl <time>',

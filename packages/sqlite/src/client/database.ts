@@ -219,7 +219,7 @@ export class Database extends Statements {
   }
 
   /**
-   * Replaces the database by a SQLite file of this machine. No table of the database may have rows,
+   * Replaces the database by a SQLite file on this host. No table of the database may have rows,
    * and no program may use the file. There is no timeout by default.
    */
   async import(path: string, given: OperationSettings = {}): Promise<void> {
