@@ -311,7 +311,7 @@ export const mutantsOfEarlyAnswers = [
   },
   {
     name: 'update-trusts-a-missing-key',
-    file: `${library}/store-api/updates.ts`,
+    file: `${library}/store-api/keys/updates.ts`,
     replace: "attempt.kind !== 'unchanged' || (await isCurrent())",
     by: "attempt.kind !== 'unchanged' || entry === undefined || (await isCurrent())",
     bug: 'an update changes nothing, because the old copy of its member lacks the key',
@@ -319,7 +319,7 @@ export const mutantsOfEarlyAnswers = [
   },
   {
     name: 'failed-grant-not-revoked',
-    file: `${library}/store-api/leases.ts`,
+    file: `${library}/store-api/connection/leases.ts`,
     replace: '        this.#revoke(grant).catch(() => {}),\n      )\n      throw error',
     by: '        Promise.resolve(),\n      )\n      throw error',
     bug: 'the key of an aborted lock holds up the next holder until its lease expires',

@@ -328,7 +328,7 @@ const storeApi = (name) => `packages/kontiki/src/store-api/${name}.ts`
 const ofPrograms = { programs: true }
 
 const withoutGuard = {
-  file: storeApi('lock-acquisition'),
+  file: storeApi('locks/lock-acquisition'),
   replace: 'void guard(this.#connection, queue, place, lease)',
   by: ';',
 }
@@ -339,8 +339,12 @@ export const mutantsOfPrograms = [
     name: 'lock-without-its-key',
     edits: [
       withoutGuard,
-      { file: storeApi('lock-acquisition'), replace: '.includes(null))', by: '.includes(-1))' },
-      { file: storeApi('lock-queue'), replace: '!succeeded || ', by: '' },
+      {
+        file: storeApi('locks/lock-acquisition'),
+        replace: '.includes(null))',
+        by: '.includes(-1))',
+      },
+      { file: storeApi('locks/lock-queue'), replace: '!succeeded || ', by: '' },
     ],
     bug: 'a candidate never reads its own key again: after a deletion, a lock has two holders',
     overrides: ofPrograms,
@@ -353,7 +357,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'lost-lock-resolves',
-    file: storeApi('locks'),
+    file: storeApi('locks/locks'),
     replace: 'if (seemsKept && !held.wasGoneAtRelease()) return result',
     by: 'if (true) return result',
     bug: '`lock` resolves although its key was deleted during the action',
@@ -361,7 +365,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'read-shares-an-earlier-index',
-    file: storeApi('local-reads'),
+    file: storeApi('connection/local-reads'),
     replace: '        this.#next = null\n        this.#askForIndex(resolve)',
     by: '        this.#askForIndex((isCurrent) => { this.#next = null; resolve(isCurrent) })',
     bug: 'a read joins a request for a read index that has already left, and misses a write',
@@ -369,7 +373,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'list-waits-for-one-name',
-    file: storeApi('lock-acquisition'),
+    file: storeApi('locks/lock-acquisition'),
     replace: 'Promise.all(turns)',
     by: 'Promise.race(turns)',
     bug: 'a list of locks runs its action as soon as it has one more of its names',
@@ -377,7 +381,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'put-if-absent-replaces',
-    file: storeApi('keyspace'),
+    file: storeApi('keys/keyspace'),
     replace: '[isAbsent], [put]',
     by: '[], [put]',
     bug: '`putIfAbsent` replaces a key that exists',
@@ -385,7 +389,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'update-overwrites',
-    file: storeApi('updates'),
+    file: storeApi('keys/updates'),
     replace: "[{ keys, comparison: 'equal', target: 'modRevision', operand }]",
     by: '[]',
     bug: '`update` overwrites the change of another program',
@@ -458,15 +462,15 @@ export const mutantsOfPrograms = [
   {
     name: 'interval-dropped-in-silence',
     edits: [
-      { file: storeApi('every'), replace: 'timeoutMs: Infinity, ', by: '' },
-      { file: storeApi('every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
+      { file: storeApi('tasks/every'), replace: 'timeoutMs: Infinity, ', by: '' },
+      { file: storeApi('tasks/every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
     ],
     bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',
     overrides: ofPrograms,
   },
   {
     name: 'interval-runs-twice',
-    file: storeApi('every'),
+    file: storeApi('tasks/every'),
     replace: 'const now = this.#connection.runtime.wallClock()',
     by: 'const now = this.#triedMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
@@ -474,7 +478,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'close-keeps-leases',
-    file: storeApi('connection'),
+    file: storeApi('connection/connection'),
     replace: '!this.leases.isEmpty',
     by: 'false',
     bug: 'a lock stays taken for its time to live after its holder has closed the store',
@@ -490,7 +494,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'page-skips-longer-keys',
-    file: storeApi('pages'),
+    file: storeApi('connection/pages'),
     replace: 'concatBytes([last.key, Uint8Array.of(0)])',
     by: 'concatBytes([last.key, Uint8Array.of(0xff)])',
     bug: 'after a page that ends with user/1, entries leaves out user/10',
@@ -498,7 +502,7 @@ export const mutantsOfPrograms = [
   },
   {
     name: 'writes-taken-for-a-restore',
-    file: storeApi('lock-queue'),
+    file: storeApi('locks/lock-queue'),
     replace: 'revisions > 200 * Math.max(elapsedMs, 1000)',
     by: 'revisions >= 3',
     bug: 'a few ordinary writes cost the waiter for a lock its place in the queue',

@@ -32,9 +32,14 @@ describe('the sample', () => {
   })
 
   test('has the code of guarantees, and no messages', () => {
-    const files = ['raft/reads.ts', 'raft/describe.ts', 'store-api/leases.ts', 'settings/table.ts']
+    const files = [
+      'raft/reads.ts',
+      'raft/describe.ts',
+      'store-api/connection/leases.ts',
+      'settings/table.ts',
+    ]
     const targets = files.filter((file) => isTarget(`packages/kontiki/src/${file}`))
-    expect(targets).toEqual(['raft/reads.ts', 'store-api/leases.ts'])
+    expect(targets).toEqual(['raft/reads.ts', 'store-api/connection/leases.ts'])
   })
 })
 

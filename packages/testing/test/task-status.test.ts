@@ -1,7 +1,7 @@
 /** The status of periodic tasks and runs on request, in simulated time. */
 import { bytesCodec, type Slot } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
-import { decodeTaskStatus } from '../../kontiki/src/store-api/task-status.ts'
+import { decodeTaskStatus } from '../../kontiki/src/store-api/tasks/task-status.ts'
 import { openCluster } from '../src/index.ts'
 
 function open() {

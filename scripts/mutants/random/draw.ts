@@ -19,7 +19,7 @@ const targets = [
   /^packages\/kontiki\/src\/(raft|replica|storage|member|host)\//,
   /^packages\/kontiki\/src\/disk\/(directory-lock|lock-|takeover)/,
   /^packages\/kontiki\/src\/(state-machine|client)\/session/,
-  /^packages\/kontiki\/src\/store-api\/(lock|holder|lease|spare-leases|update|key-end|every|task-)/,
+  /\/src\/store-api\/\w+\/(lock|holder|lease|spare-leases|update|key-end|every|task-)/,
   /^packages\/sqlite\/src\/\w+\/([\w-]*(transaction|trial|write-lock)|early-write|held-entries)/,
 ]
 

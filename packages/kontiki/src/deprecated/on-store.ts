@@ -27,7 +27,7 @@ import {
   type StoreResult,
   wholeRange,
 } from '../store/index.ts'
-import { StoreError } from '../store-api/errors.ts'
+import { StoreError } from '../store-api/connection/errors.ts'
 import { pageBytesMax, pageOf, sizeOf } from './key-value-machine.ts'
 import {
   decodeKvQuery,

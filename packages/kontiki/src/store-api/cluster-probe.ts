@@ -1,6 +1,6 @@
 /** Finds out for a client, which has no member to ask, whether the cluster can serve. */
 import { onAbort, Silence, whyUnhealthy } from '../library/index.ts'
-import type { StoreConnection } from './connection.ts'
+import type { StoreConnection } from './connection/connection.ts'
 
 const probeEveryMs = 1000
 

@@ -23,8 +23,8 @@ import {
   StoreConnection,
   type StoreRuntime,
   unexpected,
-} from './connection.ts'
-import { checkValues } from './keyspace.ts'
+} from './connection/connection.ts'
+import { checkValues } from './keys/keyspace.ts'
 import { checkMachines, type StoreMachines, type WithMachines, withMachines } from './machines.ts'
 import { Store } from './store.ts'
 import { reportStore } from './telemetry.ts'

@@ -37,7 +37,7 @@ import {
   responseTo,
 } from '../wire/index.ts'
 import { asMember, needsSender } from './as-member.ts'
-import { StoreError } from './errors.ts'
+import { StoreError } from './connection/errors.ts'
 import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
 import { nextCommit } from './next-commit.ts'
 

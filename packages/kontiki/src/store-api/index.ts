@@ -1,7 +1,7 @@
 /** The store as programs use it, and what `kontiki serve` needs from a running one. */
 export type { ConnectedStoreSettings, WatchingClient } from './connect-store.ts'
 export { connectStore, RemoteConnection, StoreClient } from './connect-store.ts'
-export type { StoreRuntime } from './connection.ts'
+export type { StoreRuntime } from './connection/connection.ts'
 export {
   bytesOf,
   putOf,
@@ -10,16 +10,14 @@ export {
   StoreConnection,
   textOf,
   unexpected,
-} from './connection.ts'
-export { StoreError } from './errors.ts'
-export type { EverySettings, Slot } from './every.ts'
-export { MissedRunsError } from './every.ts'
-export { parseTtl } from './expiring.ts'
+} from './connection/connection.ts'
+export { StoreError } from './connection/errors.ts'
+export { isInternal, isTaskKey, lockLeaseId, tasksPrefix } from './connection/internal-keys.ts'
+export { Lease } from './connection/lease.ts'
+export type { PutCaller } from './connection/put-batches.ts'
 export type { GuardSettings } from './guard.ts'
 export { certifiedUser, StoreGuard } from './guard.ts'
-export type { LockHolder } from './holder.ts'
-export { decodeHolder, encodeHolder, ownHolder } from './holder.ts'
-export { isInternal, isTaskKey, lockLeaseId, tasksPrefix } from './internal-keys.ts'
+export { parseTtl } from './keys/expiring.ts'
 export type {
   EntriesSettings,
   IncrementSettings,
@@ -34,14 +32,15 @@ export type {
   TransactionOutcome,
   UpdateSettings,
   WatchSettings,
-} from './keyspace.ts'
-export { Keyspace } from './keyspace.ts'
-export { Lease } from './lease.ts'
+} from './keys/keyspace.ts'
+export { Keyspace } from './keys/keyspace.ts'
 export { LinkedConnection } from './linked-connection.ts'
 export type { ByteServer, MemberServer, UpkeepLimits } from './local-connection.ts'
 export { LocalConnection } from './local-connection.ts'
-export type { Place } from './lock-queue.ts'
-export { exists, LockQueue } from './lock-queue.ts'
+export type { LockHolder } from './locks/holder.ts'
+export { decodeHolder, encodeHolder, ownHolder } from './locks/holder.ts'
+export type { Place } from './locks/lock-queue.ts'
+export { exists, LockQueue } from './locks/lock-queue.ts'
 export type {
   CampaignSettings,
   ElectedLeader,
@@ -49,8 +48,8 @@ export type {
   Leadership,
   LockHandle,
   LockSettings,
-} from './locks.ts'
-export { Election, LockBusyError, LockLostError } from './locks.ts'
+} from './locks/locks.ts'
+export { Election, LockBusyError, LockLostError } from './locks/locks.ts'
 export type { OtherHashes } from './logins.ts'
 export { hashPassword, newSecret } from './logins.ts'
 export type { StoreMachines, WithMachines } from './machines.ts'
@@ -66,9 +65,10 @@ export {
   RunningStore,
   storeServerSettings,
 } from './open-store.ts'
-export type { PutCaller } from './put-batches.ts'
-export { scheduleOf } from './schedule.ts'
 export { Store } from './store.ts'
 export { machinePrefix, StoreRouter } from './store-router.ts'
-export type { EndedRun, TaskRun, TaskStatus } from './task-status.ts'
-export { decodeTaskStatus, lostRun, taskKeys } from './task-status.ts'
+export type { EverySettings, Slot } from './tasks/every.ts'
+export { MissedRunsError } from './tasks/every.ts'
+export { scheduleOf } from './tasks/schedule.ts'
+export type { EndedRun, TaskRun, TaskStatus } from './tasks/task-status.ts'
+export { decodeTaskStatus, lostRun, taskKeys } from './tasks/task-status.ts'

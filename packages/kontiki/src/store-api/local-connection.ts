@@ -20,8 +20,8 @@ import {
   wholeWatch,
 } from '../store/index.ts'
 import { asMember } from './as-member.ts'
-import { StoreConnection, type StoreRuntime } from './connection.ts'
-import { StoreError } from './errors.ts'
+import { StoreConnection, type StoreRuntime } from './connection/connection.ts'
+import { StoreError } from './connection/errors.ts'
 import { nextCommit } from './next-commit.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>

@@ -30,9 +30,9 @@ import {
   requestBytesMax as defaultRequestBytesMax,
   type StoreConnection,
   type StoreRuntime,
-} from './connection.ts'
+} from './connection/connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
-import { checkValues } from './keyspace.ts'
+import { checkValues } from './keys/keyspace.ts'
 import { LinkedConnection, type OwnStore } from './linked-connection.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
 import {

@@ -20,14 +20,14 @@ import {
 } from '../library/index.ts'
 import type { Codec } from '../state-machine/index.ts'
 import { ClusterProbe } from './cluster-probe.ts'
-import type { StoreConnection } from './connection.ts'
-import { type EverySettings, PeriodicTask } from './every.ts'
-import { Keyspace, optional } from './keyspace.ts'
-import type { Lease } from './lease.ts'
-import { Election, type LockHandle, type LockSettings, runLocked } from './locks.ts'
-import { patiently } from './retry.ts'
-import { scheduleOf } from './schedule.ts'
-import type { Slot } from './task-runner.ts'
+import type { StoreConnection } from './connection/connection.ts'
+import type { Lease } from './connection/lease.ts'
+import { patiently } from './connection/retry.ts'
+import { Keyspace, optional } from './keys/keyspace.ts'
+import { Election, type LockHandle, type LockSettings, runLocked } from './locks/locks.ts'
+import { type EverySettings, PeriodicTask } from './tasks/every.ts'
+import { scheduleOf } from './tasks/schedule.ts'
+import type { Slot } from './tasks/task-runner.ts'
 
 /** Adds a step to `ready` of a store, and its problems to `health`. Ignores other objects. */
 export let addPreparation: (store: object, one: Preparation) => void

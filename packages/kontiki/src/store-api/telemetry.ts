@@ -1,6 +1,6 @@
 /** Traces and metrics of a store's operations. */
 import { OperationReporter, type Telemetry } from '../library/index.ts'
-import type { StoreConnection } from './connection.ts'
+import type { StoreConnection } from './connection/connection.ts'
 
 /** Makes a store report its requests instead of its commands, because calls share a command. */
 export function reportStore(store: StoreConnection, telemetry: Telemetry | undefined): void {

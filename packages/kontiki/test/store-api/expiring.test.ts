@@ -1,7 +1,7 @@
 /** Puts with a time to live, before the cluster has activated them. */
 import { expect, test } from 'vitest'
 import { KontikiError, StoreError } from '../../src/index.ts'
-import { ExpiringWrites } from '../../src/store-api/expiring.ts'
+import { ExpiringWrites } from '../../src/store-api/keys/expiring.ts'
 
 test('a put that was repeated for an activation names its whole timeout', async () => {
   let nowMs = 0

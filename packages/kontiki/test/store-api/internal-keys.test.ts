@@ -2,8 +2,12 @@
 import { expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
 import { jsonCodec } from '../../src/state-machine/index.ts'
-import { decodeHolder, encodeHolder, ownHolder } from '../../src/store-api/holder.ts'
-import { isInternal, lockLeaseId, mayBeCandidate } from '../../src/store-api/internal-keys.ts'
+import {
+  isInternal,
+  lockLeaseId,
+  mayBeCandidate,
+} from '../../src/store-api/connection/internal-keys.ts'
+import { decodeHolder, encodeHolder, ownHolder } from '../../src/store-api/locks/holder.ts'
 
 const other = 0x2d8257079fa1bc0dn
 const own = lockLeaseId(other)

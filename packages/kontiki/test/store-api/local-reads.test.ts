@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
 import { type RangeRequest, StoreMachine, wholeRange } from '../../src/store/index.ts'
-import { putOf } from '../../src/store-api/connection.ts'
-import { LocalReads } from '../../src/store-api/local-reads.ts'
+import { putOf } from '../../src/store-api/connection/connection.ts'
+import { LocalReads } from '../../src/store-api/connection/local-reads.ts'
 
 const key = utf8Encode('key')
 const get: RangeRequest = { ...wholeRange, keys: { kind: 'key', key } }

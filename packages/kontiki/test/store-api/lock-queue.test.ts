@@ -3,8 +3,8 @@ import { expect, onTestFinished, test } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import { noBytes, utf8Encode } from '../../src/base/bytes.ts'
 import { readStoreSnapshot, writeStoreSnapshot } from '../../src/store/index.ts'
-import { putOf } from '../../src/store-api/connection.ts'
-import { type EnteredPlace, LockQueue } from '../../src/store-api/lock-queue.ts'
+import { putOf } from '../../src/store-api/connection/connection.ts'
+import { type EnteredPlace, LockQueue } from '../../src/store-api/locks/lock-queue.ts'
 import { openStoreMember } from '../../src/store-api/open-store.ts'
 
 test.each([

@@ -1,7 +1,7 @@
 /** When the batches of puts are sent. */
 import { expect, test } from 'vitest'
-import { putOf } from '../../src/store-api/connection.ts'
-import { PutBatches } from '../../src/store-api/put-batches.ts'
+import { putOf } from '../../src/store-api/connection/connection.ts'
+import { PutBatches } from '../../src/store-api/connection/put-batches.ts'
 
 test('full batches wait for the end of the turn, up to a limit, and keep their order', () => {
   const sent: number[] = []

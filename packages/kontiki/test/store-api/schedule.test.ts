@@ -1,7 +1,7 @@
 /** The times of cron expressions, above all where the clocks change. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { scheduleOf } from '../../src/store-api/schedule.ts'
+import { scheduleOf } from '../../src/store-api/tasks/schedule.ts'
 
 function timesOf(expression: string, zone: string | undefined, from: string, count: number) {
   const schedule = scheduleOf(expression, zone)

@@ -7,7 +7,7 @@ import { put, run } from '../../../../test/harness/store-requests.ts'
 import { jsonCodec, type Lease, Store } from '../../src/index.ts'
 import { decodeStoreQuery, StoreMachine } from '../../src/store/index.ts'
 import { RemoteConnection } from '../../src/store-api/connect-store.ts'
-import { WatchBeginnings } from '../../src/store-api/watch-beginnings.ts'
+import { WatchBeginnings } from '../../src/store-api/connection/watch-beginnings.ts'
 
 class Connection extends RemoteConnection {
   readonly name = 'client'

@@ -1,0 +1,476 @@
+/** What the parts of a store share: requests to the cluster, their time, and its end. */
+
+import { randomBytes } from 'node:crypto'
+import { hostname } from 'node:os'
+import { utf8Encode } from '../../base/bytes.ts'
+import { OptionError } from '../../base/options.ts'
+import { StepQueue, type Steps } from '../../base/steps.ts'
+import { defaultClientOptions, KontikiError, type Outcome } from '../../client/index.ts'
+import type { ByteClient, ProposeSettings, QuerySettings, TcpClient } from '../../library/index.ts'
+import {
+  type CallClock,
+  onAbort,
+  realClock,
+  sleep,
+  warnOnce,
+  withFirstOf,
+} from '../../library/index.ts'
+import type { LogIndex } from '../../raft/index.ts'
+import {
+  decodeStoreResult,
+  defaultOperationsMax,
+  encodeStoreRequest,
+  type IncrementRequest,
+  type KeyRange,
+  type KeyValue,
+  type ListedResult,
+  type PageRequest,
+  type PutRequest,
+  problemOf,
+  type RangeRequest,
+  type RangeResult,
+  type StoreCommand,
+  type StoreMachine,
+  type StoreQuery,
+  type StoreResult,
+  withArrays,
+} from '../../store/index.ts'
+import { suspendedMs } from '../../transport/index.ts'
+import { StoreError } from './errors.ts'
+import { IncrementBatches } from './increment-batches.ts'
+import { Leases } from './leases.ts'
+import { confirmationMsMax, LocalReads, type ReadingMember } from './local-reads.ts'
+import { OwnDeletions } from './own-deletions.ts'
+import { readEntries, readLeaseIds } from './pages.ts'
+import { PutBatches, type PutCaller } from './put-batches.ts'
+import { WatchBeginnings } from './watch-beginnings.ts'
+
+/** The longest request: a value of 1.5 MiB with its key, as in etcd. */
+export const requestBytesMax: number = 1.5 * 1024 * 1024
+
+/**
+ * After a server of an earlier release has refused to read expiries, none are read for this long.
+ */
+const noExpiriesMs = 1000
+
+/** The clocks and random numbers of a store's client. Simulated clusters have their own. */
+export interface StoreRuntime extends CallClock {
+  /** Milliseconds since 1970. */
+  wallClock(): number
+  /** The total time that `now` has missed, because the host was suspended. */
+  suspendedMs?(): number
+  leaseId(): bigint
+  /** Reports what has happened to a task. A simulated program has no process that could warn. */
+  readonly warn?: typeof warnOnce
+  /** The process, which the keys of its locks name. A simulated program has none. */
+  readonly instance?: { readonly host: string; readonly pid: number }
+}
+
+const nodeRuntime: StoreRuntime = {
+  ...realClock,
+  wallClock: () => Date.now(),
+  suspendedMs,
+  leaseId: randomLeaseId,
+  warn: warnOnce,
+  instance: { host: hostname(), pid: process.pid },
+}
+
+/** What a client over TCP knows of the leader, and can ask it. */
+export type LeaderContact = Pick<
+  TcpClient<unknown, unknown, unknown, unknown>,
+  'connectedLeader' | 'statusAt'
+>
+
+/** How a store reaches its cluster: through a member in this process, or as a client. */
+export abstract class StoreConnection {
+  /** The name of this client in elections, unless it chooses another one. */
+  abstract readonly name: string
+  readonly runtime: StoreRuntime
+  /** Maximum number of conditions, and of operations in each branch, of a transaction. */
+  readonly operationsMax: number
+  #givenTimeoutMs: number | null = null
+  /** Reports a request that another call has sent for this one too. Null without telemetry. */
+  reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
+  /** When a leader has last answered a call of the store. */
+  confirmedAtMs: number = Number.NEGATIVE_INFINITY
+  /** Null unless the store is a client over TCP. */
+  leaderContact: LeaderContact | null = null
+  /** Null unless the store's member runs in this thread. */
+  #localReads: LocalReads | null = null
+  readonly #client: ByteClient
+  readonly #closed = new AbortController()
+  readonly #batches = new PutBatches({
+    soon: (send) => this.soon(send),
+    propose: async (command, settings) => {
+      const result = resultOf(await this.#client.propose(command, settings), 'unknown')
+      this.confirmedAtMs = this.runtime.now()
+      return result.kind === 'batch' ? result.outcomes : unexpected(result)
+    },
+    answer: (caller, outcome) => {
+      if (typeof outcome === 'number') {
+        this.answered(outcome)
+        caller.resolve(outcome)
+      } else caller.reject(new StoreError(outcome))
+    },
+  })
+  readonly #increments = new IncrementBatches({
+    soon: (send) => this.soon(send),
+    propose: async (command, settings) => {
+      const result = await this.#propose(command, settings, unexpected)
+      return result.kind === 'sum' ? result.sum : unexpected(result)
+    },
+  })
+  protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
+  readonly leases: Leases = new Leases(this, this.beginnings)
+  readonly ownDeletions: OwnDeletions = new OwnDeletions()
+  readonly #steps = new StepQueue((step) => this.soon(step))
+  #seenRevision = 0
+  #noExpiriesUntilMs: number | null = null
+  #closing: Promise<void> | null = null
+
+  constructor(
+    client: ByteClient,
+    runtime: StoreRuntime = nodeRuntime,
+    operationsMax: number = defaultOperationsMax,
+  ) {
+    this.runtime = runtime
+    this.operationsMax = operationsMax
+    this.#client = client
+  }
+
+  /** The default timeout of a request. It also limits calls that make several requests. */
+  get timeoutMs(): number {
+    return this.#givenTimeoutMs ?? defaultClientOptions.timeoutMs
+  }
+
+  set timeoutMs(ms: number) {
+    this.#givenTimeoutMs = ms
+  }
+
+  /** The default limit of an update that keeps losing to other writes. */
+  get conflictsMs(): number {
+    return this.#givenTimeoutMs ?? 3 * defaultClientOptions.timeoutMs
+  }
+
+  /** Returns the first revision that a watch reports if it begins now. */
+  nextRevision(signal?: AbortSignal): number | Promise<number> {
+    return this.beginnings.add(this.#seenRevision + 1, () => {
+      return this.until(signal, (ended) => {
+        return this.askQuietly({ kind: 'stats' }, { timeoutMs: Infinity, signal: ended })
+      })
+    })
+  }
+
+  /**
+   * Iterates over the changes of some keys, each converted by `itemOf`. It receives the key after
+   * the change. After a deletion, its `createRevision` is 0.
+   */
+  abstract changes<Item>(
+    keys: KeyRange,
+    fromRevision: number | Promise<number>,
+    signal: AbortSignal | undefined,
+    itemOf: (change: KeyValue) => Item,
+  ): AsyncGenerator<Item, void>
+
+  /** Closes the connections, or the server of a member. */
+  protected abstract disconnect(): Promise<void>
+
+  /** Ends all watches, revokes all leases, and disconnects. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close()
+    return this.#closing
+  }
+
+  /** Closes the store when the signal aborts. */
+  closeWith(signal: AbortSignal | undefined): void {
+    onAbort(
+      this.closed,
+      onAbort(signal, () => void this.close()),
+    )
+  }
+
+  /** Aborts when the store is closed. */
+  get closed(): AbortSignal {
+    return this.#closed.signal
+  }
+
+  /** The highest revision in an answer. */
+  protected get seenRevision(): number {
+    return this.#seenRevision
+  }
+
+  /**
+   * Runs an action with a signal that aborts when the store is closed, or with the given one. After
+   * that, a failure is reported with the reason of the signal.
+   */
+  until<Result>(
+    signal: AbortSignal | undefined,
+    action: (ended: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
+    const run = async (ended: AbortSignal): Promise<Result> => {
+      ended.throwIfAborted()
+      try {
+        return await action(ended)
+      } catch (error) {
+        ended.throwIfAborted()
+        throw error
+      }
+    }
+    return signal === undefined ? run(this.closed) : withFirstOf([this.closed, signal], run)
+  }
+
+  /** Throws if the command is invalid. Each `async` function on this path takes much memory. */
+  propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
+    return this.#propose(command, settings, (result) => this.inTurns(withArrays(result)))
+  }
+
+  /** Like `propose`, but the keys of a large result need not be in arrays. */
+  proposeListed(command: StoreCommand, settings?: ProposeSettings): Promise<ListedResult> {
+    return this.#propose(command, settings, (result) => result)
+  }
+
+  /** Sends bytes to the additional state machines, in their order with other commands. */
+  readonly bytes: ByteClient = {
+    propose: (command, settings) => {
+      this.#sendBatches()
+      return this.#client.propose(command, settings)
+    },
+    query: (query, settings) => this.#client.query(query, settings),
+  }
+
+  /** Runs the first step now, and the others in later turns. */
+  inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
+    const first = steps.next()
+    if (first.done === true) return first.value
+    return new Promise((resolve, reject) => this.#steps.add(steps, resolve, reject))
+  }
+
+  #propose<Large extends ListedResult>(
+    command: StoreCommand,
+    settings: ProposeSettings | undefined,
+    ofLarge: (result: ListedResult) => Large | Promise<Large>,
+  ): Promise<StoreResult | Large> {
+    this.#sendBatches()
+    const proposed = this.#client.propose(encoded(command, this.operationsMax), settings)
+    const answered = proposed.then<StoreResult | Large>((response) => {
+      const result = resultOf(response, 'unknown')
+      this.answered(result.revision)
+      this.confirmedAtMs = this.runtime.now()
+      this.ownDeletions.note(command, result)
+      return result.kind === 'large' ? this.largeResult(result.index).then(ofLarge) : result
+    })
+    return this.beginnings.follow(answered)
+  }
+
+  /** At most one of the two batches is open, because each call sends the other kind first. */
+  #sendBatches(): void {
+    this.#batches.send()
+    this.#increments.send()
+  }
+
+  ask(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+    return this.beginnings.follow(this.askQuietly(query, settings))
+  }
+
+  /** Like `ask`, for a query that the program has not made. Telemetry does not report it. */
+  async askQuietly(query: StoreQuery, settings?: QuerySettings): Promise<StoreResult> {
+    const own = this.#readLocally(query, settings)
+    const startedAt = own === null ? 0 : this.runtime.now()
+    let result: StoreResult | null = own === null ? null : await own
+    if (result === null) {
+      const left = own === null ? settings : this.#withTimeLeft(settings, startedAt)
+      const response = await this.#client.query(encoded(query, this.operationsMax), left)
+      result = resultOf(response, 'notApplied')
+    }
+    if (settings?.consistency !== 'stale') this.confirmedAtMs = this.runtime.now()
+    // A member takes its first answer for the current revision, which a stale one may not be.
+    if (settings?.consistency !== 'stale' || this.#seenRevision > 0) this.answered(result.revision)
+    return result
+  }
+
+  /** From now on, linearizable reads of one key use the store of this member. */
+  readFrom(member: ReadingMember, machine: StoreMachine): void {
+    this.#localReads = new LocalReads(member, machine, (ms, action) =>
+      this.runtime.after(ms, action),
+    )
+  }
+
+  /** Returns a key from the member's own copy, unconfirmed; null if that copy is probably old. */
+  guess(query: RangeRequest): RangeResult | null {
+    const own = this.#seenRevision > 0 && !this.closed.aborted && this.#localReads?.guess(query)
+    return own && own.revision >= this.#seenRevision ? own : null
+  }
+
+  #readLocally(query: StoreQuery, settings: QuerySettings = {}): ReturnType<LocalReads['read']> {
+    const { timeoutMs = this.timeoutMs } = settings
+    const hasTime = typeof timeoutMs === 'number' && timeoutMs > confirmationMsMax
+    return (hasTime && !this.closed.aborted && this.#localReads?.read(query, settings)) || null
+  }
+
+  #withTimeLeft(settings: QuerySettings = {}, startedAt: number): QuerySettings {
+    const { timeoutMs = this.timeoutMs } = settings
+    const waitedMs = this.runtime.now() - startedAt
+    // After a refusal at once, an error still names the timeout that the caller has set.
+    if (waitedMs < confirmationMsMax / 10) return settings
+    return { ...settings, timeoutMs: Math.max(confirmationMsMax, Math.ceil(timeoutMs - waitedMs)) }
+  }
+
+  async range(query: RangeRequest | PageRequest, settings?: QuerySettings): Promise<RangeResult> {
+    const untilMs = this.#noExpiriesUntilMs
+    const isRefused = query.withExpiries && untilMs !== null && this.runtime.now() < untilMs
+    try {
+      const result = await this.ask(isRefused ? { ...query, withExpiries: false } : query, settings)
+      return result.kind === 'range' ? result : unexpected(result)
+    } catch (error) {
+      const isMalformed = error instanceof StoreError && error.code === 'malformed'
+      if (!isMalformed || !query.withExpiries || isRefused) throw error
+      const result = await this.range({ ...query, withExpiries: false }, settings)
+      this.#noExpiriesUntilMs = this.runtime.now() + noExpiriesMs
+      return result
+    }
+  }
+
+  /** Iterates over the keys of a range in their order, all as of the same revision. */
+  entries(
+    range: RangeRequest,
+    settings: () => QuerySettings | undefined,
+  ): AsyncGenerator<KeyValue, void> {
+    return readEntries((page) => this.range(page, settings()), range)
+  }
+
+  /** Returns the ids of all leases. */
+  leaseIds(settings: QuerySettings): Promise<{ revision: number; leaseIds: bigint[] }> {
+    return readLeaseIds(async (query) => {
+      const page = await this.ask(query, settings)
+      return page.kind === 'leases' ? page : unexpected(page)
+    })
+  }
+
+  /** Resolves with the revision of the change. Puts at the same time share a command. */
+  put(put: PutRequest, settings: ProposeSettings = {}): Promise<{ revision: number }> {
+    const answered = new Promise<{ revision: number }>((resolve, reject) => {
+      this.beginPut(put, settings, { resolve: (revision) => resolve({ revision }), reject })
+    })
+    return this.beginnings.follow(answered)
+  }
+
+  /** Like `put`, for callers that have a promise of their own. */
+  beginPut(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
+    const problem = problemOf(put)
+    this.#increments.send()
+    if (problem === null) this.#batches.add(put, settings, caller)
+    else caller.reject(new StoreError(problem))
+  }
+
+  /** Resolves with the new count. Increments of one key at the same time share a command. */
+  increment(command: IncrementRequest, settings: ProposeSettings = {}): Promise<number> {
+    this.#batches.send()
+    return this.#increments.add(command, settings)
+  }
+
+  /** Resolves when the cluster has a leader that answers. */
+  async ready(settings: QuerySettings): Promise<void> {
+    await this.ask({ kind: 'stats' }, { ...settings, timeoutMs: settings.timeoutMs ?? Infinity })
+  }
+
+  /** Resolves after some time, or rejects with the reason of the signal. */
+  sleep(ms: number, signal: AbortSignal): Promise<void> {
+    return sleep(this.runtime, ms, signal)
+  }
+
+  /**
+   * Resolves with the revision of the first change of some keys after `revision`. After a
+   * compaction it resolves with 0, also without a change.
+   */
+  async changed(keys: KeyRange, revision: number, signal: AbortSignal): Promise<number> {
+    try {
+      const revisions = this.changes(keys, revision + 1, signal, (change) => change.modRevision)
+      for await (const first of revisions) return first
+    } catch (error) {
+      if (!(error instanceof StoreError && error.code === 'compacted')) throw error
+    }
+    return 0
+  }
+
+  /** Sends a batch of puts after the callbacks of promises that are already resolved. */
+  protected soon(send: () => void): void {
+    void Promise.resolve().then(send)
+  }
+
+  /** Returns the result of a command that is too large for a message. */
+  protected async largeResult(_index: LogIndex): Promise<ListedResult> {
+    const problem = 'the command was executed, but its result is too large for a message'
+    throw new KontikiError('ANSWER_LOST', 'applied', problem)
+  }
+
+  /** Called with the revision of each answer. */
+  protected answered(revision: number): void {
+    this.#seenRevision = Math.max(this.#seenRevision, revision)
+  }
+
+  /** Ends all watches and leases. */
+  protected ended(problem: string): void {
+    this.#sendBatches()
+    this.#closed.abort(new KontikiError('CLOSED', 'notApplied', problem))
+  }
+
+  async #close(): Promise<void> {
+    this.ended('the store was closed')
+    if (!this.leases.isEmpty) await this.leases.close()
+    await this.disconnect()
+  }
+}
+
+/** Encodes a request. Throws a {@link StoreError} if it is invalid. */
+export function encoded(
+  request: StoreCommand | StoreQuery,
+  operationsMax: number = defaultOperationsMax,
+): Uint8Array {
+  const problem = problemOf(request, operationsMax)
+  if (problem !== null) throw new StoreError(problem)
+  return encodeStoreRequest(request)
+}
+
+/** Decodes a result. Throws a {@link StoreError} if the store has rejected the request. */
+export function resultOf(
+  response: Uint8Array,
+  outcome: Outcome,
+): Exclude<StoreResult, { readonly kind: 'error' }> {
+  const result = decodeStoreResult(response)
+  if (result === null) {
+    const problem = 'the answer is not of the store: do the servers run another state machine?'
+    throw new KontikiError('BAD_ANSWER', outcome, problem)
+  }
+  if (result.kind === 'error') throw new StoreError(result.code)
+  return result
+}
+
+export function unexpected({ kind }: ListedResult): never {
+  throw new KontikiError('BAD_ANSWER', 'unknown', `the store answered another question: '${kind}'`)
+}
+
+export function putOf(key: Uint8Array, value: Uint8Array, leaseId: bigint | null): PutRequest {
+  return { kind: 'put', key, value, leaseId, withPrevious: false }
+}
+
+/** Half of a surrogate pair would be stored as U+FFFD, so that different keys become equal. */
+const loneSurrogate = /\p{Surrogate}/u
+
+/** Encodes a key with its prefix. */
+export function bytesOf(key: string, prefix = ''): Uint8Array {
+  const whole = typeof key === 'string' ? prefix + key : null
+  if (whole !== null && !loneSurrogate.test(whole)) return utf8Encode(whole)
+  throw new OptionError('key', 'must be a string of whole characters (well-formed Unicode)')
+}
+
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+
+/** Decodes UTF-8. A byte order mark stays, and invalid bytes become U+FFFD. */
+export function textOf(bytes: Uint8Array): string {
+  return decoder.decode(bytes)
+}
+
+/** Returns a positive number of 63 bits, as other clients of etcd do. */
+export function randomLeaseId(): bigint {
+  return BigInt.asUintN(63, randomBytes(8).readBigUInt64BE()) | 1n
+}

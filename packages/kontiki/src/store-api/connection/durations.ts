@@ -1,0 +1,40 @@
+/** Parses the durations in the calls of a store. */
+import { OptionError, plainText } from '../../base/options.ts'
+import { parseDuration } from '../../base/quantities.ts'
+import { timerMsMax, warnOnce } from '../../library/index.ts'
+
+/** The limit of times that no timer of this process measures. */
+export const longDaysMax = 36_500
+
+/** Returns the seconds of an option such as `10s`. */
+export function secondsOf(option: string, given: number | string, daysMax?: number): number {
+  const secondsMax = daysMax === undefined ? timerMsMax / 1000 : daysMax * 86_400
+  const ms = typeof given === 'number' ? given * 1000 : parseDuration(plainText(given), 1000)
+  const seconds = (ms ?? Number.NaN) / 1000
+  if (Number.isSafeInteger(seconds) && seconds > 0 && seconds <= secondsMax) {
+    if (option === 'ttl') warnOfMilliseconds(given)
+    return seconds
+  }
+  const problem = "must be whole seconds, or a text such as '10s', '5m' or '1h'"
+  throw new OptionError(
+    option,
+    `${problem}, up to ${daysMax ?? 24} days; it is ${plainText(given)}`,
+  )
+}
+
+/**
+ * Warns of a `ttl` that is a round number of milliseconds, but no usual number of seconds: neither
+ * whole hours up to two days, nor whole days up to a year, nor a few years.
+ */
+export function warnOfMilliseconds(ttl: number | string): void {
+  if (typeof ttl !== 'number' || ttl % 1000 !== 0) return
+  const [hours, days] = [ttl / 3600, ttl / 86_400]
+  const isUpTo = (count: number, most: number): boolean => Number.isInteger(count) && count <= most
+  if (isUpTo(hours, 48) || isUpTo(days, 366) || isUpTo(days / 365, 10)) return
+  const length = days >= 2 ? `${Math.round(days)} days` : `${Number(hours.toFixed(1))} hours`
+  warnOnce(
+    'KONTIKI_TTL_IN_SECONDS',
+    `ttl: ${ttl} means seconds, which is ${length}; write '${ttl}ms' for milliseconds, or ` +
+      `'${ttl}s' to end this warning`,
+  )
+}

@@ -1,0 +1,62 @@
+/**
+ * Tells the keys of locks, elections and tasks from a program's data. They share one key space,
+ * because etcd's clients and earlier releases expect a candidate at `NAME/LEASE`, where `LEASE` is
+ * the id of the key's own lease in hexadecimal.
+ */
+import { bytesEqual, utf8Encode } from '../../base/bytes.ts'
+import type { Codec } from '../../state-machine/index.ts'
+import type { KeyValue } from '../../store/index.ts'
+
+/** `store.every` keeps its records and locks below this prefix. */
+export const tasksPrefix = 'every/'
+
+const tasksPrefixBytes = utf8Encode(tasksPrefix)
+
+/** The last bits of the lease of a lock or an election. Other random ids of leases are odd. */
+const lockTag = 0x10cn
+const lockTagMask = 0xfffn
+
+/** Turns a random id into the id for the lease of a lock or an election. */
+export function lockLeaseId(random: bigint): bigint {
+  return (random & ~lockTagMask) | lockTag
+}
+
+/** Returns what follows the name of a lock in the key of a candidate. */
+export function candidateSuffix(leaseId: bigint): Uint8Array {
+  return utf8Encode(`/${leaseId.toString(16)}`)
+}
+
+/** Whether a key belongs to `store.every`. */
+export function isTaskKey(key: Uint8Array): boolean {
+  return bytesEqual(key.subarray(0, tasksPrefixBytes.length), tasksPrefixBytes)
+}
+
+/**
+ * Whether an entry belongs to a lock, an election or a task. A program may also name a key of its
+ * own after the key's lease. Such a key counts as data if `values` can decode its value, unless the
+ * value is empty or this release has granted the lease for a lock or an election.
+ */
+export function isInternal(
+  { key, value, leaseId }: Pick<KeyValue, 'key' | 'value' | 'leaseId'>,
+  values: Pick<Codec<unknown>, 'decode'>,
+): boolean {
+  if (isTaskKey(key)) return true
+  if (leaseId === 0n) return false
+  const suffix = candidateSuffix(leaseId)
+  if (!bytesEqual(key.subarray(-suffix.length), suffix)) return false
+  if (value.length === 0 || (leaseId & lockTagMask) === lockTag) return true
+  try {
+    values.decode(new Uint8Array(value))
+    return false
+  } catch {
+    return true
+  }
+}
+
+/**
+ * Whether a key ends like that of a candidate. A deletion has no lease and no value, so only the
+ * entry before the deletion shows whether such a key was internal.
+ */
+export function mayBeCandidate(key: Uint8Array): boolean {
+  return /\/-?[0-9a-f]{8,16}$/.test(String.fromCharCode(...key.subarray(-18)))
+}

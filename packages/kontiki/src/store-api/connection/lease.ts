@@ -1,0 +1,129 @@
+/** A lease as its owner sees it: renewed in the background, with a signal for its loss. */
+import { type CallClock, onAbort } from '../../library/index.ts'
+import { StoreError } from './errors.ts'
+
+interface LeaseActions {
+  readonly runtime: CallClock
+  /** Rejects if the lease was not renewed. */
+  renew(timeoutMs: number): Promise<void>
+  revoke(): Promise<void>
+  /** Called when the lease is closed or lost, before its signal aborts. */
+  readonly stopped?: (() => void) | undefined
+  /** Called when nothing is left to do for the lease. */
+  ended?(): void
+}
+
+/** The reason of each signal after `close`. A new error would cost every lock a stack trace. */
+const closedByOwner = new StoreError('leaseNotFound')
+
+/**
+ * A lease, returned by `store.lease`. It is renewed until it is closed. Keys that were put with it
+ * are deleted when it ends.
+ */
+export class Lease {
+  readonly id: bigint
+  readonly #ttlMs: number
+  readonly #actions: LeaseActions
+  /** Created on first use, because a signal is costly and most short locks never read theirs. */
+  #controller: AbortController | null = null
+  /** Why the lease has ended; null until then. */
+  #end: { readonly reason: unknown } | null = null
+  /** By the clock of this process, the lease cannot end before this time. */
+  #validUntil = 0
+  #isLost = false
+  #revoked: Promise<void> | null = null
+  #cancelDeadline = (): void => {}
+  #cancelRenewal = (): void => {}
+  #forgetStore = (): void => {}
+
+  /** Use `store.lease`. */
+  constructor(
+    id: bigint,
+    ttlMs: number,
+    grantedAt: number,
+    storeClosed: AbortSignal,
+    actions: LeaseActions,
+  ) {
+    this.id = id
+    this.#ttlMs = ttlMs
+    this.#actions = actions
+    this.#extend(grantedAt)
+    this.#forgetStore = onAbort(storeClosed, () => this.#stop(storeClosed.reason))
+  }
+
+  /** Aborts when the lease is closed, or lost because it could not be renewed in time. */
+  get signal(): AbortSignal {
+    if (this.#controller === null) {
+      this.#controller = new AbortController()
+      if (this.#end !== null) this.#controller.abort(this.#end.reason)
+    }
+    return this.#controller.signal
+  }
+
+  /**
+   * Whether the lease cannot have expired. It reads the clock, so it is right immediately after a
+   * pause of the process or a suspend of the host, when the timer of the signal has yet to fire.
+   */
+  get isValid(): boolean {
+    if (this.#end === null && this.#actions.runtime.now() >= this.#validUntil) this.#lose()
+    return this.#end === null
+  }
+
+  /** Ends the lease and deletes its keys. If the cluster cannot be reached, it ends by itself. */
+  async close(): Promise<void> {
+    this.#stop(closedByOwner)
+    this.#revoked ??= this.#actions
+      .revoke()
+      .catch(() => {})
+      .then(this.#actions.ended)
+    // A new leader may have extended a lost lease. An outage must not delay the caller, though.
+    if (!this.#isLost) await this.#revoked
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  async #renew(): Promise<void> {
+    const sentAt = this.#actions.runtime.now()
+    try {
+      // The lease seems to be over after the wall clock was set forward. A renewal corrects that.
+      await this.#actions.renew(Math.max(this.#ttlMs / 3, this.#validUntil - sentAt))
+      if (this.#end === null) this.#extend(sentAt)
+    } catch (error) {
+      if (this.#end !== null) return
+      if (error instanceof StoreError && error.code === 'leaseNotFound') this.#lose()
+      else this.#renewAfter(this.#ttlMs / 20)
+    }
+  }
+
+  /** The lease was renewed after this time, so it lasts for its time to live from then on. */
+  #extend(renewedAt: number): void {
+    this.#validUntil = renewedAt + this.#ttlMs
+    this.#cancelDeadline()
+    const { runtime } = this.#actions
+    const leftMs = Math.max(0, this.#validUntil - runtime.now())
+    this.#cancelDeadline = runtime.after(leftMs, () => this.#lose())
+    this.#renewAfter(leftMs / 3)
+  }
+
+  #renewAfter(ms: number): void {
+    this.#cancelRenewal = this.#actions.runtime.after(ms, () => void this.#renew())
+  }
+
+  #lose(): void {
+    this.#isLost = true
+    this.#actions.ended?.()
+    this.#stop(new StoreError('leaseNotFound'))
+  }
+
+  #stop(reason: unknown): void {
+    this.#cancelDeadline()
+    this.#cancelRenewal()
+    this.#forgetStore()
+    if (this.#end !== null) return
+    this.#end = { reason }
+    this.#actions.stopped?.()
+    this.#controller?.abort(reason)
+  }
+}

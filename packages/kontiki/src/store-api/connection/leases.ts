@@ -1,0 +1,202 @@
+/** The leases of one connection: grants them, shares them among locks, and revokes them. */
+import { BusyMap } from '../../base/busy-map.ts'
+import { type CallClock, type OperationSettings, waitAtMost } from '../../library/index.ts'
+import type { StoreConnection } from './connection.ts'
+import { secondsOf } from './durations.ts'
+import { StoreError } from './errors.ts'
+import { lockLeaseId } from './internal-keys.ts'
+import { Lease } from './lease.ts'
+import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
+import type { WatchBeginnings } from './watch-beginnings.ts'
+
+/** How long `close` waits for the holders of locks, whose signals it has aborted. */
+const holdersMs = 5000
+
+/** How long `close` waits for the revocation of the leases. Otherwise they expire. */
+const revocationsMs = 1000
+
+/** A call that gives up waits this long for the deletion of its keys. */
+export const leaveMs = 250
+
+/** The lock or election that a lease is for. */
+export interface LockOfLease {
+  /** A renewal counts only if this resolves too. The code `leaseNotFound` ends the lease. */
+  confirm(timeoutMs: number): Promise<void>
+  /**
+   * Deletes the keys of the lease, in place of a revocation. Resolves with true if no key is left,
+   * and no command that would put one is on its way. Another lock can then use the lease.
+   */
+  readonly release?: (() => Promise<boolean>) | undefined
+  /** Called when the lease is closed or lost. */
+  stopped(): void
+  /** Called while the grant or renewal is on its way, so that the keys can follow it at once. */
+  readonly requested?: ((leaseId: bigint) => void) | undefined
+  /** If true, the lock gets a new lease even if there is a spare one. */
+  readonly needsGrant: boolean
+}
+
+export class Leases {
+  readonly #connection: StoreConnection
+  readonly #beginnings: WatchBeginnings
+  /** The leases that may still exist. Those of locks are mapped to the end of their use. */
+  readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
+  /** The leases whose grant or renewal is on its way, together with the keys of a lock. */
+  readonly #requested = new Set<Grant>()
+  readonly #spares = new SpareLeases()
+  /** This clock includes the suspends of the host, because a lease also ages during those. */
+  readonly #clock: CallClock = {
+    now: () => this.#connection.runtime.now() + this.suspendedMs,
+    after: (ms, action) => this.#connection.runtime.after(ms, action),
+  }
+
+  constructor(connection: StoreConnection, beginnings: WatchBeginnings) {
+    this.#connection = connection
+    this.#beginnings = beginnings
+  }
+
+  /** Whether `close` has nothing to revoke. */
+  get isEmpty(): boolean {
+    return this.#leases.size + this.#requested.size === 0 && this.#spares.isEmpty
+  }
+
+  /** The total time of the host's suspends. A wall clock that is set forward counts too. */
+  get suspendedMs(): number {
+    return this.#connection.runtime.suspendedMs?.() ?? 0
+  }
+
+  /** Grants a lease, and renews it until it is closed. */
+  async open(
+    ttl: number | string,
+    settings?: OperationSettings,
+    lock?: LockOfLease,
+  ): Promise<Lease> {
+    const ttlSeconds = secondsOf('ttl', ttl)
+    this.#connection.closed.throwIfAborted()
+    const takesSpare = lock?.release !== undefined && !lock.needsGrant
+    const spare = takesSpare ? await this.#takeSpare(ttlSeconds, lock, settings) : null
+    const grant = spare ?? (await this.#grant(ttlSeconds, lock, settings))
+    // `close` has revoked the lease if it has keys. Otherwise the lease expires.
+    this.#connection.closed.throwIfAborted()
+    const lease = new Lease(grant.id, ttlSeconds * 1000, grant.renewedAt, this.#connection.closed, {
+      runtime: this.#clock,
+      renew: async (timeoutMs) => {
+        await Promise.all([this.#renew(grant, { timeoutMs }), lock?.confirm(timeoutMs)])
+      },
+      revoke: () => this.#endLease(grant, lock),
+      stopped: lock?.stopped,
+      ended: () => this.#leases.delete(lease),
+    })
+    this.#leases.set(lease, null)
+    return lease
+  }
+
+  async #grant(
+    ttlSeconds: number,
+    lock: LockOfLease | undefined,
+    settings?: OperationSettings,
+  ): Promise<Grant> {
+    const id = lock
+      ? lockLeaseId(this.#connection.runtime.leaseId())
+      : this.#connection.runtime.leaseId()
+    const grantedAt = this.#clock.now()
+    const grant = { id, ttlSeconds, grantedAt, renewedAt: grantedAt }
+    const command = { kind: 'grantLease', leaseId: id, ttlSeconds } as const
+    await this.#withKeys(grant, lock, this.#connection.propose(command, settings))
+    return grant
+  }
+
+  /** Lets a lock send its keys behind a request for their lease. A failure removes those keys. */
+  async #withKeys(
+    grant: Grant,
+    lock: LockOfLease | undefined,
+    request: Promise<unknown>,
+  ): Promise<void> {
+    if (lock?.requested === undefined) return void (await request)
+    lock.requested(grant.id)
+    this.#requested.add(grant)
+    try {
+      await request
+    } catch (error) {
+      await waitAtMost(
+        this.#clock,
+        leaveMs,
+        this.#revoke(grant).catch(() => {}),
+      )
+      throw error
+    } finally {
+      this.#requested.delete(grant)
+    }
+  }
+
+  async #renew(grant: Grant, settings?: OperationSettings): Promise<void> {
+    const sentAt = this.#clock.now()
+    await this.#connection.ask({ kind: 'renewLease', leaseId: grant.id }, settings)
+    grant.renewedAt = sentAt
+  }
+
+  async #takeSpare(
+    ttlSeconds: number,
+    lock: LockOfLease,
+    settings?: OperationSettings,
+  ): Promise<Grant | null> {
+    const grant = this.#spares.take(ttlSeconds, this.#clock.now())
+    if (grant === null || !needsRenewal(grant, this.#clock.now())) return grant
+    try {
+      await this.#withKeys(grant, lock, this.#renew(grant, settings))
+      return grant
+    } catch (error) {
+      if (error instanceof StoreError) return null
+      throw error
+    }
+  }
+
+  async #endLease(grant: Grant, lock: LockOfLease | undefined): Promise<void> {
+    if (lock?.release !== undefined && !this.#connection.closed.aborted) {
+      const hasNoKeys = await lock.release().catch(() => null)
+      // The caller has already waited for one request that the cluster has not answered.
+      if (hasNoKeys === null) return void this.#revoke(grant).catch(() => {})
+      if (
+        hasNoKeys &&
+        !this.#connection.closed.aborted &&
+        this.#spares.add(grant, this.#clock.now())
+      )
+        return
+    }
+    await this.#revoke(grant)
+  }
+
+  async #revoke({ id: leaseId }: Grant): Promise<void> {
+    // A watch that is beginning must report the deleted keys. The result of a revocation does not
+    // show whether it has deleted any, so the watch first gets the revision before it.
+    if (this.#beginnings.isWaiting) await this.#connection.ask({ kind: 'stats' })
+    await this.#connection.propose({ kind: 'revokeLease', leaseId, term: null })
+  }
+
+  /** Runs an action, and then closes the lease. `close` does not revoke it before that. */
+  async holding<Result>(lease: Lease, action: () => Promise<Result> | Result): Promise<Result> {
+    let end = (): void => {}
+    const used = new Promise<void>((resolve) => {
+      end = resolve
+    })
+    if (this.#leases.has(lease)) this.#leases.set(lease, used)
+    try {
+      return await action()
+    } finally {
+      end()
+      await lease.close()
+    }
+  }
+
+  /** The waits are limited, because an action can ignore its signal or wait for `close` itself. */
+  async close(): Promise<void> {
+    const unused = [...this.#spares.takeAll(this.#clock.now()), ...this.#requested]
+    const leases = this.#leases.entries()
+    const revocations = unused.map((grant) => this.#revoke(grant).catch(() => {}))
+    const released = leases.map(async ([lease, used]) => {
+      await used
+      revocations.push(lease.close())
+    })
+    await waitAtMost(this.#clock, holdersMs, Promise.all(released))
+    await waitAtMost(this.#clock, revocationsMs, Promise.all(revocations))
+  }
+}

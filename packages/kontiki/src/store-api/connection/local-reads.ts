@@ -1,0 +1,146 @@
+/**
+ * Reads single keys from the store of the member in this process. The reads of one turn share one
+ * read index (§6.4), and no key or value crosses the network. A member that cannot confirm its
+ * state in time leaves the read to the leader.
+ */
+
+import { assert } from '../../base/assert.ts'
+import { Slab } from '../../base/slab.ts'
+import { onAbort, type QuerySettings } from '../../library/index.ts'
+import type { ClusterMember } from '../../member/index.ts'
+import { leaderIdOf } from '../../raft/index.ts'
+import { readBarrier } from '../../replica/index.ts'
+import {
+  clusterMember,
+  encodeStoreRequest,
+  problemOf,
+  type RangeRequest,
+  type RangeResult,
+  type StoreMachine,
+  type StoreQuery,
+} from '../../store/index.ts'
+import { clientQueryRequest } from '../../wire/index.ts'
+
+/** A member that needs longer for a read index is behind, or has lost its leader. */
+export const confirmationMsMax = 200
+
+/** Before a guess, this number of entries that are not applied yet is searched for the key. */
+const searchedEntries = 16
+
+const barrier = clientQueryRequest(1, 'linearizable', readBarrier)
+
+/** Memory for the keys and values of answers, which their callers soon decode. */
+const copies = new Slab()
+
+export type ReadingMember = Pick<ClusterMember, 'handleClient' | 'replica'>
+type After = (ms: number, action: () => void) => () => void
+
+export class LocalReads {
+  readonly #member: ReadingMember
+  readonly #machine: StoreMachine
+  readonly #after: After
+  /** The confirmation that has not been requested yet. Only that one is valid for a new read. */
+  #next: Promise<boolean> | null = null
+  /** A confirmation has taken too long. Reads go to the leader until one arrives in time. */
+  #isSlow = false
+  /** The number of confirmations that have neither an answer nor a timeout. */
+  #pending = 0
+
+  constructor(member: ReadingMember, machine: StoreMachine, after: After) {
+    this.#member = member
+    this.#machine = machine
+    this.#after = after
+  }
+
+  /** Resolves with null, or returns it, if the query must take the way of a client's query. */
+  read(
+    query: StoreQuery,
+    { consistency = 'linearizable', signal }: QuerySettings,
+  ): Promise<RangeResult | null> | null {
+    if (consistency !== 'linearizable') return null
+    if (query.kind !== 'range' || query.keys.kind !== 'key' || problemOf(query) !== null)
+      return null
+    if (signal !== undefined && (!signal?.addEventListener || signal.aborted)) return null
+    if (this.#isSlow) {
+      // This confirmation only shows whether the member has recovered.
+      if (this.#pending === 0) void this.#confirm()
+      return null
+    }
+    return this.#confirmUnless(signal).then((isCurrent) => {
+      const canRead = isCurrent && signal?.aborted !== true && !this.#mustWait(query)
+      if (canRead) this.#member.replica?.countRead()
+      return canRead ? this.#answer(query) : null
+    })
+  }
+
+  /** Reads a key without a confirmation. Returns null if there is a sign that the key is old. */
+  guess(query: RangeRequest): RangeResult | null {
+    const { replica } = this.#member
+    if (query.keys.kind !== 'key' || problemOf(query) !== null || this.#isSlow) return null
+    if (replica === null || leaderIdOf(replica.state) === null || this.#mustWait(query)) return null
+    const { log } = replica.state
+    const first = Math.max(replica.lastApplied + 1, log.tailIndex, log.lastIndex - searchedEntries)
+    for (let index = first; index <= log.lastIndex; index++) {
+      const { buffer, byteOffset, length } = log.entryAt(index).command
+      if (Buffer.from(buffer, byteOffset, length).indexOf(query.keys.key) >= 0) return null
+    }
+    return this.#answer(query)
+  }
+
+  /** Resolves with false as soon as the signal aborts. The other reads continue to wait. */
+  #confirmUnless(signal: AbortSignal | undefined): Promise<boolean> {
+    if (signal === undefined) return this.#confirm()
+    return new Promise((resolve) => {
+      const forget = onAbort(signal, () => resolve(false))
+      void this.#confirm().then(resolve).then(forget)
+    })
+  }
+
+  #confirm(): Promise<boolean> {
+    if (this.#next !== null) return this.#next
+    this.#pending += 1
+    this.#next = new Promise((resolve) => {
+      void Promise.resolve().then(() => {
+        this.#next = null
+        this.#askForIndex(resolve)
+      })
+    })
+    return this.#next
+  }
+
+  #askForIndex(done: (isCurrent: boolean) => void): void {
+    let isLate = false
+    let isAnswered = false
+    const cancel = this.#after(confirmationMsMax, () => {
+      this.#isSlow = isLate = true
+      this.#pending -= 1
+      done(false)
+    })
+    this.#member.handleClient(barrier, ({ status }) => {
+      assert(!isAnswered, 'the member answers a request for a read index once')
+      isAnswered = true
+      if (isLate) return
+      cancel()
+      this.#pending -= 1
+      if (status === 'ok') this.#isSlow = false
+      done(status === 'ok')
+    })
+  }
+
+  /** Whether the key's time to live is over. The leader deletes it before it answers. */
+  #mustWait(query: RangeRequest): boolean {
+    const machine = this.#machine
+    if (!machine.isExecuting && !machine.expiryClock.hasOverdueKeys) return false
+    return machine.delayQuery(encodeStoreRequest(query)) !== null
+  }
+
+  #answer(query: RangeRequest): RangeResult | null {
+    const result = this.#machine.answer(query, clusterMember)
+    if (result.kind !== 'range') return null
+    // The program may change the bytes that it receives, and these are the store's own.
+    const entries = result.entries.map((entry) => {
+      return { ...entry, key: copies.copy(entry.key), value: copies.copy(entry.value) }
+    })
+    return { ...result, entries }
+  }
+}

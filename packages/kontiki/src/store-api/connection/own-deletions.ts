@@ -1,0 +1,53 @@
+/**
+ * An action can delete the key of its own lock, by deleting the prefix that has the lock's name.
+ * This file tells such a deletion from the loss of a lock.
+ */
+import { BusyMap } from '../../base/busy-map.ts'
+import {
+  contains,
+  type KeyRange,
+  type Operation,
+  type StoreCommand,
+  type StoreResult,
+} from '../../store/index.ts'
+
+/** The locks that one action holds. */
+export interface HeldKeys {
+  /** The common prefix of all keys of each lock. */
+  readonly prefixes: readonly Uint8Array[]
+  /** The revision of the connection's first deletion that includes one of these prefixes. */
+  deletedAt: number | null
+}
+
+export class OwnDeletions {
+  readonly #held = new BusyMap<HeldKeys, null>()
+
+  /** Keeps `deletedAt` up to date while an action runs. */
+  async during<Result>(held: HeldKeys, action: () => Promise<Result> | Result): Promise<Result> {
+    this.#held.set(held, null)
+    try {
+      return await action()
+    } finally {
+      this.#held.delete(held)
+    }
+  }
+
+  /** Call it with each command of the connection that has been applied. */
+  note(command: StoreCommand, result: StoreResult & { readonly revision: number }): void {
+    if (this.#held.size === 0) return
+    for (const range of deletedRanges(command, result)) {
+      for (const [held] of this.#held.entries()) {
+        if (held.prefixes.some((one) => contains(range, one))) held.deletedAt ??= result.revision
+      }
+    }
+  }
+}
+
+function deletedRanges(command: StoreCommand | Operation, result?: StoreResult): KeyRange[] {
+  if (command.kind === 'delete' && result?.kind === 'delete') {
+    return command.keys.kind !== 'key' && result.deleted > 0 ? [command.keys] : []
+  }
+  if (command.kind !== 'transaction' || result?.kind !== 'transaction') return []
+  const done = result.succeeded ? command.success : command.failure
+  return done.flatMap((one, at) => deletedRanges(one, result.results[at]))
+}

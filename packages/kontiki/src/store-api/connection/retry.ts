@@ -1,0 +1,79 @@
+/** Repeats an operation of the store until an outage is over. */
+import { KontikiError, type KontikiErrorCode } from '../../client/index.ts'
+import { checkSignal } from '../../library/index.ts'
+import type { KeyRange } from '../../store/index.ts'
+import type { StoreConnection } from './connection.ts'
+import { StoreError } from './errors.ts'
+import { LockLostError } from './lock-errors.ts'
+
+const temporary: ReadonlySet<KontikiErrorCode> = new Set([
+  'TIMEOUT',
+  'ABORTED',
+  'OVERLOADED',
+  'SESSION_EXPIRED',
+  'ANSWER_LOST',
+  'UNREACHABLE',
+  'DISK_FULL',
+])
+
+/** The time between two attempts. */
+export const retryMs = 100
+
+/**
+ * Repeats an attempt while the cluster has no leader, or after a lease or the history has ended
+ * because of that. Throws the reason of the signal if it aborts.
+ */
+export async function patiently<Result>(
+  connection: StoreConnection,
+  signal: AbortSignal | undefined,
+  attempt: (ended: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  // The signal of a polyfill works here too.
+  if (!signal?.addEventListener) checkSignal(signal)
+  return await connection.until(signal, async (ended) => {
+    for (;;) {
+      try {
+        await connection.ready({ signal: ended })
+        return await attempt(ended)
+      } catch (error) {
+        if (!isTemporary(error)) throw error
+      }
+      await connection.sleep(retryMs, ended)
+    }
+  })
+}
+
+/** Resolves when some keys may have changed after `revision`, so that they must be read again. */
+export async function changedOrFailed(
+  connection: StoreConnection,
+  keys: KeyRange,
+  revision: number,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  await connection.until(signal, async (ended) => {
+    try {
+      await connection.changed(keys, revision, ended)
+    } catch (error) {
+      if (!isTemporary(error)) throw error
+      await connection.sleep(retryMs, ended)
+    }
+  })
+}
+
+const lasting = new WeakSet<LockLostError>()
+
+/** Marks the loss of a lock that no outage has caused, so that it ends the attempts. */
+export function notTemporary(error: LockLostError): LockLostError {
+  lasting.add(error)
+  return error
+}
+
+/** Whether an attempt that has failed with this error can succeed later. */
+export function isTemporary(error: unknown): boolean {
+  if (error instanceof LockLostError) return !lasting.has(error)
+  // The result of the command is too large, and would be so again.
+  if (error instanceof KontikiError && error.outcome === 'applied') return false
+  return error instanceof StoreError
+    ? error.code === 'leaseNotFound' || error.code === 'compacted'
+    : error instanceof KontikiError && temporary.has(error.code)
+}

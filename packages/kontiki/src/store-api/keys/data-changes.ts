@@ -1,0 +1,72 @@
+/** Leaves the keys of locks, elections and tasks out of the changes that a watch reports. */
+import { latin1Decode, noBytes } from '../../base/bytes.ts'
+import type { Codec } from '../../state-machine/index.ts'
+import { type KeyRange, type KeyValue, wholeRange } from '../../store/index.ts'
+import type { StoreConnection } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
+import { isInternal, isTaskKey, mayBeCandidate } from '../connection/internal-keys.ts'
+import { patiently } from '../connection/retry.ts'
+
+/** This many keys are read at a time, without their values. */
+const pageSize = 10_000
+
+/** The filter of one watch. It must see each change of the watch, in their order. */
+export class DataChanges {
+  readonly #connection: StoreConnection
+  readonly #keys: KeyRange
+  readonly #values: Codec<unknown>
+  readonly #signal: AbortSignal | undefined
+  /** The keys of candidates that exist. A deletion itself does not show what its key was. */
+  readonly #candidates = new Set<string>()
+  /** Whether `#candidates` also has those from before the watch began. */
+  #isComplete = false
+
+  constructor(
+    connection: StoreConnection,
+    keys: KeyRange,
+    values: Codec<unknown>,
+    signal: AbortSignal | undefined,
+  ) {
+    this.#connection = connection
+    this.#keys = keys
+    this.#values = values
+    this.#signal = signal
+  }
+
+  /** Whether a change is one of the program's data. Most answers need no request. */
+  isData(change: KeyValue): boolean | Promise<boolean> {
+    const { key, createRevision, modRevision } = change
+    if (isTaskKey(key)) return false
+    if (createRevision !== 0 && isInternal(change, this.#values)) {
+      this.#candidates.add(latin1Decode(key))
+      return false
+    }
+    const wasCandidate = (): boolean => {
+      return this.#candidates.size > 0 && this.#candidates.delete(latin1Decode(key))
+    }
+    if (wasCandidate()) return createRevision !== 0
+    if (createRevision !== 0 || this.#isComplete || !mayBeCandidate(key)) return true
+    return this.#findCandidates(modRevision - 1).then(() => !wasCandidate())
+  }
+
+  /** Reads all keys once. A read for each deletion would be slow for data with hexadecimal ids. */
+  #findCandidates(revision: number): Promise<void> {
+    const connection = this.#connection
+    const range = { ...wholeRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }
+    return patiently(connection, this.#signal, async (signal) => {
+      try {
+        for await (const { key, leaseId } of connection.entries(range, () => ({ signal }))) {
+          if (isTaskKey(key) || !isInternal({ key, leaseId, value: noBytes }, this.#values))
+            continue
+          const whole = { ...wholeRange, keys: { kind: 'key', key }, revision } as const
+          const [entry] = (await connection.range(whole, { signal })).entries
+          if (entry && isInternal(entry, this.#values)) this.#candidates.add(latin1Decode(key))
+        }
+        this.#isComplete = true
+      } catch (error) {
+        // Without the history, the deletion is reported: a watch must not miss one of the data.
+        if (!(error instanceof StoreError && error.code === 'compacted')) throw error
+      }
+    })
+  }
+}

@@ -1,0 +1,107 @@
+/** Decodes the store's keys and values for a program, and reports values that are not valid. */
+import { isUtf8 } from 'node:buffer'
+import { OptionError } from '../../base/options.ts'
+import { quoted, warnOnce } from '../../library/index.ts'
+import { type Codec, JsonError, textDecoderOf } from '../../state-machine/index.ts'
+import type { KeyValue } from '../../store/index.ts'
+import { textOf } from '../connection/connection.ts'
+
+/** A key with its value. Revisions count the changes of the whole store. */
+export interface StoreEntry<Value> {
+  readonly key: string
+  readonly value: Value
+  /** Number of puts since the key was created, including the first. */
+  readonly version: number
+  /** Revision of the put that created the key. */
+  readonly createRevision: number
+  /** Revision of the last put. It only increases, so it can serve as a fencing token. */
+  readonly modRevision: number
+  /** The lease that deletes the key when it ends; 0n if there is none. In JSON it is a string. */
+  readonly leaseId: bigint
+  /**
+   * When the key's `ttl` ends, in milliseconds since 1970. Only `get`, `entries` and `observe`
+   * report it. Absent for a key without a `ttl`.
+   */
+  readonly expiresAt?: number
+}
+
+/** Receives the error of a value that cannot be decoded or fails its check, and the value's key. */
+export type BadValueListener = (error: unknown, key: string) => void
+
+/** Decodes the value of a key. An error of the JSON codec names the key. */
+export function decodeValue<Value>(
+  values: Codec<Value>,
+  key: Uint8Array,
+  value: Uint8Array,
+): Value {
+  try {
+    const decodeText = textDecoderOf(values)
+    if (decodeText !== undefined) {
+      const text = textOf(value)
+      if (!text.includes('\ufffd') || isUtf8(value)) return decodeText(text)
+    }
+    // The bytes are part of a larger block, which a decoded value must not keep in memory.
+    return values.decode(new Uint8Array(value))
+  } catch (error) {
+    if (!(error instanceof JsonError)) throw error
+    const remedy = 'write JSON, or read it with values: textCodec'
+    throw new JsonError(`the value of ${quoted(textOf(key))}: ${error.message}; ${remedy}`)
+  }
+}
+
+/** Not enumerable, so that an entry still equals a plain object with its fields. */
+const toJson: PropertyDescriptor = {
+  value(this: StoreEntry<unknown>) {
+    return { ...this, leaseId: String(this.leaseId) }
+  },
+  writable: true,
+  configurable: true,
+}
+
+/** Returns an entry as a program sees it. `key` is its name without the prefix of its keyspace. */
+export function decodeEntry<Value>(
+  values: Codec<Value>,
+  key: string,
+  stored: KeyValue,
+): StoreEntry<Value> {
+  const { createRevision, modRevision, version, leaseId } = stored
+  const value = decodeValue(values, stored.key, stored.value)
+  const entry = { key, value, createRevision, modRevision, version, leaseId }
+  if (stored.expiresAt !== undefined) Object.assign(entry, { expiresAt: stored.expiresAt })
+  return Object.defineProperty(entry, 'toJSON', toJson)
+}
+
+/** Encodes a value. A string in place of bytes would be stored as zeros, and null not at all. */
+export function encodeStored<Value>(values: Codec<Value>, value: Value): Uint8Array {
+  const bytes = values.encode(value)
+  if (bytes?.BYTES_PER_ELEMENT === 1 || Array.isArray(bytes)) return bytes
+  throw new OptionError('values', 'must be a codec whose encode returns a Uint8Array')
+}
+
+/** Like `decodeEntry`, but reports a bad value to `onError` or as a warning, and returns null. */
+export function tryDecodeEntry<Value>(
+  values: Codec<Value>,
+  key: string,
+  stored: KeyValue,
+  onError: BadValueListener | undefined,
+): StoreEntry<Value> | null {
+  try {
+    return decodeEntry(values, key, stored)
+  } catch (error) {
+    if (onError === undefined) warnOfBadValue(error, textOf(stored.key))
+    else onError(error, key)
+    return null
+  }
+}
+
+function warnOfBadValue(error: unknown, key: string): void {
+  // The message of a program's check can contain the value, and so any characters.
+  const message = quoted(error instanceof Error ? error.message : error)
+  const problem = error instanceof JsonError ? 'is not JSON' : `is not valid (${message})`
+  warnOnce(
+    'KONTIKI_BAD_VALUE',
+    `a watch leaves out ${quoted(key)}, whose value ${problem}: put a valid value, or pass ` +
+      'onError to handle such values',
+    `value of ${key}`,
+  )
+}

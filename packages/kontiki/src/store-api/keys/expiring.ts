@@ -1,0 +1,175 @@
+/**
+ * Sends the commands that need the feature `expiringKeys`: puts with a time to live, and
+ * increments. Until all members have that feature, the same calls work with leases and updates.
+ */
+import { OptionError, plainText } from '../../base/options.ts'
+import { parseDuration } from '../../base/quantities.ts'
+import {
+  Deadline,
+  type ProposeSettings,
+  pick,
+  proposeOptions,
+  quoted,
+} from '../../library/index.ts'
+import {
+  addToCounter,
+  encodeCounter,
+  type IncrementRequest,
+  needsTimestamp,
+  type Operation,
+  type PutRequest,
+  problemOf,
+  type StoreResult,
+  type TransactionRequest,
+} from '../../store/index.ts'
+import type { StoreConnection } from '../connection/connection.ts'
+import { longDaysMax, warnOfMilliseconds } from '../connection/durations.ts'
+import { StoreError } from '../connection/errors.ts'
+import type { EndOfPut } from './key-end.ts'
+import type { Updates } from './updates.ts'
+
+/**
+ * The first refused command asks for the feature. Calls wait this long for its activation, once.
+ */
+const activationMs = 2000
+
+/** The pauses between the attempts during that time. Each is twice as long as the one before. */
+const firstPauseMs = 10
+const pauseMsMax = 320
+
+/** Returns the milliseconds of a key's `ttl`, which is in seconds or a text such as `100ms`. */
+export function parseTtl(given: number | string): number {
+  const isNumber = typeof given === 'number'
+  // Without the rounding, 1.1 seconds would be more than 1100 ms.
+  const ms = isNumber
+    ? Number((given * 1000).toPrecision(15))
+    : parseDuration(plainText(given), 1000)
+  if (ms !== null && ms > 0 && ms <= longDaysMax * 86_400_000) {
+    warnOfMilliseconds(given)
+    return Math.ceil(ms)
+  }
+  const forms = "must be seconds, or a text such as '100ms', '5m' or '1h'"
+  throw new OptionError('ttl', `${forms}, above 0 and up to 100 years; it is ${quoted(given)}`)
+}
+
+/** Returns the end of a put for a `ttl`. Null removes the key's expiry and its lease. */
+export function endOfTtl(ttl: number | string | null): EndOfPut {
+  return ttl === null ? { leaseId: 0n } : { leaseId: 0n, ttlMs: parseTtl(ttl) }
+}
+
+/** Returns the settings for the next request of a call. */
+type Left = () => ProposeSettings
+
+export class ExpiringWrites {
+  readonly #connection: StoreConnection
+  readonly #updates: Updates
+  /** When a command was first refused for lack of each feature. */
+  readonly #refusedAtMs: { expiringKeys?: number; refunds?: number } = {}
+
+  constructor(connection: StoreConnection, updates: Updates) {
+    this.#connection = connection
+    this.#updates = updates
+  }
+
+  put(put: PutRequest, settings: ProposeSettings): Promise<{ revision: number }> {
+    const send = (left: Left) => this.#connection.put(put, left())
+    const withLease = async (left: Left) => {
+      return this.#connection.put(await this.#leased(put, left()), left())
+    }
+    return this.#ifActive(send, withLease, settings)
+  }
+
+  transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
+    const send = (left: Left) => this.#connection.propose(command, left())
+    // An invalid condition is `malformed` too, which must not look like an inactive feature.
+    if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
+    return this.#ifActive(send, (left) => this.#transactWithLeases(command, left), settings)
+  }
+
+  increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
+    const send = (left: Left) => this.#connection.increment(command, left())
+    const byUpdate = (left: Left) => this.#incrementByUpdate(command, left())
+    return this.#ifActive(send, byUpdate, settings, command.ifExists && 'refunds')
+  }
+
+  /** Makes an attempt, and calls `fallback` if the cluster refuses it for lack of the feature. */
+  async #ifActive<Result>(
+    attempt: (left: Left) => Promise<Result>,
+    fallback: (left: Left) => Promise<Result>,
+    settings: ProposeSettings,
+    feature: 'expiringKeys' | 'refunds' = 'expiringKeys',
+  ): Promise<Result> {
+    const { runtime, timeoutMs } = this.#connection
+    const deadline = Deadline.start(settings, runtime, timeoutMs)
+    // Calls share their first command only if their settings are equal.
+    let left: Left = () => settings
+    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+      try {
+        return await attempt(left)
+      } catch (error) {
+        if (!(error instanceof StoreError && error.code === 'malformed')) deadline.rethrow(error)
+      }
+      left = () => ({ ...settings, ...deadline.settings })
+      this.#refusedAtMs[feature] ??= runtime.now()
+      const waitedMs = runtime.now() + pauseMs - this.#refusedAtMs[feature]
+      if (waitedMs > Math.min(activationMs, deadline.timeoutMs / 2)) {
+        return await fallback(left).catch((error) => deadline.rethrow(error))
+      }
+      await deadline.pause(pauseMs)
+    }
+  }
+
+  /** Replaces the time to live of a put by a lease of its own, which is not renewed. */
+  async #leased({ ttlMs, ...put }: PutRequest, settings: ProposeSettings): Promise<PutRequest> {
+    return ttlMs === undefined ? put : { ...put, leaseId: await this.#grant(ttlMs, settings) }
+  }
+
+  async #grant(ttlMs: number, settings: ProposeSettings): Promise<bigint> {
+    const leaseId = this.#connection.runtime.leaseId()
+    const grant = { kind: 'grantLease', leaseId, ttlSeconds: Math.ceil(ttlMs / 1000) } as const
+    await this.#connection.propose(grant, pick(settings, proposeOptions))
+    return leaseId
+  }
+
+  async #transactWithLeases(command: TransactionRequest, left: Left): Promise<StoreResult> {
+    const leased = (operations: readonly Operation[]): Promise<Operation[]> => {
+      return Promise.all(
+        operations.map((one) => (one.kind === 'put' ? this.#leased(one, left()) : one)),
+      )
+    }
+    const [success, failure] = await Promise.all([leased(command.success), leased(command.failure)])
+    const result = await this.#connection.propose({ ...command, success, failure }, left())
+    if (result.kind !== 'transaction') return result
+    const [given, unused] = result.succeeded
+      ? [command.failure, failure]
+      : [command.success, success]
+    for (const [at, one] of unused.entries()) {
+      if (one.kind !== 'put' || !one.leaseId || !needsTimestamp(given[at] as Operation)) continue
+      // If this fails, the lease ends with its time to live.
+      const revocation = { kind: 'revokeLease', leaseId: one.leaseId, term: null } as const
+      this.#connection.propose(revocation).catch(() => {})
+    }
+    return result
+  }
+
+  async #incrementByUpdate(
+    { key, by, ttlMs, ifExists }: IncrementRequest,
+    settings: ProposeSettings,
+  ): Promise<number> {
+    let count = 0
+    const change = (value: Uint8Array | null): Uint8Array => {
+      if (value === null && ifExists) throw new StoreError('keyNotFound')
+      const sum = addToCounter(value, by)
+      if (typeof sum === 'string') throw new StoreError(sum)
+      count = sum
+      return encodeCounter(sum)
+    }
+    let lease: Promise<bigint> | undefined
+    const leaseOfNewKey = (shared: ProposeSettings): Promise<bigint> => {
+      lease ??= ttlMs === undefined ? Promise.resolve(0n) : this.#grant(ttlMs, shared)
+      return lease
+    }
+    await this.#updates.run(key, { change, leaseOfNewKey }, settings)
+    return count
+  }
+}

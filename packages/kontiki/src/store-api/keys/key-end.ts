@@ -1,0 +1,40 @@
+/**
+ * The expiry or the lease that the updates of a key have last seen. If the key vanishes during an
+ * update, the new value gets the same end, and so does not stay for ever.
+ */
+import type { PutRequest, RangeResult } from '../../store/index.ts'
+
+export type EndOfPut = Pick<PutRequest, 'leaseId' | 'ttlMs'>
+
+/** All times are those of the program's monotonic clock. */
+export class KeyEnd {
+  #leaseId = 0n
+  #expiresAtMs = Infinity
+  #missedAtMs = Infinity
+
+  /** Notes the answer to a read `withExpiries`. */
+  read({ entries: [entry], dateMs = 0 }: RangeResult, nowMs: number): void {
+    if (entry === undefined) return
+    this.stored({ leaseId: entry.leaseId, ttlMs: (entry.expiresAt ?? Infinity) - dateMs }, nowMs)
+  }
+
+  stored({ leaseId, ttlMs = Infinity }: EndOfPut, nowMs: number): void {
+    if (leaseId === null) return
+    this.#leaseId = leaseId
+    this.#expiresAtMs = nowMs + ttlMs
+    this.#missedAtMs = Infinity
+  }
+
+  leaseEnded(nowMs: number): void {
+    this.#expiresAtMs = nowMs
+  }
+
+  /** Returns the end of the missing key for a call that began at this time; null if it is over. */
+  ofNewKey(startedAtMs: number, nowMs: number): EndOfPut | null {
+    this.#missedAtMs = Math.min(this.#missedAtMs, this.#expiresAtMs, nowMs)
+    if (startedAtMs > this.#missedAtMs) return { leaseId: 0n }
+    const ttlMs = Math.floor(this.#expiresAtMs - nowMs)
+    if (ttlMs === Infinity) return { leaseId: this.#leaseId }
+    return ttlMs > 0 ? { leaseId: 0n, ttlMs } : null
+  }
+}

@@ -1,0 +1,721 @@
+/** The keys of a store, as programs use them: reads, writes, transactions and watches. */
+
+import { KontikiError, withSubject } from '../../base/errors.ts'
+import { checkNames, checkSwitch, OptionError } from '../../base/options.ts'
+import {
+  checkFunction,
+  checkSignal,
+  knownOptions,
+  type ProposeSettings,
+  paceMethods,
+  pick,
+  proposeOptions,
+  type QuerySettings,
+  queryOptions,
+  quoted,
+  warnOfIgnored,
+} from '../../library/index.ts'
+import { type Codec, jsonCodec } from '../../state-machine/index.ts'
+import {
+  type Condition,
+  datedRange,
+  type KeyRange,
+  type KeyValue,
+  keysWithPrefix,
+  type Operation,
+  type PutRequest,
+  type StoreResult,
+  wholeRange,
+} from '../../store/index.ts'
+import {
+  bytesOf,
+  putOf,
+  type StoreConnection,
+  textOf,
+  unexpected,
+} from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
+import { isInternal, tasksPrefix } from '../connection/internal-keys.ts'
+import type { Lease } from '../connection/lease.ts'
+import { changedOrFailed, patiently } from '../connection/retry.ts'
+import { DataChanges } from './data-changes.ts'
+import {
+  type BadValueListener,
+  decodeEntry,
+  decodeValue,
+  encodeStored,
+  type StoreEntry,
+  tryDecodeEntry,
+} from './entries.ts'
+import { ExpiringWrites, endOfTtl, parseTtl } from './expiring.ts'
+import { Updates } from './updates.ts'
+
+export type { StoreEntry }
+
+/** One key, or all keys that begin with a prefix. */
+export type Keys = string | { readonly prefix: string }
+
+/** A change that a watch reports. Changes with the same revision were made together. */
+export type StoreChange<Value> =
+  | { readonly kind: 'put'; readonly revision: number; readonly entry: StoreEntry<Value> }
+  | { readonly kind: 'delete'; readonly revision: number; readonly key: string }
+
+/** Settings of `put` and `putIfAbsent`. */
+export interface PutSettings extends ProposeSettings {
+  /** Deletes the key when this lease ends. */
+  readonly lease?: Lease | undefined
+  /**
+   * Deletes the key after this time, unless it is put again: seconds, or a text such as `100ms` or
+   * `1h`.
+   */
+  readonly ttl?: number | string | undefined
+}
+
+/** Settings of `increment`. */
+export interface IncrementSettings extends ProposeSettings {
+  /** If this call creates the key, the key is deleted after this time, as with `put`. */
+  readonly ttl?: number | string | undefined
+  /**
+   * If false, a missing key stays missing, and the call resolves with 0. Use it for a refund to a
+   * counter that may have expired. Default: true.
+   */
+  readonly create?: boolean | undefined
+}
+
+/** Settings of `update`. */
+export interface UpdateSettings extends ProposeSettings {
+  /** Replaces the key's expiry or lease, as `setTtl` does. Default: the key keeps it. */
+  readonly ttl?: number | string | null | undefined
+}
+
+/** Settings of `entries`. */
+export interface EntriesSettings extends QuerySettings {
+  /** Number of entries that are read at a time. Default: 100. */
+  readonly pageSize?: number | undefined
+  /** Includes the keys of locks, elections and tasks in a prefix. Default: false. */
+  readonly internal?: boolean | undefined
+}
+
+/** Settings of `observe`. */
+export interface ObserveSettings {
+  /** Ends the iteration, which then throws the reason of the signal. */
+  readonly signal?: AbortSignal | undefined
+  /**
+   * Receives the error of each value that cannot be decoded or fails its check. The iteration
+   * leaves that value out and continues, unless this function throws. Default: a process warning.
+   */
+  readonly onError?: ((error: unknown, key: string) => void) | undefined
+  /** Includes the keys of locks, elections and tasks in a prefix. Default: false. */
+  readonly internal?: boolean | undefined
+}
+
+/** Settings of `watch`. */
+export interface WatchSettings extends ObserveSettings {
+  /** The first revision to report. Default: the next one. */
+  readonly fromRevision?: number | undefined
+}
+
+/**
+ * A condition of a transaction: the key has this version, revision or value. The version and the
+ * revision of a key that does not exist are 0.
+ */
+export type StoreCondition<Value> =
+  | { readonly key: string; readonly version: number }
+  | { readonly key: string; readonly modRevision: number }
+  | { readonly key: string; readonly value: Value }
+
+/** An operation of a transaction. */
+export type StoreOperation<Value> =
+  | { readonly get: string }
+  | ({ readonly put: string; readonly value: Value } & Pick<PutSettings, 'lease' | 'ttl'>)
+  | { readonly delete: Keys }
+
+/** A transaction; see {@link Store.transaction}. */
+export interface StoreTransaction<Value> {
+  /** All of these must hold. */
+  readonly if?: readonly StoreCondition<Value>[]
+  /** Carried out if the conditions hold. */
+  readonly do?: readonly StoreOperation<Value>[]
+  /** Carried out otherwise. */
+  readonly else?: readonly StoreOperation<Value>[]
+}
+
+/** The result of a transaction. */
+export interface TransactionOutcome<Value> {
+  /** Whether the conditions held. */
+  readonly succeeded: boolean
+  readonly revision: number
+  /** For each `get`, in order: the key with its value, or null if it does not exist. */
+  readonly entries: readonly (StoreEntry<Value> | null)[]
+}
+
+const defaultPageSize = 100
+
+const incrementOptions = ['ttl', 'create', ...proposeOptions] as const
+const putOptions = ['lease', 'ttl', ...proposeOptions] as const
+
+const observeOptions = ['signal', 'onError', 'internal'] as const
+
+/** Like `knownOptions`, for settings that may be left out. */
+export function optional<Settings extends object>(
+  what: string,
+  given: Settings | undefined,
+  known: readonly (keyof NoInfer<Settings> & string)[],
+): Settings | undefined {
+  return given === undefined ? given : knownOptions(what, given, known)
+}
+
+/** Throws an {@link OptionError} for a value that is certainly no codec. */
+export function checkValues(values: unknown): void {
+  const { encode, decode } = Object(values)
+  if (values === null || [values, encode, decode].some((one) => typeof one === 'function')) return
+  throw new OptionError('values', `must be a codec, such as textCodec; it is ${quoted(values)}`)
+}
+
+function leaseIdOf(lease: Lease | undefined): bigint {
+  if (lease?.id === undefined && lease) {
+    warnOfIgnored(`put ignores the lease ${quoted(lease)}: it must be the result of store.lease`)
+  }
+  return lease?.id ?? 0n
+}
+
+/** Throws if the function of `update` has not returned a value. That would erase the old one. */
+function checkChanged(value: unknown): void {
+  if (value === undefined) {
+    const advice = 'return the new value, or call delete to remove the key'
+    throw new OptionError('change', `has returned nothing: ${advice}`)
+  }
+  refusePromise('change', value)
+}
+
+function refusePromise(what: string, value: unknown): void {
+  const promise = value as Partial<PromiseLike<unknown>> | null | undefined
+  if (typeof promise?.then !== 'function') return
+  // The call fails anyway, and a rejection of this promise would end the process.
+  promise.then(undefined, () => {})
+  throw new OptionError(what, 'has returned a promise: it must not be an async function')
+}
+
+/** A check that only throws returns nothing, which must not replace each value that is read. */
+function codecWithCheck<Value>(check: (value: unknown) => Value): Codec<Value> {
+  return jsonCodec((value) => {
+    const checked = check(value)
+    refusePromise('the check of a keyspace', checked)
+    // Null may stand for a missing value.
+    return checked === undefined && value !== null ? (value as Value) : checked
+  })
+}
+
+/** Returns the keys by which an error names a transaction: those of its first part. */
+function firstKeysOf({ if: conditions, do: success }: StoreTransaction<unknown>): unknown {
+  const first: Partial<Record<'key' | 'get' | 'put' | 'delete', unknown>> | undefined =
+    conditions?.[0] ?? success?.[0]
+  return first?.key ?? first?.get ?? first?.put ?? first?.delete
+}
+
+/** What all keyspaces of one store share. */
+interface Writers {
+  readonly updates: Updates
+  readonly expiring: ExpiringWrites
+}
+
+function createWriters(connection: StoreConnection): Writers {
+  const updates = new Updates(connection, (...given) => expiring.transaction(...given))
+  const expiring: ExpiringWrites = new ExpiringWrites(connection, updates)
+  return { updates, expiring }
+}
+
+/** All keys of a store, or those with a prefix, with values of one type. */
+export class Keyspace<Value = unknown> {
+  readonly #connection: StoreConnection
+  readonly #prefix: string
+  readonly #values: Codec<Value>
+  readonly #writers: Writers
+
+  static {
+    paceMethods(Keyspace.prototype, (self) => self.#connection.runtime)
+  }
+
+  /** Use `openStore` or `connectStore`, and `typed` for keys with a prefix. */
+  constructor(
+    connection: StoreConnection,
+    prefix: string,
+    values: Codec<Value>,
+    writers: Writers = createWriters(connection),
+  ) {
+    this.#connection = connection
+    this.#prefix = prefix
+    this.#values = values
+    this.#writers = writers
+  }
+
+  /**
+   * Returns the keys with a prefix as a keyspace of their own. In it, their names do not contain
+   * the prefix. `values` is a codec, or a function that checks each JSON value, read or written,
+   * and returns it, such as the `parse` of a schema. Without it, values are encoded as before, and
+   * have the type that you name.
+   *
+   * @example
+   * ```ts
+   * const users = store.typed<User>('users/')
+   * await users.put('ada', { name: 'Ada' }) // the key users/ada
+   *
+   * const seats = store.typed('seats/', (value) => Seat.parse(value))
+   * ```
+   */
+  typed<Other extends Value>(prefix: string): Keyspace<Other>
+  typed<Other>(prefix: string, values: Codec<Other> | ((value: unknown) => Other)): Keyspace<Other>
+  typed<Other>(
+    prefix: string,
+    values: Codec<Other> | ((value: unknown) => Other) = this
+      .#values as Codec<unknown> as Codec<Other>,
+  ): Keyspace<Other> {
+    bytesOf(prefix)
+    checkValues(values)
+    const codec = typeof values === 'function' ? codecWithCheck(values) : values
+    return new Keyspace(this.#connection, this.#prefix + prefix, codec, this.#writers)
+  }
+
+  /**
+   * Reads a key. Resolves with null if it does not exist. Linearizable by default.
+   *
+   * @example
+   * ```ts
+   * const theme = (await store.get('config/theme'))?.value
+   * ```
+   */
+  async get(key: string, settings?: QuerySettings): Promise<StoreEntry<Value> | null> {
+    const query = { ...datedRange, keys: this.#rangeOf(key) }
+    const known = optional('get', settings, queryOptions)
+    let entry: KeyValue | undefined
+    try {
+      ;[entry] = (await this.#connection.range(query, known)).entries
+    } catch (error) {
+      throw this.#named(error, 'get', key)
+    }
+    if (entry === undefined) return null
+    return typeof key === 'string' ? decodeEntry(this.#values, key, entry) : this.#entryOf(entry)
+  }
+
+  /**
+   * Iterates over keys in ascending order, by the bytes of their UTF-8 form. It reads some entries
+   * at a time, all of them as of the same revision. It leaves out the keys of locks, elections and
+   * tasks, unless `internal` is true.
+   *
+   * @example
+   * ```ts
+   * for await (const { key, value } of store.entries({ prefix: 'config/' })) {
+   *   console.log(key, value)
+   * }
+   * ```
+   */
+  async *entries(keys: Keys, settings: EntriesSettings = {}): AsyncGenerator<StoreEntry<Value>> {
+    const known = knownOptions('entries', settings, ['pageSize', 'internal', ...queryOptions])
+    const { pageSize: limit = defaultPageSize, internal, ...querySettings } = known
+    const range = { ...datedRange, keys: this.#rangeOf(keys), limit }
+    const isDataOnly = this.#isDataOnly(keys, internal)
+    try {
+      for await (const entry of this.#connection.entries(range, () => querySettings)) {
+        if (!isDataOnly || !isInternal(entry, this.#values)) yield this.#entryOf(entry)
+      }
+    } catch (error) {
+      throw this.#named(error, 'entries', keys)
+    }
+  }
+
+  /**
+   * Sets the value of a key. Resolves with the revision of the change.
+   *
+   * @example
+   * ```ts
+   * await store.put('config/theme', 'dark')
+   * await store.put('workers/7', address, { lease }) // deleted when the lease ends
+   * await store.put('sessions/9f2', 'ada', { ttl: '30m' })
+   * ```
+   */
+  async put(key: string, value: Value, settings: PutSettings = {}): Promise<{ revision: number }> {
+    const known = knownOptions('put', settings, putOptions)
+    try {
+      const put = this.#putOf(key, value, known)
+      if (put.ttlMs === undefined) return await this.#connection.put(put, known)
+      return await this.#writers.expiring.put(put, known)
+    } catch (error) {
+      throw this.#named(error, 'put', key)
+    }
+  }
+
+  /**
+   * Sets the value of a key only if the key does not exist. Resolves with true if this call has
+   * created the key.
+   *
+   * @example
+   * ```ts
+   * const isFirst = await store.putIfAbsent('webhooks/evt_17', true, { ttl: '1d' })
+   * ```
+   */
+  async putIfAbsent(key: string, value: Value, settings: PutSettings = {}): Promise<boolean> {
+    const known = knownOptions('putIfAbsent', settings, putOptions)
+    try {
+      const put = this.#putOf(key, value, known)
+      const isAbsent = { key, version: 0 }
+      return (await this.#transact([isAbsent], [put], [], pick(known, proposeOptions))).succeeded
+    } catch (error) {
+      throw this.#named(error, 'putIfAbsent', key)
+    }
+  }
+
+  /**
+   * Lets a key expire after this time, or never if `ttl` is null. This replaces its expiry or its
+   * lease, and counts as a put of the same value. Resolves with false if the key does not exist.
+   *
+   * @example
+   * ```ts
+   * const exists = await store.setTtl('sessions/9f2', '30d')
+   * ```
+   */
+  async setTtl(
+    key: string,
+    ttl: number | string | null,
+    settings?: ProposeSettings,
+  ): Promise<boolean> {
+    const known = optional('setTtl', settings, proposeOptions) ?? {}
+    try {
+      const put = {
+        kind: 'put',
+        key: this.#bytesOf(key),
+        value: null,
+        withPrevious: false,
+      } as const
+      await this.#writers.expiring.put({ ...put, ...endOfTtl(ttl) }, known)
+      return true
+    } catch (error) {
+      if (error instanceof StoreError && error.code === 'keyNotFound') return false
+      throw this.#named(error, 'setTtl', key)
+    }
+  }
+
+  /**
+   * Adds an integer to the integer in a key, and resolves with the sum. A key that does not exist
+   * counts as 0. The store adds the number, so concurrent calls never conflict. The key holds
+   * decimal digits, which are JSON as well as text; the codec of the values is not used.
+   *
+   * @example
+   * ```ts
+   * const requests = await store.increment('requests/ada', 1, { ttl: '1m' })
+   * ```
+   */
+  async increment(key: string, by: number = 1, settings: IncrementSettings = {}): Promise<number> {
+    const known = knownOptions('increment', settings, incrementOptions)
+    try {
+      checkSwitch('create', known.create)
+      if (!Number.isSafeInteger(by)) {
+        throw new OptionError('by', `must be a safe integer; it is ${quoted(by)}`)
+      }
+      const end = known.ttl === undefined ? {} : { ttlMs: parseTtl(known.ttl) }
+      const command = { kind: 'increment', key: this.#bytesOf(key), by, ...end } as const
+      if (known.create === false) Object.assign(command, { ifExists: true })
+      return await this.#writers.expiring.increment(command, pick(known, proposeOptions))
+    } catch (error) {
+      if (error instanceof StoreError && error.code === 'keyNotFound') return 0
+      throw this.#named(error, 'increment', key)
+    }
+  }
+
+  /**
+   * Deletes a key, or all keys with a prefix. Resolves with the number of deleted keys. A prefix
+   * includes the keys of locks, so it releases the locks whose names begin with it.
+   *
+   * @example
+   * ```ts
+   * const { deleted } = await store.delete({ prefix: 'config/' })
+   * ```
+   */
+  async delete(
+    keys: Keys,
+    settings?: ProposeSettings,
+  ): Promise<{ revision: number; deleted: number }> {
+    const deletion = { kind: 'delete', keys: this.#rangeOf(keys), withPrevious: false } as const
+    const known = optional('delete', settings, proposeOptions)
+    try {
+      const result = await this.#connection.propose(deletion, known)
+      if (result.kind !== 'delete') return unexpected(result)
+      return { revision: result.revision, deleted: result.deleted }
+    } catch (error) {
+      throw this.#named(error, 'delete', keys)
+    }
+  }
+
+  /**
+   * Changes a value depending on the current one, which is undefined if the key does not exist. If
+   * the value that `change` has received is not the latest one, `change` is called again.
+   * `change` must return the new value, or undefined to leave a missing key missing. The key keeps
+   * its lease or its expiry, unless the call has a `ttl`. If the key ends during a call without
+   * `ttl`, the new value ends with it. `timeoutMs` limits the whole call.
+   *
+   * @example
+   * ```ts
+   * await store.typed<number>('counters/').update('visitors', (count = 0) => count + 1)
+   * ```
+   */
+  async update(
+    key: string,
+    change: (value: Value | undefined) => Value,
+    settings?: UpdateSettings,
+  ): Promise<Value> {
+    const known = optional('update', settings, ['ttl', ...proposeOptions]) ?? {}
+    let value: Value | undefined
+    let thrown: unknown
+    try {
+      const bytes = this.#bytesOf(key)
+      checkFunction('change', change ?? null)
+      const changeBytes = (stored: Uint8Array | null): Uint8Array | null => {
+        const before = stored === null ? undefined : decodeValue(this.#values, bytes, stored)
+        try {
+          value = change(before)
+        } catch (error) {
+          thrown = error
+          throw error
+        }
+        if (value === undefined && before === undefined) return null
+        checkChanged(value)
+        return encodeStored(this.#values, value)
+      }
+      const end = known.ttl === undefined ? undefined : endOfTtl(known.ttl)
+      await this.#writers.updates.run(bytes, { change: changeBytes, end }, known)
+      return value as Value
+    } catch (error) {
+      throw error === thrown ? error : this.#named(error, 'update', key)
+    }
+  }
+
+  /**
+   * Carries out several operations at once, depending on the state of some keys. All changes get
+   * the same revision. A key may be changed only once.
+   *
+   * @example
+   * ```ts
+   * const { succeeded } = await store.transaction({
+   *   if: [{ key: 'seat/12A', version: 0 }],
+   *   do: [{ put: 'seat/12A', value: 'Ada' }, { put: 'passenger/Ada', value: '12A' }],
+   * })
+   * ```
+   */
+  async transaction(
+    transaction: StoreTransaction<Value>,
+    settings?: ProposeSettings,
+  ): Promise<TransactionOutcome<Value>> {
+    checkNames('transaction', transaction, ['if', 'do', 'else'])
+    for (const [name, list = []] of Object.entries(transaction)) {
+      if (!Array.isArray(list)) throw new OptionError(name, `must be a list; it is ${quoted(list)}`)
+    }
+    const operations = (given: readonly StoreOperation<Value>[] = []) => {
+      return given.map((one) => this.#operationOf(one))
+    }
+    const { if: conditions = [], do: success, else: failure } = transaction
+    const known = optional('transaction', settings, proposeOptions) ?? {}
+    let isApplied = false
+    try {
+      const [ifTrue, ifFalse] = [operations(success), operations(failure)]
+      const result = await this.#transact(conditions, ifTrue, ifFalse, known)
+      isApplied = true
+      const entries = result.results.flatMap((one) => {
+        if (one.kind !== 'range') return []
+        const [entry] = one.entries
+        return [entry === undefined ? null : this.#entryOf(entry)]
+      })
+      return { succeeded: result.succeeded, revision: result.revision, entries }
+    } catch (error) {
+      const named = this.#named(error, 'transaction', firstKeysOf(transaction))
+      // A value that the transaction has read cannot be decoded, but its changes are made.
+      if (!isApplied || !(named instanceof KontikiError)) throw named
+      throw Object.assign(named, { outcome: 'applied' })
+    }
+  }
+
+  /**
+   * Reports the changes of a key, or of all keys with a prefix, in order and without gaps. Changes
+   * that are made from now on are included, even if the iteration starts later. The iteration
+   * throws a {@link StoreError} with the code `compacted` if it is so slow that changes it has not
+   * reported are deleted. A value that cannot be decoded goes to `onError`, and the watch
+   * continues.
+   *
+   * @example
+   * ```ts
+   * for await (const change of store.watch({ prefix: 'config/' }, { signal })) {
+   *   if (change.kind === 'put') console.log(change.entry.key, change.entry.value)
+   * }
+   * ```
+   */
+  watch(keys: Keys, settings: WatchSettings = {}): AsyncGenerator<StoreChange<Value>, void> {
+    const known = knownOptions('watch', settings, ['fromRevision', ...observeOptions])
+    checkSignal(known.signal)
+    checkFunction('onError', known.onError)
+    const [connection, range] = [this.#connection, this.#rangeOf(keys)]
+    const { signal, fromRevision = connection.nextRevision(signal) } = known
+    const changes = connection.changes(range, fromRevision, signal, (change) => change)
+    const isDataOnly = this.#isDataOnly(keys, known.internal)
+    const filter = isDataOnly ? new DataChanges(connection, range, this.#values, signal) : null
+    return this.#decodeChanges(changes, filter, known.onError)
+  }
+
+  async *#decodeChanges(
+    changes: AsyncIterable<KeyValue>,
+    filter: DataChanges | null,
+    onError: BadValueListener | undefined,
+  ): AsyncGenerator<StoreChange<Value>, void> {
+    for await (const change of changes) {
+      const isData = filter?.isData(change) ?? true
+      if (isData !== true && !(await isData)) continue
+      const [key, revision] = [this.#nameOf(change.key), change.modRevision]
+      if (change.createRevision === 0) {
+        yield { kind: 'delete', revision, key }
+        continue
+      }
+      const entry = tryDecodeEntry(this.#values, key, change, onError)
+      if (entry !== null) yield { kind: 'put', revision, entry }
+    }
+  }
+
+  /**
+   * Reports the current entries, and all of them again after each change. If they change quickly,
+   * some states are left out, but never the last one. It continues after any outage. Each report
+   * reads all entries, so use `watch` for many keys. An entry whose value cannot be decoded is left
+   * out, and its error goes to `onError`.
+   *
+   * @example
+   * ```ts
+   * for await (const entries of store.observe({ prefix: 'workers/' }, { signal })) {
+   *   addresses = entries.map(({ value }) => value)
+   * }
+   * ```
+   */
+  async *observe(
+    keys: Keys,
+    settings: ObserveSettings = {},
+  ): AsyncGenerator<StoreEntry<Value>[], void> {
+    const connection = this.#connection
+    const { signal, onError, internal } = knownOptions('observe', settings, observeOptions)
+    checkFunction('onError', onError)
+    const range = { ...datedRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
+    const isDataOnly = this.#isDataOnly(keys, internal)
+    const read = async (signal: AbortSignal) => {
+      const { revision } = await connection.range({ ...range, countOnly: true }, { signal })
+      const found: KeyValue[] = []
+      for await (const entry of connection.entries({ ...range, revision }, () => ({ signal }))) {
+        if (!isDataOnly || !isInternal(entry, this.#values)) found.push(entry)
+      }
+      return { revision, found }
+    }
+    for (let last: { revision: number; state?: string } = { revision: 0 }; ; ) {
+      const { revision, found } = await patiently(connection, signal, read)
+      const isNew = ({ modRevision }: KeyValue): boolean => modRevision > last.revision
+      // It stays the same if only internal keys have changed.
+      const state = found.map(({ modRevision }) => modRevision).join()
+      if (state !== last.state) {
+        yield found.flatMap((entry) => {
+          // A bad value is reported once, not again with each change of another key.
+          const report = isNew(entry) ? onError : () => {}
+          return tryDecodeEntry(this.#values, this.#nameOf(entry.key), entry, report) ?? []
+        })
+      }
+      last = { revision, state }
+      await changedOrFailed(connection, range.keys, revision, signal)
+    }
+  }
+
+  async #transact(
+    conditions: readonly StoreCondition<Value>[],
+    success: readonly Operation[],
+    failure: readonly Operation[],
+    settings: ProposeSettings,
+  ): Promise<StoreResult & { readonly kind: 'transaction' }> {
+    const compared = conditions.map((one) => this.#conditionOf(one))
+    const command = { kind: 'transaction', conditions: compared, success, failure } as const
+    const result = await this.#writers.expiring.transaction(command, settings)
+    return result.kind === 'transaction' ? result : unexpected(result)
+  }
+
+  #conditionOf(condition: StoreCondition<Value>): Condition {
+    checkNames('a condition', condition, ['key', 'version', 'modRevision', 'value'])
+    if (Object.keys(condition).length !== 2) {
+      throw new OptionError(
+        'a condition',
+        'must have a key, and one of version, modRevision, value',
+      )
+    }
+    const keys = this.#rangeOf(condition.key)
+    const comparison = 'equal'
+    if ('version' in condition) {
+      return { keys, comparison, target: 'version', operand: condition.version }
+    }
+    if ('modRevision' in condition) {
+      return { keys, comparison, target: 'modRevision', operand: condition.modRevision }
+    }
+    return {
+      keys,
+      comparison,
+      target: 'value',
+      operand: encodeStored(this.#values, condition.value),
+    }
+  }
+
+  #operationOf(operation: StoreOperation<Value>): Operation {
+    checkNames('an operation', operation, ['get', 'delete', 'put', 'value', 'lease', 'ttl'])
+    if ('get' in operation) {
+      if (typeof operation.get === 'object') {
+        warnOfIgnored("a transaction's get returns only the first key of a prefix: use entries")
+      }
+      return { ...wholeRange, keys: this.#rangeOf(operation.get) }
+    }
+    if ('delete' in operation) {
+      return { kind: 'delete', keys: this.#rangeOf(operation.delete), withPrevious: false }
+    }
+    return this.#putOf(operation.put, operation.value, operation)
+  }
+
+  #putOf(
+    key: string,
+    value: Value,
+    { lease, ttl }: Pick<PutSettings, 'lease' | 'ttl'>,
+  ): PutRequest {
+    const put = putOf(this.#bytesOf(key), encodeStored(this.#values, value), leaseIdOf(lease))
+    if (ttl === undefined) return put
+    if (put.leaseId === 0n) return Object.assign(put, { ttlMs: parseTtl(ttl) })
+    warnOfIgnored('put ignores ttl if it has a lease')
+    return put
+  }
+
+  #entryOf(entry: KeyValue): StoreEntry<Value> {
+    return decodeEntry(this.#values, this.#nameOf(entry.key), entry)
+  }
+
+  /** Whether internal keys are left out. A single key and the prefix of tasks ask for them. */
+  #isDataOnly(keys: Keys, internal: boolean | undefined): boolean {
+    if (internal === true || typeof keys === 'string') return false
+    return !(this.#prefix + keys.prefix).startsWith(tasksPrefix)
+  }
+
+  /** Returns an error with the call and its whole key before the message. */
+  #named(error: unknown, call: string, keys: unknown): unknown {
+    const prefix = (keys as { readonly prefix?: unknown } | undefined)?.prefix
+    const whole = typeof prefix === 'string' ? { prefix: this.#prefix + prefix } : keys
+    const name = quoted(typeof keys === 'string' ? this.#prefix + keys : whole)
+    return withSubject(error, keys === undefined ? call : `${call} ${name}`)
+  }
+
+  #nameOf(key: Uint8Array): string {
+    return textOf(key).slice(this.#prefix.length)
+  }
+
+  #bytesOf(key: string): Uint8Array {
+    return bytesOf(key, this.#prefix)
+  }
+
+  #rangeOf(keys: Keys): KeyRange {
+    if (typeof keys === 'string') return { kind: 'key', key: this.#bytesOf(keys) }
+    if (typeof keys?.prefix !== 'string') {
+      throw new OptionError('key', `must be a string or { prefix }; it is ${quoted(keys)}`)
+    }
+    return keysWithPrefix(this.#bytesOf(knownOptions('a range of keys', keys, ['prefix']).prefix))
+  }
+}

@@ -1,0 +1,399 @@
+/**
+ * Changes values depending on their current ones. The updates of one key take turns: those that
+ * wait are computed one after the other, and their last result is written by one transaction, if
+ * the key is still unchanged. So only programs compete for a key, not each call.
+ */
+import { AsyncResource } from 'node:async_hooks'
+import { latin1Decode } from '../../base/bytes.ts'
+import { checkSwitch } from '../../base/options.ts'
+import { checkTime, KontikiError } from '../../client/index.ts'
+import { checkSignal, onAbort, type ProposeSettings } from '../../library/index.ts'
+import {
+  datedRange,
+  type KeyValue,
+  type RangeRequest,
+  type RangeResult,
+  type StoreResult,
+  type TransactionRequest,
+  wholeRange,
+} from '../../store/index.ts'
+import { putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
+import { type EndOfPut, KeyEnd } from './key-end.ts'
+import { UpdateTurns } from './update-turns.ts'
+
+/** One change of a key. Its functions are called again after each conflict. */
+export interface Update {
+  /** Returns the new value, or null for no change. It receives null if the key does not exist. */
+  change(value: Uint8Array | null): Uint8Array | null
+  /** Replaces the key's lease or expiry. Default: the key keeps it. */
+  readonly end?: EndOfPut | undefined
+  /** Returns the lease for the key, if this update creates the key. Default: none. */
+  leaseOfNewKey?(settings: ProposeSettings): Promise<bigint>
+}
+
+type Transact = (command: TransactionRequest, settings: ProposeSettings) => Promise<StoreResult>
+
+/** An update whose caller waits. */
+interface Call {
+  readonly update: Update
+  /** The async context of the caller, in which its function runs and its spans begin. */
+  readonly context: AsyncResource
+  readonly startedAtMs: number
+  deadlineMs(): number
+  readonly session: boolean | undefined
+  /** The round that has taken the call; null while the call is in the queue. */
+  round: Round | null
+  /** Ends the call, with an error if there is one. Only the first call of it has an effect. */
+  settle(failure?: { readonly error: unknown }): void
+}
+
+/** The calls of one key that wait for a later round. */
+interface Queue {
+  readonly key: Uint8Array
+  readonly name: string
+  end: KeyEnd
+  readonly calls: Set<Call>
+  /** When the cluster last answered a write of these updates. */
+  answeredAtMs: number
+  /** When the most urgent call has used half of its time. No round yields after that. */
+  urgentAtMs: number
+}
+
+/** Calls that share their requests. */
+interface Round {
+  readonly queue: Queue
+  readonly startedAtMs: number
+  readonly yieldsUntilMs: number
+  /** A call leaves this set when it ends. */
+  readonly calls: Set<Call>
+  /** The deadline of the current request: the latest one of the calls. */
+  deadlineMs: number
+  /** Aborts when no call is left. */
+  readonly abandoned: AbortController
+  /** Whether a transaction is on its way. */
+  isWriting: boolean
+  /** Resolves with whether other programs yield to this round; null unless it has asked. */
+  turn: Promise<boolean> | null
+}
+
+/** The errors that the functions of calls have thrown. */
+type Failures = ReadonlyMap<Call, { readonly error: unknown }>
+
+/** The result of one attempt of a round. `entry` is the base of the next attempt. */
+type Attempt =
+  | { readonly kind: 'stored'; readonly failures: Failures; readonly end: EndOfPut }
+  | { readonly kind: 'unchanged'; readonly failures: Failures }
+  | { readonly kind: 'conflict'; readonly entry: KeyValue | undefined }
+  | { readonly kind: 'again'; readonly entry: KeyValue | undefined }
+
+/** The most calls in a round. The functions of a round run without a pause of the event loop. */
+const roundCallsMax = 1000
+
+/** The timer of a request can be this much later than the timer of its call. */
+const requestLagMs = 50
+
+/** A round that has lost for this time asks for a turn. */
+const losingMs = 250
+
+/** A round yields to other programs for at most this time. */
+const yieldMs = 1000
+
+export class Updates {
+  readonly #connection: StoreConnection
+  readonly #transact: Transact
+  readonly #turns: UpdateTurns
+  /** Each key that has a round in progress has a queue. */
+  readonly #queues = new Map<string, Queue>()
+
+  constructor(connection: StoreConnection, transact: Transact) {
+    this.#transact = transact
+    this.#connection = connection
+    this.#turns = new UpdateTurns(connection)
+  }
+
+  /**
+   * Resolves when the update is stored. A `timeoutMs` of the call or of the store limits the whole
+   * call. Without one, each answered attempt renews the default timeout, up to `conflictsMs`.
+   */
+  run(key: Uint8Array, update: Update, settings: ProposeSettings): Promise<void> {
+    const { runtime } = this.#connection
+    const { timeoutMs = this.#connection.timeoutMs, signal, session } = settings
+    checkTime('timeoutMs', timeoutMs)
+    checkSignal(signal)
+    checkSwitch('session', session)
+    const [name, startedAtMs] = [latin1Decode(key), runtime.now()]
+    const queue = this.#queues.get(name) ?? emptyQueue(key, name)
+    const endMs = startedAtMs + (settings.timeoutMs ?? this.#connection.conflictsMs)
+    const deadlineMs = () => Math.min(endMs, Math.max(startedAtMs, queue.answeredAtMs) + timeoutMs)
+    queue.urgentAtMs = Math.min(queue.urgentAtMs, startedAtMs + timeoutMs / 2)
+    return new Promise((resolve, reject) => {
+      const cancellations: (() => void)[] = []
+      const settle: Call['settle'] = (failure) => {
+        for (const cancel of cancellations.splice(0)) cancel()
+        queue.calls.delete(call)
+        call.round?.calls.delete(call)
+        if (failure === undefined) resolve()
+        else reject(failure.error)
+      }
+      const context = new AsyncResource('kontiki.update')
+      const call: Call = { update, context, startedAtMs, deadlineMs, session, round: null, settle }
+      const checkDeadline = (): void => {
+        const leftMs = deadlineMs() - runtime.now()
+        // The request of the round fails at the same time, with an error that names the servers.
+        const waitMs = call.round?.deadlineMs === deadlineMs() ? leftMs + requestLagMs : leftMs
+        const problem = `it timed out after ${Math.round(deadlineMs() - startedAtMs)} ms`
+        if (waitMs >= 1) cancellations.push(runtime.after(waitMs, checkDeadline))
+        else giveUp(call, { code: 'TIMEOUT', problem })
+      }
+      queue.calls.add(call)
+      if (timeoutMs !== Infinity) cancellations.push(runtime.after(timeoutMs, checkDeadline))
+      cancellations.push(onAbort(signal, () => giveUp(call, { ...aborted, cause: signal?.reason })))
+      if (!this.#queues.has(name)) void this.#serve(queue)
+    })
+  }
+
+  /** Runs rounds until no call waits for the key. */
+  async #serve(queue: Queue): Promise<void> {
+    this.#queues.set(queue.name, queue)
+    while (queue.calls.size > 0) {
+      const calls: Call[] = []
+      for (const call of queue.calls) {
+        queue.calls.delete(call)
+        if (calls.push(call) === roundCallsMax) break
+      }
+      await this.#runRound(queue, calls)
+    }
+    this.#queues.delete(queue.name)
+  }
+
+  /** Settles all these calls. */
+  async #runRound(queue: Queue, calls: readonly Call[]): Promise<void> {
+    const startedAtMs = this.#connection.runtime.now()
+    const round: Round = {
+      queue,
+      startedAtMs,
+      yieldsUntilMs: Math.min(startedAtMs + yieldMs, queue.urgentAtMs),
+      calls: new Set(calls),
+      deadlineMs: 0,
+      abandoned: new AbortController(),
+      isWriting: false,
+      turn: null,
+    }
+    queue.urgentAtMs = Infinity
+    for (const call of calls) call.round = round
+    try {
+      await calls[0]?.context.runInAsyncScope(() => this.#write(queue.key, round))
+    } catch (error) {
+      round.isWriting = false
+      if (round.calls.size > 1 && isAboutSize(error)) {
+        // One large value must not fail the other calls.
+        for (const call of round.calls) await this.#runRound(queue, [call])
+      } else for (const call of round.calls) call.settle({ error })
+    }
+    void round.turn?.then((hasTurn) => hasTurn && this.#turns.end(queue.name))
+  }
+
+  /** Writes the changes of a round. The first attempt does not wait for the read, if it can. */
+  async #write(key: Uint8Array, round: Round): Promise<void> {
+    const connection = this.#connection
+    const query = { ...datedRange, keys: { kind: 'key', key } } as const
+    const reading = Promise.all([
+      this.#send(round, 'range', (limits) => connection.range(query, limits)),
+      this.#yieldToOthers(round),
+    ]).then(([current]) => current)
+    let attempt = await this.#attemptEarly(round, query, reading)
+    const { end, calls: laterCalls } = round.queue
+    if (attempt?.kind === 'stored') {
+      // Only the calls that already wait need the read. The next round yields all the same.
+      if (laterCalls.size === 0) round.queue.end = new KeyEnd()
+      settle(round, attempt.failures)
+    }
+    const current = await reading
+    end.read(current, connection.runtime.now())
+    attempt ??= await this.#attempt(round, current.entries[0])
+    while (attempt.kind === 'conflict' || attempt.kind === 'again') {
+      if (attempt.kind === 'conflict') {
+        this.#askForTurn(round)
+        await this.#yieldToOthers(round)
+      }
+      attempt = await this.#attempt(round, attempt.entry)
+    }
+    if (attempt.kind === 'stored') end.stored(attempt.end, connection.runtime.now())
+    settle(round, attempt.failures)
+  }
+
+  /**
+   * Makes an attempt on the member's own copy of the key. The condition of the write checks that
+   * copy. Any other result counts only if `reading` confirms the copy; otherwise this returns null.
+   */
+  async #attemptEarly(
+    round: Round,
+    query: RangeRequest,
+    reading: Promise<RangeResult>,
+  ): Promise<Attempt | null> {
+    reading.catch(() => {})
+    // No function runs during the call of `update` itself.
+    await null
+    const own = this.#connection.guess(query)
+    if (own === null) return null
+    const [entry] = own.entries
+    // A key that may end during the call is read first, so that the new value ends with it.
+    const leftMs = (entry?.expiresAt ?? Infinity) - (own.dateMs ?? 0)
+    if ((entry?.leaseId ?? 0n) !== 0n || leftMs < this.#connection.conflictsMs) return null
+    const isCurrent = async () => (await reading).entries[0]?.modRevision === entry?.modRevision
+    try {
+      const attempt = await this.#attempt(round, entry)
+      if (attempt.kind === 'again') return null
+      return attempt.kind !== 'unchanged' || (await isCurrent()) ? attempt : null
+    } catch (error) {
+      if (!(error instanceof StoreError || isAboutSize(error))) throw error
+      round.isWriting = false
+      if (await isCurrent()) throw error
+      return null
+    }
+  }
+
+  /** Computes the new value from `entry`, and writes it if the key still has that entry. */
+  async #attempt(round: Round, entry: KeyValue | undefined): Promise<Attempt> {
+    const { queue, calls } = round
+    const session = [...calls].some((call) => call.session !== false)
+    const callsBefore = calls.size
+    const { value, changes, failures } = compute(calls, entry)
+    let end = value === null ? null : this.#endOf(queue, changes, entry)
+    if (entry === undefined && changes[0]?.update.leaseOfNewKey !== undefined && !end?.ttlMs) {
+      end = { leaseId: await changes[0].update.leaseOfNewKey(this.#limitsOf(round)) }
+    }
+    if (value === null || end === null) return { kind: 'unchanged', failures }
+    // The value must not contain the change of a call that has given up meanwhile.
+    if (calls.size !== callsBefore) return { kind: 'again', entry }
+    const [keys, operand] = [{ kind: 'key', key: queue.key } as const, entry?.modRevision ?? 0]
+    const command: TransactionRequest = {
+      kind: 'transaction',
+      conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
+      success: [Object.assign(putOf(queue.key, value, null), end)],
+      failure: [{ ...wholeRange, keys }],
+    }
+    round.isWriting = true
+    const result = await this.#send(round, 'transaction', (limits) => {
+      return this.#transact(command, { ...limits, session })
+    }).catch(changes[0]?.update.leaseOfNewKey === undefined ? unlessLeaseEnded : null)
+    round.isWriting = false
+    queue.answeredAtMs = this.#connection.runtime.now()
+    if (result !== null && result.kind !== 'transaction') return unexpected(result)
+    if (result?.succeeded) return { kind: 'stored', end, failures }
+    if (result === null) {
+      queue.end.leaseEnded(queue.answeredAtMs)
+      return { kind: 'again', entry }
+    }
+    const [found] = result.results
+    if (found?.kind !== 'range') return unexpected(result)
+    return { kind: 'conflict', entry: found.entries[0] }
+  }
+
+  /** Returns the lease or the expiry of a new value; null if that value would end at once. */
+  #endOf(queue: Queue, changes: readonly Call[], entry: KeyValue | undefined): EndOfPut | null {
+    const given = changes.findLast(({ update }) => update.end !== undefined)?.update.end
+    if (given !== undefined || entry !== undefined) return given ?? { leaseId: null }
+    return queue.end.ofNewKey((changes.at(-1) as Call).startedAtMs, this.#connection.runtime.now())
+  }
+
+  /** Sends a request of a round. The trace of each call gets a span for it. */
+  #send<Result>(
+    round: Round,
+    kind: string,
+    send: (limits: ProposeSettings) => Promise<Result>,
+  ): Promise<Result> {
+    const limits = this.#limitsOf(round)
+    const { reportShared } = this.#connection
+    if (reportShared === null) return send(limits)
+    const [first, ...others] = round.calls
+    const sent = (first as Call).context.runInAsyncScope(() => send(limits))
+    for (const { context } of others) context.runInAsyncScope(() => reportShared(kind, sent))
+    return sent
+  }
+
+  #askForTurn(round: Round): void {
+    if (round.turn !== null || round.queue.answeredAtMs - round.startedAtMs < losingMs) return
+    round.turn = this.#turns.take(round.queue.name)
+    void round.turn.then((hasTurn) => {
+      if (!hasTurn) round.turn = null
+    })
+  }
+
+  #yieldToOthers({ queue, turn, yieldsUntilMs, abandoned }: Round): Promise<void> | null {
+    if (turn !== null || !this.#turns.isTimeToLook(queue.name)) return null
+    const endMs = (): number => Math.min(yieldsUntilMs, queue.urgentAtMs)
+    return this.#turns.yieldToOthers(queue.name, endMs, abandoned.signal)
+  }
+
+  /** Returns the settings for the next request of a round. Throws if its time is over. */
+  #limitsOf(round: Round): { timeoutMs: number; signal: AbortSignal } {
+    round.deadlineMs = Math.max(...Array.from(round.calls, (call) => call.deadlineMs()))
+    const timeoutMs = Math.ceil(round.deadlineMs - this.#connection.runtime.now())
+    if (timeoutMs > 0) return { timeoutMs, signal: round.abandoned.signal }
+    const problem = 'it timed out while other changes of the key came first (had no effect)'
+    throw new KontikiError('TIMEOUT', 'notApplied', problem)
+  }
+}
+
+/** Ends the calls of a round. A function may have thrown because of an earlier call's change. */
+function settle({ calls }: Round, failures: Failures): void {
+  for (const call of calls) call.settle(failures.get(call))
+}
+
+function emptyQueue(key: Uint8Array, name: string): Queue {
+  return { key, name, end: new KeyEnd(), calls: new Set(), answeredAtMs: 0, urgentAtMs: Infinity }
+}
+
+/**
+ * Applies the changes of calls in their order. `value` is null if no function has made a change.
+ * `changes` has the calls that have made one.
+ */
+function compute(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
+  const failures = new Map<Call, { readonly error: unknown }>()
+  let value: Uint8Array | null = null
+  const changes: Call[] = []
+  for (const call of calls) {
+    try {
+      const before: Uint8Array | null = value ?? entry?.value ?? null
+      const changed: Uint8Array | null = call.context.runInAsyncScope(() =>
+        call.update.change(before),
+      )
+      if (changed === null) continue
+      value = changed
+      changes.push(call)
+    } catch (error) {
+      failures.set(call, { error })
+    }
+  }
+  return { value, changes, failures }
+}
+
+interface Ending {
+  readonly code: 'TIMEOUT' | 'ABORTED'
+  readonly problem: string
+  readonly cause?: unknown
+}
+
+const aborted: Ending = { code: 'ABORTED', problem: 'it was aborted' }
+
+/** Ends a call before its round does. The other calls of the round continue. */
+function giveUp(call: Call, { code, problem, cause }: Ending): void {
+  const { round } = call
+  const [outcome, effect] = round?.isWriting
+    ? (['unknown', 'may have taken effect'] as const)
+    : (['notApplied', 'had no effect'] as const)
+  call.settle({ error: new KontikiError(code, outcome, `${problem} (${effect})`, cause) })
+  if (round?.calls.size === 0) round.abandoned.abort()
+}
+
+function unlessLeaseEnded(error: unknown): null {
+  if (error instanceof StoreError && error.code === 'leaseNotFound') return null
+  throw error
+}
+
+function isAboutSize(error: unknown): boolean {
+  if (!(error instanceof KontikiError) || error.outcome !== 'notApplied') return false
+  return ['TOO_LARGE', 'noSpace'].includes(error.code)
+}

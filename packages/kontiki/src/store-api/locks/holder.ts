@@ -1,0 +1,48 @@
+/**
+ * The value of a lock's key: the process that holds the lock or waits for it, as JSON. The keys of
+ * etcd's clients and of earlier releases are empty. In an election, the value is the candidate's
+ * name instead, because all clients read it as that.
+ */
+import { utf8Encode } from '../../base/bytes.ts'
+
+/** A process that uses a store. */
+export interface LockHolder {
+  readonly host: string
+  readonly pid: number
+  /** The id of the process's member. A client of `connectStore` has none. */
+  readonly member?: string
+}
+
+/** What a connection knows about its process. */
+interface Identity {
+  /** `MEMBER`, `MEMBER:PID` for a worker, `HOST:PID` for a client, or a simulated program. */
+  readonly name: string
+  readonly runtime: { readonly instance?: LockHolder; now(): number }
+}
+
+/** Returns the process of a connection. A simulated program has its name as host, and the pid 0. */
+export function ownHolder({ name, runtime }: Identity): LockHolder {
+  if (runtime.instance === undefined) return { host: name, pid: 0 }
+  const { host, pid } = runtime.instance
+  if (name === `${host}:${pid}`) return { host, pid }
+  return { host, pid, member: name.replace(/:\d+$/, '') }
+}
+
+export function encodeHolder(holder: LockHolder): Uint8Array {
+  return utf8Encode(JSON.stringify(holder))
+}
+
+/** Longer values are not parsed. The name of a host has at most 255 bytes. */
+const holderBytesMax = 2048
+
+/** Returns null for any other value. Any client can write the texts, so escape them for display. */
+export function decodeHolder(value: Uint8Array): LockHolder | null {
+  if (value.length > holderBytesMax) return null
+  try {
+    const { host, pid, member } = JSON.parse(Buffer.from(value).toString())
+    if (typeof host !== 'string' || !Number.isSafeInteger(pid)) return null
+    return typeof member === 'string' ? { host, pid, member } : { host, pid }
+  } catch {
+    return null
+  }
+}

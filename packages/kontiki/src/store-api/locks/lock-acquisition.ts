@@ -1,0 +1,399 @@
+/** Acquires one or several locks with one lease, and ends that lease if a lock is lost. */
+
+import { assert } from '../../base/assert.ts'
+import { BusyMap } from '../../base/busy-map.ts'
+import { OptionError, plainText } from '../../base/options.ts'
+import { parseDuration } from '../../base/quantities.ts'
+import { KontikiError } from '../../client/index.ts'
+import {
+  checkSignal,
+  type OperationSettings,
+  quoted,
+  timerMsMax,
+  waitAtMost,
+  warnOnce,
+  withFirstOf,
+} from '../../library/index.ts'
+import { bytesOf, type StoreConnection } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
+import type { Lease } from '../connection/lease.ts'
+import { leaveMs } from '../connection/leases.ts'
+import { LockBusyError } from '../connection/lock-errors.ts'
+import type { HeldKeys } from '../connection/own-deletions.ts'
+import { isTemporary, retryMs } from '../connection/retry.ts'
+import { type EnteredPlace, LockQueue, type Place } from './lock-queue.ts'
+
+/** Settings of `lock`. */
+export interface LockSettings {
+  /**
+   * The lock is released after this time if its process fails: seconds, or a text such as `1m`.
+   * Default: `10s`.
+   */
+  readonly ttl?: number | string | undefined
+  /** Stops waiting for the lock. */
+  readonly signal?: AbortSignal | undefined
+  /**
+   * How long to wait while others have the lock: seconds, a text such as `500ms`, or false for not
+   * at all. Then `lock` rejects with a `LockBusyError`, or with the code `TIMEOUT` if the cluster
+   * has not answered. Default: true, without a limit.
+   */
+  readonly wait?: boolean | number | string | undefined
+}
+
+/** The key of a holder, or the first of several. It is deleted and lost with the lease. */
+export interface Holding extends Place, HeldKeys {
+  readonly lease: Lease
+  /** Resolves with false if a lock was lost. In an outage, the clock decides. */
+  wasKept(): Promise<boolean>
+  /** Whether the lease is valid, and the clock has not jumped since the locks were acquired. */
+  seemsKept(): boolean
+  /** Resolves with whether a revision has deleted all keys, and the locks are unused since. */
+  areUnusedSince(revision: number): Promise<boolean>
+  /** After a lease of `sharesLease` has been closed: whether a key was gone before its release. */
+  readonly wasGoneAtRelease: () => boolean
+}
+
+/** A request gets at least this time, so that a free lock is acquired however short `wait` is. */
+const requestMs = 1000
+
+/** A list that holds up another client enters its queues again after this time, then twice it. */
+const yieldMs = 1000
+
+/** A lock that is released within this time is not watched: its release shows a deleted key. */
+const unwatchedMs = 10
+
+/** A wait of this length for one action of the same program causes a warning. */
+const ownActionMs = 10_000
+
+/** The locks of one connection, by name. */
+interface OwnLocks {
+  /** The leases of the locks that it holds. */
+  readonly held: BusyMap<string, Lease>
+  /** Settles when no call so far waits for its lease any more. */
+  readonly requested: BusyMap<string, Promise<unknown>>
+}
+
+const ownLocks = new WeakMap<StoreConnection, OwnLocks>()
+
+/** Returns the queue of a lock or an election of the library. */
+export function queueNamed(connection: StoreConnection, name: string): LockQueue {
+  return new LockQueue(connection, bytesOf(name), 'candidates')
+}
+
+/**
+ * Waits until this client has the oldest candidate's key below each name. With `sharesLease`, the
+ * lease may have served an earlier lock, and may serve a later one. No other key may then use it.
+ */
+export async function acquire(
+  connection: StoreConnection,
+  names: readonly string[],
+  value: Uint8Array,
+  { ttl = '10s', signal, wait }: LockSettings,
+  sharesLease = false,
+): Promise<Holding> {
+  checkSignal(signal)
+  const queues = names.map((name) => queueNamed(connection, name))
+  const waitMs = waitMsOf(wait)
+  const deadline = connection.runtime.now() + waitMs
+  const request = { names, queues, value, ttl, signal, waitMs, deadline, sharesLease }
+  for (let patienceMs = yieldMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
+    signal?.throwIfAborted()
+    const held = await new Attempt(connection, request, patienceMs).run()
+    if (held !== null) return held
+  }
+}
+
+function waitMsOf(wait: LockSettings['wait'] = true): number {
+  if (typeof wait === 'boolean') return wait ? Infinity : 0
+  const ms = typeof wait === 'number' ? wait * 1000 : parseDuration(plainText(wait), 1000)
+  if (ms !== null && ms >= 0 && (ms <= timerMsMax || ms === Infinity)) return ms
+  const forms = "must be true, false, seconds, or a text such as '500ms', up to 24 days"
+  throw new OptionError('wait', `${forms}; it is ${quoted(wait)}`)
+}
+
+interface LockRequest {
+  readonly names: readonly string[]
+  readonly queues: readonly LockQueue[]
+  readonly value: Uint8Array
+  readonly ttl: number | string
+  readonly signal: AbortSignal | undefined
+  readonly waitMs: number
+  readonly deadline: number
+  readonly sharesLease: boolean
+}
+
+type Entered = ReturnType<typeof LockQueue.enterAll>
+
+/** One lease's way through the queues. */
+class Attempt {
+  readonly #connection: StoreConnection
+  readonly #request: LockRequest
+  readonly #patienceMs: number
+  readonly #own: OwnLocks
+  #places = new Map<LockQueue, EnteredPlace>()
+  /** The queues in which another candidate is ahead. */
+  readonly #waiting = new Set<LockQueue>()
+  /** Null until all locks are held. */
+  #heldWith: Lease | null = null
+  /** The request for the keys, if it has left together with the request for their lease. */
+  #earlyKeys: Entered | null = null
+  #wasGoneAtRelease = false
+  #cancelWatch = (): void => {}
+
+  constructor(connection: StoreConnection, request: LockRequest, patienceMs: number) {
+    this.#connection = connection
+    this.#request = request
+    this.#patienceMs = patienceMs
+    this.#own = ownLocks.get(connection) ?? { held: new BusyMap(), requested: new BusyMap() }
+    ownLocks.set(connection, this.#own)
+  }
+
+  /** Resolves with null if a key or the lease has ended. The next attempt waits behind others. */
+  async run(): Promise<Holding | null> {
+    const connection = this.#connection
+    const { signal } = this.#request
+    const lease = await this.#lease()
+    try {
+      await this.#enter(lease)
+      if (this.#waiting.size > 0) {
+        await withFirstOf([lease.signal, signal], (ended) => this.#waitForTurns(ended))
+      }
+      if (!lease.isValid) throw new StoreError('leaseNotFound')
+      return this.#holding(lease)
+    } catch (error) {
+      const isLost = isGone(error) || (lease.signal.aborted && !this.#hasTimedOut(error))
+      // In an outage, the revocation continues in the background.
+      await waitAtMost(connection.runtime, leaveMs, lease.close())
+      if (!isLost || signal?.aborted === true) throw error
+      return null
+    }
+  }
+
+  /** Resolves after the leases of earlier calls for the same names, to keep their order. */
+  #lease(): Promise<Lease> {
+    const { names, ttl, signal, sharesLease } = this.#request
+    const { requested } = this.#own
+    const earlier = names.filter((name) => requested.has(name)).map((name) => requested.get(name))
+    const own = this.#connection.leases.open(ttl, this.#settings(signal), {
+      // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
+      confirm: (timeoutMs) => this.#confirm(timeoutMs),
+      release: sharesLease ? () => this.#release() : undefined,
+      requested: earlier.length === 0 ? (leaseId) => this.#putKeysEarly(leaseId) : undefined,
+      stopped: () => this.#stopped(),
+      // In an outage, this call then fails by its own timeout, and not by that of an earlier one.
+      needsGrant: earlier.length > 0,
+    })
+    const inOrder = (lease: Lease) => Promise.allSettled(earlier).then(() => lease)
+    const lease = earlier.length === 0 ? own : own.then(inOrder)
+    // This call can fail while an earlier one still waits.
+    const all = earlier.length === 0 ? lease : Promise.allSettled([lease, ...earlier])
+    const forget = (): void => {
+      for (const name of names) if (requested.get(name) === all) requested.delete(name)
+    }
+    for (const name of names) requested.set(name, all)
+    all.then(forget, forget)
+    return lease
+  }
+
+  /** Whether a request has used up a limited `wait`, so that no time is left for a new lease. */
+  #hasTimedOut(error: unknown): boolean {
+    const isLimited = this.#request.waitMs < Infinity
+    return isLimited && error instanceof KontikiError && error.code === 'TIMEOUT'
+  }
+
+  /** A limited `wait` also limits each request, so an outage does not extend it. */
+  #settings(signal: AbortSignal | undefined): OperationSettings {
+    const { waitMs, deadline } = this.#request
+    const leftMs = Math.ceil(deadline - this.#connection.runtime.now())
+    const isLimited = waitMs > 0 && waitMs < Infinity
+    return {
+      ...(signal && { signal }),
+      ...(isLimited && { timeoutMs: Math.max(requestMs, leftMs) }),
+    }
+  }
+
+  #putKeys(leaseId: bigint): Entered {
+    const { queues, value, waitMs, signal } = this.#request
+    const { closed } = this.#connection
+    const candidate = { leaseId, value, ifFree: waitMs === 0 }
+    const put = (ended: AbortSignal) => LockQueue.enterAll(queues, candidate, this.#settings(ended))
+    return signal ? withFirstOf([closed, signal], put) : put(closed)
+  }
+
+  #putKeysEarly(leaseId: bigint): void {
+    this.#earlyKeys = this.#putKeys(leaseId)
+    // If the request for the lease fails, its error is the one that counts.
+    this.#earlyKeys.catch(() => {})
+  }
+
+  async #enter(lease: Lease): Promise<void> {
+    const { waitMs } = this.#request
+    // During a change of the leader, the keys can overtake the grant of their lease.
+    const again = (error: unknown) =>
+      isGone(error) ? this.#putKeys(lease.id) : Promise.reject(error)
+    const entered = await (this.#earlyKeys?.catch(again) ?? this.#putKeys(lease.id))
+    if (entered instanceof LockQueue) throw new LockBusyError(entered.name)
+    if (!lease.isValid) throw new StoreError('leaseNotFound')
+    this.#places = entered
+    for (const [queue, place] of entered) {
+      if (!place.isFirst && waitMs === 0) throw new LockBusyError(queue.name)
+      if (!place.isFirst) this.#waiting.add(queue)
+    }
+    const watch = (): void => {
+      for (const [queue, place] of entered) void guard(this.#connection, queue, place, lease)
+    }
+    this.#cancelWatch = this.#connection.runtime.after(unwatchedMs, watch)
+  }
+
+  #stopped(): void {
+    this.#cancelWatch()
+    const { held } = this.#own
+    for (const name of this.#request.names) if (held.get(name) === this.#heldWith) held.delete(name)
+  }
+
+  #waitForTurns(ended: AbortSignal): Promise<unknown> {
+    const over = new AbortController()
+    return withFirstOf([ended, over.signal], (signal) => {
+      const turns = [...this.#waiting].map(async (queue) => {
+        const revision = await queue.waitForTurn(this.#places.get(queue) as EnteredPlace, signal)
+        if (revision === null) throw new StoreError('leaseNotFound')
+        this.#waiting.delete(queue)
+      })
+      const outcomes: Promise<unknown>[] = [Promise.all(turns), this.#warnOfOwnAction(signal)]
+      if (this.#request.deadline < Infinity) outcomes.push(this.#failAtDeadline(signal))
+      if (this.#places.size > 1) outcomes.push(this.#yieldToOthers(signal))
+      return Promise.race(outcomes)
+        .catch((error) => Promise.reject(ended.aborted ? ended.reason : error))
+        .finally(() => over.abort())
+    })
+  }
+
+  async #failAtDeadline(signal: AbortSignal): Promise<never> {
+    const leftMs = this.#request.deadline - this.#connection.runtime.now()
+    await this.#connection.sleep(Math.max(0, leftMs), signal)
+    const [queue = this.#request.queues[0] as LockQueue] = this.#waiting
+    throw new LockBusyError(queue.name)
+  }
+
+  /**
+   * Lists cannot deadlock each other, because all queues have the same order. But the holder of `a`
+   * may ask for `b` in its action, behind a list that is first for `b` and waits for `a`. So a list
+   * leaves if it makes no progress while it holds up another client. Its patience doubles each
+   * time, so that it outlasts the other actions in the end.
+   */
+  async #yieldToOthers(signal: AbortSignal): Promise<never> {
+    for (;;) {
+      const waitingBefore = this.#waiting.size
+      await this.#connection.sleep(this.#patienceMs, signal)
+      if (this.#waiting.size < waitingBefore) continue
+      for (const [queue, place] of this.#places) {
+        if (this.#waiting.has(queue)) continue
+        const holdsUp = await queue.hasWaiterBehind(place, { signal, timeoutMs: Infinity })
+        if (holdsUp) throw new StoreError('leaseNotFound')
+      }
+    }
+  }
+
+  /** An action that waits for its own lock never ends, and its lease is renewed for ever. */
+  async #warnOfOwnAction(signal: AbortSignal): Promise<never> {
+    for (;;) {
+      const holders = [...this.#waiting].map(
+        ({ name }) => [name, this.#own.held.get(name)] as const,
+      )
+      await this.#connection.sleep(ownActionMs, signal)
+      for (const [name, lease] of holders) {
+        if (lease === undefined || lease.signal.aborted) continue
+        warnOnce(
+          'KONTIKI_LOCK_NESTED',
+          `the lock or election ${quoted(name)} has waited ${ownActionMs / 1000} s for an action ` +
+            'of the same program. If that action awaits this call, neither will end: lock once, ' +
+            'in the outer function, and pass a list for several names',
+        )
+      }
+    }
+  }
+
+  #holding(lease: Lease): Holding {
+    assert(this.#places.size === this.#request.queues.length, 'a holder has a key for each lock')
+    assert(this.#waiting.size === 0, 'a holder is the first in the queue of each lock')
+    this.#heldWith = lease
+    for (const name of this.#request.names) this.#own.held.set(name, lease)
+    const { closed, leases } = this.#connection
+    const { suspendedMs } = leases
+    const hasJumped = (): boolean => leases.suspendedMs > suspendedMs
+    const wasKept = async (): Promise<boolean> => {
+      // Only the cluster can tell a suspend from a wall clock that was set forward.
+      if (hasJumped() && !lease.signal.aborted) {
+        const [{ status }] = await Promise.allSettled([this.#confirm(requestMs)])
+        if (status === 'fulfilled') return true
+      }
+      // A program that closes its store gives its locks up, and must not fail because of that.
+      if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
+      // The watch may not have reported a deletion yet, for example after a synchronous action.
+      return await this.#confirm(requestMs).then(
+        () => true,
+        (error) => !isGone(error),
+      )
+    }
+    const [{ key, revision }] = [...this.#places.values()] as [EnteredPlace]
+    return {
+      key,
+      revision,
+      lease,
+      prefixes: this.#request.queues.map((queue) => queue.prefix),
+      deletedAt: null,
+      wasKept,
+      seemsKept: () => !hasJumped() && lease.isValid,
+      areUnusedSince: (deletedAt) => this.#areUnusedSince(deletedAt),
+      wasGoneAtRelease: () => this.#wasGoneAtRelease,
+    }
+  }
+
+  async #areUnusedSince(revision: number): Promise<boolean> {
+    const answers = [...this.#places].map(([queue, place]) => {
+      return queue.isUnusedSince(place, revision).catch(() => false)
+    })
+    return !(await Promise.all(answers)).includes(false)
+  }
+
+  async #release(): Promise<boolean> {
+    if (this.#heldWith === null) return false
+    const connection = this.#connection
+    const sentAt = connection.runtime.now()
+    const places = [...this.#places.values()]
+    const hasLeft = await LockQueue.leaveAll(connection, places, this.#heldWith.id)
+    // During an outage, the lease can expire between the end of the action and the command.
+    this.#wasGoneAtRelease = !hasLeft && connection.runtime.now() - sentAt <= requestMs
+    return hasLeft
+  }
+
+  /** Rejects with the code `leaseNotFound` if one of the keys is gone. */
+  async #confirm(timeoutMs: number): Promise<void> {
+    const found = [...this.#places].map(([queue, place]) => queue.find(place, { timeoutMs }))
+    if ((await Promise.all(found)).includes(null)) throw new StoreError('leaseNotFound')
+  }
+}
+
+function isGone(error: unknown): boolean {
+  return error instanceof StoreError && error.code === 'leaseNotFound'
+}
+
+/** Ends a lease when its key is gone, or cannot be read any more. */
+async function guard(
+  connection: StoreConnection,
+  queue: LockQueue,
+  place: Place,
+  lease: Lease,
+): Promise<void> {
+  const { signal } = lease
+  while (!signal.aborted) {
+    try {
+      await queue.waitForEnd(place, signal)
+      void lease.close()
+    } catch (error) {
+      // After other errors, such as a missing permission, the renewals fail and the lease is lost.
+      if (!isTemporary(error)) return
+      await connection.sleep(retryMs, signal).catch(() => {})
+    }
+  }
+}

@@ -1,0 +1,304 @@
+/**
+ * The protocol of all locks and elections. Each candidate puts a key with a lease below a name, and
+ * the oldest key holds the lock. The others wait until all keys before theirs are deleted. The keys
+ * are those of etcd's Go package `concurrency`, so programs in both languages can share them.
+ */
+import { bytesEqual, concatBytes, utf8Encode } from '../../base/bytes.ts'
+import type { OperationSettings, ProposeSettings, QuerySettings } from '../../library/index.ts'
+import { quoted, warnOnce } from '../../library/index.ts'
+import {
+  type Condition,
+  type KeyRange,
+  type KeyValue,
+  keysWithPrefix,
+  type Operation,
+  type RangeRequest,
+  type StoreResult,
+  wholeRange,
+} from '../../store/index.ts'
+import { putOf, type StoreConnection, textOf, unexpected } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
+import { candidateSuffix } from '../connection/internal-keys.ts'
+
+/** The key of a candidate. */
+export interface Place {
+  readonly key: Uint8Array
+  /** The revision that created the key: the position in the queue, and the fencing token. */
+  readonly revision: number
+}
+
+/** A place that was just taken. */
+export interface EnteredPlace extends Place {
+  /** False if the key existed before. */
+  readonly isNew: boolean
+  readonly isFirst: boolean
+  /** The revision of the store at that time. */
+  readonly enteredAt: number
+}
+
+/** Returns the condition that the key of a candidate still exists. */
+export function exists({ key, revision: operand }: Place): Condition {
+  return { keys: { kind: 'key', key }, comparison: 'equal', target: 'createRevision', operand }
+}
+
+/**
+ * The keys below a lock's name that a candidate waits for. In etcd, these are all earlier keys. The
+ * library skips data and the locks of longer names. The two rules exclude each other's holders,
+ * because a candidate waits for all earlier candidates under either rule.
+ */
+export type Blockers = 'allKeys' | 'candidates'
+
+/** The number of keys that are read at a time in a search for candidates among other keys. */
+const searchPageKeys = 1000
+
+/** The candidates for one lock or election. */
+export class LockQueue {
+  readonly prefix: Uint8Array
+  /** All keys below the name. */
+  readonly keys: KeyRange
+  /** Reads the oldest key below the name. */
+  readonly oldest: RangeRequest
+  readonly #connection: StoreConnection
+  readonly #name: Uint8Array
+  readonly #blockers: Blockers
+
+  constructor(connection: StoreConnection, name: Uint8Array, blockers: Blockers = 'allKeys') {
+    this.#connection = connection
+    this.#name = name
+    this.#blockers = blockers
+    this.prefix = concatBytes([name, utf8Encode('/')])
+    this.keys = keysWithPrefix(this.prefix)
+    this.oldest = { ...wholeRange, keys: this.keys, limit: 1, sortBy: 'createRevision' }
+  }
+
+  get name(): string {
+    return textOf(this.#name)
+  }
+
+  /** Whether an entry is a candidate for this lock, and not data or part of another lock. */
+  isCandidate({ key, leaseId }: Pick<KeyValue, 'key' | 'leaseId'>): boolean {
+    return leaseId !== 0n && bytesEqual(key, this.#keyOf(leaseId))
+  }
+
+  /** Puts the key of a candidate. One that exists keeps its place, and gets the value. */
+  async enter(
+    leaseId: bigint,
+    value: Uint8Array,
+    settings: ProposeSettings,
+  ): Promise<EnteredPlace> {
+    const key = this.#keyOf(leaseId)
+    const own = nameOnly(key)
+    const put = putOf(key, value, leaseId)
+    const isSame = { keys: own.keys, comparison: 'equal', target: 'value', operand: value } as const
+    const reads = [own, { ...this.oldest, keysOnly: true }]
+    const update = transaction([isSame], [], [put])
+    const entry = transaction([exists({ key, revision: 0 })], [put, ...reads], [update, ...reads])
+    const result = await this.#connection.propose(entry, settings)
+    const { succeeded: isNew, revision: enteredAt, found } = readsOf(result)
+    const [mine, holder] = found as [KeyValue, KeyValue]
+    this.#warnIfForeign(holder)
+    const revision = mine.createRevision
+    return { key, revision, isNew, isFirst: holder.createRevision === revision, enteredAt }
+  }
+
+  /**
+   * Puts the keys of a new lease into several queues in one revision. So all queues order their
+   * candidates alike, and that revision is a fencing token for each of the locks. With `ifFree`, it
+   * puts nothing and returns a queue if that queue begins with another candidate.
+   */
+  static async enterAll(
+    queues: readonly LockQueue[],
+    { leaseId, value, ifFree }: { leaseId: bigint; value: Uint8Array; ifFree: boolean },
+    settings: OperationSettings,
+  ): Promise<Map<LockQueue, EnteredPlace> | LockQueue> {
+    const puts = queues.map((queue) => putOf(queue.#keyOf(leaseId), value, leaseId))
+    const reads = queues.map((queue) => ({ ...queue.oldest, keysOnly: true }))
+    const areEmpty = ifFree ? queues.map(({ keys }) => ({ ...isAbsent, keys })) : []
+    const entry = transaction(areEmpty, [...puts, ...reads], ifFree ? reads : [])
+    const result = await (queues[0] as LockQueue).#connection.propose(entry, settings)
+    const { succeeded, revision, found } = readsOf(result)
+    if (!succeeded) {
+      const busy = queues.find((queue) => found.some((oldest) => queue.isCandidate(oldest)))
+      return busy ?? LockQueue.enterAll(queues, { leaseId, value, ifFree: false }, settings)
+    }
+    const places = new Map<LockQueue, EnteredPlace>()
+    for (const [at, queue] of queues.entries()) {
+      const oldest = found[at] as KeyValue
+      const first = await queue.#blocker(oldest, queue.oldest, revision, settings)
+      const isFirst = first?.createRevision === revision
+      const key = queue.#keyOf(leaseId)
+      places.set(queue, { key, revision, isNew: true, isFirst, enteredAt: revision })
+    }
+    return places
+  }
+
+  /** Deletes the keys of a lease. Deletes none, and resolves with false, if one of them is gone. */
+  static async leaveAll(
+    connection: StoreConnection,
+    places: readonly Place[],
+    leaseId: bigint,
+  ): Promise<boolean> {
+    const conditions = places.flatMap((place): Condition[] => {
+      const { keys } = nameOnly(place.key)
+      return [exists(place), { keys, comparison: 'equal', target: 'leaseId', operand: leaseId }]
+    })
+    const deletions = places.map(({ key }): Operation => {
+      return { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false }
+    })
+    return readsOf(await connection.propose(transaction(conditions, deletions, []))).succeeded
+  }
+
+  /** Resolves with the holder's entry, if there is one, and with the revision of the store. */
+  async holder(settings: QuerySettings): Promise<{ entry?: KeyValue; revision: number }> {
+    for (;;) {
+      const { entries, revision } = await this.#connection.range(this.oldest, settings)
+      const first = await this.#blocker(entries[0], this.oldest, revision, settings)
+      if (first === undefined) return { revision }
+      if (first === entries[0]) return { entry: first, revision }
+      // A search reads no values.
+      const query = { ...nameOnly(first.key), keysOnly: false }
+      const [entry] = (await this.#connection.range(query, settings)).entries
+      if (entry?.modRevision === first.modRevision) return { entry, revision }
+    }
+  }
+
+  /** Resolves with whether another candidate has entered after a key. */
+  async hasWaiterBehind(place: Place, settings: QuerySettings): Promise<boolean> {
+    const later = { ...this.oldest, keysOnly: true, minCreateRevision: place.revision + 1 }
+    const { entries, revision } = await this.#connection.range(later, settings)
+    return (await this.#blocker(entries[0], later, revision, settings)) !== undefined
+  }
+
+  /**
+   * Waits until a key is the oldest. Resolves with the revision of the store, or with null if the
+   * key is gone by then. Also with null after a restore or a recovery: later holders may have been
+   * lost with the old cluster, so the revision of this key is too low for a fencing token.
+   */
+  async waitForTurn(place: EnteredPlace, signal: AbortSignal): Promise<number | null> {
+    const earlier = { descending: true, keysOnly: true, maxCreateRevision: place.revision - 1 }
+    const previous = { ...this.oldest, ...earlier }
+    const query = transaction([exists(place)], [previous], [])
+    const settings = { signal, timeoutMs: Infinity }
+    const { runtime } = this.#connection
+    for (let [seen, seenAtMs] = [place.enteredAt, runtime.now()]; ; ) {
+      const result = await this.#connection.ask(query, settings)
+      const { succeeded, revision, found } = readsOf(result)
+      if (!succeeded || isSkip(revision - seen, runtime.now() - seenAtMs)) return null
+      ;[seen, seenAtMs] = [revision, runtime.now()]
+      const before = await this.#blocker(found[0], previous, revision, settings)
+      if (before === undefined) return revision
+      this.#warnIfForeign(before)
+      await this.#connection.changed({ kind: 'key', key: before.key }, revision, signal)
+    }
+  }
+
+  /** Resolves when a key is gone. */
+  async waitForEnd(place: Place, signal: AbortSignal): Promise<void> {
+    for (let revision: number | null = place.revision; revision !== null; ) {
+      await this.#connection.changed({ kind: 'key', key: place.key }, revision, signal)
+      revision = await this.find(place, { signal, timeoutMs: Infinity })
+    }
+  }
+
+  /** Resolves with whether a revision has deleted a key, and no candidate has entered since. */
+  async isUnusedSince(place: Place, revision: number): Promise<boolean> {
+    let [isDeleted, last] = [false, Infinity]
+    for (let from = { revision, skip: 0 }; from.revision <= last; ) {
+      const page = await this.#connection.ask({ kind: 'changes', keys: this.keys, from })
+      if (page.kind !== 'changes') return unexpected(page)
+      for (const change of page.changes) {
+        if (change.createRevision !== 0 && this.isCandidate(change)) return false
+        isDeleted ||= change.modRevision === revision && bytesEqual(change.key, place.key)
+      }
+      ;[from, last] = [page.next, Math.min(last, page.revision)]
+    }
+    return isDeleted
+  }
+
+  /** Resolves with the revision of the store if a key exists, and otherwise with null. */
+  async find({ key, revision }: Place, settings: QuerySettings): Promise<number | null> {
+    const found = await this.#connection.range(nameOnly(key), settings)
+    const [entry] = found.entries
+    // A key that was put again without its lease has become data.
+    return entry?.createRevision === revision && this.#blocks(entry) ? found.revision : null
+  }
+
+  #blocks(entry: KeyValue): boolean {
+    return this.#blockers === 'allKeys' || this.isCandidate(entry)
+  }
+
+  /**
+   * Takes the key that a query by `createRevision` has found at a revision. If that key does not
+   * block the lock, it searches all keys below the name for the first match that does.
+   */
+  async #blocker(
+    found: KeyValue | undefined,
+    query: RangeRequest,
+    revision: number,
+    settings: QuerySettings,
+  ): Promise<KeyValue | undefined> {
+    if (found === undefined || this.#blocks(found)) return found
+    const { descending, minCreateRevision, maxCreateRevision } = query
+    const all = { ...wholeRange, keys: this.keys, keysOnly: true, limit: searchPageKeys, revision }
+    let first: KeyValue | undefined
+    try {
+      for await (const entry of this.#connection.entries(all, () => settings)) {
+        const created = entry.createRevision
+        const isWithin = created >= minCreateRevision && created <= (maxCreateRevision || Infinity)
+        if (!isWithin || !this.isCandidate(entry)) continue
+        if (first === undefined || created > first.createRevision === descending) first = entry
+      }
+    } catch (error) {
+      if (!(error instanceof StoreError && error.code === 'compacted') || revision === 0)
+        throw error
+      return this.#blocker(found, query, 0, settings)
+    }
+    return first
+  }
+
+  #keyOf(leaseId: bigint): Uint8Array {
+    return concatBytes([this.#name, candidateSuffix(leaseId)])
+  }
+
+  #warnIfForeign(entry: KeyValue): void {
+    if (this.isCandidate(entry)) return
+    const { key } = entry
+    const name = quoted(this.name)
+    warnOnce(
+      'KONTIKI_LOCK_BLOCKED',
+      `the lock or election ${name} waits for the key ${quoted(textOf(key))}, which is not one ` +
+        'of its candidates: delete that key, or use another name',
+      // The keys of a lock below this one differ each time.
+      `lock ${name}`,
+    )
+  }
+}
+
+/**
+ * Whether the revision has risen faster than a store can change. A cluster that is made from old
+ * data skips to the time in microseconds (member/continuation.ts).
+ */
+function isSkip(revisions: number, elapsedMs: number): boolean {
+  return revisions > 200 * Math.max(elapsedMs, 1000)
+}
+
+const isAbsent = { comparison: 'equal', target: 'createRevision', operand: 0 } as const
+
+function nameOnly(key: Uint8Array): RangeRequest {
+  return { ...wholeRange, keys: { kind: 'key', key }, keysOnly: true }
+}
+
+function transaction(
+  conditions: readonly Condition[],
+  success: readonly Operation[],
+  failure: readonly Operation[],
+) {
+  return { kind: 'transaction', conditions, success, failure } as const
+}
+
+/** Returns the outcome of a transaction, with the keys that its ranges have found. */
+function readsOf(result: StoreResult) {
+  if (result.kind !== 'transaction') return unexpected(result)
+  const found = result.results.flatMap((one) => (one.kind === 'range' ? one.entries : []))
+  return { succeeded: result.succeeded, revision: result.revision, found }
+}

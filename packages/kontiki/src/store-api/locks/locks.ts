@@ -1,0 +1,314 @@
+/**
+ * `store.lock` and `store.election`. Both wait in a {@link LockQueue} with a lease.
+ * The value of a lock's key describes its process. In an election, it is the candidate's name.
+ */
+
+import { utf8Encode } from '../../base/bytes.ts'
+import { copyError, withSubject } from '../../base/errors.ts'
+import { OptionError } from '../../base/options.ts'
+import {
+  knownOptions,
+  paceMethods,
+  type QuerySettings,
+  queryOptions,
+  quoted,
+  withFirstOf,
+} from '../../library/index.ts'
+import { type StoreConnection, textOf } from '../connection/connection.ts'
+import { LockBusyError, LockLostError } from '../connection/lock-errors.ts'
+import { changedOrFailed, notTemporary, patiently } from '../connection/retry.ts'
+import { encodeHolder, ownHolder } from './holder.ts'
+import { acquire, type Holding, type LockSettings, queueNamed } from './lock-acquisition.ts'
+
+export type { Holding, LockSettings }
+export { LockBusyError, LockLostError }
+
+/** What the holder of a lock needs to know. */
+export interface HeldLock {
+  /**
+   * Increases each time the lock is acquired. Send it to the systems that the lock protects, so
+   * that they can refuse requests with a lower one.
+   */
+  readonly fencingToken: number
+  /** Aborts if the lock is lost: its key was deleted, or its lease was not renewed in time. */
+  readonly signal: AbortSignal
+}
+
+/** What the action of a lock or an election receives. */
+export interface LockHandle extends HeldLock {
+  /**
+   * Returns whether this process still holds the lock, as far as it can know without a request. It
+   * reads the clock, so it notices a pause of the process before the signal has aborted.
+   */
+  readonly isHeld: () => boolean
+}
+
+/** A transaction has 128 operations, and entering a queue takes two. */
+const namesMax = 64
+
+/** Whether a value, such as the id of a record, has a text that tells it from other values. */
+function hasOwnText(name: unknown): boolean {
+  if (name == null || typeof name === 'function' || Array.isArray(name)) return false
+  if (typeof name === 'number') return Number.isFinite(name)
+  return typeof name.toString === 'function' && !String(name).startsWith('[object ')
+}
+
+function checkedName(what: string, name: unknown): string {
+  if (typeof name === 'string') return name
+  if (hasOwnText(name)) return String(name)
+  throw new OptionError(`the name of ${what}`, `must be a string; it is ${quoted(name)}`)
+}
+
+function checkedNames(given: unknown): string[] {
+  const list: readonly unknown[] = Array.isArray(given) ? given : [given]
+  const names = [...new Set(Array.from(list, (name) => checkedName('a lock', name)))]
+  if (names.length > 0 && names.length <= namesMax) return names
+  throw new OptionError('a list of locks', `must have 1 to ${namesMax} names, not ${names.length}`)
+}
+
+function checkAction(action: unknown): void {
+  if (typeof action === 'function') return
+  throw new OptionError('action', `must be a function; it is ${quoted(action)}`)
+}
+
+const useKey = Symbol('use')
+
+/** The lease of a handle, and whether the action has used the handle to look for a loss. */
+interface Use {
+  readonly lease: Holding['lease']
+  isWatchful: boolean
+}
+
+/**
+ * All handles share this getter. V8 stores each new getter in the old generation, where it would
+ * keep all objects of its lock alive until a full garbage collection.
+ */
+const lazySignal: PropertyDescriptor = {
+  get(this: { [useKey]: Use }): AbortSignal {
+    this[useKey].isWatchful = true
+    return this[useKey].lease.signal
+  },
+  set(value: unknown) {
+    Object.defineProperty(this, 'signal', { value, writable: true })
+  },
+  enumerable: true,
+  configurable: true,
+}
+
+function handleFor(
+  { revision, lease }: Holding,
+  use: Use = { lease, isWatchful: false },
+): LockHandle {
+  const isHeld = (): boolean => {
+    use.isWatchful = true
+    return lease.isValid
+  }
+  const handle = Object.defineProperty({ fencingToken: revision, isHeld }, useKey, { value: use })
+  return Object.defineProperty(handle, 'signal', lazySignal) as LockHandle
+}
+
+/** Implements `store.lock`. It rejects if the lock was lost before the action returned. */
+export async function runLocked<Result>(
+  connection: StoreConnection,
+  given: string | readonly string[],
+  action: (lock: LockHandle) => Promise<Result> | Result,
+  settings: LockSettings,
+): Promise<Result> {
+  const names = checkedNames(given)
+  checkAction(action)
+  let held: Holding
+  try {
+    held = await acquire(connection, names, encodeHolder(ownHolder(connection)), settings, true)
+  } catch (error) {
+    if (error instanceof LockBusyError) throw copyError(error)
+    if (error === settings.signal?.reason) throw error
+    throw withSubject(error, `lock ${names.map(quoted).join(', ')}`)
+  }
+  const use: Use = { lease: held.lease, isWatchful: false }
+  const { result, seemsKept } = await connection.leases.holding(held.lease, async () => {
+    const result = await connection.ownDeletions.during(held, () => action(handleFor(held, use)))
+    if (held.deletedAt !== null) {
+      const mayHaveStopped = use.isWatchful && !held.lease.isValid
+      return { result, seemsKept: !mayHaveStopped && (await held.areUnusedSince(held.deletedAt)) }
+    }
+    // While the lease is valid, the release finds out whether the keys still exist.
+    return { result, seemsKept: held.seemsKept() || (await held.wasKept()) }
+  })
+  if (seemsKept && !held.wasGoneAtRelease()) return result
+  if (held.deletedAt === null) throw new LockLostError(names, result)
+  if (seemsKept) return result
+  // Another run of the action would delete the key again.
+  throw notTemporary(new LockLostError(names, result))
+}
+
+/** Runs an action with a lock. The action receives its key and lease, and handles their loss. */
+export async function holdLock<Result>(
+  connection: StoreConnection,
+  name: string,
+  action: (lock: LockHandle, held: Holding) => Promise<Result> | Result,
+  settings: LockSettings,
+): Promise<Result> {
+  const held = await acquire(connection, [name], encodeHolder(ownHolder(connection)), settings)
+  return await connection.leases.holding(held.lease, () => action(handleFor(held), held))
+}
+
+/** Settings of `campaign` and `run`. */
+export interface CampaignSettings extends Omit<LockSettings, 'wait'> {
+  /**
+   * The name that other clients see if this one is elected. Default: the id of its server or, after
+   * `connectStore`, the name of the host and the number of the process.
+   */
+  readonly candidate?: string | undefined
+}
+
+const campaignOptions = ['ttl', 'signal', 'candidate'] as const
+
+/** The leadership of this client, returned by `campaign`. */
+export interface Leadership extends LockHandle {
+  /** Ends the leadership. The candidate that has waited longest is elected. */
+  resign(): Promise<void>
+  [Symbol.asyncDispose](): Promise<void>
+}
+
+/** The leader of an election, as all clients see it. */
+export interface ElectedLeader {
+  readonly candidate: string
+  /** The fencing token of the leader. Each leader has a higher one than those before it. */
+  readonly fencingToken: number
+}
+
+/** An election among the clients of a store, returned by `store.election`. */
+export class Election {
+  readonly #connection: StoreConnection
+  readonly #name: string
+
+  static {
+    paceMethods(Election.prototype, (self) => self.#connection.runtime)
+  }
+
+  /** Use `store.election`. */
+  constructor(connection: StoreConnection, name: string) {
+    this.#connection = connection
+    const isPath = Array.isArray(name) && name.length > 0 && name.every(hasOwnText)
+    this.#name = checkedName('an election', isPath ? String(name) : name)
+  }
+
+  /**
+   * Waits until this client is elected, however long that takes. It remains the leader until it
+   * resigns, or until the signal of its leadership aborts.
+   *
+   * @example
+   * ```ts
+   * const { signal, resign } = await store.election('scheduler').campaign()
+   * while (!signal.aborted) await scheduleNext({ signal })
+   * await resign()
+   * ```
+   */
+  async campaign(settings: CampaignSettings = {}): Promise<Leadership> {
+    const known = knownOptions('campaign', settings, campaignOptions)
+    const held = await this.#win(known)
+    const resign = () => held.lease.close()
+    return { ...handleFor(held), resign, [Symbol.asyncDispose]: resign }
+  }
+
+  /**
+   * Runs an action while this client is the leader, and then resigns. If it loses the leadership
+   * before the action ends, it waits until it is elected again, and runs the action again. The
+   * signal of the action aborts if the leadership is lost, and with the signal in the settings.
+   *
+   * @example
+   * ```ts
+   * await store.election('scheduler').run(async ({ fencingToken, signal }) => {
+   *   while (!signal.aborted) await scheduleNext({ fencingToken, signal })
+   * })
+   * ```
+   */
+  async run<Result>(
+    action: (leadership: LockHandle) => Promise<Result> | Result,
+    settings: CampaignSettings = {},
+  ): Promise<Result> {
+    const known = knownOptions('run', settings, campaignOptions)
+    checkAction(action)
+    for (;;) {
+      const held = await this.#win(known)
+      const { lease } = held
+      const outcome = await withFirstOf([lease.signal, known.signal], (signal) => {
+        return this.#connection.leases.holding(lease, async () => {
+          try {
+            const run = () => action({ ...handleFor(held), signal })
+            const result = await this.#connection.ownDeletions.during(held, run)
+            if (lease.signal.aborted) return null
+            if (held.deletedAt !== null || (await held.wasKept())) return { result }
+          } catch (error) {
+            if (lease.isValid) throw error
+          }
+          return null
+        })
+      })
+      if (outcome !== null) return outcome.result
+    }
+  }
+
+  /**
+   * Resolves with the current leader, or with null if there is none.
+   *
+   * @example
+   * ```ts
+   * const leader = await store.election('scheduler').leader()
+   * console.log(leader?.candidate ?? 'no leader')
+   * ```
+   */
+  async leader(settings: QuerySettings = {}): Promise<ElectedLeader | null> {
+    return (await this.#read(knownOptions('leader', settings, queryOptions))).leader
+  }
+
+  /**
+   * Reports the current leader, and then each new one. Null means that there is none. If leaders
+   * change quickly, some are left out, but never the last one.
+   *
+   * @example
+   * ```ts
+   * for await (const leader of store.election('scheduler').observe({ signal })) {
+   *   console.log(leader?.candidate ?? 'no leader')
+   * }
+   * ```
+   */
+  async *observe(
+    settings: { readonly signal?: AbortSignal | undefined } = {},
+  ): AsyncGenerator<ElectedLeader | null, void> {
+    const { signal } = knownOptions('observe', settings, ['signal'])
+    let reported: number | null = null
+    for (;;) {
+      const read = (ended: AbortSignal) => this.#read({ signal: ended })
+      const { leader, key, revision, modRevision } = await patiently(this.#connection, signal, read)
+      if (modRevision !== reported) yield leader
+      reported = modRevision
+      // Another candidate can only be elected once the leader's key is deleted.
+      const keys = key === null ? this.#queue.keys : ({ kind: 'key', key } as const)
+      await changedOrFailed(this.#connection, keys, revision, signal)
+    }
+  }
+
+  get #queue() {
+    return queueNamed(this.#connection, this.#name)
+  }
+
+  async #win(settings: CampaignSettings): Promise<Holding> {
+    const { candidate = this.#connection.name, signal } = settings
+    const value = utf8Encode(checkedName('a candidate', candidate))
+    try {
+      return await patiently(this.#connection, signal, () => {
+        return acquire(this.#connection, [this.#name], value, settings)
+      })
+    } catch (error) {
+      throw error === signal?.reason ? error : withSubject(error, `election ${quoted(this.#name)}`)
+    }
+  }
+
+  async #read(settings: QuerySettings) {
+    const { entry, revision } = await this.#queue.holder(settings)
+    if (entry === undefined) return { leader: null, key: null, revision, modRevision: 0 }
+    const { key, createRevision: fencingToken, modRevision } = entry
+    return { leader: { candidate: textOf(entry.value), fencingToken }, key, revision, modRevision }
+  }
+}

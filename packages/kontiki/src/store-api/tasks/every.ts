@@ -1,0 +1,358 @@
+/**
+ * `store.every`: a task that runs once in each slot of time. A lock keeps runs apart, and a record
+ * has the time of the last slot. A client runs a slot only after it has written that record. An
+ * operator can request an extra run, which takes the same lock and leaves the record as it is.
+ */
+import { withSubject } from '../../base/errors.ts'
+import { checkCount } from '../../base/options.ts'
+import { KontikiError } from '../../client/index.ts'
+import { onAbort, quoted, withFirstOf } from '../../library/index.ts'
+import { jsonCodec } from '../../state-machine/index.ts'
+import type { Condition, KeyValue, StoreCommand, StoreResult } from '../../store/index.ts'
+import { bytesOf, putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
+import { secondsOf } from '../connection/durations.ts'
+import { StoreError } from '../connection/errors.ts'
+import { tasksPrefix } from '../connection/internal-keys.ts'
+import { patiently } from '../connection/retry.ts'
+import { exists } from '../locks/lock-queue.ts'
+import { type HeldLock, type Holding, holdLock } from '../locks/locks.ts'
+import type { Schedule } from './schedule.ts'
+import { type Attempt, ifWrittenAt, restoring, TaskAttempts } from './task-attempts.ts'
+import { type Slot, TaskRunner } from './task-runner.ts'
+import { readKey, taskKeys } from './task-status.ts'
+
+export type { Slot }
+
+/** Settings of `every`. */
+export interface EverySettings {
+  /** The time zone of a cron expression, such as `Europe/Berlin`. Default: `UTC`. */
+  readonly timeZone?: string | undefined
+  /** Ends the repetition, and aborts the signal of a running task. */
+  readonly signal?: AbortSignal
+  /**
+   * Called with the error of a failed run, and with a {@link MissedRunsError} for intervals without
+   * a run. Default: the error becomes a warning of the process.
+   */
+  readonly onError?: (error: unknown) => void
+  /**
+   * How often the run of one slot may begin. A run that fails or is interrupted is tried again, on
+   * any instance, until the slot ends. The delays double from 5 seconds to 10 minutes. A run that
+   * returns after its signal has aborted counts as interrupted. Default: 1.
+   */
+  readonly attempts?: number | undefined
+  /**
+   * The longest time for one run, in seconds or as a text such as `10m`. After that time the run's
+   * signal aborts, its lock is released, and the run has failed. Default: no limit.
+   */
+  readonly timeLimit?: number | string | undefined
+}
+
+/** Intervals of a periodic task had no run. They are not made up for. */
+export class MissedRunsError extends KontikiError<'MISSED_RUNS'> {
+  static override readonly brand: string = 'kontiki.MissedRunsError'
+  override readonly name = 'MissedRunsError'
+  declare readonly code: 'MISSED_RUNS'
+  /** The name of the task. */
+  readonly task: string
+  /** The beginning of the first of these intervals. */
+  readonly first: Date
+  /** The number of intervals. With a cron expression, at most 100 are counted. */
+  readonly count: number
+
+  constructor(task: string, first: Date, count: number, why: string, options?: ErrorOptions) {
+    const intervals = count === 1 ? 'the interval' : `${count} intervals`
+    super(
+      'MISSED_RUNS',
+      'notApplied',
+      `the task ${quoted(task)} missed ${intervals} from ${first.toISOString()}: ${why}`,
+      options?.cause,
+    )
+    this.task = task
+    this.first = first
+    this.count = count
+  }
+}
+
+/**
+ * If the last run is recorded for a time further ahead than this, the clock of its server was
+ * wrong. Then the record is ignored, so that it cannot prevent all runs until that time.
+ */
+const clockErrorMaxMs = 60_000
+
+/** The clock is read again after this time: it can be set, and the host can be suspended. */
+const sleepMaxMs = 60_000
+
+/** A task that is stopped waits this long for its claim, and again for giving the slot back. */
+const stopMs = 2000
+
+const times = jsonCodec<string>()
+
+/** Returns NaN for a record that has no time. The next run replaces such a record. */
+function recordedTime(record: Uint8Array): number {
+  try {
+    return Date.parse(times.decode(record))
+  } catch {
+    return Number.NaN
+  }
+}
+
+/** One client's part in a periodic task. */
+export class PeriodicTask {
+  readonly #connection: StoreConnection
+  readonly #name: string
+  readonly #schedule: Schedule
+  readonly #onError: (error: unknown) => void
+  /** The name of the lock, and the key of the record. */
+  readonly #key: string
+  readonly #requestKey: string
+  readonly #runner: TaskRunner
+  readonly #attempts: TaskAttempts
+  /** A task without a record runs no earlier slot. */
+  readonly #firstMs: number
+  /** Earlier slots are from before this client began, or it has seen them recorded. */
+  #dueMs: number
+  /** The last slot that this client has tried to get. */
+  #triedMs = 0
+
+  constructor(
+    connection: StoreConnection,
+    name: string,
+    schedule: Schedule,
+    task: (slot: Slot) => unknown,
+    { onError: report = warn, attempts = 1, timeLimit }: EverySettings,
+  ) {
+    checkCount('attempts', attempts)
+    // A reporter that rejects, for example in an outage of its own, must not end the process.
+    const onError = (error: unknown): void => void Promise.resolve(report(error)).catch(warn)
+    const timeLimitMs = timeLimit === undefined ? null : secondsOf('timeLimit', timeLimit) * 1000
+    this.#connection = connection
+    this.#name = name
+    this.#schedule = schedule
+    this.#onError = onError
+    const { record, request, attempt } = taskKeys(name)
+    this.#key = record
+    this.#requestKey = request
+    this.#firstMs = schedule.firstAt(connection.runtime.wallClock())
+    this.#dueMs = this.#firstMs
+    const definition = { name, schedule, task, onError, attempts, timeLimitMs }
+    this.#runner = new TaskRunner(connection, definition, this.#firstMs)
+    this.#attempts = new TaskAttempts(connection, attempt, attempts)
+  }
+
+  /** Tries to get each slot and each requested run, until the signal aborts. */
+  async repeat(signal: AbortSignal): Promise<void> {
+    const stop = new AbortController()
+    await withFirstOf([signal, stop.signal], (ended) => {
+      const loops = [this.#followSchedule(ended), this.#followRequests(ended)]
+      return Promise.all(loops.map((loop) => loop.finally(() => stop.abort())))
+    })
+  }
+
+  async #followSchedule(ended: AbortSignal): Promise<void> {
+    const connection = this.#connection
+    const runOnce = (lock: HeldLock, held: Holding): Promise<void> => {
+      return this.#runOnce(lock, held, ended)
+    }
+    while (!ended.aborted) {
+      this.#triedMs = this.#schedule.slotAt(connection.runtime.wallClock())
+      try {
+        await patiently(connection, ended, () => {
+          return holdLock(connection, this.#key, runOnce, { signal: ended })
+        })
+      } catch (error) {
+        // A member refuses requests before it has finished closing.
+        if (error instanceof KontikiError && error.code === 'CLOSED') return
+        const isDenied = error instanceof StoreError && error.code === 'permissionDenied'
+        const need = `the task ${quoted(this.#name)} reads and writes the prefix ${tasksPrefix}`
+        // A full store can have space again in the next slot.
+        if (!ended.aborted) this.#onError(isDenied ? withSubject(error, need) : error)
+        this.#attempts.postpone()
+      }
+      // If another slot has begun in the meantime, it is not left out.
+      await this.#leaveSlot(this.#triedMs, ended)
+    }
+  }
+
+  async #followRequests(ended: AbortSignal): Promise<void> {
+    const connection = this.#connection
+    const keys = { kind: 'key', key: bytesOf(this.#requestKey) } as const
+    const runRequested = (lock: HeldLock, held: Holding): Promise<void> => {
+      return this.#runRequested(lock, held, ended)
+    }
+    const followOne = async (): Promise<unknown> => {
+      const { entry, revision } = await readKey(connection, this.#requestKey)
+      if (entry === undefined) return connection.changed(keys, revision, ended)
+      return holdLock(connection, this.#key, runRequested, { signal: ended })
+    }
+    while (!ended.aborted) {
+      try {
+        await patiently(connection, ended, () => this.#runner.status.announce())
+        for (;;) await patiently(connection, ended, followOne)
+      } catch (error) {
+        if (!ended.aborted && !(error instanceof KontikiError)) throw error
+        // The store is full, or the client may not use these keys. The schedule needs neither key.
+        await connection.sleep(sleepMaxMs, ended).catch(() => {})
+      }
+    }
+  }
+
+  /** Deletes the request, which takes it away from all other clients, and runs the task. */
+  async #runRequested(lock: HeldLock, held: Holding, ended: AbortSignal): Promise<void> {
+    const keys = { kind: 'key', key: bytesOf(this.#requestKey) } as const
+    const isRequested = { keys, comparison: 'greater', target: 'version', operand: 0 } as const
+    const success = [{ kind: 'delete', keys, withPrevious: false }] as const
+    const conditions = [exists(held), isRequested]
+    ended.throwIfAborted()
+    const claim = await this.#propose(
+      { kind: 'transaction', conditions, success, failure: [] },
+      ended,
+    )
+    if (claim.kind !== 'transaction' || !claim.succeeded) return
+    const slotMs = this.#schedule.slotAt(this.#connection.runtime.wallClock())
+    await withFirstOf([lock.signal, ended], async (signal) => {
+      if (!held.lease.isValid || signal.aborted) return
+      const slot = { time: new Date(slotMs), fencingToken: claim.revision, signal }
+      await this.#runner.run(slot, held, true, ended).finally(() => release(held))
+    })
+  }
+
+  /** Waits until the slot has ended, or its next attempt is due. */
+  async #leaveSlot(slotMs: number, ended: AbortSignal): Promise<void> {
+    let now = this.#connection.runtime.wallClock()
+    if (this.#schedule.slotAt(now) !== slotMs) return
+    const endMs = this.#schedule.after(now)
+    while (slotMs <= now && now < endMs && this.#attempts.leftMs > 0 && !ended.aborted) {
+      const ms = Math.min(endMs - now, Math.ceil(this.#attempts.leftMs), sleepMaxMs)
+      await this.#connection.sleep(ms, ended).catch(() => {})
+      now = this.#connection.runtime.wallClock()
+    }
+  }
+
+  async #runOnce(lock: HeldLock, held: Holding, ended: AbortSignal): Promise<void> {
+    const keys = { kind: 'key', key: bytesOf(this.#key) } as const
+    const { entry: last } = await readKey(this.#connection, this.#key)
+    // Only a time from after the read shows whether the record is ahead of it.
+    const now = this.#connection.runtime.wallClock()
+    const slotMs = this.#schedule.slotAt(now)
+    this.#triedMs = slotMs
+    const lastMs = last === undefined ? Number.NaN : recordedTime(last.value)
+    const nextMs = this.#schedule.after(now)
+    const isBeforeFirst = last === undefined && slotMs < this.#firstMs
+    const isTaken = isBeforeFirst || (lastMs >= slotMs && lastMs <= now + clockErrorMaxMs)
+    let attempt = isTaken ? null : this.#attempts.first()
+    if (last !== undefined && lastMs === slotMs) attempt = await this.#attempts.after(last)
+    else this.#attempts.forget()
+    if (attempt === null) {
+      this.#dueMs = nextMs
+      void this.#runner.status.noteLock(held.revision)
+      return
+    }
+    const operand = last?.modRevision ?? 0
+    const isUnchanged = { keys, comparison: 'equal', target: 'modRevision', operand } as const
+    const afterLastMs = lastMs < slotMs ? this.#schedule.after(lastMs) : 0
+    // A slot that has had an attempt is not missed.
+    const ownMs = isTaken ? nextMs : slotMs
+    const dueMs = isTaken ? nextMs : Math.min(slotMs, Math.max(afterLastMs, this.#dueMs))
+    const conditions = [exists(held), isUnchanged]
+    const fencingToken = await this.#claim(dueMs, slotMs, conditions, attempt, ended)
+    this.#attempts.forget()
+    if (ended.aborted && (await this.#giveBack(fencingToken, last, attempt))) return
+    this.#dueMs = nextMs
+    const why = 'the store was not available, a run took longer, or its instance has crashed'
+    this.#reportMissed(dueMs, ownMs, why)
+    await withFirstOf([lock.signal, ended], async (signal) => {
+      if (!held.lease.isValid || signal.aborted) {
+        const why = 'the lock was lost or the task was stopped before the run began'
+        this.#reportMissed(ownMs, nextMs, why, signal.reason)
+        this.#attempts.failed(attempt.number, fencingToken)
+        return
+      }
+      const slot = { time: new Date(slotMs), fencingToken, signal }
+      await this.#runAttempt(slot, attempt, held, ended).finally(() => release(held))
+    })
+  }
+
+  async #runAttempt(
+    slot: Omit<Slot, 'isHeld'>,
+    { number }: Attempt,
+    held: Holding,
+    ended: AbortSignal,
+  ): Promise<void> {
+    if (await this.#runner.run(slot, held, false, ended)) {
+      const command = this.#attempts.succeeded(slot.fencingToken)
+      if (command !== null) await this.#propose(command, ended)
+    } else this.#attempts.failed(number, slot.fencingToken)
+  }
+
+  /** Records a slot, which takes it and those from `dueMs` away from all other clients. */
+  async #claim(
+    dueMs: number,
+    slotMs: number,
+    conditions: readonly Condition[],
+    attempt: Attempt,
+    ended: AbortSignal,
+  ): Promise<number> {
+    const put = putOf(bytesOf(this.#key), times.encode(new Date(slotMs).toISOString()), 0n)
+    const claim = {
+      kind: 'transaction',
+      conditions,
+      success: [put, ...attempt.claim],
+      failure: [],
+    } as const
+    ended.throwIfAborted()
+    const result = await this.#propose(claim, ended).catch((error) => {
+      if (error instanceof KontikiError && error.outcome !== 'notApplied') {
+        const why = 'the store did not confirm the run, which another program may still get'
+        this.#reportMissed(dueMs, this.#schedule.after(slotMs), why, error)
+      }
+      throw error
+    })
+    if (result.kind !== 'transaction') return unexpected(result)
+    // This client has lost the lock. It tries again.
+    if (!result.succeeded) throw new StoreError('leaseNotFound')
+    return result.revision
+  }
+
+  /** Restores the record, so that another client gets the slot. Resolves with whether it has. */
+  async #giveBack(
+    claimedAt: number,
+    last: KeyValue | undefined,
+    attempt: Attempt,
+  ): Promise<boolean> {
+    const key = bytesOf(this.#key)
+    const undo = ifWrittenAt(key, claimedAt, [restoring(key, last), ...attempt.undo])
+    const result = await this.#connection.propose(undo, { timeoutMs: stopMs }).catch(() => null)
+    return result?.kind === 'transaction' && result.succeeded
+  }
+
+  /** Without a time limit, the session brings the answer after an outage. */
+  async #propose(claim: StoreCommand, ended: AbortSignal): Promise<StoreResult> {
+    const late = new AbortController()
+    let cancel = (): void => {}
+    const forget = onAbort(ended, () => {
+      cancel = this.#connection.runtime.after(stopMs, () => late.abort(ended.reason))
+    })
+    try {
+      return await this.#connection.propose(claim, { timeoutMs: Infinity, signal: late.signal })
+    } finally {
+      forget()
+      cancel()
+    }
+  }
+
+  #reportMissed(fromMs: number, toMs: number, why: string, cause?: unknown): void {
+    const count = this.#schedule.count(fromMs, toMs)
+    if (count === 0) return
+    const options = cause === undefined ? {} : { cause }
+    this.#onError(new MissedRunsError(this.#name, new Date(fromMs), count, why, options))
+  }
+}
+
+/** Aborts the signal of a run, which ends what the task has left running. */
+function release(held: Holding): void {
+  void held.lease.close()
+}
+
+function warn(error: unknown): void {
+  process.emitWarning(error instanceof Error ? error : String(error))
+}

@@ -1,0 +1,82 @@
+/** The times of a periodic task: multiples of an interval, or those of a cron expression. */
+import { Cron } from 'croner'
+import { OptionError } from '../../base/options.ts'
+import { parseDuration } from '../../base/quantities.ts'
+import { quoted, warnOfIgnored } from '../../library/index.ts'
+import { longDaysMax, secondsOf } from '../connection/durations.ts'
+
+/** All times are milliseconds since 1970. */
+export interface Schedule {
+  /** The interval, such as `5m`, or the cron expression. `scheduleOf` accepts this text. */
+  readonly text: string
+  /** Null for an interval. */
+  readonly timeZone: string | null
+  /** Returns the last time that is not after `ms`. */
+  slotAt(ms: number): number
+  /** Returns the first time after `ms`. */
+  after(ms: number): number
+  /** Returns the earliest slot that a new task runs, if it begins at `ms`. */
+  firstAt(ms: number): number
+  /** Counts the times from one of them up to, but without, `toMs`. */
+  count(fromMs: number, toMs: number): number
+}
+
+/** Each time of a cron expression is computed on the event loop. */
+const countedMax = 100
+
+/** Throws an {@link OptionError} if the schedule or the time zone is invalid. */
+export function scheduleOf(given: number | string, timeZone?: string): Schedule {
+  const isCron = typeof given === 'string' && /^\s*@|\*|(\S+\s+){4}\S/.test(given.slice(0, 100))
+  if (isCron && parseDuration(given, 1) === null) return calendarOf(given, timeZone)
+  if (timeZone !== undefined) warnOfIgnored('every ignores timeZone without a cron expression')
+  const intervalMs = secondsOf('interval', given, longDaysMax) * 1000
+  const slotAt = (ms: number): number => ms - (ms % intervalMs)
+  return {
+    text: typeof given === 'number' ? `${given}s` : String(given),
+    timeZone: null,
+    slotAt,
+    after: (ms) => slotAt(ms) + intervalMs,
+    firstAt: slotAt,
+    count: (fromMs, toMs) => (toMs - fromMs) / intervalMs,
+  }
+}
+
+/** The default is not the zone of the host, because all programs must agree. */
+function calendarOf(expression: string, timeZone = 'UTC'): Schedule {
+  const cron = cronOf(expression, timeZone)
+  const after = (ms: number): number => cron.nextRun(new Date(ms))?.getTime() ?? Infinity
+  return {
+    text: expression.trim(),
+    timeZone,
+    slotAt: (ms) => {
+      const nextSecond = new Date(ms - (ms % 1000) + 1000)
+      return cron.previousRuns(1, nextSecond)[0]?.getTime() ?? -Infinity
+    },
+    after,
+    firstAt: after,
+    count: (fromMs, toMs) => {
+      let count = 0
+      for (let ms = fromMs; ms < toMs && count < countedMax; ms = after(ms)) count += 1
+      return count
+    },
+  }
+}
+
+function cronOf(expression: string, timeZone: string): Cron {
+  try {
+    new Intl.DateTimeFormat('en', { timeZone })
+  } catch {
+    throw new OptionError('timeZone', `must be like 'Europe/Berlin'; it is ${quoted(timeZone)}`)
+  }
+  try {
+    // Without a function, the object starts no timer.
+    const rules = { mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard' } as const
+    const cron = new Cron(expression.trim(), { timezone: timeZone, ...rules })
+    if (cron.getOnce() === null && cron.nextRun() !== null) return cron
+    throw new Error('it describes no day that recurs')
+  } catch (error) {
+    const reason = (error as Error).message.replace(/^Cron\w*: /, '')
+    const problem = `must be a cron expression such as '30 2 * * *'; it is ${quoted(expression)}`
+    throw new OptionError('interval', `${problem}: ${reason}`)
+  }
+}

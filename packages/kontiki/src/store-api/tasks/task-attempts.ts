@@ -1,0 +1,106 @@
+/**
+ * The attempts at one slot of a periodic task. The claim of a slot writes a key with their number,
+ * and a successful run deletes that key. So a client that holds the task's lock and finds the key
+ * knows that the last attempt has failed or was interrupted.
+ */
+import type { KeyValue, StoreCommand } from '../../store/index.ts'
+import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
+import { readKey } from './task-status.ts'
+
+/** The delay before the second attempt. Each further delay is twice as long, up to the maximum. */
+const firstDelayMs = 5000
+const delayMaxMs = 600_000
+
+type Operation = Extract<StoreCommand, { kind: 'transaction' }>['success'][number]
+
+/** An attempt that a client may claim. */
+export interface Attempt {
+  /** From 1. */
+  readonly number: number
+  /** What the claim of the slot writes in addition. */
+  readonly claim: readonly Operation[]
+  /** What takes that back, if the run does not begin. */
+  readonly undo: readonly Operation[]
+}
+
+/** Returns the operation that gives a key the value of an earlier read. */
+export function restoring(key: Uint8Array, before: KeyValue | undefined): Operation {
+  if (before !== undefined) return putOf(key, before.value, 0n)
+  return { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false }
+}
+
+/** Returns a transaction that applies only if the key was last written at this revision. */
+export function ifWrittenAt(
+  key: Uint8Array,
+  operand: number,
+  success: readonly Operation[],
+): StoreCommand {
+  const keys = { kind: 'key', key } as const
+  const conditions = [{ keys, comparison: 'equal', target: 'modRevision', operand }] as const
+  return { kind: 'transaction', conditions, success, failure: [] }
+}
+
+/** One client's view of the attempts. Call its methods only while holding the task's lock. */
+export class TaskAttempts {
+  readonly #connection: StoreConnection
+  readonly #key: string
+  readonly #max: number
+  /** The unsuccessful attempt that this client has seen, by the revision of its claim. */
+  #waiting: { readonly revision: number; readonly until: number } | null = null
+
+  constructor(connection: StoreConnection, key: string, max: number) {
+    this.#connection = connection
+    this.#key = key
+    this.#max = max
+  }
+
+  /** The time until the next attempt is due; infinite if none is. */
+  get leftMs(): number {
+    return (this.#waiting?.until ?? Infinity) - this.#connection.runtime.now()
+  }
+
+  /** Returns the first attempt at a slot. */
+  first(): Attempt {
+    return this.#attempt(1, undefined)
+  }
+
+  /** Returns the attempt after the one that has written the task's record; null if none is due. */
+  async after(record: KeyValue): Promise<Attempt | null> {
+    if (this.#max === 1) return null
+    const { entry } = await readKey(this.#connection, this.#key)
+    // A program without attempts can have claimed a later slot, and left the key as it was.
+    const made =
+      entry?.modRevision === record.modRevision ? Number(textOf(entry.value)) : Number.NaN
+    if (!(made < this.#max)) this.forget()
+    else if (this.#waiting?.revision !== record.modRevision) this.failed(made, record.modRevision)
+    return this.leftMs > 0 ? null : this.#attempt(made + 1, entry)
+  }
+
+  /** Begins the delay after an attempt that was claimed at this revision. */
+  failed(number: number, revision: number): void {
+    const delayMs = Math.min(firstDelayMs * 2 ** (number - 1), delayMaxMs)
+    if (number < this.#max)
+      this.#waiting = { revision, until: this.#connection.runtime.now() + delayMs }
+  }
+
+  /** Delays an attempt that is due, because the store has refused its claim. */
+  postpone(): void {
+    if (this.#waiting !== null && this.leftMs <= 0) this.failed(1, this.#waiting.revision)
+  }
+
+  forget(): void {
+    this.#waiting = null
+  }
+
+  /** Returns the command that ends the attempts after a successful run; null if none is needed. */
+  succeeded(revision: number): StoreCommand | null {
+    const key = bytesOf(this.#key)
+    return this.#max === 1 ? null : ifWrittenAt(key, revision, [restoring(key, undefined)])
+  }
+
+  #attempt(number: number, before: KeyValue | undefined): Attempt {
+    if (this.#max === 1) return { number, claim: [], undo: [] }
+    const key = bytesOf(this.#key)
+    return { number, claim: [putOf(key, bytesOf(`${number}`), 0n)], undo: [restoring(key, before)] }
+  }
+}

@@ -1,0 +1,231 @@
+/**
+ * The status of a periodic task, which the console shows: its schedule and its latest runs. No
+ * decision of `every` depends on the status, so a task also runs if its status cannot be written.
+ */
+import { inspect } from 'node:util'
+import { type KeyValue, wholeRange } from '../../store/index.ts'
+import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
+import { tasksPrefix } from '../connection/internal-keys.ts'
+import { decodeHolder, encodeHolder, type LockHolder, ownHolder } from '../locks/holder.ts'
+import type { Schedule } from './schedule.ts'
+
+/** The keys of one task. */
+export interface TaskKeys {
+  /** The time of the last slot that has had a run. This key is also the name of the task's lock. */
+  readonly record: string
+  /** The {@link TaskStatus}, as JSON. */
+  readonly status: string
+  /** Exists while an operator's request for an extra run waits. */
+  readonly request: string
+  /** With the setting `attempts`: their number, until one has succeeded. */
+  readonly attempt: string
+}
+
+/**
+ * The name is encoded, because the lock of `a` would include the keys of `a/b`. For the same
+ * reason, the other keys are not below the record.
+ */
+export function taskKeys(name: string): TaskKeys {
+  const record = tasksPrefix + encodeURIComponent(name)
+  return {
+    record,
+    status: `${record}:status`,
+    request: `${record}:request`,
+    attempt: `${record}:attempt`,
+  }
+}
+
+/** All times are milliseconds since 1970, on the clock of the instance that has written them. */
+export interface TaskStatus {
+  /** The interval or the cron expression. */
+  readonly schedule: string
+  /** Null for an interval. */
+  readonly timeZone: string | null
+  /** The first slot of the task, as long as the task has no record. */
+  readonly firstAt: number
+  /** A run that has begun, and has not reported its end. */
+  readonly running: TaskRun | null
+  readonly last: EndedRun | null
+  /** The number of failed runs since the last successful run. */
+  readonly failures: number
+}
+
+export interface TaskRun {
+  /** The revision that has created the key of the run's lock. Later runs have higher ones. */
+  readonly lock: number
+  readonly slotAt: number
+  readonly beganAt: number
+  readonly instance: LockHolder
+  readonly isRequested: boolean
+}
+
+export interface EndedRun extends TaskRun {
+  /** `stopped`: the task threw after its program had stopped it. `lost`: no end was reported. */
+  readonly outcome: (typeof outcomes)[number]
+  readonly tookMs: number | null
+  /** The beginning of the result, or of the error. */
+  readonly text: string
+}
+
+const outcomes = ['ok', 'failed', 'stopped', 'lost'] as const
+
+const textLengthMax = 500
+
+/** A longer value is not a status. */
+const statusBytesMax = 16 * 1024
+
+/** A change is given up after this many conflicts with other instances. */
+const attemptsMax = 5
+
+/** Returns null for any other value. Any client can write the texts, so escape them for display. */
+export function decodeTaskStatus(value: Uint8Array): TaskStatus | null {
+  if (value.length > statusBytesMax) return null
+  try {
+    const status = JSON.parse(textOf(value)) as TaskStatus
+    const { schedule, timeZone, firstAt, running, last, failures } = status
+    const isValid =
+      [schedule, timeZone ?? ''].every((text) => typeof text === 'string') &&
+      [firstAt, failures].every(Number.isFinite) &&
+      (running === null || isRun(running)) &&
+      (last === null || (isRun(last) && outcomes.includes(last.outcome))) &&
+      (last === null || (typeof last.text === 'string' && Number.isFinite(last.tookMs ?? 0)))
+    return isValid ? status : null
+  } catch {
+    return null
+  }
+}
+
+function isRun({ lock, slotAt, beganAt, instance }: TaskRun): boolean {
+  const hasNumbers = [lock, slotAt, beganAt].every(Number.isFinite)
+  return hasNumbers && decodeHolder(encodeHolder(instance)) !== null
+}
+
+/** Returns what is known of a run whose instance has crashed, or could not reach the cluster. */
+export function lostRun(run: TaskRun): EndedRun {
+  return { ...run, outcome: 'lost', tookMs: null, text: '' }
+}
+
+/** Reads one key. The revision is that of the store. */
+export async function readKey(
+  connection: StoreConnection,
+  key: string,
+): Promise<{ readonly entry: KeyValue | undefined; readonly revision: number }> {
+  const keys = { kind: 'key', key: bytesOf(key) } as const
+  const { entries, revision } = await connection.range({ ...wholeRange, keys })
+  return { entry: entries[0], revision }
+}
+
+/** Writes the status of a task for one client. */
+export class StatusWriter {
+  readonly #connection: StoreConnection
+  readonly #key: string
+  readonly #definition: Pick<TaskStatus, 'schedule' | 'timeZone' | 'firstAt'>
+  readonly #onLost: (run: TaskRun) => void
+
+  /** `onLost` is called in the one client that records that a run has not reported its end. */
+  constructor(
+    connection: StoreConnection,
+    key: string,
+    schedule: Schedule,
+    firstAt: number,
+    onLost: (run: TaskRun) => void,
+  ) {
+    this.#onLost = onLost
+    this.#connection = connection
+    this.#key = key
+    this.#definition = { schedule: schedule.text, timeZone: schedule.timeZone, firstAt }
+  }
+
+  /** Writes the schedule, so that the task is visible before its first run. */
+  announce(): Promise<void> {
+    return this.#change((status) => status)
+  }
+
+  /** Records that a run with an earlier lock than this one is lost. Never rejects. */
+  async noteLock(lock: number): Promise<void> {
+    await this.#change((status) => {
+      const { running } = status
+      if (running === null || running.lock >= lock) return null
+      return { ...status, running: null, last: lostRun(running) }
+    }).catch(() => {})
+  }
+
+  /** Writes the beginning of a run. The returned function writes its end, and never rejects. */
+  begin(
+    given: Pick<TaskRun, 'lock' | 'slotAt' | 'isRequested'>,
+  ): (outcome: EndedRun['outcome'], value: unknown) => Promise<void> {
+    const { runtime } = this.#connection
+    const run = { ...given, beganAt: runtime.wallClock(), instance: ownHolder(this.#connection) }
+    const beganMs = runtime.now()
+    const begun = this.#change((status) => withBeginning(status, run)).catch(() => {})
+    return async (outcome, value) => {
+      const tookMs = Math.round(runtime.now() - beganMs)
+      const ended = { ...run, outcome, tookMs, text: summarize(value, outcome !== 'ok') }
+      await begun
+      await this.#change((status) => withEnd(status, ended)).catch(() => {})
+    }
+  }
+
+  async #change(change: (status: TaskStatus) => TaskStatus | null): Promise<void> {
+    const keys = { kind: 'key', key: bytesOf(this.#key) } as const
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const { entry } = await readKey(this.#connection, this.#key)
+      const stored = entry === undefined ? null : decodeTaskStatus(entry.value)
+      const status = { running: null, last: null, failures: 0, ...stored, ...this.#definition }
+      const changed = change(status)
+      const json = JSON.stringify(changed)
+      if (changed === null || json === JSON.stringify(stored)) return
+      const operand = entry?.modRevision ?? 0
+      const result = await this.#connection.propose({
+        kind: 'transaction',
+        conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
+        success: [putOf(keys.key, bytesOf(json), 0n)],
+        failure: [],
+      })
+      if (result.kind !== 'transaction' || !result.succeeded) continue
+      if (changed.last !== status.last && changed.last?.outcome === 'lost')
+        this.#onLost(changed.last)
+      return
+    }
+  }
+}
+
+/** An instance that was paused can report its run after a later run. */
+function withBeginning(status: TaskStatus, run: TaskRun): TaskStatus {
+  const { running, last } = status
+  if (((running ?? last)?.lock ?? 0) > run.lock) return status
+  return { ...status, running: run, last: running === null ? last : lostRun(running) }
+}
+
+function withEnd(status: TaskStatus, run: EndedRun): TaskStatus {
+  const { running, last } = status
+  if (last !== null && last.lock > run.lock) return status
+  const failures = run.outcome === 'ok' ? 0 : status.failures + Number(run.outcome === 'failed')
+  return {
+    ...status,
+    running: (running?.lock ?? 0) > run.lock ? running : null,
+    last: run,
+    failures,
+  }
+}
+
+/**
+ * Returns a short text for the result or the error of a run. Nested objects and objects of classes
+ * are left out: a task may return a response or a client by accident, and those hold secrets.
+ */
+function summarize(value: unknown, isError: boolean): string {
+  try {
+    const isPlain = Object(value) !== value || Object.getPrototypeOf(value) === Object.prototype
+    const { name, message } = Object(value) as Partial<Error>
+    let text = ''
+    if (typeof value === 'string') text = value
+    else if (isError && typeof message === 'string') text = `${name ?? 'Error'}: ${message}`
+    else if (isError || (isPlain && value !== undefined)) {
+      text = inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: textLengthMax })
+    }
+    return text.length > textLengthMax ? `${text.slice(0, textLengthMax)}…` : text
+  } catch {
+    // A getter or a proxy has thrown.
+    return ''
+  }
+}
