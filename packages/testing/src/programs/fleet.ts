@@ -27,6 +27,8 @@ export class Fleet implements Workload {
   readonly #programs = new Map<string, Program>()
   /** The functions that end the faults in progress. */
   readonly #repairs = new Set<() => void>()
+  /** The servers whose programs have begun to close, until their next start. */
+  readonly #closing = new Set<WorldServer>()
 
   constructor(stage: Stage, checks: Checks, members: Members, workers: SharedMembers) {
     this.#stage = stage
@@ -53,6 +55,7 @@ export class Fleet implements Workload {
   }
 
   started(server: WorldServer): void {
+    this.#closing.delete(server)
     const member = this.#members.running.get(server)
     if (member === undefined || this.#workers.isTakenOver(server)) return
     const program = new Program(this.#stage, this.checks, member, server.version)
@@ -62,6 +65,12 @@ export class Fleet implements Workload {
 
   heal(): void {
     for (const repair of this.#repairs) repair()
+  }
+
+  /** A later fault must not mistake a server that is about to close for one that keeps running. */
+  pending(): string | null {
+    const [server] = this.#closing
+    return server === undefined ? null : `${server.id} has not restarted after its close`
   }
 
   /** The programs stop writing, and must get all that they wait for. */
@@ -126,6 +135,7 @@ export class Fleet implements Workload {
     const servers = stage.world.deployment.members
     if (program.runtime.process.isPaused) return
     if (server !== null && (servers.length < 3 || servers.some(({ isUp }) => !isUp))) return
+    if (server !== null) this.#closing.add(server)
     const restart = async (): Promise<void> => {
       // A server that crashes while it closes is restarted by its fault.
       await program.close()
