@@ -1,4 +1,4 @@
-# Three servers with TLS. docs/operations/deployment.md describes the secrets that they need.
+# Three servers with TLS. docs/guide/serve.md describes the secrets that they need.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
 /**
- * The files in deploy/ and the commands of docs/operations/deployment.md. Validators check them,
+ * The files in deploy/ and the commands of docs/guide/serve.md. Validators check them,
  * and their servers run as processes, with paths in a temporary folder and with free ports.
  */
 import { spawnSync } from 'node:child_process'
@@ -13,7 +13,7 @@ import { Program, Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
 import { readText, root } from '../tidy/tree.ts'
 
-const guide = readText('docs/operations/deployment.md').replaceAll('\\\n', '')
+const guide = readText('docs/guide/serve.md').replaceAll('\\\n', '')
 const dockerfile = readText('deploy/Dockerfile')
 const unit = readText('deploy/kontiki.service')
 const { spec } = parseAllDocuments(readText('deploy/kubernetes.yaml')).at(-1)?.toJS() ?? {}
