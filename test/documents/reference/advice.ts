@@ -27,7 +27,7 @@ const kontikiError: Advice = {
   MIGRATION_FAILED: `Let the instance exit, and
     [roll back](../guide/deploying.md#bad-versions-and-rollbacks) or correct the migration.`,
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
-  DISK_FULL: 'Reads still work. [Free some space](../operations/runbook.md#a-disk-is-full).',
+  DISK_FULL: 'Reads still work. [Free some space](../operations/troubleshooting.md#a-disk-is-full).',
   BUNDLED: '',
   DIRECTORY_COPIED: `Start this instance with an empty directory, and keep data directories out
     of images.`,
@@ -92,7 +92,7 @@ const sqlError: Advice = {
   MIGRATION_CHANGED: `A migration differs from the script that the cluster has run. Restore the
     old script, and add a new one.`,
   DIVERGED: `The copies of the database differ.
-    [Replace](../operations/runbook.md#a-server-has-lost-its-directory) the members that the
+    [Replace](../operations/troubleshooting.md#a-server-has-lost-its-directory) the members that the
     message names.`,
 }
 
@@ -145,7 +145,7 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
     [roll back to the old program](../guide/changing-a-machine.md#what-to-do-for-each-change). Look
     for a command that uses a new field too early, or that reads the clock, random numbers or other
     outside data. Then
-      [replace the member](../operations/runbook.md#a-server-has-lost-its-directory).`,
+      [replace the member](../operations/troubleshooting.md#a-server-has-lost-its-directory).`,
   },
   JsonError: {
     NOT_JSON: 'Store plain data, or read text with `textCodec` and bytes with `bytesCodec`.',

@@ -1,6 +1,6 @@
 /**
- * Executes docs/operations/runbook.md: its commands run one after the other with real server
- * processes, and their output must match the output in the document.
+ * Executes the runbook in docs/operations/troubleshooting.md: its commands run one after the other
+ * with real server processes, and their output must match the output in the document.
  */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -20,10 +20,10 @@ interface Step {
 }
 
 const text = readFileSync(
-  new URL('../../../../docs/operations/runbook.md', import.meta.url),
+  new URL('../../../../docs/operations/troubleshooting.md', import.meta.url),
   'utf8',
 )
-const sections = text.split(/^## /m).slice(1)
+const sections = text.split(/^### /m).slice(1)
 
 function stepsOf(section: string): Step[] {
   const steps: { line: string; output: string[] }[] = []
