@@ -4,6 +4,8 @@
  * several codes, with spaces between them.
  */
 
+const divergence = 'See [the remedies](../operations/troubleshooting.md#states-that-differ).'
+
 type Advice = Readonly<Record<string, string>>
 
 const kontikiError: Advice = {
@@ -13,7 +15,7 @@ const kontikiError: Advice = {
   ABORTED: 'A write that was already sent can still be applied, so look at `outcome`.',
   CLOSED: `This is normal during a shutdown: catch it around watches, locks and \`ready\`.`,
   UNUSABLE: 'SQLite cannot open its file. Use a shorter `dataDir`.',
-  DIVERGED: 'Two copies of a database differ, so neither is passed on. Run `kontiki explain`.',
+  DIVERGED: `Two copies of a database differ, so neither is passed on. ${divergence}`,
   OVERLOADED: 'Start fewer operations at a time, and repeat this one later.',
   TOO_LARGE: 'Split the value, or read fewer keys at a time. See the [limits](limits.md).',
   SESSION_EXPIRED: 'The command is not executed again. Read the state to find out if it ran.',
@@ -27,7 +29,8 @@ const kontikiError: Advice = {
   MIGRATION_FAILED: `Let the instance exit, and
     [roll back](../guide/deploying.md#bad-versions-and-rollbacks) or correct the migration.`,
   COMMAND_FAILED: 'Correct the state machine, and do not repeat the command.',
-  DISK_FULL: 'Reads still work. [Free some space](../operations/troubleshooting.md#a-disk-is-full).',
+  DISK_FULL:
+    'Reads still work. [Free some space](../operations/troubleshooting.md#a-disk-is-full).',
   BUNDLED: '',
   DIRECTORY_COPIED: `Start this instance with an empty directory, and keep data directories out
     of images.`,
@@ -91,9 +94,7 @@ const sqlError: Advice = {
     procedure, and finish the deploy.`,
   MIGRATION_CHANGED: `A migration differs from the script that the cluster has run. Restore the
     old script, and add a new one.`,
-  DIVERGED: `The copies of the database differ.
-    [Replace](../operations/troubleshooting.md#a-server-has-lost-its-directory) the members that the
-    message names.`,
+  DIVERGED: `The members that the message names have different contents. ${divergence}`,
 }
 
 const storageError: Advice = {
@@ -141,11 +142,7 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
     UNUSABLE: 'Check the owner and the permissions of the directory.',
   },
   DivergenceError: {
-    DIVERGED: `During a deploy, first
-    [roll back to the old program](../guide/changing-a-machine.md#what-to-do-for-each-change). Look
-    for a command that uses a new field too early, or that reads the clock, random numbers or other
-    outside data. Then
-      [replace the member](../operations/troubleshooting.md#a-server-has-lost-its-directory).`,
+    DIVERGED: divergence,
   },
   JsonError: {
     NOT_JSON: 'Store plain data, or read text with `textCodec` and bytes with `bytesCodec`.',
@@ -262,8 +259,7 @@ export const serverWarnings: Advice = {
   SNAPSHOT_FAILED: `A snapshot cannot be stored, so the log keeps growing, or a backup or another
     member gets no copy. The text names the value, the exception, or the disk space that is
     needed.`,
-  DIVERGED: `Two members have different states after the same log entry. Look for a command that
-    is not deterministic.`,
+  DIVERGED: `Two members have different states. ${divergence}`,
   OTHER_MACHINE: `The leader runs
     [another kind of state machine](identity.md#another-state-machine).`,
   UNUSABLE_MEMBER: 'The name or address of a member cannot be used. Remove that member.',

@@ -1,6 +1,6 @@
 /** Generates docs/reference/api.md from the exports of the package and their doc comments. */
 import ts from 'typescript'
-import { anchor, code, page, table } from './markdown.ts'
+import { anchor, code, page, table, withFirst } from './markdown.ts'
 import { isSettings, sectionOf } from './settings.ts'
 import {
   checker,
@@ -17,7 +17,7 @@ import {
   typeOf,
 } from './sources.ts'
 
-const opening = `This page lists the functions of the package, and the methods of the objects that
+const opening = `This page lists all functions of the package, and the methods of the objects that
 they return. Other pages have the [settings](settings.md), the [errors](errors.md) and
 [the Raft core](core.md). Your editor shows the complete types and comments.
 
@@ -30,6 +30,15 @@ const records = ['HeldLock', 'Slot', 'StoreEntry', 'CommandContext', 'RunResult'
 
 /** The sections that most readers look for come first. The others follow by name. */
 const first = ['Keyspace', 'Store', 'MemberStore', 'Database']
+
+/** Most programs need only these functions. The page begins with them, and so do their entries. */
+const usualFunctions: Readonly<Record<string, string>> = {
+  openStore: 'run a member, with [keys](../guide/keys.md), locks and tasks',
+  connectStore: 'use a store [without running a member](../guide/serve.md)',
+  defineDatabase: 'add a [SQLite database](../guide/sqlite.md) to a store',
+  defineMachine: 'add [your own state machine](../guide/state-machines.md)',
+  openCluster: '[test](../guide/testing.md) with a simulated cluster',
+}
 
 /** These types have methods, but only Kontiki or another library calls them. */
 const skipped = [
@@ -109,8 +118,12 @@ function inheritedCount(one: Export): number {
   return members.filter(({ declarations }) => !own.has(declarations?.[0]?.parent)).length
 }
 
-function rankOf({ name }: Export): number {
-  return first.includes(name) ? first.indexOf(name) : first.length
+function usualTable(): string {
+  const rows = Object.entries(usualFunctions).map(([name, purpose]) => {
+    const { entry } = exported.find((one) => one.name === name) as Export
+    return [code(name), `[${code(entry)}](#${anchor(entry)})`, purpose]
+  })
+  return table(['function', 'import from', 'to'], rows)
 }
 
 function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
@@ -118,12 +131,13 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
   const values = own.filter(({ symbol }) => {
     return symbol.flags & (ts.SymbolFlags.Function | ts.SymbolFlags.Variable)
   })
-  const types = own.filter(isListed).toSorted((a, b) => rankOf(a) - rankOf(b))
+  const types = withFirst(first, own.filter(isListed))
   // A base class is described before the classes that extend it, so it gets the shared members.
   const byInheritance = types.toSorted((a, b) => inheritedCount(a) - inheritedCount(b))
   const sections = new Map(byInheritance.map((one) => [one, describe(one, homes)]))
   if (values.length + types.length === 0) return []
-  const rows = values.map(({ name, symbol }) => rowOf(name, symbol))
+  const ordered = withFirst(Object.keys(usualFunctions), values)
+  const rows = ordered.map(({ name, symbol }) => rowOf(name, symbol))
   return [
     `## ${entry}`,
     rows.length > 0 ? table(['export', 'type or result', 'meaning'], rows) : '',
@@ -133,5 +147,11 @@ function describeEntry(entry: string, homes: Map<unknown, string>): string[] {
 
 export function apiPage(): string {
   const homes = new Map<unknown, string>()
-  return page('API', [opening, ...[...entries.keys()].flatMap((one) => describeEntry(one, homes))])
+  const sections = [...entries.keys()].flatMap((one) => describeEntry(one, homes))
+  return page('API', [
+    'Most programs need only these functions:',
+    usualTable(),
+    opening,
+    ...sections,
+  ])
 }

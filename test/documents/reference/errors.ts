@@ -6,7 +6,7 @@ import type ts from 'typescript'
 import { expect } from 'vitest'
 import { filesBelow, readText } from '../../tidy/tree.ts'
 import { errorAdvice, processWarnings, serverWarnings } from './advice.ts'
-import { code, oneLine, page, table } from './markdown.ts'
+import { code, oneLine, page, table, withFirst } from './markdown.ts'
 import {
   checker,
   descriptionOf,
@@ -32,6 +32,16 @@ becomes a warning of the process, with \`KONTIKI_\` in front of its code.`
 
 /** The classes that most programs meet come first. The others follow by name. */
 const first = ['KontikiError', 'StoreError', 'SqlError']
+
+/** The codes that programs usually handle, with what they do. A key can have several codes. */
+const usualCodes: Readonly<Record<string, string>> = {
+  'TIMEOUT OVERLOADED NOT_ACTIVE': 'Try again later, if `outcome` permits it.',
+  'DISK_FULL noSpace': 'Try again when there is space. Reads still work.',
+  'CLOSED ABORTED': 'Stop the work: your program has closed the store, or aborted the call.',
+  REFUSED: 'Correct the input.',
+  CONFLICT: 'Run the SQL transaction again.',
+  LOCK_LOST: 'Check what the action has changed.',
+}
 
 const sourceText = ['kontiki', 'sqlite', 'server', 'testing']
   .flatMap((name) => filesBelow(`packages/${name}/src`))
@@ -100,14 +110,19 @@ function warningTable(subject: string, advice: Record<string, string>, calls: Re
   return table(['code', 'cause and remedy'], rows)
 }
 
-function rankOf({ name }: Export): number {
-  return first.includes(name) ? first.indexOf(name) : first.length
+function usualTable(): string {
+  const described = Object.values(errorAdvice).flatMap(Object.keys)
+  expect(described).toEqual(expect.arrayContaining(Object.keys(usualCodes).join(' ').split(' ')))
+  const rows = Object.entries(usualCodes).map(([key, text]) => [codesCell(key), text])
+  return table(['code', 'usual reaction'], rows)
 }
 
 export function errorsPage(): string {
-  const classes = exported.filter(isError).toSorted((a, b) => rankOf(a) - rankOf(b))
+  const classes = withFirst(first, exported.filter(isError))
   return page('Errors and warnings', [
     opening,
+    '## Usual codes',
+    usualTable(),
     '## Errors',
     ...classes.flatMap(describe),
     '## Warnings of the process',

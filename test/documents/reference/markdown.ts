@@ -12,6 +12,15 @@ export function oneLine(text: string): string {
   return text.replace(/\s+/g, ' ').trim()
 }
 
+/** Moves the items with these names to the front, in this order. The others keep their order. */
+export function withFirst<T extends { readonly name: string }>(
+  names: readonly string[],
+  items: readonly T[],
+): T[] {
+  const rankOf = ({ name }: T) => (names.includes(name) ? names.indexOf(name) : names.length)
+  return items.toSorted((a, b) => rankOf(a) - rankOf(b))
+}
+
 /** Returns a table. A column without any content is left out. */
 export function table(heading: readonly string[], rows: readonly (readonly string[])[]): string {
   const used = heading.flatMap((_, column) => (rows.some((row) => row[column]) ? [column] : []))

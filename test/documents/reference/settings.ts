@@ -4,7 +4,7 @@ import { defaultClientOptions } from '../../../packages/kontiki/src/client/optio
 import { raftDefaults } from '../../../packages/kontiki/src/library/options.ts'
 import { raftOptions } from '../../../packages/kontiki/src/raft/index.ts'
 import { serviceOptions, snapshotOptions } from '../../../packages/kontiki/src/replica/index.ts'
-import { anchor, code, page, table } from './markdown.ts'
+import { anchor, code, page, table, withFirst } from './markdown.ts'
 import {
   checker,
   descriptionOf,
@@ -46,6 +46,9 @@ const sectionsOfFunctions: Readonly<Record<string, readonly string[]>> = {
     'ClusterSettings',
   ],
 }
+
+/** Most programs need only these settings of `openStore`, so they have a table of their own. */
+const usualSettings = ['dataDir', 'discover', 'secret', 'listen', 'machines', 'size', 'timeoutMs']
 
 /** Settings of `openStore` that are objects of further options, with the defaults of those. */
 const groups: Readonly<Record<string, object>> = {
@@ -96,10 +99,21 @@ function describe(section: string, homes: Map<unknown, string>): string[] {
     else shared.set(home, [...(shared.get(home) ?? []), setting.name])
   }
   const inherited = [...shared].map(([home, names]) => sharedWith(home, names))
+  const introduction = [usersOf(section), ...inherited].join(' ').trim()
+  return [`## ${section}`, introduction, ...tablesOf(section, own)]
+}
+
+function tablesOf(section: string, settings: readonly ts.Symbol[]): string[] {
+  const tableOf = (rows: string[][]) => (rows.length > 0 ? table(['setting', 'meaning'], rows) : '')
+  if (section !== 'openStore') return [tableOf(settings.map(rowOf))]
+  const rows = withFirst(usualSettings, settings).map(rowOf)
+  const { length } = usualSettings
+  const [usual, further] = [rows.slice(0, length), rows.slice(length)]
   return [
-    `## ${section}`,
-    [usersOf(section), ...inherited].join(' ').trim(),
-    own.length > 0 ? table(['setting', 'meaning'], own.map(rowOf)) : '',
+    'Most programs need only these settings:',
+    tableOf(usual),
+    '### Further settings',
+    tableOf(further),
   ]
 }
 

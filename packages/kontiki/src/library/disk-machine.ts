@@ -44,7 +44,7 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
   calls?(raw: DiskCalls, member?: DiskMember, timeoutMs?: number): Calls
 }
 
-/** The member on which an on-disk state machine runs beside the store. */
+/** The member of a store that runs an additional on-disk state machine. */
 export interface DiskMember {
   readonly server: Pick<KontikiServer, 'id' | 'status' | 'on'>
   /** Passes each result of `open`: at once, after a takeover of the member, and after a repair. */

@@ -164,10 +164,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
    * cluster.
    */
   readonly clusterId?: string
-  /**
-   * Timeout of `propose` and `query` calls that set none themselves. Default: 5000. Infinity: no
-   * timeout.
-   */
+  /** Timeout of operations that set none themselves. Default: 5000. Infinity: no timeout. */
   readonly timeoutMs?: number | undefined
   /** Closes the server when the signal is aborted. */
   readonly signal?: AbortSignal | undefined
@@ -177,7 +174,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
   readonly raft?: Partial<Omit<RaftOptions, 'sizeOfEntry'>>
   /** Limits for the requests and sessions of clients. */
   readonly service?: GivenServiceOptions
-  /** Further timeouts and limits of this object's own `propose` and `query`. */
+  /** Further timeouts and limits of this object's own operations. */
   readonly client?: Partial<Omit<ClientOptions, 'timeoutMs'>>
   /** Size of one file of the log. Default: 8 MiB. */
   readonly segmentBytes?: number

@@ -94,7 +94,7 @@ export type StoreSettings<Value = unknown> = StoreMemberSettings & {
  *
  * @example
  * ```ts
- * const store = await openStore({ id: 'a', servers, dataDir: 'data/a', bootstrap: true })
+ * const store = await openStore({ dataDir: 'data', discover: 'dns://app.internal:7101', secret })
  * await store.put('config/theme', 'dark')
  * for await (const change of store.watch({ prefix: 'config/' })) console.log(change)
  * ```

@@ -93,7 +93,7 @@ export function connectDatabase(settings: DatabaseClientSettings): DatabaseClien
 }
 
 /**
- * Defines a database that runs beside the store, in its cluster.
+ * Defines a database for the `machines` of a store.
  *
  * @example
  * ```ts
