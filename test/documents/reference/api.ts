@@ -46,11 +46,15 @@ const skipped = [
   'ByteClient',
   'Machine',
   'DiskMachine',
+  'FastifySessionStore',
   'KyselyDialect',
   'PrismaAdapter',
   'SessionStore',
   'Telemetry',
 ]
+
+/** Programs create these classes, but only another library calls their methods. */
+const withoutMembers = ['KeyvKontiki']
 
 function isListed(one: Export): boolean {
   if (!(one.symbol.flags & ts.SymbolFlags.Type) || isError(one) || isSettings(one)) return false
@@ -103,7 +107,7 @@ function describe(one: Export, homes: Map<unknown, string>): string[] {
     return `[${base}](#${anchor(base)})${except}`
   })
   const inherited = shared.length > 0 ? `Has the members of ${shared.join(', and of ')}.` : ''
-  const rows = own.map((member) => rowOf(member.name, member))
+  const rows = withoutMembers.includes(one.name) ? [] : own.map((it) => rowOf(it.name, it))
   return [
     `### ${one.name}`,
     `${summaryOf(one.symbol)} ${inherited}`.trim(),
