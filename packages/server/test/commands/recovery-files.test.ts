@@ -4,7 +4,7 @@ import { problemsOfFiles } from '../../src/commands/recovery-files.ts'
 
 test('a database may have the last entry of its log, but no later one', () => {
   const doubtsAt = (index: number) => {
-    const check = { kind: 'whole', index, seed: new Uint8Array(16), sum: '' } as const
+    const check = { kind: 'intact', index, seed: new Uint8Array(16), sum: '' } as const
     const files = { path: 'a', machines: new Map([['db', check]]), needed: new Map() }
     return problemsOfFiles({ ...files, intactLog: { entries: [], lastIndex: 7 } }, [])
   }
