@@ -257,6 +257,8 @@ async function examine(path: string, mount: Mount): Promise<OtherLock> {
   if (code === 'EACCES' || code === 'EPERM') return { ...lock, state: 'denied' }
   // Any other error counts as a living holder: refusing the directory is safer than sharing it.
   if (!noListener.includes(code)) return { ...lock, state: 'running' }
-  if (!sharesSockets(mount, theirs)) return { ...lock, state: 'unreachable' }
+  // A lock without a record is a socket file, for which the network namespace does not matter.
+  const own = theirs === null ? mountOf(dirname(path)) : mount
+  if (!sharesSockets(own, theirs)) return { ...lock, state: 'unreachable' }
   return { ...lock, state: (await mayHaveFullBacklog(pid, path)) ? 'running' : 'dead' }
 }
