@@ -159,10 +159,18 @@ export const mutantsOfMembership = [
   {
     name: 'learner-stands-for-election',
     file: 'packages/kontiki/src/raft/configuration-history.ts',
-    replace: '  if (isVoter(configuration, id)) return true\n',
-    by: '  if (isMember(configuration, id)) return true\n',
+    replace: '  if (isVoter(configuration, id)) return isNamedIn(',
+    by: '  if (isMember(configuration, id)) return isNamedIn(',
     bug: 'a learner starts elections, and raises terms (§4.2.1)',
     tests: plays,
+  },
+  {
+    name: 'successor-campaigns-as-former-voter',
+    file: 'packages/kontiki/src/raft/configuration-history.ts',
+    replace: 'return isNamedIn(configuration, id, incarnation)',
+    by: 'return true',
+    bug: 'a new server elects itself while its log ends where a namesake was the only voter',
+    tests: ['packages/kontiki/test/raft/incarnations.test.ts'],
   },
   {
     name: 'voter-with-new-data-keeps-its-vote',

@@ -178,14 +178,16 @@ export function isUnreadable(entry: Entry): boolean {
  * it knows that its removal is committed (§4.2.2): the entry that removes it may be on no other
  * disk, and then no other server can win. Its own vote does not count. All others wait: learners,
  * removed servers, new servers without a configuration, and servers that have lost their log
- * (election.ts).
+ * (election.ts). A server that has joined under a former voter's name does not get that vote while
+ * it copies the old entries: the former voter may have been a majority by itself.
  */
 export function mayCampaign(raft: RaftState): boolean {
-  const { id, configuration, configurations, commitIndex } = raft
+  const { id, incarnation, configuration, configurations, commitIndex } = raft
   if (isRebuilding(raft)) return false
-  if (isVoter(configuration, id)) return true
+  if (isVoter(configuration, id)) return isNamedIn(configuration, id, incarnation)
   const { previous, newestIndex } = configurations
-  return newestIndex > commitIndex && previous !== null && isVoter(previous, id)
+  if (newestIndex <= commitIndex || previous === null) return false
+  return isVoter(previous, id) && isNamedIn(previous, id, incarnation)
 }
 
 /**

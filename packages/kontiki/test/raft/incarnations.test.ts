@@ -139,6 +139,17 @@ describe('a server that returns empty under its old name', () => {
 
   const [before, removal] = [configurationWith(1, ['s3'], 3), configurationWith(2, [], null)]
 
+  test.each([
+    [3, 'leader'],
+    [33, 'follower'],
+  ])('with incarnation %i is %s, if its log ends where 3 was the only voter', (own, role) => {
+    const alone = makeConfiguration(['s3'], null, [], new Map(), new Map([['s3', 3]]))
+    const bench = joining(disk(), own)
+    noticesAfter(bench, entry(1, 1, 'configuration', encodeConfiguration(alone)))
+    bench.save().timeOut().save()
+    expect(bench.state.role.kind).toBe(role)
+  })
+
   test('ignores the removal of its predecessor, and reports when it is added itself', () => {
     const content = disk()
     const bench = joining(content)
