@@ -75,6 +75,12 @@ describe('lin-kv', () => {
       }
     }
     const clients = Array.from({ length: 12 }, (_, i) => client(`c${i + 1}`))
+    // A bootstrap needs all nodes, so no partition may come before each node has completed it.
+    for (const node of cluster.nodeIds) {
+      await waitFor(`${node} serves`, async () => {
+        return (await cluster.ask('c0', node, { type: 'read', key: 0 }, 3000))?.code === 20
+      })
+    }
     for (const size of [1, 2, 2]) {
       const before = counts.answered
       cluster.partition(cluster.random.shuffle(cluster.nodeIds).slice(0, size))
