@@ -24,8 +24,12 @@ test.each([1, 26, 51, 76, 101, 126, 151, 176])(
 )
 
 test('the runs fail if members send before they save', async () => {
-  const runAll = async (): Promise<void> => {
-    for (const seed of seedsFrom(1)) await new ReplicaWorld(seed, 'early').run()
+  // The bug can also stop a cluster, which does not show that the checks of safety work.
+  const unsafe = /contradicts its outcome|history is not|two leaders/
+  let problem = ''
+  for (const seed of seedsFrom(1)) {
+    problem = await new ReplicaWorld(seed, 'early').run().then(() => '', String)
+    if (unsafe.test(problem)) break
   }
-  await expect(runAll()).rejects.toThrow(/contradicts its outcome|history is not|two leaders/)
+  expect(problem).toMatch(unsafe)
 })
