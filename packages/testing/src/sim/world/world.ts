@@ -162,6 +162,8 @@ export class World extends CheckedSimulation {
     } else if (error instanceof StorageError && owner.disk.errorsGiven > 0) {
       this.marks.hit('storage stopped the server')
       this.trace.add('fault', owner.place, `stops: ${error.message}`)
+      // The disk may already have entries that the server has appended in this event.
+      this.checkers.afterEvent(owner.id)
       owner.crash('kill')
       this.director?.wentDown(owner)
     } else if (hasLostItsSnapshot(this, owner, error)) {
