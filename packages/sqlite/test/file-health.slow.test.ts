@@ -2,20 +2,22 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
+import { type DiskMember, openAdmin } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import type { Checksum, Position } from '../src/engine/checksum.ts'
 import { type DatabaseMember, openDatabase } from '../src/index.ts'
+import { keepComparing } from '../src/member/comparison.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
+const schema = 'CREATE TABLE t (x); CREATE TABLE u (id INTEGER PRIMARY KEY)'
 const fill = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3000)
   INSERT INTO t SELECT 'row ' || i || '.' FROM n`
 
-async function withZeroedPage(): Promise<Copy> {
-  const folder = newFolder()
+async function withZeroedPage(folder = newFolder()): Promise<Copy> {
   const first = new Copy({}, folder)
   await first.write('CREATE TABLE t (x)', fill)
   await first.file.close()
@@ -50,6 +52,21 @@ test('a damaged file is not copied, and a lone member serves its intact pages', 
   expect(await copy.rows('SELECT x FROM t WHERE rowid = 1')).toEqual([['row 1.']])
 }, 60_000)
 
+test('a failure that was not confirmed before a restart is still unconfirmed after it', async () => {
+  const folder = newFolder()
+  const first = await withZeroedPage(folder)
+  await expect(first.write('DELETE FROM t WHERE rowid = 2000')).rejects.toThrow('damaged')
+  const { index } = first.file.stored()
+  await first.file.close()
+  const { file } = new Copy({}, folder)
+  const status = () => ({ voters: ['a', 'b', 'c'], learners: [] })
+  const silent = () => new Promise<never>(() => {})
+  const member = { server: { id: 'a', status, on() {} } } as unknown as DiskMember
+  void keepComparing({ propose: silent, query: silent }, member, file)
+  await new Promise(setImmediate)
+  expect(file.unconfirmedIndex()).toBe(index)
+}, 60_000)
+
 test('a file counts as compared after the checksums of all parts, until it is copied', async () => {
   const copy = new Copy()
   await copy.write('CREATE TABLE t (x)', fill)
@@ -65,13 +82,13 @@ test('a file counts as compared after the checksums of all parts, until it is co
   expect(copy.file.comparedIndex()).toBeNull()
 }, 60_000)
 
-/** Two members, of which the listed ones have a zeroed page. Member a has met its damage. */
-async function pairWithDamage(damaged: string[]): Promise<[DatabaseMember, DatabaseMember]> {
+/** Two members, of which the listed ones have a zeroed page. */
+async function pairWithZeroedPage(damaged: string[]): Promise<[DatabaseMember, DatabaseMember]> {
   const folder = newFolder()
   const servers = (await freePorts(2)).map((port, at) => `${'ab'[at]}=127.0.0.1:${port}`).join()
   const open = async (id: string): Promise<DatabaseMember> => {
     const settings = { id, servers, dataDir: join(folder, id), bootstrap: true, timeoutMs: 30_000 }
-    const member = await openDatabase({ ...settings, migrations: [`CREATE TABLE t (x); ${fill}`] })
+    const member = await openDatabase({ ...settings, migrations: [`${schema}; ${fill}`] })
     onTestFinished(() => member.close())
     await member.ready()
     return member
@@ -80,7 +97,12 @@ async function pairWithDamage(damaged: string[]): Promise<[DatabaseMember, Datab
   for (const member of first) await member.get('SELECT x FROM t WHERE rowid = 1')
   await Promise.all(first.map((member) => member.close()))
   for (const id of damaged) zeroPage(join(folder, id, 'machines/main'))
-  const pair = await Promise.all([open('a'), open('b')])
+  return Promise.all([open('a'), open('b')])
+}
+
+/** Like `pairWithZeroedPage`, and member a has met its damage. */
+async function pairWithDamage(damaged: string[]): Promise<[DatabaseMember, DatabaseMember]> {
+  const pair = await pairWithZeroedPage(damaged)
   await expect(pair[0].get('SELECT x FROM t WHERE rowid = 2000')).rejects.toThrow('damaged')
   return pair
 }
@@ -105,3 +127,19 @@ test('a damaged file is replaced when another voter has an intact one', async ()
   await waitFor('a is intact', () => a.server.status().cluster?.repairs?.pending === null, 60_000)
   expect(await a.get('SELECT x FROM t WHERE rowid = 2000')).toEqual({ x: 'row 2000.' })
 }, 120_000)
+
+test.each(['a', 'b'])(
+  'a member that alone lacks a write sends no wrong result, while %s leads',
+  async (leader) => {
+    const [a] = await pairWithZeroedPage(['a'])
+    const admin = openAdmin({ servers: a.server.address })
+    onTestFinished(() => admin.close())
+    await admin.transferLeadership(leader)
+    await a.run('INSERT INTO u VALUES (0)')
+    const insert = { sql: 'INSERT INTO u VALUES (1)' }
+    const first = a.batch([{ sql: "UPDATE t SET x = '' WHERE rowid = 2000" }, insert])
+    const [, second] = await Promise.allSettled([first, a.batch([insert])])
+    expect(second).toMatchObject({ reason: { code: 'SQLITE_CONSTRAINT_PRIMARYKEY' } })
+  },
+  120_000,
+)

@@ -258,9 +258,9 @@ export class Host {
         emit('leader', { leaderId, term })
       },
       offered: (receipts, term) => this.#forwarding.offered(receipts, term),
-      applied: (entry, outcome) => {
+      applied: (entry, outcome, mayBeWrong) => {
         observer.applied?.(entry, outcome)
-        this.#forwarding.applied(entry, outcome)
+        if (!mayBeWrong) this.#forwarding.applied(entry, outcome)
         // After its first entry, a new leader knows which features are active.
         if (entry.term > this.#appliedTerm) defer(() => this.#check())
         this.#appliedTerm = entry.term

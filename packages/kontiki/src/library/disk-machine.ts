@@ -111,6 +111,12 @@ export interface DiskState {
    * against a third.
    */
   comparedIndex?(): number | null
+  /**
+   * Returns the index of a command that may have failed on this server alone; null if there is
+   * none. Later results may be wrong, so the server makes their clients ask again.
+   * @internal
+   */
+  unconfirmedIndex?(): number | null
   /** Returns values for the status of the server. */
   describe?(): MachineStats
   /** Closes the files, even if a call is in progress. The directory is locked until this ends. */

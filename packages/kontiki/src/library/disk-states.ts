@@ -129,6 +129,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
       settle(() => state.restore(inTurns(chunks, pause)).then(() => state.stored()), done)
     },
     comparedIndex: () => state.comparedIndex?.() ?? null,
+    unconfirmedIndex: () => state.unconfirmedIndex?.() ?? null,
     describe: () => state.describe?.() ?? {},
     stamp: realStamp,
   }

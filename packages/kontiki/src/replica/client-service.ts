@@ -176,11 +176,11 @@ export class ClientService {
   }
 
   /** Answers the requests that waited for this entry. Call it for each applied entry, in order. */
-  applied({ index, term }: Entry, outcome: Outcome): void {
+  applied({ index, term }: Entry, outcome: Outcome, mayBeWrong = false): void {
     if (index !== this.#lastApplied + 1) broken(`${index} follows ${this.#lastApplied}`)
     this.#lastApplied = index
     this.#clusterClock.applied(this.#parts.machine.timeMs)
-    this.#settle(index, term, outcome)
+    this.#settle(index, term, outcome, mayBeWrong)
     this.#reading.applied(index)
   }
 
@@ -292,13 +292,21 @@ export class ClientService {
     return waiter !== null
   }
 
-  #settle(index: LogIndex, term: number, outcome: Outcome): void {
+  #settle(index: LogIndex, term: number, outcome: Outcome, mayBeWrong: boolean): void {
     const waiter = this.#waiters.takeApplied(index)
     if (waiter === null) return
     const { callers } = waiter
     if (waiter.term !== term) {
       // Another entry is committed at this index, so the proposed one never will be.
       fail(callers, this.#refusals.notLeader('another entry took its place in the log'))
+      return
+    }
+    if (mayBeWrong) {
+      // The session makes the repeat safe. By then the state is confirmed, or another server leads.
+      fail(
+        callers,
+        this.#refusals.unknown('an earlier command may have failed only on this server'),
+      )
       return
     }
     const { responseBytesMax } = this.#parts.options

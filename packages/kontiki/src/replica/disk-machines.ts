@@ -10,9 +10,11 @@ import type { Entry, LogIndex, Milliseconds, RaftState, ServerId, Snapshot } fro
 import {
   type DiskHost,
   type DiskRunner,
+  decodeSessionCommand,
   encodeSessionCommand,
   foreignFiles,
   type MachineStats,
+  type Outcome,
   type Runner,
   type SessionMachine,
 } from '../state-machine/index.ts'
@@ -124,6 +126,17 @@ export class DiskMachines implements DiskHost {
     // `guarded` reports conflicts with entries that are not saved yet.
     const saved = Math.min(index, this.#parts.state().durableIndex)
     for (const runner of this.#runners) runner.checkApplied(saved)
+  }
+
+  /** Whether an entry's result comes from files that may differ from those of the other servers. */
+  mayBeWrong(entry: Entry, outcome: Outcome): boolean {
+    if (outcome.kind !== 'applied') return false
+    return this.#runners.some((runner) => {
+      if (!runner.mayBeWrongAt(outcome.index)) return false
+      const request = entry.kind === 'session' ? decodeSessionCommand(entry.command) : entry
+      if (request?.kind !== 'request' && request?.kind !== 'command') return false
+      return this.#parts.machine.diskCallOf(request.command)?.runner === runner
+    })
   }
 
   /** Whether a batch has ended with this entry. A snapshot may have waited for that. */

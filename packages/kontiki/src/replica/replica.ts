@@ -558,8 +558,9 @@ export class Replica {
     this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs)
     if (!this.isStopped) this.#comparison?.applied(entry.index)
     if (this.isStopped) return progress
-    this.#events.applied?.(entry, outcome)
-    this.#service.applied(entry, outcome)
+    const mayBeWrong = disks?.mayBeWrong(entry, outcome) ?? false
+    this.#events.applied?.(entry, outcome, mayBeWrong)
+    this.#service.applied(entry, outcome, mayBeWrong)
     this.#observations.observer?.look()
     return progress
   }
@@ -650,8 +651,8 @@ export interface ReplicaEvents {
   leaderChanged(leaderId: ServerId | null, term: Term): void
   /** The leader of `term` has sent the log positions of commands that this server has forwarded. */
   offered(receipts: readonly Receipt[], term: Term): void
-  /** The state machine applied a committed entry. */
-  applied(entry: Entry, outcome: Outcome): void
+  /** The state machine applied a committed entry. A result that may be wrong must not be sent. */
+  applied(entry: Entry, outcome: Outcome, mayBeWrong?: boolean): void
   /**
    * The state machine threw `error` for the command at `index`. `applied` follows, as for any
    * entry.

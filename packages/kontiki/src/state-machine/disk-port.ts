@@ -58,6 +58,7 @@ export interface DiskPort {
   /** Reads one chunk in each turn at most. */
   restore(chunks: Iterable<Uint8Array>, done: Done<StoredCommands>): void
   comparedIndex?(): LogIndex | null
+  unconfirmedIndex?(): LogIndex | null
   describe(): MachineStats
   /** Returns a timestamp and a seed for a new command. */
   stamp(): Pick<DiskCommand, 'dateMs' | 'seed'>

@@ -153,6 +153,11 @@ export class DiskRunner extends Runner {
     return this.#port.comparedIndex?.() ?? Number.POSITIVE_INFINITY
   }
 
+  /** Whether the result of this command may be wrong. See `DiskState.unconfirmedIndex`. */
+  mayBeWrongAt(index: LogIndex): boolean {
+    return index > (this.#port.unconfirmedIndex?.() ?? index)
+  }
+
   override diskRunners(): ReadonlyMap<string, DiskRunner> {
     return new Map([['', this]])
   }

@@ -47,7 +47,9 @@ export function keepComparing(
   file.confirmed = (chunks) => new IndependentCopies(calls, server, file).approve(chunks)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`
-    propose(calls, ['report', run, server.id, code, '[]'], endless).catch(() => {})
+    if (!file.reports(run).has(server.id)) {
+      propose(calls, ['report', run, server.id, code, '[]'], endless).catch(() => {})
+    }
     for (let waitedMs = 0; waitedMs < failureConfirmationMsMax; waitedMs += lookEveryMs) {
       const { voters } = server.status()
       const codes = file.reports(run).set(server.id, code)
@@ -55,6 +57,7 @@ export function keepComparing(
       await sleep(file.runtime, lookEveryMs)
     }
   }
+  file.confirmStoredFailures()
   const runs = new Map<string, ReturnType<typeof createHash>>()
   file.onChecksum = ([table], run, result) => {
     // A member that has started during a run has not seen all of its parts.

@@ -97,6 +97,8 @@ export class DatabaseFile implements DiskState {
   readonly #syncs = new JobQueue()
   /** Queries wait for these confirmations, because this copy may lack a write that others have. */
   readonly #confirmations = new JobQueue()
+  /** The first command of those confirmations. */
+  #unconfirmedIndex = 0
   readonly #queries: QueryGate
   /** A snapshot reads the file, so no checkpoint may change it. */
   #isPinned = false
@@ -355,6 +357,16 @@ export class DatabaseFile implements DiskState {
     return this.#current.health.comparedIndex
   }
 
+  unconfirmedIndex(): number | null {
+    return this.#confirmations.end === null ? null : this.#unconfirmedIndex
+  }
+
+  /** Confirms the failures among the stored results, because a restart may have interrupted that. */
+  confirmStoredFailures(): void {
+    const { results } = this.#current.engine.stored()
+    for (const [index, result] of results) this.#noteDoubt(index, result)
+  }
+
   get isClosed(): boolean {
     return this.#isClosed
   }
@@ -380,6 +392,7 @@ export class DatabaseFile implements DiskState {
     const code = errorCodeOf(result)
     if (!isDoubtful(code)) return
     this.#current.health.noteFailure(code)
+    if (this.#confirmations.end === null) this.#unconfirmedIndex = index
     const confirmed = this.confirmFailure(index, code).catch(() => {})
     void this.#confirmations.add(() => confirmed)
   }
