@@ -37,8 +37,8 @@ export type MachineClusterSettings<Commands, Queries> = Omit<
   readonly machine: Machine<Commands, Queries>
   /**
    * Returns the state machine of a server that starts, to test servers with different programs.
-   * Default: `machine` on all servers. With this setting, every other server restarts from a
-   * snapshot of its former program, and the rest replay their whole logs.
+   * Default: `machine` on all servers. With this setting, s1, s3 and so on restart from a snapshot
+   * that their previous program wrote, and the other servers replay their whole logs.
    */
   readonly machineOn?: (id: ServerId) => Machine<unknown, unknown>
 }
@@ -72,11 +72,11 @@ export interface UncheckedClusterSettings<Command, Query, Result, Answer> {
    */
   readonly faults?: boolean
   /**
-   * After this number of applied entries, snapshots are taken, compared between the servers, and
+   * Each time this many entries have been applied, the servers' snapshots are taken, compared, and
    * restored. Default: 16. Infinity: never.
    */
   readonly snapshotEveryEntries?: number
-  /** Timeout of operations that set none themselves, in simulated time. Default: 30 s. */
+  /** Default timeout of an operation, in simulated time. Default: 30 s. */
   readonly timeoutMs?: number
   /** Receives one line of text for each event: server starts, elections, partitions. */
   readonly trace?: (line: string) => void
@@ -88,9 +88,7 @@ export interface UncheckedClusterSettings<Command, Query, Result, Answer> {
   readonly snapshots?: GivenSnapshotOptions
 }
 
-/**
- * Small enough that, after a few hundred commands, servers restart from snapshots or receive one.
- */
+/** Entries kept behind a snapshot: so few that a lagging follower soon needs the snapshot. */
 const trailingEntriesMax = 16
 const snapshotDefaults: GivenSnapshotOptions = { logEntriesMax: 48 }
 
@@ -105,20 +103,20 @@ function snapshotsOn(id: ServerId): GivenSnapshotOptions {
 /** Simulated servers cost time and memory, and a cluster rarely needs more voters than this. */
 const clusterServersMax = 9
 
-/** Long enough for several elections with faults. Simulated time costs little real time. */
+/** Default timeout in simulated time: long enough for several elections under faults. */
 export const clusterTimeoutMs = 30_000
 
 const snapshotEveryEntriesDefault = 16
 
-/** How often a leader checks for new features in a deploy: tests are shorter than real deploys. */
-const featuresEveryMs = 10
+/** How often the leader checks for features to activate. Short, because test deploys are fast. */
+const featureCheckIntervalMs = 10
 
 /** Returns the options of a cluster whose servers can run different programs. */
 export function deployOptions({ snapshots }: { snapshots?: unknown }): Partial<TestClusterOptions> {
-  return { checkEveryMs: featuresEveryMs, ...(snapshots === undefined && { snapshotsOn }) }
+  return { checkEveryMs: featureCheckIntervalMs, ...(snapshots === undefined && { snapshotsOn }) }
 }
 
-/** Checks the settings. `made` is called with each state machine that a server is started with. */
+/** Validates the settings. `made` receives each state machine that a server is started with. */
 export function testClusterOptions<Command, Query, Result, Answer>(
   servers: number,
   settings: ClusterSettings<Command, Query, Result, Answer>,
@@ -146,7 +144,7 @@ export function testClusterOptions<Command, Query, Result, Answer>(
     servers,
     ...options,
     client: ownClientOptions({ timeoutMs }),
-    snapshotEveryEntries: checkedEvery(settings.snapshotEveryEntries),
+    snapshotEveryEntries: checkedSnapshotInterval(settings.snapshotEveryEntries),
     isLossy: faults ?? false,
     makeMachine: (id) => {
       const machine = stateMachine(id)
@@ -172,7 +170,7 @@ const settingNames = Object.keys({
   snapshots: 0,
 } satisfies Record<keyof ClusterSettings<unknown, unknown, unknown, unknown>, 0>)
 
-function checkedEvery(given: number = snapshotEveryEntriesDefault): number {
+function checkedSnapshotInterval(given: number = snapshotEveryEntriesDefault): number {
   const isNever = given === Number.POSITIVE_INFINITY
   if (isNever || (Number.isSafeInteger(given) && given >= 1)) return given
   const problem = `must be a whole number from 1 up, or Infinity; it is ${String(given)}`

@@ -33,7 +33,7 @@ export class Cluster<Command, Query, Result, Answer>
   readonly #operations: Operations<Command, Query, Result, Answer>
   readonly #time: SimulatedTime
   readonly #faults: RandomFaults | null
-  /** Rejects or resolves the pending `run`, `until` and `settle` calls. */
+  /** Callbacks that reject the pending `run`, `until` and `settle` calls on a close or failure. */
   readonly #waits = new Set<(error: Error) => void>()
   #failure: ClusterError | null = null
   #isClosed = false
@@ -50,9 +50,13 @@ export class Cluster<Command, Query, Result, Answer>
     this.#time = new SimulatedTime(() => this.#step())
     this.#world = new TestCluster({ ...options, ...additions, openFiles: this.#openFiles })
     this.serverIds = this.#world.servers.map(({ id }) => id)
-    this.#operations = new Operations(this.#timedCore(), codecsOf(settings.codecs), true)
+    this.#operations = new Operations(
+      this.#clientThatAdvancesTime(),
+      codecsOf(settings.codecs),
+      true,
+    )
     this.#faults = settings.faults === true ? new RandomFaults(this.#world) : null
-    this.#noticeFailure()
+    this.#checkForFailure()
   }
 
   get nowMs(): number {
@@ -96,7 +100,7 @@ export class Cluster<Command, Query, Result, Answer>
     const server = this.#server(id)
     if (server.isUp) server.crash('power')
     if (!this.#isClosed) server.start()
-    this.#noticeFailure()
+    this.#checkForFailure()
   }
 
   pause(id: ServerId): void {
@@ -128,9 +132,10 @@ export class Cluster<Command, Query, Result, Answer>
   until(condition: () => boolean, timeoutMs: number = clusterTimeoutMs): Promise<void> {
     checkTime('timeoutMs', timeoutMs)
     const start = (done: (error: Error | null) => void): void => {
-      if (holds(condition, done)) return
+      if (finishIfConditionHolds(condition, done)) return
       const look = (): void => {
-        if (this.#failure !== null || holds(condition, done)) this.#time.unwatch(look)
+        if (this.#failure !== null || finishIfConditionHolds(condition, done))
+          this.#time.unwatch(look)
       }
       this.#time.watch(look)
       this.#world.later(timeoutMs, () => {
@@ -162,7 +167,7 @@ export class Cluster<Command, Query, Result, Answer>
       return leader !== null && this.#haveSettled() && !this.#awaitsActivation(leader)
     })
     for (const server of servers) server.look()
-    this.#noticeFailure()
+    this.#checkForFailure()
     if (this.#failure !== null) throw this.#failure
   }
 
@@ -204,12 +209,12 @@ export class Cluster<Command, Query, Result, Answer>
     return (kind) => files.close(kind)
   }
 
-  /** Gives the state machines their time and random numbers. */
+  /** Connects `stamps` to this cluster, which then supplies its timestamps and random seeds. */
   supply(stamps: SimulatedStamps): void {
     stamps.world = this.#world
   }
 
-  /** Whether the leader has yet to activate features that all servers have. */
+  /** Whether all servers support a feature that the leader has not activated yet. */
   #awaitsActivation(leaderId: ServerId): boolean {
     const own = this.#machines.get(leaderId)?.features?.offered
     if (own === undefined) return false
@@ -227,7 +232,7 @@ export class Cluster<Command, Query, Result, Answer>
     })
   }
 
-  #timedCore(): OperationsCore {
+  #clientThatAdvancesTime(): OperationsCore {
     const { client } = this.#world
     const time = this.#time
     return {
@@ -277,10 +282,10 @@ export class Cluster<Command, Query, Result, Answer>
 
   #step(): void {
     if (!this.#world.step()) this.#world.problem('nothing happens any more')
-    this.#noticeFailure()
+    this.#checkForFailure()
   }
 
-  #noticeFailure(): void {
+  #checkForFailure(): void {
     const { failure, now } = this.#world
     if (failure === null || this.#failure !== null) return
     this.#failure = new ClusterError(failure.problem, this.seed, now, failure.cause)
@@ -303,7 +308,10 @@ export class Cluster<Command, Query, Result, Answer>
 /**
  * Returns true if the condition holds or throws. If it throws, the wait rejects with that error.
  */
-function holds(condition: () => boolean, done: (error: Error | null) => void): boolean {
+function finishIfConditionHolds(
+  condition: () => boolean,
+  done: (error: Error | null) => void,
+): boolean {
   try {
     if (!condition()) return false
     done(null)

@@ -21,7 +21,7 @@ export function openDatabaseCluster(
   checkNames('database', database, definitionNames)
   const { timeoutMs = clusterTimeoutMs } = others
   const machine = defineDatabase(database)
-  // `checkMachine` also accepts a runner.
+  // The cast is safe: `checkMachine` accepts a state machine runner too.
   const stateMachine = () => machine.create() as unknown as StateMachine
   const cluster = new Cluster(
     servers,
@@ -36,7 +36,7 @@ export function openDatabaseCluster(
       const target = new Operations(running.host.client, diskCodecs, true)
       const member = { server, whenOpen: runner.whenOpen.bind(runner) }
       started.program = server
-      // The calls of a member also grant the write lock, and compare the copies.
+      // Creating the member's calls also starts its write lock and its comparison of the copies.
       withRuntime(machine, server).callsOf(target, server.timeOfCalls(timeoutMs), member)
     }
     for (const server of world.servers) world.onStart(server)

@@ -81,7 +81,7 @@ export function openCluster(servers: number, settings: StoreClusterSettings): St
  * ```
  */
 export function openCluster(servers: number, settings: DatabaseClusterSettings): DatabaseCluster
-/** Creates a simulated cluster with a `StateMachine`, an interface without versions. */
+/** Creates a simulated cluster with a plain `StateMachine`, which has no versions. */
 export function openCluster<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
   servers: number,
   settings: ClusterSettings<Command, Query, Result, Answer>,

@@ -16,14 +16,14 @@ type Image = ReadonlyMap<string, Uint8Array>
 /** The directories to delete if the process ends with an open cluster. */
 const directories = new Set<string>()
 
-/** The space that a batch or a sync needs on the simulated disk. */
+/** The free space that a batch of commands or a sync needs on the simulated disk. */
 const pageBytes = 4096
 
 export class SimulatedFiles {
   /** Resolves when the files of all ended processes are closed and deleted. */
   closed: Promise<unknown> = Promise.resolve()
   readonly #disk: SimHost['disk']
-  /** Null while no process uses the files. They are then in `#written`. */
+  /** The open databases. Null while the server is down: the files are then in `#written`. */
   #open: { directory: string; states: DiskState[]; ending: AbortController } | null = null
   #written: Image = new Map()
   /** The files as of the last sync. */
@@ -62,12 +62,12 @@ export class SimulatedFiles {
     this.closed = Promise.allSettled(closings).then(() => remove(directory))
   }
 
-  /** Throws if a database finds that its files are gone. */
+  /** Throws if a database detects that its files were deleted. */
   check(): void {
     for (const state of this.#open?.states ?? []) state.check?.()
   }
 
-  /** Passes the paths of all files to a function that changes the files for good. */
+  /** Calls `action` with the paths of all files. Its changes survive a power failure. */
   change<Result>(action: (paths: readonly string[]) => Result): Result {
     const directory = this.#open?.directory ?? unpack(this.#written)
     const result = action(namesIn(directory).map((name) => join(directory, name)))
@@ -78,7 +78,7 @@ export class SimulatedFiles {
 
   #portOf(state: DiskState, runtime: Runtime, ended: AbortSignal): DiskPort {
     const disk = this.#disk
-    // An answer is an event of the process, which may be paused or gone by then.
+    // Delivers a result as an event of the simulated process, which may be paused or dead.
     const inProcess = <Value>(done: Done<Value>, isSync = false): Done<Value> => {
       return (end) => {
         if (ended.aborted || this.#open === null) return
@@ -107,7 +107,7 @@ export class SimulatedFiles {
   }
 }
 
-/** Leaves out the shared memory, which SQLite builds again from the write-ahead log. */
+/** Lists the files, except those of shared memory, which SQLite rebuilds from its WAL. */
 function namesIn(directory: string): string[] {
   const names = readdirSync(directory).flatMap((folder) => {
     return readdirSync(join(directory, folder)).map((name) => join(folder, name))

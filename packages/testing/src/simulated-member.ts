@@ -24,14 +24,14 @@ export class EmbeddedServer extends SimulatedProgram implements ByteServer, Serv
   readonly running: RunningHost
   readonly host: Host
   readonly member: Host['member']
-  /** Only TCP ports have connection slots. */
+  /** Unused: only a real TCP port has connection slots. */
   readonly places = null as never
   readonly #time: Pick<SimulatedTime, 'interrupt'> | null
   readonly #events = new EventEmitter().setMaxListeners(0)
 
-  /** `time` is null in a simulation that runs the promises after each event. */
+  /** `time` is null if the simulation itself runs pending promises after each event. */
   constructor(world: ProgramWorld, time: SimulatedTime | null, running: RunningHost) {
-    // A member always has a timer. That alone must not advance simulated time.
+    // A member always has a timer pending, so its waits must not make simulated time pass.
     const waits = { begin: () => {}, end: () => time?.interrupt() }
     super(world, waits, running.process, () => running.host.client)
     this.id = running.parts.plan.id
@@ -55,7 +55,7 @@ export class EmbeddedServer extends SimulatedProgram implements ByteServer, Serv
 
   readonly emit: ServerProgram['emit'] = (name, event) => {
     if (name !== 'error') this.#events.emit(name, event)
-    // The event may end a wait of the program, or give one of its watches a change to report.
+    // Let promises run: the event may end a wait of the program, or wake one of its watches.
     this.#time?.interrupt()
   }
 

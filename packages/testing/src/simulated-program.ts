@@ -34,7 +34,7 @@ type Waits = Pick<SimulatedTime, 'begin' | 'end'>
 /** For a process whose waits do not decide whether simulated time passes. */
 export const background: Waits = { begin: () => {}, end: () => {} }
 
-/** What a program needs from its simulation. */
+/** The parts of a simulation that a simulated program uses. */
 export interface ProgramWorld {
   readonly now: number
   readonly startDateMs?: number
@@ -51,7 +51,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly process: ClusterProcess
   /** Called before the program sends a command, and with null before a query. */
   onRequest: (command: Uint8Array | null) => void = () => {}
-  /** How far its wall-clock time is ahead of the true one. */
+  /** How far this process's wall clock is ahead of the simulation's wall clock. */
   aheadMs = 0
   readonly #world: ProgramWorld
   readonly #time: Waits
@@ -108,7 +108,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
     this.after(0, action)
   }
 
-  /** Counts calls instead of real time. A loop of calls then lets simulated time pass. */
+  /** Delays calls beyond `callsPerTurn` at one instant, so that a busy loop lets time pass. */
   readonly pace = (): Promise<void> | null => {
     if (this.process.isGone) return realClock.pace?.() ?? null
     const now = this.now()
@@ -139,12 +139,12 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
     return store as Target & WithMachines<Machines>
   }
 
-  /** Returns the function that ends the wait, which returns whether the program continues. */
+  /** Starts a wait. The returned function ends it, and returns false if the process has crashed. */
   protected beginWait(isBackground = false): () => boolean {
     if (this.process.isGone) return () => false
     const end = (): boolean => {
       if (!this.#waits.delete(end)) return false
-      // The end of a wait in the background also stops the time for a turn.
+      // A background wait was not counted. Count it now, so that its end pauses time for a turn.
       if (isBackground) this.#time.begin()
       this.#time.end()
       return !this.process.isGone
@@ -155,7 +155,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   }
 }
 
-/** A process with a client. Simulated time also passes while it waits for an answer. */
+/** A simulated process with a client. Simulated time also passes while it awaits an answer. */
 export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
   readonly #core: ClientCore
   readonly #operations: Operations<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
@@ -179,8 +179,8 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
     this.#core = core
     this.#operations = new Operations(
       {
-        request: (command, options, done) => core.request(command, options, this.#awaited(done)),
-        query: (query, options, done) => core.query(query, options, this.#awaited(done)),
+        request: (command, options, done) => core.request(command, options, this.#withWait(done)),
+        query: (query, options, done) => core.query(query, options, this.#withWait(done)),
       },
       bytesCodecs,
       true,
@@ -199,7 +199,7 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
 
   async watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     const awaited: ClientCore['call'] = (method, fields, options, done) => {
-      return this.#core.call(method, fields, options, this.#awaited(done))
+      return this.#core.call(method, fields, options, this.#withWait(done))
     }
     const endless = { timeoutMs: Infinity, signal }
     return (await call({ call: awaited }, 'watch', { query }, endless)).changes
@@ -215,7 +215,7 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
     this.#core.fail('CLOSED', 'the program has crashed')
   }
 
-  #awaited<Result>(done: (result: Result) => void): (result: Result) => void {
+  #withWait<Result>(done: (result: Result) => void): (result: Result) => void {
     const end = this.beginWait()
     return (result) => {
       if (end()) done(result)
@@ -223,7 +223,7 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
   }
 }
 
-/** The connection of `connectStore`. */
+/** The connection that `connectStore` uses, in a simulated process. */
 export class SimulatedConnection extends RemoteConnection {
   readonly name: string
   override readonly runtime: SimulatedProgram

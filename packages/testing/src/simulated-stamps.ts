@@ -4,7 +4,7 @@ import { Random } from 'kontiki/internal/base/random.js'
 import type { TestCluster } from './sim/index.ts'
 
 export class SimulatedStamps {
-  /** Set before the first command. The cluster creates its state machines in its constructor. */
+  /** Set before the first command, not at construction: the state machines are created first. */
   world: TestCluster | null = null
   #random: Random | null = null
 
@@ -16,7 +16,7 @@ export class SimulatedStamps {
     return { dateMs: Math.floor(this.world.now), seed }
   }
 
-  /** A real cluster continues with the old version, but the test of a deploy must fail. */
+  /** Fails the test. A real cluster would continue with the old version instead. */
   migrationFailed(problem: string): void {
     this.world?.problem(problem)
   }

@@ -4,7 +4,7 @@
  * the waiting code continues at exactly that simulated time. As long as the program waits for
  * nothing else, the run depends only on the simulation.
  */
-// The fake timers of a test runner replace only the global function.
+// Imported, because a test runner's fake timers replace the global `setImmediate`.
 import { setImmediate } from 'node:timers'
 
 /** The real event loop gets a turn after this many events, so that tests can time out. */
@@ -12,7 +12,7 @@ const eventsAtOnceMax = 5000
 
 const neverNotified = new Int32Array(new SharedArrayBuffer(4))
 
-/** Whether a request to the file system is in progress. If so, this thread sleeps for a moment. */
+/** Whether a file system request is pending. If so, sleeps briefly to avoid a busy wait. */
 export function isUsingFiles(): boolean {
   const isUsing = process.getActiveResourcesInfo().some((kind) => /^FSReq|CloseReq$/.test(kind))
   if (isUsing) Atomics.wait(neverNotified, 0, 0, 0.05)
@@ -20,13 +20,13 @@ export function isUsingFiles(): boolean {
 }
 
 export class SimulatedTime {
-  /** If true, the next event waits for the promises and the file operations of the last one. */
+  /** If true, each event waits until the previous event's promises and file operations settle. */
   hasFiles = false
   readonly #step: () => void
-  readonly #lookers = new Set<() => void>()
-  #waiting = 0
-  #ended = 0
-  #isPassing = false
+  readonly #afterEventCallbacks = new Set<() => void>()
+  #pendingWaits = 0
+  #interruptions = 0
+  #isAdvancing = false
 
   /** `step` executes the next event. If there are no more events, it must end all waits. */
   constructor(step: () => void) {
@@ -37,41 +37,41 @@ export class SimulatedTime {
    * Starts a wait. Time passes from the next turn on, after the caller has reached its own `await`.
    */
   begin(): void {
-    this.#waiting += 1
-    if (this.#isPassing) return
-    this.#isPassing = true
-    setImmediate(() => this.#pass())
+    this.#pendingWaits += 1
+    if (this.#isAdvancing) return
+    this.#isAdvancing = true
+    setImmediate(() => this.#advance())
   }
 
   /** Ends a wait. The waiting code continues in the next turn. */
   end(): void {
-    this.#waiting -= 1
-    this.#ended += 1
+    this.#pendingWaits -= 1
+    this.#interruptions += 1
   }
 
-  /** Stops for one turn, for code that continues although no wait is over. */
+  /** Pauses simulated time for one turn of the event loop, so that pending promises can run. */
   interrupt(): void {
-    this.#ended += 1
+    this.#interruptions += 1
   }
 
   /** Calls `look` after each event. */
   watch(look: () => void): void {
-    this.#lookers.add(look)
+    this.#afterEventCallbacks.add(look)
   }
 
   unwatch(look: () => void): void {
-    this.#lookers.delete(look)
+    this.#afterEventCallbacks.delete(look)
   }
 
-  #pass(): void {
-    const before = this.#ended
+  #advance(): void {
+    const before = this.#interruptions
     const eventsMax = this.hasFiles ? Number(!isUsingFiles()) : eventsAtOnceMax
     for (let events = 0; events < eventsMax; events++) {
-      if (this.#waiting === 0 || this.#ended !== before) break
+      if (this.#pendingWaits === 0 || this.#interruptions !== before) break
       this.#step()
-      for (const look of [...this.#lookers]) look()
+      for (const look of [...this.#afterEventCallbacks]) look()
     }
-    if (this.#waiting > 0) setImmediate(() => this.#pass())
-    else this.#isPassing = false
+    if (this.#pendingWaits > 0) setImmediate(() => this.#advance())
+    else this.#isAdvancing = false
   }
 }

@@ -51,7 +51,7 @@ export interface StoreMachinesSettings<Machines> {
   readonly machinesOn?: ((id: ServerId) => SimulatedMachines) | undefined
 }
 
-/** A simulated cluster with the store. Close it: open watches and leases keep its time running. */
+/** A simulated cluster with the store. Close it, or watches and leases keep it running. */
 export interface StoreCluster<Additions = unknown>
   extends Omit<SimulatedCluster, 'propose' | 'query' | 'machine'> {
   /** Starts a client with a new name, which elections show and `partition` accepts. */
@@ -70,7 +70,7 @@ export interface SimulatedStore<Value = unknown> extends Store<Value> {
   resume(): void
 }
 
-/** What `openStore` adds to the servers of a cluster, and the clients. */
+/** Runs the store's member on each server of a simulated cluster, and creates its clients. */
 export class StoreSimulation {
   readonly clusterSettings: ClusterSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
   readonly stamps: SimulatedStamps = new SimulatedStamps()
@@ -79,7 +79,7 @@ export class StoreSimulation {
   readonly #machines: SimulatedMachines | undefined
   readonly #limits: UpkeepLimits
   readonly #connections: SimulatedConnection[] = []
-  /** The state machines of each server's program, by the state machine that contains them. */
+  /** The additional state machines of each started server, keyed by the server's state machine. */
   readonly #programs = new WeakMap<object, SimulatedMachines | undefined>()
   /** A client of each database. */
   #databases: readonly Database[] = []
@@ -102,7 +102,8 @@ export class StoreSimulation {
     this.#machines = checkedMachines(machines)
     this.isDeploy = settings.machinesOn !== undefined
     this.clusterSettings = {
-      // The snapshots of the store are not what its users test.
+      // Without additional state machines, skip the snapshot checks: they would test only the
+      // store.
       ...(machines === undefined ? { snapshotEveryEntries: Infinity } : {}),
       ...others,
       ...storeServerSettings(others),
@@ -129,7 +130,7 @@ export class StoreSimulation {
       const program = new EmbeddedServer(world, time, server.running as RunningHost)
       const member = new SimulatedMember(program, machine, this.#limits)
       server.program = program
-      // The calls of a member also grant the write lock, and compare the databases.
+      // Creating the member's calls also starts its write lock and its comparison of databases.
       const own = this.#programs.get(machine)
       const { machines } = program.addMachines({}, member.bytes, own, timeoutMs, member)
       const databases = machines as Record<string, Database>
@@ -138,7 +139,7 @@ export class StoreSimulation {
       }
       this.#failedMigrations.delete(server.id)
       for (const [name, one] of Object.entries((this.isDeploy && own) || {})) {
-        // This runs the migrations of the server's program.
+        // `ready` runs the migrations of this server's version of the program.
         if (one instanceof DiskMachine) databases[name]?.ready().catch(failed)
       }
     }
@@ -155,7 +156,7 @@ export class StoreSimulation {
     return (name, values = jsonCodec()) => this.#connect(world, time, name, values)
   }
 
-  /** Makes the servers compare the contents of their databases. Throws a failed migration. */
+  /** Makes the servers compare their databases. Throws the error of any failed migration. */
   async compareDatabases(): Promise<void> {
     // In the middle of a deploy, a new database has no contents yet.
     const unlessInactive = (error: { code?: string }) =>

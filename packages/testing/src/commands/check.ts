@@ -51,7 +51,7 @@ export const checkStatus = {
 } as const
 
 /** The output and exit functions of the command; by default those of the process. */
-export interface CheckWorld {
+export interface CheckIo {
   readonly write: (text: string) => void
   readonly complain: (text: string) => void
   /** Ends the process at once. Only called for wrong usage and help. */
@@ -60,7 +60,7 @@ export interface CheckWorld {
   readonly setStatus: (status: number) => void
 }
 
-const processWorld: CheckWorld = {
+const processIo: CheckIo = {
   write: (text) => process.stdout.write(text),
   complain: (text) => process.stderr.write(text),
   exit: (status) => process.exit(status),
@@ -78,18 +78,18 @@ interface CheckCommandOptions {
   readonly html?: string
 }
 
-/** A reasonable wait at a terminal and in continuous integration. */
+/** Default time limit per file: a reasonable wait at a terminal and in CI. */
 const budgetSecondsDefault = 60
 const budgetSecondsMax = 1_000_000
-/** The same as the library's default. Use the option for histories that need more. */
+/** Default memory limit per file, the same as in the library's `check`. */
 const budgetMegabytesDefault = 512
-/** The search addresses its cache with 32-bit indexes. */
+/** The highest memory limit: the search addresses its cache with 32-bit indexes. */
 const budgetMegabytesMax = 4096
 const bytesPerMegabyte = 1024 * 1024
 const stepsLimit = 999_999_999_999_999
 
 /** Creates the `check` command, to be added to the `kontiki` program. */
-export function checkCommand(world: CheckWorld = processWorld): Command {
+export function checkCommand(world: CheckIo = processIo): Command {
   const command = new VerdictCommand('check', world)
   return command
     .description('Checks whether recorded histories are linearizable.')
@@ -128,7 +128,7 @@ export function checkCommand(world: CheckWorld = processWorld): Command {
     )
     .action((files: string[], options: CheckCommandOptions) => {
       assertUsage(command, files, options)
-      world.setStatus(endingWithStatus(world, () => checkFiles(world, files, options)))
+      world.setStatus(runWithExitStatus(world, () => checkFiles(world, files, options)))
     })
 }
 
@@ -137,21 +137,21 @@ export function checkCommand(world: CheckWorld = processWorld): Command {
  * differently.
  */
 class VerdictCommand extends Command {
-  readonly #world: CheckWorld
+  readonly #world: CheckIo
 
-  constructor(name: string, world: CheckWorld) {
+  constructor(name: string, world: CheckIo) {
     super(name)
     this.#world = world
-    this.#keepStatus()
+    this.#overrideExitStatus()
   }
 
   override copyInheritedSettings(source: Command): this {
     super.copyInheritedSettings(source)
-    this.#keepStatus()
+    this.#overrideExitStatus()
     return this
   }
 
-  #keepStatus(): void {
+  #overrideExitStatus(): void {
     this.exitOverride((error: CommanderError) =>
       this.#world.exit(error.exitCode === 0 ? 0 : checkStatus.wrongUsage),
     )
@@ -190,7 +190,7 @@ class NoVerdict extends Error {
 }
 
 /** Runs the check. Any failure becomes a one-line message and a status that is not a verdict. */
-function endingWithStatus(world: CheckWorld, run: () => number): number {
+function runWithExitStatus(world: CheckIo, run: () => number): number {
   try {
     return run()
   } catch (error) {
@@ -203,7 +203,7 @@ function endingWithStatus(world: CheckWorld, run: () => number): number {
 }
 
 function checkFiles(
-  world: CheckWorld,
+  world: CheckIo,
   files: readonly string[],
   options: CheckCommandOptions,
 ): number {
@@ -211,7 +211,11 @@ function checkFiles(
   const histories = files.map((file) => readFile(file, options))
   const counts: Record<Verdict, number> = { ok: 0, illegal: 0, unknown: 0 }
   for (const [i, file] of files.entries()) {
-    counts[naming(file, () => checkFile(world, file, histories[i] as RecordedHistory, options))]++
+    counts[
+      withFileNameInErrors(file, () =>
+        checkFile(world, file, histories[i] as RecordedHistory, options),
+      )
+    ]++
   }
   if (files.length > 1) {
     const { ok, illegal, unknown } = counts
@@ -228,12 +232,12 @@ function readFile(file: string, options: CheckCommandOptions): RecordedHistory {
   } catch (error) {
     throw new NoVerdict(checkStatus.unreadableFile, `${file}: ${systemReason(error)}`)
   }
-  return naming(file, () => readHistory(text, options.format, options.model ?? null))
+  return withFileNameInErrors(file, () => readHistory(text, options.format, options.model ?? null))
 }
 
 /** Checks one history, and prints the verdict with its reasons. */
 function checkFile(
-  world: CheckWorld,
+  world: CheckIo,
   file: string,
   { model, history }: RecordedHistory,
   { steps, budgetSeconds, budgetMegabytes, html }: CheckCommandOptions,
@@ -258,7 +262,7 @@ function checkFile(
 }
 
 /** Runs a function, and adds the file name to any error about its history. */
-function naming<Result>(file: string, run: () => Result): Result {
+function withFileNameInErrors<Result>(file: string, run: () => Result): Result {
   try {
     return run()
   } catch (error) {
@@ -304,7 +308,7 @@ function readerOf<State, Input, Output>(
   return (text) => ({ model, history: parseJsonLines(text, codec) })
 }
 
-/** The models that fit the operations of each format. */
+/** For each file format, the models that can check its operations. */
 const modelsOfFormat: Readonly<Record<FormatName, readonly ModelName[]>> = {
   json: modelNames,
   jepsen: ['cas-register', 'register'],
@@ -327,7 +331,7 @@ function readHistory(text: string, format: FormatName, model: ModelName | null):
     case 'kv':
       return { model: keyValueModel, history: parseKvLines(text) }
     default:
-      return readers[model ?? namedModel(text)](text)
+      return readers[model ?? modelFromHeader(text)](text)
   }
 }
 
@@ -343,7 +347,7 @@ function readJepsen(text: string, model: ModelName | null): RecordedHistory {
   return { model: casRegisterModel, history }
 }
 
-function namedModel(text: string): ModelName {
+function modelFromHeader(text: string): ModelName {
   const named = jsonLinesModel(text)
   if (named === null) {
     throw new HistoryFormatError(

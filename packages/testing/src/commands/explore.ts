@@ -37,7 +37,7 @@ export function exploreCommand(): Command {
     .action((options: Scope & { json?: boolean }) => {
       const { json, ...scope } = options
       const startedAt = performance.now()
-      const result = explore(scope, process.stderr.isTTY ? progress : undefined)
+      const result = explore(scope, process.stderr.isTTY ? showProgress : undefined)
       const seconds = (performance.now() - startedAt) / 1000
       if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
       console.log(json ? JSON.stringify({ scope, seconds, ...result }) : report(result, seconds))
@@ -50,11 +50,11 @@ function statusOf({ breach, isExhausted }: Exploration): number {
   return isExhausted ? 0 : 3
 }
 
-function progress(states: number, depth: number): void {
+function showProgress(states: number, depth: number): void {
   process.stderr.write(`\r${states.toLocaleString('en')} states, depth ${depth}`)
 }
 
-function missed({ missProbability }: Exploration): string {
+function formatMissProbability({ missProbability }: Exploration): string {
   return missProbability.toExponential(0)
 }
 
@@ -71,7 +71,9 @@ function report(result: Exploration, seconds: number): string {
     lines.push(`broken       ${breach.invariant}: ${breach.detail}`, '', ...breach.way)
   } else if (result.isExhausted) {
     lines.push('exhausted    yes: every guarantee holds in every state of the scope')
-    lines.push(`             (probability that a state was missed: below ${missed(result)})`)
+    lines.push(
+      `             (probability that a state was missed: below ${formatMissProbability(result)})`,
+    )
   } else {
     lines.push('exhausted    no: stopped at --states-max; no guarantee was broken so far')
   }

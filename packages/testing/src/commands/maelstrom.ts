@@ -78,13 +78,13 @@ async function runMaelstrom(given: MaelstromFlags): Promise<void> {
 type Member = KontikiReplica<Uint8Array, Uint8Array, Uint8Array>
 
 class MaelstromNode {
-  readonly #given: MaelstromFlags
+  readonly #flags: MaelstromFlags
   #member: Member | null = null
   #deliver: (message: Uint8Array) => void = () => {}
   #lastId = 0
 
   constructor(given: MaelstromFlags) {
-    this.#given = given
+    this.#flags = given
   }
 
   async receive(message: MaelstromMessage): Promise<void> {
@@ -98,7 +98,7 @@ class MaelstromNode {
 
   async #init({ node_id: id, node_ids: voters }: Body): Promise<Body> {
     if (this.#member !== null) return { type: 'init_ok' }
-    const { electionTimeoutMs, timeoutMs } = this.#given
+    const { electionTimeoutMs, timeoutMs } = this.#flags
     try {
       this.#member = await openReplica<Uint8Array, Uint8Array, Uint8Array>({
         id: id as string,
@@ -132,7 +132,7 @@ class MaelstromNode {
     return { type: 'init_ok' }
   }
 
-  /** Replies to a message. A message without a number expects no reply. */
+  /** Replies to a message, unless it has no `msg_id` and so expects no reply. */
   #reply({ src, body }: MaelstromMessage, reply: Body): void {
     if (body.msg_id !== undefined) this.#send(src, { ...reply, in_reply_to: body.msg_id })
   }

@@ -44,9 +44,9 @@ function record(file: string, text: string): void {
 
 export interface Scene {
   readonly file: string
-  /** The scenario with its current output. */
+  /** The text of the scenario, with the output of this run. */
   readonly text: string
-  /** Null if the scenario ended as expected. */
+  /** Why the scenario did not end as expected; null if it did. */
   readonly problem: string | null
 }
 
@@ -64,7 +64,7 @@ export function performScenario(
   }
   const { text, failure } = runScenario(scenario)
   if (failure === null) return { file, text, problem: difference(scenario, text), failed: false }
-  // Paragraphs that did not run keep their recorded output, which would look like that of this run.
+  // Rerun without the recorded output, so that paragraphs that did not run show no stale output.
   const unrecorded = scenario.blocks.map((block) => ({ ...block, expected: null }))
   const upToFailure = runScenario({ ...scenario, blocks: unrecorded }).text
   return { file, text: upToFailure, problem: failure.message, failed: true }
@@ -100,7 +100,7 @@ export function narrate({ file, text }: Pick<Scene, 'file' | 'text'>, paint: Pai
     paint('bold', file),
     ...blocks.flatMap((block) => [
       ...block.source.map((line) => sourceLine(line, paint)),
-      ...(protocols.length === 1 ? alone(block) : sideBySide(block, paint)),
+      ...(protocols.length === 1 ? singleColumn(block) : sideBySide(block, paint)),
     ]),
     '',
   ]
@@ -114,13 +114,13 @@ function sourceLine(line: string, paint: Paint): string {
 
 const margin = '    '
 
-/** Further lines of a long result begin below the text of the first, after the server's name. */
-const hanging = '     '
+/** Indents the continuation lines of a long result, so that they start after the server's name. */
+const hangingIndent = '     '
 
-function alone({ expected }: Block): string[] {
+function singleColumn({ expected }: Block): string[] {
   return [...(expected?.values() ?? [])]
     .flat()
-    .flatMap((line) => wrapped(`${margin}${line}`, outputWidth, margin + hanging))
+    .flatMap((line) => wrapped(`${margin}${line}`, outputWidth, margin + hangingIndent))
 }
 
 /** Shows ALPO and Raft in two columns of the same width. */
@@ -128,7 +128,7 @@ function sideBySide({ expected }: Block, paint: Paint): string[] {
   const between = '  |  '
   const width = Math.floor((outputWidth - margin.length - between.length) / 2)
   const [left, right] = (['alpo', 'raft'] as const).map((protocol) =>
-    (expected?.get(protocol) ?? []).flatMap((line) => wrapped(line, width, hanging)),
+    (expected?.get(protocol) ?? []).flatMap((line) => wrapped(line, width, hangingIndent)),
   ) as [string[], string[]]
   if (left.length + right.length === 0) return []
   const row = (a: string, b: string): string =>

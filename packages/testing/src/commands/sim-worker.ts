@@ -5,7 +5,7 @@ import { parentPort, workerData } from 'node:worker_threads'
 import { runWithPrograms } from '../programs/index.ts'
 import { type Overrides, Summary, type SummaryCounts } from '../sim/index.ts'
 
-/** The counts of a run, without its story: a failed seed is repeated to get that. */
+/** The statistics of one run. A failed seed is run again to get the details of its failure. */
 export interface SeedReport extends SummaryCounts {
   readonly hasFailed: boolean
 }

@@ -1,6 +1,6 @@
 /**
  * `kontiki sim`: runs seeds of the simulator. The exit status is 0 if all seeds passed, 1 after the
- * first failure, whose story is printed, and 2 for wrong usage.
+ * first failure, which is described in detail, and 2 for wrong usage.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -61,7 +61,7 @@ export interface AlpoSimOptions {
   readonly expectKnown?: true
 }
 
-/** More threads are of no use on any host: each needs 200 MB. */
+/** The limit of `--jobs`. Each thread needs about 200 MB. */
 const jobsMax = 64
 
 const seedMax = 2 ** 31 - 1
@@ -207,14 +207,14 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
   const failed =
     options.jobs > 1
       ? await runInThreads(options, overrides, summary, seconds)
-      : await runHere(options, overrides, summary, seconds)
+      : await runInThisThread(options, overrides, summary, seconds)
   if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
   report(summary, failed, seconds(), options)
   return failed === null
 }
 
 /** Runs the seeds in this process, one after another. Returns the first failure, or null. */
-async function runHere(
+async function runInThisThread(
   options: SimOptions,
   overrides: Overrides,
   summary: Summary,
@@ -231,7 +231,7 @@ async function runHere(
 
 /**
  * Runs the seeds in several threads, until one fails. Repeats the lowest failed seed in this
- * thread, to get its story. A seed has the same result in any thread.
+ * thread, to get the details of the failure. A seed has the same result in any thread.
  */
 async function runInThreads(
   options: SimOptions,
@@ -246,7 +246,7 @@ async function runInThreads(
     return new Worker(program, { workerData: overrides })
   })
   const work = async (worker: Worker): Promise<void> => {
-    // Seeds are taken in order. So when one fails, all lower ones have been started.
+    // Seeds are taken in order, so when a seed fails, all lower seeds have been started.
     for (let next = seeds.next(); next.done !== true; next = seeds.next()) {
       worker.postMessage(next.value)
       const report = await nextReport(worker)

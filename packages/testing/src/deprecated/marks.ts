@@ -18,7 +18,7 @@ const currentNames = {
   'damage cost an acknowledged tail': 'damage removed acknowledged entries',
 } as const
 
-/** The name of a mark, or a former one. */
+/** The name of a coverage mark, current or from version 0.1. */
 export type Mark = sim.Mark | keyof typeof currentNames
 
 function currentName(mark: Mark): sim.Mark {
@@ -26,7 +26,7 @@ function currentName(mark: Mark): sim.Mark {
   return names[mark] ?? (mark as sim.Mark)
 }
 
-/** How often each mark was hit. Its lists have the current names. */
+/** Counts how often each coverage mark was hit. Its lists use the current names. */
 export class Marks extends sim.Marks {
   override hit(mark: Mark): void {
     super.hit(currentName(mark))
@@ -37,7 +37,7 @@ export class Marks extends sim.Marks {
   }
 }
 
-/** The sums of several runs. */
+/** The statistics of several runs, added up. */
 export class Summary extends sim.Summary {
   override readonly marks: Marks = new Marks()
 }

@@ -110,7 +110,7 @@ export type Broken = sim.Broken | Invariant
 /** @deprecated The host of the client of a `TestCluster`. */
 export const clientHost = 'client'
 
-/** @deprecated The time that `SimConnections` needs. */
+/** @deprecated The clock that `SimConnections` needs. */
 export interface NetworkWorld {
   readonly now: number
   later(delayMs: number, action: () => void): void

@@ -1,4 +1,4 @@
-/** The test cluster with the members that it had in version 0.1. */
+/** `TestCluster` with the properties and methods that it had in version 0.1. */
 import type { CallOptions, Cancel, ClientCore, RequestResult } from 'kontiki/internal/client'
 import type { ServerId } from 'kontiki/internal/raft'
 import type { ByteMachine } from 'kontiki/internal/state-machine'
@@ -15,12 +15,12 @@ interface Client extends ClientCore {
   admin(json: string, options: CallOptions, done: Done): Cancel
 }
 
-/** Something that events happen to. */
+/** The receiver of a queued event. */
 interface Target {
   happen(what: number, payload: unknown): void
 }
 
-/** The future events. `next` removes one without running it, and describes it in the fields. */
+/** The event queue. `next` removes an event without running it, and copies it to the fields. */
 interface Queue {
   readonly time: number
   readonly nextTime: number

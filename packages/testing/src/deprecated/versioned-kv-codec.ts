@@ -4,7 +4,7 @@ import type { VersionedKvInput, VersionedKvOutput } from './versioned-kv-model.t
 
 type Fields = Parameters<OperationCodec<unknown, unknown>['readCall']>[0]
 
-/** @deprecated The codec of `versionedKvModel`. That of the store is `storeCodec`. */
+/** @deprecated The codec of `versionedKvModel`. For the store, use `storeCodec`. */
 export const versionedKvCodec: OperationCodec<VersionedKvInput, VersionedKvOutput> = {
   readCall,
   readReturn,

@@ -1,11 +1,11 @@
 /**
  * The model of a `KeyValueStore`: get, put, delete, compare-and-set, increment and append, on keys
- * that count their changes. Each key is a partition.
+ * with version numbers. Each key is a partition.
  */
 import { unreachable } from 'kontiki/internal/base/assert.js'
 import type { Model, RecordedOperation } from '../linearizability/index.ts'
 
-/** `expectedVersion`: null for any, 0 where there is to be no such key. */
+/** `expectedVersion`: null matches any version; 0 requires that the key does not exist. */
 export type VersionedKvInput =
   | { readonly kind: 'get'; readonly key: string }
   | {
@@ -15,7 +15,7 @@ export type VersionedKvInput =
       readonly expectedVersion: number | null
     }
   | { readonly kind: 'delete'; readonly key: string; readonly expectedVersion: number | null }
-  /** `from`: null where there is to be no such key. */
+  /** `from`: null requires that the key does not exist. */
   | {
       readonly kind: 'cas'
       readonly key: string
@@ -25,9 +25,9 @@ export type VersionedKvInput =
   | { readonly kind: 'increment'; readonly key: string; readonly by: number }
   | { readonly kind: 'append'; readonly key: string; readonly value: string }
 
-/** `version`: of the key, after the operation; 0 if it is absent, null if unknown. */
+/** `version` is the key's version after the operation: 0 if it is absent, null if unknown. */
 export type VersionedKvOutput =
-  /** Answers a get: null where there is no such key. */
+  /** The answer to a get. `value` is null if the key does not exist. */
   | { readonly kind: 'value'; readonly value: string | null; readonly version: number | null }
   /** Answers a put, a cas or an append. */
   | { readonly kind: 'changed'; readonly version: number | null }
@@ -35,10 +35,10 @@ export type VersionedKvOutput =
   | { readonly kind: 'deleted'; readonly existed: boolean }
   /** Answers a put, a delete or a cas whose expectation did not hold. */
   | { readonly kind: 'conflict'; readonly version: number | null }
-  /** Answers an increment of what is no number, or of one that is too large. */
+  /** The answer to an increment if the value is not an integer, or the sum is too large. */
   | { readonly kind: 'refused' }
 
-/** A key's value, and how often it was changed since it was created; null and 0: absent. */
+/** A key's value, and the number of its changes. An absent key has null and 0. */
 export interface VersionedValue {
   readonly value: string | null
   readonly version: number
@@ -46,12 +46,12 @@ export interface VersionedValue {
 
 const absent: VersionedValue = { value: null, version: 0 }
 
-/** @deprecated The model of a `KeyValueStore`. That of the store is `storeModel`. */
+/** @deprecated The model of a `KeyValueStore`. For the store, use `storeModel`. */
 export const versionedKvModel: Model<VersionedValue, VersionedKvInput, VersionedKvOutput> = modelOf(
   Number.POSITIVE_INFINITY,
 )
 
-/** Versions are counted up to `versionMax`, and stay there. */
+/** Creates the model. A key's version stops increasing at `versionMax`. */
 function modelOf(versionMax: number): Model<VersionedValue, VersionedKvInput, VersionedKvOutput> {
   return {
     name: 'versioned-kv',
@@ -72,7 +72,7 @@ function modelOf(versionMax: number): Model<VersionedValue, VersionedKvInput, Ve
   }
 }
 
-/** Where no version above 1 is in any answer or expectation, none needs to be counted. */
+/** Whether the operation expects or returns a version. If none does, versions are not counted. */
 function showsVersion({
   input,
   output,
@@ -159,13 +159,13 @@ function describeVersionedKv(
   input: VersionedKvInput,
   output: VersionedKvOutput | undefined,
 ): string {
-  const asked = `asked to ${wish(input)}`
+  const asked = `asked to ${describeRequest(input)}`
   return output === undefined
     ? `${asked}, and got no answer`
-    : `${asked}, and got ${outcome(output)}`
+    : `${asked}, and got ${describeOutcome(output)}`
 }
 
-function wish(input: VersionedKvInput): string {
+function describeRequest(input: VersionedKvInput): string {
   const key = JSON.stringify(input.key)
   switch (input.kind) {
     case 'get':
@@ -185,7 +185,7 @@ function wish(input: VersionedKvInput): string {
   }
 }
 
-function outcome(output: VersionedKvOutput): string {
+function describeOutcome(output: VersionedKvOutput): string {
   switch (output.kind) {
     case 'value':
       return output.value === null
@@ -211,11 +211,11 @@ function labelVersionedKv(input: VersionedKvInput, output: VersionedKvOutput | u
     case 'get':
       return output?.kind === 'value' ? `get ${valueText(output.value)}` : 'get'
     case 'put':
-      return `put ${JSON.stringify(input.value)}${sign(output)}`
+      return `put ${JSON.stringify(input.value)}${outcomeSymbol(output)}`
     case 'delete':
-      return `delete${sign(output)}`
+      return `delete${outcomeSymbol(output)}`
     case 'cas':
-      return `${valueText(input.from)} → ${JSON.stringify(input.to)}${sign(output)}`
+      return `${valueText(input.from)} → ${JSON.stringify(input.to)}${outcomeSymbol(output)}`
     case 'increment':
       return output?.kind === 'incremented' ? `+${input.by} = ${output.sum}` : `+${input.by}`
     case 'append':
@@ -225,7 +225,7 @@ function labelVersionedKv(input: VersionedKvInput, output: VersionedKvOutput | u
   }
 }
 
-function sign(output: VersionedKvOutput | undefined): string {
+function outcomeSymbol(output: VersionedKvOutput | undefined): string {
   if (output === undefined) return ''
   return output.kind === 'conflict' ? ' ✗' : ' ✓'
 }

@@ -1,4 +1,4 @@
-/** The properties that `RunResult.members` and `RunResult.discovery` had as separate worlds. */
+/** Adds the deprecated properties of `RunResult.members`, `discovery` and `onDisk`. */
 import type { ServerId } from 'kontiki/internal/raft'
 import {
   Damage,

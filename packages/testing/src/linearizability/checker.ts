@@ -1,7 +1,7 @@
 /**
- * Checks a history. Each partition is searched separately. All of them take turns with growing
- * shares of the budget, so that a failure in an easy partition is found even if other partitions
- * are hard.
+ * Checks a history. Each partition is searched separately. The searches take turns, with a growing
+ * number of steps per turn, so that a failure in an easy partition is found even if other
+ * partitions are hard.
  */
 import type { SearchFindings } from './diagnosis.ts'
 import { type History, partitionOperations, type RecordedOperation } from './history.ts'
@@ -32,11 +32,11 @@ export interface CheckOptions {
 }
 
 /**
- * About ten seconds. Histories of thousands of operations on several keys take less than a
- * hundredth.
+ * The default limit of steps: about ten seconds. Histories of thousands of operations on several
+ * keys need less than 1% of it.
  */
 export const stepsMaxDefault = 20_000_000
-/** Leaves enough room in the heap that Node gives a process on a host with 2 GiB. */
+/** The default memory limit. It fits into Node's default heap on a host with 2 GiB. */
 export const memoryBytesMaxDefault: number = 512 * 1024 * 1024
 
 /** The budget that ran out. */
@@ -44,20 +44,20 @@ export type Exhausted = 'steps' | 'memory' | 'stopped'
 
 /** The result for one partition. */
 export interface PartitionResult<State, Input, Output> {
-  /** As returned by {@link Model.partition}. */
+  /** The name of the partition, as returned by {@link Model.partition}. */
   readonly key: string
   readonly operations: readonly RecordedOperation<Input, Output>[]
   /** `unchecked`: another partition was found illegal before this one was decided. */
   readonly verdict: Verdict | 'unchecked'
-  /** The results of the search. Each call computes its answer again. */
+  /** The results of the search. Its methods recompute their result on each call. */
   readonly search: SearchFindings<State, Input, Output>
 }
 
 export interface CheckResult<State, Input, Output> {
   readonly verdict: Verdict
-  /** The number of steps in total. */
+  /** The budget that ran out, if the verdict is unknown; otherwise null. */
   readonly exhausted: Exhausted | null
-  /** Steps taken in all. */
+  /** The total number of steps of all searches. */
   readonly steps: number
   readonly partitions: readonly PartitionResult<State, Input, Output>[]
 }
@@ -79,12 +79,12 @@ export function check<State, Input, Output>(
   history: History<Input, Output>,
   options: CheckOptions = {},
 ): CheckResult<State, Input, Output> {
-  return new Checking(model, history, options).run()
+  return new HistoryCheck(model, history, options).run()
 }
 
-const sliceAtFirst = 4096
+const initialStepsPerTurn = 4096
 /** Steps between two calls of shouldStop: a few milliseconds. */
-const sliceMax = 16_384
+const stepsPerSliceMax = 16_384
 
 interface Task<State, Input, Output> {
   readonly key: string
@@ -93,7 +93,7 @@ interface Task<State, Input, Output> {
   status: SearchStatus
 }
 
-class Checking<State, Input, Output> {
+class HistoryCheck<State, Input, Output> {
   readonly #tasks: Task<State, Input, Output>[]
   readonly #shouldStop: () => boolean
   #stepsLeft: number
@@ -120,7 +120,7 @@ class Checking<State, Input, Output> {
   }
 
   run(): CheckResult<State, Input, Output> {
-    let share = sliceAtFirst
+    let share = initialStepsPerTurn
     let open = this.#tasks
     while (open.length > 0 && !this.#isDecided()) {
       for (const task of open) {
@@ -140,7 +140,7 @@ class Checking<State, Input, Output> {
   #runTask(task: Task<State, Input, Output>, share: number): void {
     let left = share
     while (left > 0 && task.status === 'paused') {
-      const slice = Math.min(left, sliceMax, this.#stepsLeft)
+      const slice = Math.min(left, stepsPerSliceMax, this.#stepsLeft)
       const before = task.search.steps
       task.status = task.search.run(slice)
       const taken = task.search.steps - before

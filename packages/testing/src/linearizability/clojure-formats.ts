@@ -20,19 +20,19 @@ interface Event {
   readonly process: string
   readonly type: string
   readonly operation: string
-  /** The register's name is always empty. */
+  /** The key of the operation; empty in Jepsen's logs, which have only one register. */
   readonly key: string
   readonly value: string | null
   readonly line: number
 }
 
-/** The differences between the formats. */
+/** The parsing functions in which the two formats differ. */
 interface Notation<Input, Output> {
   /** Returns null for a line that is not about a client. */
   readonly parseLine: (line: Line) => Event | null
   readonly parseInput: (event: Event) => Input
   readonly parseOutput: (event: Event, input: Input) => Output
-  /** Returns the answer that `:fail` stands for, or null. */
+  /** Returns the answer that `:fail` means for this input; null if the operation never ran. */
   readonly refusalOf: (input: Input) => Output | null
 }
 

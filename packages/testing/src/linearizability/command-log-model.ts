@@ -35,7 +35,7 @@ export interface CommandLog {
   /** The index of the last command. If it is unknown, the lowest possible one. */
   readonly lastIndex: number
   readonly digest: string
-  /** The logs with one more command that the search has used, by index and command. */
+  /** Caches the logs that extend this one by one command, keyed by index and command. */
   readonly longer: Map<string, CommandLog>
 }
 
@@ -63,7 +63,7 @@ export function commandLogModel(
 
 function logModel(
   indexes: CommandIndexes,
-  places: CommandPlaces | null,
+  places: CommandPositions | null,
 ): Model<CommandLog, CommandLogInput, CommandLogOutput> {
   const root = emptyLog()
   return {
@@ -77,7 +77,7 @@ function logModel(
     key: (log) => log,
     readOnly: (input) => input.kind === 'read',
     ...(places === null ? {} : { alike: (input) => alike(input, places) }),
-    narrow: (operations) => logModel(indexes, new CommandPlaces(operations, indexes)),
+    narrow: (operations) => logModel(indexes, new CommandPositions(operations, indexes)),
     describe,
     label,
     describeState,
@@ -95,7 +95,7 @@ function emptyLog(): CommandLog {
   }
 }
 
-function alike(input: CommandLogInput, places: CommandPlaces): unknown {
+function alike(input: CommandLogInput, places: CommandPositions): unknown {
   if (input.kind === 'read') return undefined
   return places.isUnseen(input.command) ? 'unseen' : undefined
 }
@@ -105,22 +105,21 @@ function stepAppend(
   command: string,
   output: CommandLogOutput | undefined,
   indexes: CommandIndexes,
-  places: CommandPlaces | null,
+  places: CommandPositions | null,
 ): CommandLog | undefined {
   if (output !== undefined && output.kind !== 'index') return undefined
   if (places !== null) {
-    if (output === undefined && places.isNeedless(command)) return log
+    if (output === undefined && places.canIgnore(command)) return log
     if (!places.allows(command, log.length + 1)) return undefined
   }
   const index = output?.index ?? log.lastIndex + 1
   const isNext = indexes === 'dense' ? index === log.length + 1 : index > log.lastIndex
   if (!isNext) return undefined
-  // Commands that no client read are equivalent here. Only a description of the states would
-  // differ.
-  return longerBy(log, places?.isUnseen(command) === true ? null : command, index)
+  // Store null for a command that no client read, so that all such logs share one state.
+  return extendLog(log, places?.isUnseen(command) === true ? null : command, index)
 }
 
-function longerBy(log: CommandLog, command: string | null, index: number): CommandLog {
+function extendLog(log: CommandLog, command: string | null, index: number): CommandLog {
   const key = JSON.stringify([index, command])
   const known = log.longer.get(key)
   if (known !== undefined) return known
@@ -220,30 +219,30 @@ function describeState(log: CommandLog): string {
   return commandsText(logCommands(log))
 }
 
-/** Number of commands in a description. The last ones are the most informative. */
-const commandsNamed = 8
+/** How many of a log's last commands a description shows. */
+const commandsShownMax = 8
 
 function commandsText(commands: readonly string[]): string {
-  const named = commands.slice(-commandsNamed).map((command) => JSON.stringify(command))
+  const named = commands.slice(-commandsShownMax).map((command) => JSON.stringify(command))
   const left = commands.length - named.length
   if (left > 0) named.unshift(`${left} commands`)
   return `[${named.join(', ')}]`
 }
 
-/*
- * The positions of commands that the answers reveal. The answer to an append contains its index,
+/**
+ * /* The positions of commands that the answers reveal. The answer to an append contains its index,
  * and a read contains the first commands. An order that puts another command at such a position, or
- * the command elsewhere, cannot succeed. Without this, a dozen unanswered appends would have to be
- * tried in every order before a contradiction is found.
+ * the command elsewhere, cannot succeed. Without these positions, a dozen unanswered appends would
+ * have to be tried in every order before a contradiction is found.
  */
 
-class CommandPlaces {
+class CommandPositions {
   /** The position of each command that an answer reveals, from 1. */
-  readonly #placeOf = new Map<string, number>()
+  readonly #positionOf = new Map<string, number>()
   readonly #commandAt = new Map<number, string>()
   /** Commands of unanswered appends that are in no read. */
   readonly #unseen: Set<string>
-  readonly #isUnseenNeedless: boolean
+  readonly #canIgnoreUnseen: boolean
 
   /** Throws {@link HistoryError} `COMMAND_NOT_UNIQUE` if two appends have the same command. */
   constructor(
@@ -255,44 +254,43 @@ class CommandPlaces {
     for (const { input, output } of operations) {
       if (output === undefined) continue
       if (input.kind === 'append') {
-        if (output.kind === 'index' && indexes === 'dense') this.#learn(input.command, output.index)
+        if (output.kind === 'index' && indexes === 'dense')
+          this.#recordPosition(input.command, output.index)
       } else if (output.kind === 'all' || output.kind === 'prefix') {
         for (const [i, command] of output.commands.entries()) {
           this.#unseen.delete(command)
-          this.#learn(command, i + 1)
+          this.#recordPosition(command, i + 1)
         }
       } else if (output.kind === 'digest') hasDigest = true
     }
     // A digest does not reveal its commands, so it may include any unanswered one.
     if (hasDigest) this.#unseen.clear()
-    // With dense indexes, such a command may be needed to fill a position between others.
-    this.#isUnseenNeedless = indexes === 'growing'
+    // With dense indexes, an unread command may be needed to fill a gap between known positions.
+    this.#canIgnoreUnseen = indexes === 'growing'
   }
 
-  /**
-   * Returns whether no answer contains this unanswered command. All such commands are equivalent.
-   */
+  /** Whether this command's append was unanswered, and no read contains the command. */
   isUnseen(command: string): boolean {
     return this.#unseen.has(command)
   }
 
-  /** Returns whether it makes no difference if this unanswered command was appended. */
-  isNeedless(command: string): boolean {
-    return this.#isUnseenNeedless && this.#unseen.has(command)
+  /** Whether the search can ignore this unanswered append without changing the verdict. */
+  canIgnore(command: string): boolean {
+    return this.#canIgnoreUnseen && this.#unseen.has(command)
   }
 
   /**
    * Returns false if the answers put this command elsewhere, or another command at this position.
    */
   allows(command: string, place: number): boolean {
-    const knownPlace = this.#placeOf.get(command)
+    const knownPlace = this.#positionOf.get(command)
     if (knownPlace !== undefined) return knownPlace === place
     return !this.#commandAt.has(place)
   }
 
-  #learn(command: string, place: number): void {
-    // If two answers contradict each other, either may be used: no order satisfies both.
-    this.#placeOf.set(command, place)
+  #recordPosition(command: string, place: number): void {
+    // If two answers contradict each other, keeping either is fine: no order satisfies both.
+    this.#positionOf.set(command, place)
     this.#commandAt.set(place, command)
   }
 }

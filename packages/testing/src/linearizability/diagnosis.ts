@@ -37,9 +37,8 @@ export interface Diagnosis<State, Input, Output> {
    */
   readonly areAllPossibleStates: boolean
   /**
-   * Operations whose answers contradict each other. The contradiction remains whatever the other
-   * operations of the partition answered, and whether or not they took effect, as long as each
-   * keeps its time. Sorted by call; includes `failure`.
+   * Operations whose answers contradict each other. The contradiction remains even if the answers
+   * of all other operations of the partition are ignored. Sorted by call; includes `failure`.
    */
   readonly conflict: readonly RecordedOperation<Input, Output>[]
   /**
@@ -62,14 +61,14 @@ export interface DiagnosisOptions {
   readonly shouldStop?: () => boolean
 }
 
-/** About ten seconds. Only histories that are hard to check need that long. */
+/** The default limit of steps for a diagnosis: about ten seconds. Few histories need that. */
 export const diagnosisStepsMaxDefault = 50_000_000
-/** Limit for each of the many searches for contradicting answers. A long search adds little. */
+/** The step limit of each of the many searches for contradicting answers. */
 const conflictStepsMax = 1_000_000
-/** Limit for a search with the complete model, which either ends soon or takes too long. */
-const wideStepsMax = 100_000
+/** The step limit of a search with the model not narrowed, which ends either soon or very late. */
+const unnarrowedStepsMax = 100_000
 /** Steps between two calls of shouldStop: a few milliseconds. */
-const sliceMax = 16_384
+const stepsPerSliceMax = 16_384
 
 /**
  * Explains an illegal result of `check` for the same model. Returns null for any other result.
@@ -87,7 +86,7 @@ export function diagnose<State, Input, Output>(
 ): Diagnosis<State, Input, Output> | null {
   const illegal = result.partitions.find(({ verdict }) => verdict === 'illegal')
   if (illegal === undefined) return null
-  const diagnosing = new Diagnosing(model, options)
+  const diagnosing = new Diagnoser(model, options)
   let prefix = diagnosing.shortestPrefix(illegal, Number.POSITIVE_INFINITY, illegal.search)
   for (const partition of result.partitions) {
     if (partition === illegal || partition.verdict === 'ok') continue
@@ -103,7 +102,7 @@ interface FailingPrefix<State, Input, Output> {
   readonly isShortest: boolean
 }
 
-class Diagnosing<State, Input, Output> {
+class Diagnoser<State, Input, Output> {
   readonly #model: Model<State, Input, Output>
   #stepsLeft: number
   readonly #shouldStop: () => boolean
@@ -169,13 +168,13 @@ class Diagnosing<State, Input, Output> {
       eventCount,
       failure,
       isShortest,
-      ...this.#lastPossible(partition, operations, position),
+      ...this.#statesBeforeFailure(partition, operations, position),
       ...this.#conflict(operations, failure),
     }
   }
 
-  /** Returns what was possible after all events before the failing return. */
-  #lastPossible(
+  /** Returns a linearization and the possible states just before the failing return. */
+  #statesBeforeFailure(
     partition: PartitionResult<State, Input, Output>,
     operations: readonly RecordedOperation<Input, Output>[],
     position: number,
@@ -183,10 +182,9 @@ class Diagnosing<State, Input, Output> {
     Diagnosis<State, Input, Output>,
     'linearization' | 'possibleStates' | 'areAllPossibleStates'
   > {
-    // The model is not narrowed by the failing answer: otherwise the search would stop earlier
-    // because of it.
+    // Narrow the model without the failing answer, which would make the search stop too early.
     const seen = operationsBefore(operations, position)
-    const wide = this.#probe(operations, { narrowed: this.#model, stepsMax: wideStepsMax })
+    const wide = this.#probe(operations, { narrowed: this.#model, stepsMax: unnarrowedStepsMax })
     const isWideEnough = wide?.status === 'illegal'
     const probe = isWideEnough
       ? wide
@@ -199,7 +197,7 @@ class Diagnosing<State, Input, Output> {
         areAllPossibleStates: isWideEnough && states.length < possibleStatesMax,
       }
     }
-    // Either the operation must take effect earlier, or the budget ran out.
+    // Either the failing operation must take effect earlier, or the budget ran out.
     const before = this.#probe(seen)
     return {
       linearization: (before?.status === 'ok' ? before : partition).search.linearization(),
@@ -209,8 +207,8 @@ class Diagnosing<State, Input, Output> {
   }
 
   /**
-   * Returns the linearization of the first search if it reached this position. That search also
-   * used the later answers.
+   * Returns the linearization from the search of `check`, which also used the later answers.
+   * Returns null unless that search stopped at this position.
    */
   #linearizationUpTo(
     partition: PartitionResult<State, Input, Output>,
@@ -235,7 +233,7 @@ class Diagnosing<State, Input, Output> {
       const kept = answered.filter(({ id }) => !forgotten.has(id))
       for (let start = 0; start < kept.length; start += size) {
         const chunk = kept.slice(start, start + size)
-        const status = this.#probeForgetting(operations, forgotten, chunk)
+        const status = this.#probeWithoutAnswers(operations, forgotten, chunk)
         if (status === 'illegal') for (const { id } of chunk) forgotten.add(id)
         else if (status !== 'ok' && size === 1) isMinimal = false
       }
@@ -247,7 +245,7 @@ class Diagnosing<State, Input, Output> {
     return { conflict, isConflictMinimal: isMinimal }
   }
 
-  #probeForgetting(
+  #probeWithoutAnswers(
     operations: readonly RecordedOperation<Input, Output>[],
     forgotten: ReadonlySet<number>,
     chunk: readonly RecordedOperation<Input, Output>[],
@@ -280,10 +278,10 @@ class Diagnosing<State, Input, Output> {
     let status: SearchStatus = 'paused'
     while (status === 'paused' && left > 0 && !this.#shouldStop()) {
       const before = search.steps
-      status = search.run(Math.min(left, sliceMax))
+      status = search.run(Math.min(left, stepsPerSliceMax))
       left -= search.steps - before
     }
-    // Preparing a search takes time too.
+    // Charge one step per operation for setting up the search.
     this.#stepsLeft -= search.steps + operations.length
     search.release()
     return { status, search }
@@ -295,9 +293,7 @@ class Diagnosing<State, Input, Output> {
  * request.
  */
 
-/**
- * Maximum number of different states that are stored at the point of failure. More would not help.
- */
+/** The maximum number of distinct states that are kept for the point of failure. */
 export const possibleStatesMax = 16
 
 /** An operation of a linearization, and the state after it. */
@@ -309,8 +305,8 @@ export interface LinearizedOperation<State, Input, Output> {
 /** The results of a search, complete or not. */
 export interface SearchFindings<State, Input, Output> {
   /**
-   * The position of the furthest return that the search reached and could not pass at first; -1 if
-   * there was none. The events before it have a linearization.
+   * The position of the latest return at which the search had to backtrack; -1 if it never had to.
+   * The events before this position have a linearization.
    */
   readonly furthestPosition: number
   /**
@@ -321,9 +317,9 @@ export interface SearchFindings<State, Input, Output> {
   linearization(): readonly LinearizedOperation<State, Input, Output>[]
 }
 
-/** The orders that reached the furthest return, one for each resulting state. */
+/** The orders of operations that got furthest into the history, one for each resulting state. */
 export class FurthestOrders {
-  /** The position of the furthest return; -1 if the search has not been stopped by a return. */
+  /** The position of the latest return that blocked the search; -1 if none did. */
   position = -1
   readonly #orders = new Map<number, Int32Array>()
 

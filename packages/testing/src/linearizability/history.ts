@@ -102,8 +102,8 @@ export class HistoryBuilder<Input, Output> {
   }
 
   /**
-   * Records that the client will never receive an answer. An operation that is never closed has the
-   * same effect.
+   * Records that the client will never receive an answer. The history treats a call that is left
+   * open in the same way.
    */
   lose(id: OperationId): void {
     this.#close(id, 'lost')
@@ -137,7 +137,7 @@ export interface Interval<Input, Output> {
   /** Undefined if the answer is unknown; returnTime is then ignored. */
   readonly output: Output | undefined
   readonly callTime: number
-  /** At least callTime. Equal times are allowed. */
+  /** The time of the return, >= callTime. */
   readonly returnTime: number
 }
 
@@ -209,8 +209,8 @@ export function partitionOperations<Input, Output>(
 }
 
 /**
- * Returns the operations as they were after the events at positions below `cut`. Later calls are
- * left out, and operations that return later have no answer.
+ * Returns the operations of the history's first `cut` events. Later calls are left out, and
+ * operations that return later have no answer.
  */
 export function operationsBefore<Input, Output>(
   operations: readonly RecordedOperation<Input, Output>[],

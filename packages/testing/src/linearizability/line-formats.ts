@@ -64,7 +64,7 @@ function jsonLinesOf(text: string): readonly Line[] {
   return linesOf(text).filter((line) => !/^(#|\/\/)/.test(line.text))
 }
 
-/** The fields may have any order, because tools such as `jq -S` sort them. */
+/** Whether the line is the header. Its fields may be in any order, as after `jq -S`. */
 function isHeader(line: Line): boolean {
   return /^\{.*"history"\s*:/.test(line.text) && !/"event"\s*:/.test(line.text)
 }
@@ -103,8 +103,7 @@ function record<Input, Output>(
  * as `c1~2`.
  *
  * @example
- * ```ts
- * writeFileSync('history.jsonl', formatJsonLines('key-value', keyValueCodec, history))
+ * ```ts writeFileSync('history.jsonl', formatJsonLines('kv', keyValueCodec, history))
  * ```
  */
 export function formatJsonLines<Input, Output>(
@@ -152,8 +151,8 @@ function processNames<Input, Output>(
   return names
 }
 
-/*
- * The fields of a line of JSON. They are taken one by one, so that errors can name missing or
+/**
+ * /* The fields of a line of JSON. Reading a field removes it, so that errors can name missing or
  * unknown fields.
  */
 
@@ -180,7 +179,7 @@ export class Fields {
     return typeof value === 'string' ? value : this.#refuse(name, 'a text')
   }
 
-  /** Takes the name of a process: a text, or a number, which becomes a text. */
+  /** Reads a field with a name, which may be a string or an integer. Returns it as a string. */
   name(name: string): string {
     const value = this.#take(name)
     if (typeof value === 'string') return value
@@ -193,7 +192,7 @@ export class Fields {
     return isList ? (value as string[]) : this.#refuse(name, 'a list of texts')
   }
 
-  /** Takes an integer >= `least`. */
+  /** Reads a field that must be an integer >= `least`. */
   integer(name: string, least: number): number {
     const value = this.#take(name)
     if (typeof value === 'number' && Number.isSafeInteger(value) && value >= least) return value
@@ -217,9 +216,7 @@ export class Fields {
     return this.#refuse(name, 'a text, a number, true, false or null')
   }
 
-  /**
-   * Throws if a field was not taken. Otherwise a misspelt field would be treated as a missing one.
-   */
+  /** Throws if a field was never read, so that a misspelt field is reported and not ignored. */
   assertAllTaken(): void {
     for (const name of this.#values.keys()) this.fail(`unknown field ${quoted(name)}`)
   }
@@ -254,7 +251,7 @@ function parseJson(text: string, line: number): unknown {
 export class HistoryFormatError extends Error {
   override readonly name = 'HistoryFormatError'
   readonly code = 'MALFORMED_HISTORY'
-  /** Counted from 1; 0 if the problem is not in one line. */
+  /** The line number, counted from 1; 0 if the problem is not in one line. */
   readonly line: number
 
   constructor(line: number, problem: string) {
@@ -266,7 +263,7 @@ export class HistoryFormatError extends Error {
 /** A line of a text that is not blank, without its line end. */
 export interface Line {
   readonly text: string
-  /** Counted from 1. */
+  /** The line number, counted from 1. */
   readonly number: number
 }
 
@@ -278,14 +275,14 @@ export function linesOf(text: string): readonly Line[] {
 }
 
 /** Maximum number of quoted characters of an invalid line. */
-const quotedMax = 60
+const quotedCharsMax = 60
 
 /** Quotes a part of the input for a one-line message. */
 export function quoted(text: string): string {
-  return JSON.stringify(text.length > quotedMax ? `${text.slice(0, quotedMax)}…` : text)
+  return JSON.stringify(text.length > quotedCharsMax ? `${text.slice(0, quotedCharsMax)}…` : text)
 }
 
-/** Records events that name the process instead of the operation. */
+/** Matches each return to its call, for formats whose events name only the client process. */
 export class ProcessRecorder<Input, Output> {
   readonly #builder: HistoryBuilder<Input, Output>
   readonly #open = new Map<string, { id: OperationId; input: Input; line: number }>()
@@ -319,7 +316,7 @@ export class ProcessRecorder<Input, Output> {
     return open
   }
 
-  /** Throws if the text contains no operation. It probably has another format. */
+  /** Throws if no call was recorded, which usually means that the text has another format. */
   assertCalls(): void {
     if (this.#callCount === 0) throw new HistoryFormatError(0, 'it contains no operations')
   }

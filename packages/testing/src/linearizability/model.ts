@@ -50,9 +50,9 @@ export interface Model<State, Input, Output> {
   readOnly(input: Input): boolean
 
   /**
-   * Returns the same value for unanswered operations that are interchangeable, or undefined if
-   * there is no other like this one. The search then tries only one order of them. Optional: it
-   * saves time and changes no verdict.
+   * Returns the same value for unanswered operations that are interchangeable, or undefined if this
+   * operation is interchangeable with no other. The search then tries only one order of them.
+   * Optional: it saves time and changes no verdict.
    */
   alike?(input: Input): unknown
 
@@ -71,10 +71,10 @@ export interface Model<State, Input, Output> {
    */
   describe(input: Input, output: Output | undefined): string
 
-  /** Describes the same in a few characters, for a picture: `r 3`, `w 4`. */
+  /** Describes what a client did in a few characters, for a picture: `r 3`, `w 4`. */
   label(input: Input, output: Output | undefined): string
 
-  /** Describes the state, to follow "the state was": `"x 1 y"`. */
+  /** Describes a state, in words that can follow "the state was": `"x 1 y"`. */
   describeState(state: State): string
 }
 
@@ -93,7 +93,7 @@ export interface NondeterministicModel<State, Input, Output>
 
 /**
  * Converts a nondeterministic model to a deterministic one, whose state is the set of all possible
- * states. Each step costs as much as there are possible states.
+ * states. The cost of a step grows with the size of that set.
  *
  * @example
  * ```ts

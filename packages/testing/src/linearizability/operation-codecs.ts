@@ -129,7 +129,7 @@ export const commandLogCodec: OperationCodec<CommandLogInput, CommandLogOutput> 
   },
 }
 
-/** Requests and results have the store's own encoding. `operation` describes them for people. */
+/** Stores requests and results in the store's binary encoding. `operation` is a readable label. */
 export const storeCodec: OperationCodec<StoreInput, StoreOutput> = {
   readCall: (fields) => {
     if (fields.text('operation') === 'history') return { kind: 'history' }
@@ -160,7 +160,7 @@ function toHex(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
 }
 
-/** Returns no bytes for an invalid text. */
+/** Decodes hexadecimal text. Returns an empty array if the text is invalid. */
 function fromHex(text: string): Uint8Array {
   const length = text.length % 2 === 0 && !/[^0-9a-f]/.test(text) ? text.length / 2 : 0
   return new Uint8Array(length).map((_, i) => Number.parseInt(text.slice(2 * i, 2 * i + 2), 16))

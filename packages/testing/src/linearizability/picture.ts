@@ -52,12 +52,12 @@ export function drawPicture<State, Input, Output>(
     `<header><h1>${escapeHtml(title)}</h1>`,
     `<p><span class="verdict ${result.verdict}">${result.verdict}</span>`,
     `for the model ${escapeHtml(model.name)}</p>`,
-    wordsHtml(words),
+    explanationHtml(words),
     diagnosis === null ? '' : '<p><a href="#failure">Go to the point of failure</a></p>',
     `<p class="legend">${legend}</p></header>`,
     '<main>',
     first === undefined ? '' : sectionHtml(subject, first, diagnosis),
-    ...others.map((partition) => otherHtml(subject, partition)),
+    ...others.map((partition) => collapsedSectionHtml(subject, partition)),
     leftOut === 0 ? '' : `<p class="legend">${leftOut} more partitions are not drawn.</p>`,
     '</main></body></html>',
     '',
@@ -86,7 +86,7 @@ function inOrderOfInterest<State, Input, Output>(
 }
 
 /** Formats the explanation. Indented lines become a list. */
-function wordsHtml(words: readonly string[]): string {
+function explanationHtml(words: readonly string[]): string {
   return words
     .map((line) =>
       line.startsWith('  ')
@@ -107,7 +107,7 @@ function sectionHtml<State, Input, Output>(
   return `<section>${heading}${new Timeline(model, partition, diagnosis).html()}</section>`
 }
 
-function otherHtml<State, Input, Output>(
+function collapsedSectionHtml<State, Input, Output>(
   { model }: PictureSubject<State, Input, Output>,
   partition: PartitionResult<State, Input, Output>,
 ): string {
@@ -157,7 +157,7 @@ const laneHeight = 50
 /** Maximum length of texts in the picture. Tooltips and the table show more. */
 const textMax = 24
 const tableTextMax = 300
-/** Approximate values for the fonts of the page. The browser truncates longer texts. */
+/** Estimated widths in the page's fonts. The browser truncates a text that does not fit. */
 const characterWidth = 7
 const statePadding = 20
 const labelPadding = 18
@@ -165,14 +165,14 @@ const labelPadding = 18
 /**
  * The timeline of one partition: columns for events and for the points where operations take
  * effect, rows for clients, and lanes within a row where operations of one client overlap. An
- * operation without an answer stays open next to the following one. Below it, the order as a table.
+ * unanswered operation overlaps all later ones. A table of the linearization follows the timeline.
  */
 class Timeline<State, Input, Output> {
   readonly #model: Model<State, Input, Output>
   /** The operations to draw, sorted by call. */
   readonly #operations: readonly RecordedOperation<Input, Output>[]
   /** Number of operations that are not drawn. */
-  readonly #hidden: number
+  readonly #hiddenCount: number
   readonly #linearization: readonly LinearizedOperation<State, Input, Output>[]
   /** The operation that fits into no order; null if no failure is known. */
   readonly #failure: RecordedOperation<Input, Output> | null
@@ -194,7 +194,7 @@ class Timeline<State, Input, Output> {
     this.#failure = diagnosis?.failure ?? null
     this.#conflict = new Set(diagnosis?.conflict.map(({ id }) => id))
     this.#operations = drawnOperations(partition.operations, this.#failure, this.#conflict)
-    this.#hidden = partition.operations.length - this.#operations.length
+    this.#hiddenCount = partition.operations.length - this.#operations.length
     this.#linearization = diagnosis?.linearization ?? partition.search.linearization()
     this.#placed = new Set(this.#linearization.map(({ operation }) => operation.id))
   }
@@ -217,9 +217,9 @@ class Timeline<State, Input, Output> {
       ...this.#points.map((point) => pointHtml(point, topOf.get(point.operation.id) ?? 0)),
       this.#failureHtml(height),
       '</div></div></div>',
-      this.#hidden === 0
+      this.#hiddenCount === 0
         ? ''
-        : `<p class="legend">${this.#hidden} operations further away are not drawn.</p>`,
+        : `<p class="legend">${this.#hiddenCount} operations further away are not drawn.</p>`,
       this.#tableHtml(),
     ].join('\n')
   }
@@ -229,7 +229,7 @@ class Timeline<State, Input, Output> {
    * after its call and all operations before it in the order, and before the next event.
    */
   #placeColumns(): void {
-    const waiting = this.#waitingPoints()
+    const waiting = this.#unplacedPoints()
     let x = marginWidth + this.#stateWidth(this.#model.init())
     const placePointsUpTo = (position: number): void => {
       while ((waiting[0]?.after ?? position) < position) {
@@ -250,8 +250,8 @@ class Timeline<State, Input, Output> {
     this.#width = x + eventWidth + marginWidth
   }
 
-  /** The points of the drawn operations. Each comes after the event at the position `after`. */
-  #waitingPoints(): (Omit<Point<State, Input, Output>, 'x'> & { readonly after: number })[] {
+  /** Returns the points to place. Each must follow the event at the position `after`. */
+  #unplacedPoints(): (Omit<Point<State, Input, Output>, 'x'> & { readonly after: number })[] {
     const drawn = new Set(this.#operations.map(({ id }) => id))
     let after = -1
     return this.#linearization.flatMap(({ operation, state }, i) => {
@@ -425,11 +425,11 @@ function px(length: number): string {
 }
 
 /**
- * Maximum number of operations. With more, a browser would need seconds, and the picture would be
- * unreadable.
+ * Maximum number of operations drawn per partition. With more, a browser would need seconds, and
+ * the picture would be unreadable.
  */
 const operationsDrawnMax = 400
-/** Maximum number of operations called after the point of failure. */
+/** How many operations that were called after the point of failure are drawn. */
 const operationsDrawnAfter = 50
 
 /** Returns the operations around the failure, or the first ones if there is no failure. */
@@ -446,8 +446,6 @@ function drawnOperations<Input, Output>(
     ({ id }, i) => (i >= first && i < end + operationsDrawnAfter) || conflict.has(id),
   )
 }
-
-/* Escaping for HTML. */
 
 /** Escapes a text for use between tags and in quoted attributes. */
 function escapeHtml(text: string): string {

@@ -45,8 +45,8 @@ export type CasRegisterInput =
 
 /**
  * The answer to a compare-and-set is `done` if the register had the value `from`, and otherwise
- * `refused`. Both provide information about the value. A compare-and-set that certainly never took
- * place is not part of the history.
+ * `refused`. Either answer constrains the register's value. A compare-and-set that certainly never
+ * took place is not part of the history.
  */
 export type CasRegisterOutput = RegisterOutput | { readonly kind: 'refused' }
 
@@ -189,10 +189,10 @@ function keyValueLabel(input: KeyValueInput, output: KeyValueOutput | undefined)
   return output?.kind === 'value' ? `get ${JSON.stringify(output.value)}` : 'get'
 }
 
-/*
- * The narrowed model of a simple key-value store. It uses all operations on a key in advance: a
- * text only matters if it can still become one that a client read. Otherwise, appends whose order
- * no client observed would have to be tried in every order.
+/**
+ * /* Speeds up the key-value model with the reads of the whole history: a value only matters if it
+ * is a prefix of a value that a client read. Otherwise, appends whose order no client observed
+ * would have to be tried in every order.
  */
 
 /** Narrows the model to the operations on one key. */
@@ -204,11 +204,11 @@ function narrowKeyValue(
   const unseen = unseenValues(operations)
   return {
     ...model,
-    init: () => texts.simplest(model.init()),
+    init: () => texts.canonical(model.init()),
     step: (state, input, output) => {
       if (output === undefined && input.kind !== 'get' && unseen.has(input.value)) return state
       const next = model.step(state, input, output)
-      return next === undefined ? undefined : texts.simplest(next)
+      return next === undefined ? undefined : texts.canonical(next)
     },
   }
 }
@@ -237,7 +237,7 @@ function unseenValues(
  * read, with or without further appends. All such texts are equivalent.
  */
 class ReadTexts {
-  /** Sorted by UTF-16 units, so that texts with the same start are adjacent. */
+  /** The values read, sorted by code unit, so that those with a common prefix are adjacent. */
   readonly #sorted: readonly string[]
   readonly #unreadable: string
 
@@ -246,18 +246,16 @@ class ReadTexts {
     for (const { output } of operations) if (output?.kind === 'value') texts.add(output.value)
     this.#sorted = [...texts].sort()
     let unreadable = '?'
-    while (this.#isBeginning(unreadable)) unreadable += '?'
+    while (this.#isPrefixOfRead(unreadable)) unreadable += '?'
     this.#unreadable = unreadable
   }
 
-  /**
-   * Returns the text if it may still be read, and otherwise one text that stands for all others.
-   */
-  simplest(text: string): string {
-    return this.#isBeginning(text) ? text : this.#unreadable
+  /** Returns the text if a read value starts with it, and otherwise a shared placeholder. */
+  canonical(text: string): string {
+    return this.#isPrefixOfRead(text) ? text : this.#unreadable
   }
 
-  #isBeginning(text: string): boolean {
+  #isPrefixOfRead(text: string): boolean {
     let low = 0
     let high = this.#sorted.length
     while (low < high) {
@@ -275,7 +273,7 @@ class ReadTexts {
  * unless a compare-and-set was refused: that may require some value other than the expected one.
  */
 
-/** Stands for all values that are in no read and no expectation. It is equal to nothing. */
+/** Replaces every value that no client read or expected. NaN is equal to no value. */
 const unseenValue = Number.NaN
 
 /** Narrows the register model to the operations on one register. */

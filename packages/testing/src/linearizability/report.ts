@@ -34,7 +34,7 @@ export function explain<State, Input, Output>(
 /**
  * Maximum number of contradicting operations in the text. There are more only if a budget ran out.
  */
-const conflictNamedMax = 20
+const conflictsShownMax = 20
 
 const limits: Readonly<Record<Exhausted, string>> = {
   steps: 'The limit of steps',
@@ -49,7 +49,7 @@ function explainFailure<State, Input, Output>(
 ): readonly string[] {
   const { partition, eventCount, failure, isShortest, conflict } = diagnosis
   const place = partition.key === '' ? '' : ` in partition ${JSON.stringify(partition.key)},`
-  const named = conflict.slice(-conflictNamedMax)
+  const named = conflict.slice(-conflictsShownMax)
   const hiddenCount = conflict.length - named.length
   const shorter = isShortest
     ? `the first ${eventCount - 1} can.`

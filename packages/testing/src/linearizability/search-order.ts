@@ -11,13 +11,13 @@ export class SortedOperations<Input, Output> {
   /**
    * Answered operations, sorted by call. Then unanswered ones, sorted by return and then by call,
    * so that those that can no longer take effect come first, and those without a return last.
-   * Unanswered reads are left out: they explain nothing.
+   * Unanswered reads are left out: they cannot affect the verdict.
    */
   readonly operations: readonly RecordedOperation<Input, Output>[]
   readonly answeredCount: number
   /** For each unanswered operation: the previous interchangeable one, or -1. */
-  readonly earlierAlike: Int32Array
-  /** The returns of the unanswered operations that have one, in order. */
+  readonly previousEquivalent: Int32Array
+  /** The return positions of the unanswered operations that have a return, sorted. */
   readonly deadlines: Float64Array
   readonly #isRead: Uint8Array
 
@@ -35,14 +35,14 @@ export class SortedOperations<Input, Output> {
       .filter((position) => position !== Number.POSITIVE_INFINITY)
     this.operations = [...answered, ...unanswered]
     this.answeredCount = answered.length
-    this.earlierAlike = new Int32Array(this.operations.length).fill(-1)
+    this.previousEquivalent = new Int32Array(this.operations.length).fill(-1)
     this.deadlines = Float64Array.from(deadlines)
     this.#isRead = Uint8Array.from(answered, ({ input }) => (model.readOnly(input) ? 1 : 0))
     const latest = new Map<unknown, number>()
     for (const [i, operation] of unanswered.entries()) {
       const kind = model.alike?.(operation.input)
       if (kind === undefined) continue
-      this.earlierAlike[answered.length + i] = latest.get(kind) ?? -1
+      this.previousEquivalent[answered.length + i] = latest.get(kind) ?? -1
       latest.set(kind, answered.length + i)
     }
   }
@@ -68,7 +68,7 @@ export class SortedOperations<Input, Output> {
   }
 }
 
-/** Compares two positions. A difference would be NaN if both are Infinity. */
+/** Compares two positions. Subtracting them would give NaN if both are Infinity. */
 function compare(a: number, b: number): number {
   return a < b ? -1 : a > b ? 1 : 0
 }
@@ -145,7 +145,7 @@ export class EventList {
   }
 
   /** Removes the events of an operation. */
-  lift(operation: number): void {
+  removeEvents(operation: number): void {
     const call = this.callNode(operation)
     this.#unlink(call)
     if (operation < this.#answeredCount) this.#unlink(call + 1)
@@ -155,7 +155,7 @@ export class EventList {
    * Restores the events of an operation. Operations must be restored in the reverse order of
    * removal.
    */
-  putBack(operation: number): void {
+  restoreEvents(operation: number): void {
     const call = this.callNode(operation)
     if (operation < this.#answeredCount) this.#relink(call + 1)
     this.#relink(call)

@@ -32,9 +32,9 @@ export type SearchStatus = 'paused' | 'ok' | 'illegal' | 'full'
 
 /** The phases of a configuration: which operations are tried next. */
 const readsFirst = 0
-/** Answered operations except reads. All reads have already failed here. */
+/** Phase: try the answered operations except reads, because no read fits here. */
 const changes = 1
-/** Answered operations including reads. A read fits here, but adding it would have an effect. */
+/** Phase: try all answered operations, because a read fits here but would have an effect. */
 const changesAndReads = 2
 const unanswered = 3
 const nothing = 4
@@ -43,15 +43,15 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   /** Number of steps. One step is a call of the model, or an equal amount of other work. */
   steps = 0
   readonly #model: Model<State, Input, Output>
-  /** Returns the real states. A narrowed model may combine several states into one. */
-  readonly #wideModel: Model<State, Input, Output>
+  /** The model before narrowing, for results. A narrowed model may merge several states. */
+  readonly #unnarrowedModel: Model<State, Input, Output>
   readonly #sorted: SortedOperations<Input, Output>
   readonly #events: EventList
   readonly #set: LinearizedSet
   readonly #cache: ConfigurationCache
   readonly #furthest = new FurthestOrders()
   readonly #states: StateTable<State>
-  /** The linearization so far, and the values before each of its operations. */
+  /** The linearization so far. The arrays below hold what backtracking restores at each depth. */
   readonly #stack: Int32Array
   readonly #stateBefore: Int32Array
   readonly #barrierBefore: Int32Array
@@ -59,23 +59,23 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   readonly #phaseBefore: Uint8Array
   #depth = 0
   #state: number
-  #unplaced: number
+  #unplacedCount: number
   #phase = readsFirst
   /** The next event to examine, in the list of the current phase. */
   #cursor: number
-  /** The first return in the list. Valid after the reads have been tried. */
+  /** The node of the first return in the event list. Valid after the reads have been tried. */
   #barrier: number
   /** The position of the latest call in the linearization, or -1. */
   #latestCall = -1
 
-  /** `narrowed` is the model, narrowed to all or some of the operations. */
+  /** `narrowed` is `model` after `Model.narrow`, with all or some of the operations. */
   constructor(
     model: Model<State, Input, Output>,
     operations: readonly RecordedOperation<Input, Output>[],
     budget: MemoryBudget,
     narrowed: Model<State, Input, Output> = narrow(model, operations),
   ) {
-    this.#wideModel = model
+    this.#unnarrowedModel = model
     this.#model = narrowed
     this.#sorted = new SortedOperations(narrowed, operations)
     this.#events = new EventList(this.#sorted)
@@ -90,7 +90,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     this.#latestCallBefore = new Float64Array(count)
     this.#phaseBefore = new Uint8Array(count)
     this.#state = this.#states.numberOf(narrowed.init())
-    this.#unplaced = answeredCount
+    this.#unplacedCount = answeredCount
     this.#cursor = this.#events.first
     this.#barrier = this.#events.answeredHead
   }
@@ -98,7 +98,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   /** Continues for at most `steps` steps. */
   run(steps: number): SearchStatus {
     const limit = this.steps + steps
-    while (this.#unplaced > 0) {
+    while (this.#unplacedCount > 0) {
       if (this.steps >= limit) return 'paused'
       if (this.#cache.isFull) return 'full'
       const operation = this.#nextCandidate()
@@ -123,16 +123,16 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   furthestStates(): readonly State[] {
     return this.#furthest
       .all()
-      .map((order) => this.#replay(order).at(-1)?.state ?? this.#wideModel.init())
+      .map((order) => this.#replay(order).at(-1)?.state ?? this.#unnarrowedModel.init())
   }
 
   linearization(): readonly LinearizedOperation<State, Input, Output>[] {
-    const isFound = this.#unplaced === 0
+    const isFound = this.#unplacedCount === 0
     return this.#replay(isFound ? this.#stack.subarray(0, this.#depth) : this.#furthest.longest())
   }
 
   #replay(order: Int32Array): readonly LinearizedOperation<State, Input, Output>[] {
-    return replay(this.#wideModel, this.#sorted.operations, order)
+    return replay(this.#unnarrowedModel, this.#sorted.operations, order)
   }
 
   /** Returns the next operation to try in this configuration, or -1 if there is none. */
@@ -189,16 +189,16 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
    * earliest deadline is tried. Exchanging it with another one never makes an order wrong.
    */
   #isFirstOfItsKind(operation: number): boolean {
-    const { earlierAlike, deadlines } = this.#sorted
+    const { previousEquivalent, deadlines } = this.#sorted
     const barrier = this.#events.position(this.#barrier)
-    let earlier = earlierAlike[operation] as number
+    let earlier = previousEquivalent[operation] as number
     while (earlier >= 0) {
       const { callPosition, returnPosition } = this.#operation(earlier)
       const isPossible = callPosition < barrier && returnPosition >= this.#latestCall
       if (isPossible && !this.#set.has(earlier)) return false
-      // Without deadlines, they are added in the order of their calls, so one comparison is enough.
+      // Without deadlines, such operations are added in call order, so one comparison is enough.
       if (deadlines.length === 0) return true
-      earlier = earlierAlike[earlier] as number
+      earlier = previousEquivalent[earlier] as number
     }
     return true
   }
@@ -250,22 +250,22 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     this.#phaseBefore[depth] = this.#phase
     this.#state = nextState
     this.#latestCall = latestCall
-    if (operation < this.#sorted.answeredCount) this.#unplaced--
-    this.#events.lift(operation)
+    if (operation < this.#sorted.answeredCount) this.#unplacedCount--
+    this.#events.removeEvents(operation)
     this.#phase = readsFirst
     this.#cursor = this.#events.first
   }
 
-  /** Removes the last operation, and the reads before it that have no alternative. */
+  /** Undoes the last operation, and the preceding reads that had no alternative. */
   #backtrack(): boolean {
     do {
       if (this.#depth === 0) return false
-      this.#takeBack()
+      this.#undoLast()
     } while (this.#phase === readsFirst)
     return true
   }
 
-  #takeBack(): void {
+  #undoLast(): void {
     const depth = --this.#depth
     const operation = this.#stack[depth] as number
     this.#state = this.#stateBefore[depth] as number
@@ -273,8 +273,8 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     this.#latestCall = this.#latestCallBefore[depth] as number
     this.#phase = this.#phaseBefore[depth] as number
     this.#set.remove(operation)
-    if (operation < this.#sorted.answeredCount) this.#unplaced++
-    this.#events.putBack(operation)
+    if (operation < this.#sorted.answeredCount) this.#unplacedCount++
+    this.#events.restoreEvents(operation)
     this.#cursor = this.#events.after(this.#events.callNode(operation))
   }
 
@@ -313,8 +313,8 @@ const lowWord = 2
 const highWord = 3
 const expiredWord = 4
 const headerWords = 5
-const slotsAtFirst = 64
-const arenaWordsAtFirst = 256
+const initialSlots = 64
+const initialArenaWords = 256
 const bytesPerWord = 4
 
 /** The number of bytes that may still be used. Shared by all searches of one check. */
@@ -327,19 +327,19 @@ export class ConfigurationCache {
   wordsCompared = 0
   readonly #budget: MemoryBudget
   #bytes = 0
-  /** The first entry of a chain, plus one; 0 is a free slot. */
-  #slots = new Int32Array(slotsAtFirst)
-  #hashes = new Int32Array(slotsAtFirst)
+  /** The hash table. A slot holds the offset of a chain's first entry plus one, or 0 if free. */
+  #slots = new Int32Array(initialSlots)
+  #hashes = new Int32Array(initialSlots)
   /**
-   * The entries: the header, the words of the unanswered operations, and the words low to high - 1.
+   * All entries. Each has a header, the unanswered bits, and the answered words low to high - 1.
    */
-  #arena = new Int32Array(arenaWordsAtFirst)
+  #arena = new Int32Array(initialArenaWords)
   #arenaLength = 0
   #chainCount = 0
 
   constructor(budget: MemoryBudget) {
     this.#budget = budget
-    this.charge(bytesPerWord * (2 * slotsAtFirst + arenaWordsAtFirst))
+    this.charge(bytesPerWord * (2 * initialSlots + initialArenaWords))
   }
 
   /** True if the memory budget is exceeded. */
@@ -376,7 +376,7 @@ export class ConfigurationCache {
     let slot = (hash ^ (hash >>> 15)) & mask
     while (this.#slots[slot] !== 0) {
       const first = (this.#slots[slot] as number) - 1
-      if (this.#hashes[slot] === hash && this.#isAlikeButUnanswered(first, set, state)) {
+      if (this.#hashes[slot] === hash && this.#hasSameStateAndAnswered(first, set, state)) {
         return this.#addToChain(first, set, state, expired)
       }
       slot = (slot + 1) & mask
@@ -389,7 +389,7 @@ export class ConfigurationCache {
   }
 
   /** Returns whether the entry has the same state and the same answered operations. */
-  #isAlikeButUnanswered(entry: number, set: LinearizedSet, state: number): boolean {
+  #hasSameStateAndAnswered(entry: number, set: LinearizedSet, state: number): boolean {
     const arena = this.#arena
     const { low, high, words } = set
     if (arena[entry + stateWord] !== state || arena[entry + lowWord] !== low) return false
@@ -405,16 +405,13 @@ export class ConfigurationCache {
       if (this.#dominates(entry, set, expired)) return false
       last = entry
     }
-    // This may replace the arena, so the field is read again afterwards.
+    // `#append` may replace the arena, so `this.#arena` is read only after the call.
     const added = this.#append(set, state, expired)
     this.#arena[last + nextWord] = added + 1
     return true
   }
 
-  /**
-   * Returns whether every unanswered operation that is left after the set is also left after the
-   * entry.
-   */
+  /** Whether the cached entry can still use every unanswered operation that `set` can still use. */
   #dominates(entry: number, set: LinearizedSet, expired: number): boolean {
     const arena = this.#arena
     const { unansweredWords } = set
@@ -489,9 +486,9 @@ export class LinearizedSet {
   readonly words: Int32Array
   /** Bits of the unanswered operations, 32 per word. */
   readonly unansweredWords: Int32Array
-  /** All words below this one are full, and this one is not. */
+  /** The index of the first word of `words` that has an unset bit. */
   low = 0
-  /** All words from this one on are empty, and the one before is not. Never below `low`. */
+  /** The index after the last word of `words` that has a set bit. Never below `low`. */
   high = 0
   /** The hash of the answered operations, an int32. Equal sets have equal hashes. */
   hash = 0

@@ -29,19 +29,17 @@ import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
 import { noAnswer } from './register-models.ts'
 
-/** The store at one moment. It never changes. */
+/** An immutable state of the store. */
 export interface StoreState {
   readonly revision: number
-  /** The existing keys, in their order. */
+  /** The existing keys with their values, sorted by key. */
   readonly entries: readonly KeyValue[]
   /** What this revision has changed, in order. A deletion has the createRevision 0. */
   readonly changes: readonly KeyValue[]
   /** The store at the revision before this one; null for the first. */
   readonly before: StoreState | null
   readonly compactRevision: number
-  /**
-   * The times to live in seconds by id. Null if leases are not tracked: then each lease exists.
-   */
+  /** Each lease's TTL in seconds, by id. Null if leases are not tracked: then any id is valid. */
   readonly leases: ReadonlyMap<bigint, number> | null
   /** Size of the keys, the values, the leases, and the changes since the last compaction. */
   readonly bytes: number
@@ -64,7 +62,7 @@ export const emptyStore: StoreState = {
 }
 
 /**
- * Executes a valid request in an entry of this term. Returns the new state and the result.
+ * Executes a valid request, as a log entry of `term`. Returns the new state and the result.
  *
  * @example
  * ```ts
@@ -78,7 +76,7 @@ export function executeInModel(
   term: Term,
 ): { readonly state: StoreState; readonly result: StoreResult } {
   if (request.kind === 'batch') return executeEach(state, request.puts, term)
-  const draft = new Draft(state)
+  const draft = new PendingState(state)
   try {
     const result = draft.execute(request, term)
     return { state: draft.finish(), result }
@@ -111,7 +109,7 @@ function storeAt(state: StoreState, revision: number): StoreState {
   return at
 }
 
-/** Returns the changes that a client asks for, in their order. */
+/** Returns the changes to `keys` from the position `from` on, oldest first. */
 function changesSince(state: StoreState, { keys, from }: ChangesRequest): KeyValue[] {
   const revisions: KeyValue[][] = []
   for (let at: StoreState | null = state; at !== null; at = at.before) {
@@ -128,7 +126,7 @@ export function isInRange(keys: KeyRange, key: Uint8Array): boolean {
   return isBelowEnd && compareBytes(key, keys.first) >= 0
 }
 
-/** Thrown before the request has an effect. It has no stack, which would be slow to capture. */
+/** Rejects a request before it has an effect. Not an `Error`, whose stack is slow to capture. */
 class Refusal {
   readonly code: StoreErrorCode
 
@@ -137,13 +135,13 @@ class Refusal {
   }
 }
 
-/** A request in progress. */
-class Draft {
+/** Executes one request, and collects its changes until `finish` returns the new state. */
+class PendingState {
   readonly #before: StoreState
   readonly #changes: KeyValue[] = []
   #entries: readonly KeyValue[]
   /** What the request changes besides the keys. */
-  #others: Partial<StoreState> = {}
+  #otherFields: Partial<StoreState> = {}
   /** The space that the request needs. Deletions need none. */
   #neededBytes = 0
 
@@ -154,7 +152,7 @@ class Draft {
 
   finish(): StoreState {
     const before = this.#before
-    const others = { ...this.#others }
+    const others = { ...this.#otherFields }
     const addedLeaseBytes =
       sizeOfLeases(others.leases ?? before.leases) - sizeOfLeases(before.leases)
     others.bytes ??= before.bytes + addedLeaseBytes + sizeOf(this.#changes)
@@ -188,7 +186,7 @@ class Draft {
       case 'compact':
         if (request.revision <= this.#before.compactRevision) throw new Refusal('compacted')
         if (request.revision > revision) throw new Refusal('futureRevision')
-        this.#others = {
+        this.#otherFields = {
           compactRevision: request.revision,
           bytes: sizeAfterCompaction(this.#before, request.revision) + sizeOfLeases(this.#leases),
         }
@@ -201,13 +199,14 @@ class Draft {
       case 'revokeLease':
         this.#requireLease(request.leaseId)
         if (request.term !== null && request.term !== term) throw new Refusal('notLeader')
-        for (const { key } of this.#attached(request.leaseId)) this.#change(deletion(key, revision))
+        for (const { key } of this.#entriesOfLease(request.leaseId))
+          this.#change(deletion(key, revision))
         this.#setLease(request.leaseId, null)
         return { kind: 'done', revision: this.#revision }
       case 'lease': {
         this.#requireLease(request.leaseId)
         const ttlSeconds = this.#leases?.get(request.leaseId) ?? 0
-        const keys = this.#attached(request.leaseId).map(({ key }) => key)
+        const keys = this.#entriesOfLease(request.leaseId).map(({ key }) => key)
         return { kind: 'lease', revision, ttlSeconds, remainingMs: null, keys }
       }
       case 'leases':
@@ -220,10 +219,10 @@ class Draft {
         return { kind: 'stats', revision, compactRevision, ...counts, ...sizes }
       }
       case 'setQuota':
-        this.#others = { quotaBytes: request.quotaBytes }
+        this.#otherFields = { quotaBytes: request.quotaBytes }
         return { kind: 'done', revision }
       case 'setAlarm':
-        this.#others = { isFull: request.isFull }
+        this.#otherFields = { isFull: request.isFull }
         return { kind: 'done', revision }
       case 'publish':
         return { kind: 'done', revision }
@@ -234,8 +233,9 @@ class Draft {
         return { kind: 'changes', revision, changes: changesSince(this.#before, request), next }
       }
       case 'page': {
-        // The values of the model are so small that only the limit ends a page.
-        const result = this.#operate({ ...wholeRange, ...request, kind: 'range' })
+        // The model's values are small, so a page ends only at its key limit, never at a size
+        // limit.
+        const result = this.#executeOperation({ ...wholeRange, ...request, kind: 'range' })
         return result.kind === 'range' ? { ...result, count: result.entries.length } : result
       }
       case 'access':
@@ -243,13 +243,13 @@ class Draft {
       case 'checkpoint':
       case 'increment':
       case 'expire':
-        // The model is a store that has activated no feature.
+        // These requests need features, which the model never activates.
         throw new Refusal('malformed')
       case 'renewLease':
-        // The model has no clock, and so it never leads.
+        // Renewing a lease needs a leader's clock, and the model has no clock.
         throw new Refusal('notLeader')
       default:
-        return this.#operate(request)
+        return this.#executeOperation(request)
     }
   }
 
@@ -261,7 +261,7 @@ class Draft {
     return this.#before.revision + (this.#changes.length > 0 ? 1 : 0)
   }
 
-  #operate(operation: StoreOperation): StoreResult {
+  #executeOperation(operation: StoreOperation): StoreResult {
     switch (operation.kind) {
       case 'range':
         return this.#range(operation)
@@ -276,7 +276,7 @@ class Draft {
       default: {
         const succeeded = operation.conditions.every((condition) => this.#holds(condition))
         const operations = succeeded ? operation.success : operation.failure
-        const results = operations.map((one) => this.#operate(one))
+        const results = operations.map((one) => this.#executeOperation(one))
         return { kind: 'transaction', revision: this.#revision, succeeded, results }
       }
     }
@@ -320,7 +320,7 @@ class Draft {
     if (revision !== 0 && revision < this.#before.compactRevision) throw new Refusal('compacted')
     const source = revision === 0 ? this.#entries : storeAt(this.#before, revision).entries
     const all = source.filter(({ key }) => isInRange(request.keys, key))
-    let entries = countOnly ? [] : all.filter((entry) => isWithin(request, entry))
+    let entries = countOnly ? [] : all.filter((entry) => matchesRevisionFilters(request, entry))
     entries.sort((a, b) => (descending ? -1 : 1) * compareFields(a[sortBy], b[sortBy]))
     const more = limit > 0 && entries.length > limit
     if (more) entries = entries.slice(0, limit)
@@ -328,7 +328,7 @@ class Draft {
     return { kind: 'range', revision: this.#revision, entries, count: all.length, more }
   }
 
-  #attached(leaseId: bigint): readonly KeyValue[] {
+  #entriesOfLease(leaseId: bigint): readonly KeyValue[] {
     return this.#entries.filter((entry) => entry.leaseId === leaseId)
   }
 
@@ -341,7 +341,7 @@ class Draft {
     const leases = new Map(this.#leases)
     if (ttlSeconds === null) leases.delete(leaseId)
     else leases.set(leaseId, ttlSeconds)
-    this.#others = { ...this.#others, leases }
+    this.#otherFields = { ...this.#otherFields, leases }
   }
 
   #change(entry: KeyValue): void {
@@ -356,7 +356,7 @@ class Draft {
   }
 }
 
-/** What each change needs besides the key and the value. */
+/** The bytes that each change counts against the quota, in addition to its key and value. */
 const changeBytes = 64
 
 const leaseBytes = 512
@@ -372,7 +372,7 @@ function sizeOf(changes: readonly KeyValue[]): number {
 /** Returns the size of the changes that can still be read or watched. */
 function sizeAfterCompaction(state: StoreState, compactRevision: number): number {
   let size = 0
-  /** The revision of each key's next change, from which on a change is not current any more. */
+  /** For each key, the revision of its next change, which supersedes the change being visited. */
   const nextRevision = new Map<string, number>()
   for (let at: StoreState | null = state; at !== null; at = at.before) {
     for (const change of at.changes) {
@@ -396,7 +396,10 @@ function compareFields<T extends number | bigint | Uint8Array>(a: T, b: T): numb
   return a < b ? -1 : a > b ? 1 : 0
 }
 
-function isWithin(request: RangeRequest, { modRevision, createRevision }: KeyValue): boolean {
+function matchesRevisionFilters(
+  request: RangeRequest,
+  { modRevision, createRevision }: KeyValue,
+): boolean {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request
   const isNotAbove = (revision: number, max: number): boolean => max === 0 || revision <= max
   return (
@@ -422,17 +425,18 @@ export type StoreOutput =
 
 /**
  * The model of the store. It does not track which leases exist and what is compacted: the leader's
- * clock decides that. So it accepts the errors about them anywhere, and checks everything else.
+ * clock decides that. So it accepts errors about leases and compaction at any point, and checks
+ * everything else.
  *
- * If the history contains a complete `history` operation, it shows which operations without an
- * answer took effect, and where.
+ * If the history contains a complete `history` operation, that operation shows which operations
+ * without an answer took effect, and where.
  */
 export const storeModel: Model<StoreState, StoreInput, StoreOutput> = modelOf(null)
 
-function modelOf(places: StorePlaces | null): Model<StoreState, StoreInput, StoreOutput> {
+function modelOf(places: RevisionHints | null): Model<StoreState, StoreInput, StoreOutput> {
   const first: StoreState = { ...emptyStore, leases: null }
   const later = new Map<StoreState, Map<string, StoreState>>()
-  /** Returns the same state for the same changes of the same state. */
+  /** Interns a state: equal changes to the same previous state return the same object. */
   const shared = (next: StoreState): StoreState => {
     const before = next.before as StoreState
     const siblings = later.get(before) ?? new Map<string, StoreState>()
@@ -450,7 +454,7 @@ function modelOf(places: StorePlaces | null): Model<StoreState, StoreInput, Stor
       if (isUnchecked(input, output)) return isAtRevision(state, output) ? state : undefined
       if (input.kind === 'history') return isHistoryOf(state, output) ? state : undefined
       if (!mayFit(state, output)) return undefined
-      // The leader ends leases in its own term.
+      // The model has no terms, so execute a revocation in the term that it names.
       const term = input.kind === 'revokeLease' ? (input.term ?? 0) : 0
       const next = executeInModel(state, input, term)
       if (output !== undefined && !isSameResult(next.result, output)) return undefined
@@ -459,8 +463,8 @@ function modelOf(places: StorePlaces | null): Model<StoreState, StoreInput, Stor
       return shared(next.state)
     },
     key: (state) => state,
-    readOnly: (input) => places?.isNeedless(input) ?? isReadOnly(input),
-    narrow: (operations) => modelOf(new StorePlaces(operations)),
+    readOnly: (input) => places?.canIgnore(input) ?? isReadOnly(input),
+    narrow: (operations) => modelOf(new RevisionHints(operations)),
     describe: (input, output) => {
       const asked = `asked to ${requestText(input)}`
       return output === undefined
@@ -472,7 +476,7 @@ function modelOf(places: StorePlaces | null): Model<StoreState, StoreInput, Stor
   }
 }
 
-/** Requests that change no keys, and depend on more than the keys. */
+/** Requests whose results are not checked: they depend on more than the keys, and change none. */
 const unchecked: readonly StoreInput['kind'][] = [
   ...(['compact', 'grantLease', 'lease', 'leases', 'publish', 'renewLease', 'stats'] as const),
   ...(['setAlarm', 'setQuota'] as const),
@@ -491,10 +495,10 @@ function isAtRevision(state: StoreState, output: StoreOutput | undefined): boole
   return output === undefined || !('revision' in output) || output.revision === state.revision
 }
 
-/** Rejects most wrong positions without executing the request. */
+/** A cheap test whether the answer's revision can follow this state. It rejects most orders. */
 function mayFit({ revision }: StoreState, output: StoreOutput | undefined): boolean {
   if (output === undefined || !('revision' in output)) return true
-  // The end of a lease may have deleted keys or not.
+  // Revoking a lease creates a revision only if the lease had keys, so both are possible.
   if (output.kind === 'done' && output.revision === revision + 1) return true
   return output.revision === revision + (hasChanged(output) ? 1 : 0)
 }
@@ -530,13 +534,13 @@ function isReadOnly(input: StoreInput): boolean {
 }
 
 /** What the answers reveal about the position of each operation. */
-class StorePlaces {
+class RevisionHints {
   /** The changes of each revision, as text, if they are known. */
   readonly #changes = new Map<number, string>()
-  /** The revisions of the changes that were answered. */
+  /** The revisions created by operations that were answered. */
   readonly #answered = new Set<number>()
-  /** Operations that have changed nothing, or of which no change is left. */
-  readonly #needless = new Set<StoreInput>()
+  /** Operations that changed nothing, or whose values appear nowhere in the store's history. */
+  readonly #ignorable = new Set<StoreInput>()
   #lastRevision = 0
 
   constructor(operations: readonly RecordedOperation<StoreInput, StoreOutput>[]) {
@@ -559,16 +563,16 @@ class StorePlaces {
       this.#lastRevision = Math.max(this.#lastRevision, output.revision)
     }
     for (const { input, output } of operations) {
-      const isNeedless =
+      const canIgnore =
         output === undefined
-          ? text !== null && isWithoutTrace(input, text)
+          ? text !== null && isAbsentFromHistory(input, text)
           : output.kind === 'error' || (output.kind !== 'done' && !hasChanged(output))
-      if (isNeedless || isReadOnly(input)) this.#needless.add(input)
+      if (canIgnore || isReadOnly(input)) this.#ignorable.add(input)
     }
   }
 
-  isNeedless(input: StoreInput): boolean {
-    return this.#needless.has(input)
+  canIgnore(input: StoreInput): boolean {
+    return this.#ignorable.has(input)
   }
 
   /** Whether an operation may have led to this state with a new revision. */
@@ -580,13 +584,13 @@ class StorePlaces {
   }
 }
 
-/** Whether an operation puts something, that appears nowhere in the history. */
-function isWithoutTrace(input: StoreInput, history: string): boolean {
+/** Whether the operation puts values, and none of them appears in the store's history. */
+function isAbsentFromHistory(input: StoreInput, history: string): boolean {
   const values = valuesOf(input)
   return values.length > 0 && !values.some((value) => history.includes(value))
 }
 
-/** The values that an operation may put, and an empty one if it may also delete. */
+/** Returns the values that an operation may put. A deletion counts as the empty string. */
 function valuesOf(input: StoreInput): string[] {
   if (input.kind === 'put') return [input.value === null ? '' : latin1Decode(input.value)]
   if (input.kind === 'delete') return ['']
@@ -594,7 +598,7 @@ function valuesOf(input: StoreInput): string[] {
 }
 
 /**
- * Returns equal texts for equal changes.
+ * Serializes changes, so that two lists can be compared as strings.
  *
  * @internal
  */
@@ -609,7 +613,7 @@ export function changesText(changes: readonly KeyValue[]): string {
 /* Descriptions for people. */
 
 /**
- * Describes a request in a few words, to follow "asked to".
+ * Describes a request in a few words, which can follow "asked to".
  *
  * @example
  * ```ts
@@ -672,7 +676,7 @@ function transactionText({ conditions, success, failure }: TransactionRequest): 
   return `{if ${wishes.join(' and ') || 'true'}: ${then}; else ${otherwise}}`
 }
 
-/** Describes a result in a few words, to follow "got". */
+/** Describes a result in a few words, which can follow "got". */
 function resultText(output: StoreOutput): string {
   switch (output.kind) {
     case 'error':
@@ -700,12 +704,12 @@ function entriesText(entries: readonly KeyValue[]): string {
   return `[${texts.join(' ')}]`
 }
 
-/** Longer values are cut off. Their beginnings have the serial numbers of the operations. */
-const shownMax = 12
+/** How many characters of a value are shown: enough for the serial number at its start. */
+const shownCharsMax = 12
 
 function bytesText(bytes: Uint8Array): string {
   const text = latin1Decode(bytes)
-  return JSON.stringify(text.length > shownMax ? `${text.slice(0, shownMax)}…` : text)
+  return JSON.stringify(text.length > shownCharsMax ? `${text.slice(0, shownCharsMax)}…` : text)
 }
 
 function keysText(keys: KeyRange): string {

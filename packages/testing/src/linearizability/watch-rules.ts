@@ -1,7 +1,7 @@
 /**
- * What the store promises to a watch: it reports every change of its keys once, in the order of the
+ * Checks the guarantees of a watch: it reports every change of its keys once, in the order of the
  * revisions, and all changes of a revision together. It continues after any revision without a gap.
- * After a progress message, nothing up to that revision follows.
+ * After a progress message for a revision, it reports only later revisions.
  */
 import { bytesEqual, compareBytes } from 'kontiki/internal/base/bytes.js'
 import type { Change, KeyValue, WatchRequest } from 'kontiki/internal/store'
@@ -11,7 +11,7 @@ import { emptyStore, isInRange, requestText, type StoreState } from './store-mod
 export class StoreHistory {
   readonly #states: StoreState[] = []
 
-  /** With a state, it begins with everything up to this state. */
+  /** Starts the history with `last` and all states before it. */
   constructor(last: StoreState = emptyStore) {
     for (let at: StoreState | null = last; at !== null; at = at.before) this.#states.push(at)
     this.#states.reverse()
@@ -26,7 +26,7 @@ export class StoreHistory {
     return this.#states.slice(1).map(({ changes }) => changes)
   }
 
-  /** Adds a state after the last one. It may have the same revision, or be several ahead. */
+  /** Appends a state, and any missing ones before it. An equal revision replaces the last state. */
   add(state: StoreState): void {
     if (state.before !== null && state.before.revision > this.last.revision) this.add(state.before)
     this.#states[state.revision - emptyStore.revision] = state
@@ -49,11 +49,11 @@ export class StoreHistory {
   }
 }
 
-/** Checks what a watch reports. It can be continued by another watch, on any server. */
+/** Checks the events of a watch, also after the watch has resumed on another server. */
 export class WatchCheck {
   readonly #request: WatchRequest
   readonly #history: StoreHistory
-  /** Everything before this revision was reported. A watch that continues must begin here. */
+  /** The first revision that has not been reported. A resumed watch must begin here. */
   nextRevision: number
 
   constructor(request: WatchRequest, history: StoreHistory, fromRevision: number) {
@@ -97,7 +97,7 @@ export class WatchCheck {
     return null
   }
 
-  /** Checks the message that everything up to a revision was reported. */
+  /** Checks a progress message, which claims that all changes up to `revision` were reported. */
   progressed(revision: number): string | null {
     for (let next = this.nextRevision; next <= revision; next++) {
       const missing = this.#expectedAt(next)
@@ -107,7 +107,7 @@ export class WatchCheck {
     return null
   }
 
-  /** Checks the message that a compaction has deleted changes before they were reported. */
+  /** Checks that a watch that was cancelled by a compaction really needed a compacted revision. */
   compacted(compactRevision: number): string | null {
     if (this.nextRevision < compactRevision) return null
     return `the compaction at ${compactRevision} ends it, but it needs only ${this.nextRevision}`

@@ -12,10 +12,10 @@ import { createServer, type Server } from 'node:net'
 
 const portLow = 10_000
 const portHigh = 32_000
-const blockPorts = 50
+const portsPerBlock = 50
 const triesMax = 1000
 
-/** Ports in the blocks of this process that have not been returned yet. */
+/** Ports that this process has reserved, and that `freePorts` has not handed out yet. */
 const reserved: number[] = []
 
 /** Returns `count` different ports that are free for UDP and TCP, and that stay reserved. */
@@ -36,10 +36,10 @@ export async function freePorts(count: number): Promise<number[]> {
 
 async function reserveBlock(): Promise<void> {
   for (let tries = 0; tries < triesMax; tries++) {
-    const first = portLow + blockPorts * randomInt((portHigh - portLow) / blockPorts)
-    // Never closed: it reserves the block until this process ends.
+    const first = portLow + portsPerBlock * randomInt((portHigh - portLow) / portsPerBlock)
+    // This listener is never closed: it reserves the block until this process ends.
     if ((await listen(first)) === null) continue
-    for (let port = first + blockPorts - 1; port > first; port--) reserved.push(port)
+    for (let port = first + portsPerBlock - 1; port > first; port--) reserved.push(port)
     return
   }
   throw new Error(`no free ports found between ${portLow} and ${portHigh}`)

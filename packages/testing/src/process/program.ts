@@ -1,7 +1,7 @@
 /**
  * Programs as child processes: their input and output, their signals and their end. The programs
- * end with this process. If this process is killed, only those end that notice it, see
- * {@link ProgramOptions.hasChannel}.
+ * end with this process. If this process is killed, only programs that watch their IPC channel end:
+ * see {@link ProgramOptions.hasChannel}.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -11,7 +11,7 @@ import { createInterface } from 'node:readline'
 const waitTimeoutMs = 60_000
 
 /** Maximum number of stored characters of each output. The beginning of a longer one is dropped. */
-const outputMax = 16 * 1024 * 1024
+const outputCharsMax = 16 * 1024 * 1024
 
 /** A program could not be started, or did not do what was expected. The message is for users. */
 export class ProgramError extends Error {
@@ -30,7 +30,7 @@ export interface ProgramOptions {
    * the program, and signals reach the programs that it has started too.
    */
   readonly hasGroup?: boolean
-  /** Opens Node's channel to the program. `raftserver` ends when the channel closes. */
+  /** Opens an IPC channel to the program. `raftserver` exits when the channel closes. */
   readonly hasChannel?: boolean
   /** Called with each line of standard error. */
   readonly onLine?: (line: string) => void
@@ -72,18 +72,18 @@ export class Program {
     this.#hasGroup = hasGroup
     this.child = spawn(path, args, {
       cwd,
-      // With this variable of `node --watch`, Node would send its own messages over the channel.
+      // `node --watch` sets this variable, which makes Node send its own IPC messages.
       env: { ...process.env, WATCH_REPORT_DEPENDENCIES: undefined, ...env },
-      // Windows has no groups, and would let a detached program outlive this process.
+      // Windows has no process groups, and would let a detached program outlive this process.
       detached: hasGroup && process.platform !== 'win32',
       stdio: ['pipe', 'pipe', 'pipe', ...(hasChannel ? (['ipc'] as const) : [])],
     })
     running.add(this)
-    // If the program ends during a write, only its end is reported.
+    // Ignore write errors: they mean that the program has exited, which `ended` reports.
     this.child.stdin?.on('error', () => {})
     for (const output of ['stdout', 'stderr'] as const) {
       this.child[output]?.setEncoding('utf8').on('data', (text: string) => {
-        this[output] = (this[output] + text).slice(-outputMax)
+        this[output] = (this[output] + text).slice(-outputCharsMax)
         this.#check()
       })
     }
@@ -95,7 +95,7 @@ export class Program {
 
   async #untilEnd(): Promise<Ended> {
     const { child } = this
-    // The event 'close' of the process is missing if this process has closed the channel.
+    // Wait for the streams: the child emits no 'close' if this process closed the IPC channel.
     const outputs = [child.stdout, child.stderr].filter((stream) => stream !== null)
     const closings = outputs.map((stream) => once(stream, 'close'))
     const [status, signal] = await new Promise<[number | null, NodeJS.Signals | null]>((end) => {
@@ -106,7 +106,7 @@ export class Program {
       })
     })
     await Promise.all(closings)
-    // Ends what the program has left running.
+    // Kills the processes that the program has left running in its process group.
     this.signal('SIGKILL')
     running.delete(this)
     this.#end = { status, signal, stdout: this.stdout, stderr: this.stderr }
@@ -123,7 +123,7 @@ export class Program {
     if (this.#end === null || this.#isKilled) return null
     const { status, signal } = this.#end
     const how = signal === null ? `with status ${status}` : `by ${signal}`
-    // A killed program had no time to explain its end.
+    // After SIGKILL, the last line of standard error does not explain the exit.
     return this.lastErrorLine === '' || signal === 'SIGKILL' ? how : `${how}: ${this.lastErrorLine}`
   }
 
@@ -132,7 +132,7 @@ export class Program {
     return this.stderr.split('\n').slice(0, -1)
   }
 
-  /** The last line on standard error, without the program's name. It often explains the end. */
+  /** The last line on standard error, without the program's name. It often explains an exit. */
   get lastErrorLine(): string {
     const line = this.stderr.trimEnd().split('\n').at(-1) ?? ''
     return line.replace(/^(raftserver|raftclient|kontiki( \w+)?): /, '')
@@ -144,8 +144,8 @@ export class Program {
   }
 
   /**
-   * Calls `look` after each output until it returns something, and resolves to that. Rejects if the
-   * program ends first, or after the time.
+   * Calls `look` after each output until it returns a value, and resolves to that value. Rejects if
+   * the program ends first, or after `timeoutMs`.
    */
   find<Found>(
     what: string,
@@ -158,7 +158,7 @@ export class Program {
         reject(new ProgramError(`${this.name} ${how}, without ${what}${words}`))
       }
       const timer = setTimeout(() => fail(`runs for ${timeoutMs / 1000} s`), timeoutMs)
-      // The check stays after a timeout, so that a later request does not get the late answer.
+      // The check stays registered after a timeout, so that it consumes a late answer.
       const check = (): void => {
         const found = look() ?? null
         if (found === null && this.isRunning) return
@@ -186,7 +186,7 @@ export class Program {
     return this.find(`the output ${text}`, () => text.exec(this.stdout))
   }
 
-  /** Resolves when a server listens. If it does not, kills it and rejects with the reason. */
+  /** Resolves when the server logs that it listens. Otherwise kills the server and rejects. */
   async listens(): Promise<void> {
     try {
       await this.says(/\blistening on /)
@@ -207,19 +207,19 @@ export class Program {
       if (this.#hasGroup) process.kill(-pid, signal)
       else this.child.kill(signal)
     } catch {
-      // There is no such group: the program has just ended, or the system has no groups.
+      // The process group does not exist: the program has just ended, or this is Windows.
       this.child.kill(signal)
     }
   }
 
-  /** Kills the program, which is close to a power failure. Resolves when it has ended. */
+  /** Kills the program with SIGKILL. Resolves when it has ended. */
   kill(): Promise<Ended> {
     this.#isKilled ||= this.isRunning
     this.signal('SIGKILL')
     return this.ended
   }
 
-  /** Waits until the program has ended, and kills it after the time. */
+  /** Waits until the program has ended. Kills it after `timeoutMs`. */
   async end(timeoutMs: number = waitTimeoutMs): Promise<Ended> {
     const timer = setTimeout(() => this.kill(), timeoutMs)
     try {

@@ -13,7 +13,7 @@ export interface StartOptions extends Pick<ProgramOptions, 'cwd' | 'env' | 'hasG
   readonly members?: readonly string[]
   /** Further flags of `serve`. */
   readonly flags?: readonly string[]
-  /** The words before `serve`, such as Node.js and another release. Default: this program. */
+  /** The command line before `serve`, such as Node.js and another release. Default: this build. */
   readonly program?: readonly string[]
   /** Replaces the word `serve`, for a program that accepts the same flags. */
   readonly subcommand?: readonly string[]
@@ -42,7 +42,7 @@ export class StoreProcesses {
     return new StoreProcesses(Object.fromEntries(addresses), folder)
   }
 
-  /** Returns servers as `--servers` accepts them. */
+  /** Formats the servers as a value for `--servers`. */
   list(ids: readonly string[] = Object.keys(this.addresses)): string {
     return ids.map((id) => `${id}=${this.addresses[id]}`).join(',')
   }
@@ -64,7 +64,7 @@ export class StoreProcesses {
   launch(id: string, options: StartOptions = {}): Program {
     const { program = [process.execPath, kontikiPath] } = options
     const command = [...program, ...this.serveArguments(id, options)]
-    // Port 2379 may belong to an etcd of this host.
+    // Turn off the etcd port by default: a real etcd on this host may use port 2379.
     const env = { KONTIKI_ETCD_LISTEN: 'off', ...options.env }
     const server = new Program(command, { cwd: this.folder, ...options, env, name: id })
     this.running.set(id, server)

@@ -1,14 +1,14 @@
 /**
  * Standard input, output and error for programs that read commands. On a terminal they have a
  * prompt, history and line editing, and diagnostics do not disturb the line being typed. With pipes
- * and files, only the program's own output is written (C16).
+ * and files, only the program's own output is written.
  */
 
 import * as readline from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { StringDecoder } from 'node:string_decoder'
 
-interface TerminalParts {
+interface TerminalOptions {
   readonly input: Readable & { readonly isTTY?: boolean }
   readonly output: Writable & { readonly isTTY?: boolean }
   readonly errors: Writable & { readonly isTTY?: boolean }
@@ -23,12 +23,12 @@ interface TerminalParts {
 const historyMax = 200
 
 export class Terminal {
-  readonly #parts: TerminalParts
+  readonly #options: TerminalOptions
   readonly #readline: readline.Interface | null
   #isPrompting = false
 
-  constructor(parts: TerminalParts) {
-    this.#parts = parts
+  constructor(parts: TerminalOptions) {
+    this.#options = parts
     const { input, output, prompt } = parts
     // If the output is redirected, the prompt would be written into a file.
     const isInteractive = input.isTTY === true && output.isTTY === true
@@ -57,7 +57,7 @@ export class Terminal {
    */
   async run(execute: (line: string) => Promise<void> | void): Promise<void> {
     // The iterator is created before the prompt, so that a line typed early is not lost.
-    const lines = this.#readline?.[Symbol.asyncIterator]() ?? linesOf(this.#parts.input)
+    const lines = this.#readline?.[Symbol.asyncIterator]() ?? linesOf(this.#options.input)
     this.#prompt()
     for await (const line of lines) {
       this.#isPrompting = false
@@ -70,12 +70,12 @@ export class Terminal {
 
   /** Writes an answer to standard output. */
   write(text: string): void {
-    this.#parts.output.write(text)
+    this.#options.output.write(text)
   }
 
   /** Writes a diagnostic: one line to standard error. */
   say(line: string): void {
-    const { output, errors } = this.#parts
+    const { output, errors } = this.#options
     const isInTheWay = this.#isPrompting && errors.isTTY === true
     if (isInTheWay) {
       readline.cursorTo(output, 0)
@@ -99,7 +99,7 @@ export class Terminal {
   }
 
   #complete(line: string): [string[], string] {
-    return [this.#parts.words.filter((word) => word.startsWith(line)), line]
+    return [this.#options.words.filter((word) => word.startsWith(line)), line]
   }
 }
 
@@ -115,14 +115,14 @@ function nextTurn(): Promise<void> {
 /** Maximum length of a line. The rest of a longer line is dropped and replaced by U+2026. */
 const lineCharactersMax: number = 1024 * 1024
 
-const cutMark = '\u2026'
+const truncationMark = '\u2026'
 
 export class LineSplitter {
   readonly #decoder = new StringDecoder('utf8')
   readonly #charactersMax: number
   /** The beginning of a line whose end has not arrived yet. */
-  #rest = ''
-  #isCut = false
+  #partialLine = ''
+  #isTruncated = false
 
   constructor(charactersMax: number = lineCharactersMax) {
     this.#charactersMax = charactersMax
@@ -140,19 +140,21 @@ export class LineSplitter {
   /** Returns the last line if the text did not end with a line feed. */
   end(): string[] {
     this.#extend(this.#decoder.end())
-    return this.#rest === '' ? [] : [this.#take()]
+    return this.#partialLine === '' ? [] : [this.#take()]
   }
 
   #extend(part: string): void {
-    const room = this.#charactersMax - this.#rest.length
-    if (part.length > room) this.#isCut = true
-    this.#rest += part.length > room ? part.slice(0, room) : part
+    const room = this.#charactersMax - this.#partialLine.length
+    if (part.length > room) this.#isTruncated = true
+    this.#partialLine += part.length > room ? part.slice(0, room) : part
   }
 
   #take(): string {
-    const line = this.#isCut ? this.#rest + cutMark : this.#rest.replace(/\r$/, '')
-    this.#rest = ''
-    this.#isCut = false
+    const line = this.#isTruncated
+      ? this.#partialLine + truncationMark
+      : this.#partialLine.replace(/\r$/, '')
+    this.#partialLine = ''
+    this.#isTruncated = false
     return line
   }
 }

@@ -1,7 +1,7 @@
 /** Waiting for conditions, with a deadline. */
 import { sleep } from '@kontiki/server/internal/cli/signals.js'
 
-/** Resolves after the time, or as soon as `over` is aborted. */
+/** Sleeps for `ms`, or until `over` is aborted. An abort does not reject. */
 export async function restUntil(over: AbortSignal, ms: number): Promise<void> {
   await sleep(ms, over).catch((error) => {
     if (!over.aborted) throw error

@@ -10,17 +10,17 @@ import { restUntil } from '../process/index.ts'
 import type { TortureCluster } from './cluster.ts'
 import type { Observations } from './observation.ts'
 
-type WishKind = 'add' | 'remove' | 'replace' | 'transfer'
+type ChangeKind = 'add' | 'remove' | 'replace' | 'transfer'
 
-export type ChurnCounts = Readonly<Record<WishKind, number>> & {
+export type ChurnCounts = Readonly<Record<ChangeKind, number>> & {
   /** Number of attempts that failed and were repeated. */
   readonly attemptsFailed: number
 }
 
-/** Additional places: one for an added member, and one for the replacement of a member. */
+/** Spare server slots: one for an added member, and one for the replacement of a member. */
 export const churnSpares = 2
 
-/** Time limit of one attempt. The fault that prevented it may be over for the next one. */
+/** Time limit of one attempt at a membership change. A failed attempt is repeated. */
 const attemptTimeoutMs = 10_000
 
 /** Time limit of a leadership transfer, which takes about as long as an election. It may fail. */
@@ -38,8 +38,8 @@ export class Churn {
   /** The minimum number of members. */
   readonly #membersMin: number
   readonly #counts: Record<keyof ChurnCounts, number>
-  /** The first changes: one of each kind, so that a run of a minute has all of them. */
-  readonly #opening: WishKind[] = ['replace', 'add', 'transfer', 'remove']
+  /** The first changes of a run: one of each kind, so that even a one-minute run has all kinds. */
+  readonly #firstChanges: ChangeKind[] = ['replace', 'add', 'transfer', 'remove']
 
   /** `recoveryMs`: how long a change may take after the last fault has ended. */
   constructor(cluster: TortureCluster, random: Random, recoveryMs: number) {
@@ -47,7 +47,7 @@ export class Churn {
     this.#random = random
     this.#recoveryMs = recoveryMs
     this.#admin = openAdmin({ servers: cluster.addresses })
-    this.#members = cluster.taken.map((place) => cluster.idAt(place) as string)
+    this.#members = cluster.taken.map((slot) => cluster.idAt(slot) as string)
     this.#membersMin = this.#members.length
     this.#counts = { add: 0, remove: 0, replace: 0, transfer: 0, attemptsFailed: 0 }
   }
@@ -56,12 +56,12 @@ export class Churn {
     return this.#counts
   }
 
-  /** Makes changes until `over` is aborted, and completes the last one. Rejects if it fails. */
+  /** Changes the membership until `over` aborts. Rejects if the last change cannot be completed. */
   async run(over: AbortSignal, longestRestMs: number): Promise<void> {
     try {
       while (!over.aborted) {
-        await this.#fulfil(this.#draw(), over)
-        if (this.#opening.length > 0) continue
+        await this.#applyChange(this.#pickChange(), over)
+        if (this.#firstChanges.length > 0) continue
         await restUntil(over, this.#random.integer(0, longestRestMs))
       }
     } finally {
@@ -69,8 +69,8 @@ export class Churn {
     }
   }
 
-  #draw(): WishKind {
-    const first = this.#opening.shift()
+  #pickChange(): ChangeKind {
+    const first = this.#firstChanges.shift()
     if (first !== undefined) return first
     const isMore = this.#members.length > this.#membersMin
     return this.#random.pick(
@@ -80,12 +80,12 @@ export class Churn {
     )
   }
 
-  async #fulfil(kind: WishKind, over: AbortSignal): Promise<void> {
+  async #applyChange(kind: ChangeKind, over: AbortSignal): Promise<void> {
     switch (kind) {
       case 'transfer':
         return this.#transfer()
       case 'add': {
-        const { id, address } = await this.#invite()
+        const { id, address } = await this.#startJoiningServer()
         await this.#retryUntilDone(`add ${id}`, over, (settings) => {
           return this.#admin.addServer(id, address, settings)
         })
@@ -93,7 +93,7 @@ export class Churn {
         break
       }
       case 'remove': {
-        const old = this.#drawMember()
+        const old = this.#pickMember()
         await this.#retryUntilDone(`remove ${old}`, over, (settings) => {
           return this.#admin.removeServer(old, settings)
         })
@@ -101,8 +101,8 @@ export class Churn {
         break
       }
       case 'replace': {
-        const old = this.#drawMember()
-        const { id, address } = await this.#invite()
+        const old = this.#pickMember()
+        const { id, address } = await this.#startJoiningServer()
         await this.#retryUntilDone(`replace ${old} by ${id}`, over, (settings) => {
           return this.#admin.replaceServer(old, id, address, settings)
         })
@@ -114,19 +114,19 @@ export class Churn {
   }
 
   async #transfer(): Promise<void> {
-    const to = this.#random.chance(0.5) ? this.#drawMember() : null
+    const to = this.#random.chance(0.5) ? this.#pickMember() : null
     try {
       await this.#admin.transferLeadership(to, { timeoutMs: transferTimeoutMs })
       this.#counts.transfer += 1
       this.#cluster.note(`the leadership was transferred to ${to ?? 'another server'}`)
     } catch (error) {
-      this.#failed(`transfer the leadership to ${to ?? 'any server'}`, error)
+      this.#recordFailure(`transfer the leadership to ${to ?? 'any server'}`, error)
     }
   }
 
   /** Repeats a change until it succeeds. */
   async #retryUntilDone(
-    wish: string,
+    description: string,
     over: AbortSignal,
     attempt: (settings: { readonly timeoutMs: number }) => Promise<unknown>,
   ): Promise<void> {
@@ -134,10 +134,10 @@ export class Churn {
     for (;;) {
       try {
         await attempt({ timeoutMs: attemptTimeoutMs })
-        this.#cluster.note(`done: ${wish}`)
+        this.#cluster.note(`done: ${description}`)
         return
       } catch (error) {
-        this.#failed(wish, error)
+        this.#recordFailure(description, error)
         if (over.aborted) overAt ??= performance.now()
         if (overAt !== null && performance.now() > overAt + this.#recoveryMs) throw error
       }
@@ -145,14 +145,14 @@ export class Churn {
     }
   }
 
-  #failed(wish: string, error: unknown): void {
+  #recordFailure(description: string, error: unknown): void {
     if (!(error instanceof KontikiError) || error instanceof OptionError) throw error
     this.#counts.attemptsFailed += 1
-    this.#cluster.note(`not done: ${wish}: ${error.code}: ${error.message}`)
+    this.#cluster.note(`not done: ${description}: ${error.code}: ${error.message}`)
   }
 
-  async #invite(): Promise<{ readonly id: string; readonly address: string }> {
-    const invited = await this.#cluster.invite()
+  async #startJoiningServer(): Promise<{ readonly id: string; readonly address: string }> {
+    const invited = await this.#cluster.startJoiningServer()
     if (invited === null) throw new Error('no place is free for a server')
     return invited
   }
@@ -162,7 +162,7 @@ export class Churn {
     await this.#cluster.retire(id)
   }
 
-  #drawMember(): string {
+  #pickMember(): string {
     return this.#random.pick(this.#members)
   }
 }
@@ -172,14 +172,12 @@ export class Churn {
  * servers, and changes of leader. Without them, the run would pass without testing anything.
  */
 
-/**
- * Minimum duration for this check. Changes wait for faults to end, so shorter runs have only a few.
- */
+/** Shorter runs skip this check: membership changes wait for faults to end, so they have few. */
 const churnExpectedAfterSeconds = 60
 
 /**
- * Returns a line for each expected event that did not happen. `sights` are those at the time when
- * the clients stopped.
+ * Returns a line for each expected event that did not happen. `sights` are the observations at the
+ * time when the clients stopped.
  */
 export function idleChurnProblems(
   churn: ChurnCounts | null,

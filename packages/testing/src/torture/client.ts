@@ -19,7 +19,7 @@ import type { Recorder } from './recorder.ts'
  */
 const behaviours = ['hasty', 'patient', 'reader', 'hasty'] as const
 
-/** The surroundings that all clients share. */
+/** The environment that all clients of a run share. */
 export interface ClientEnvironment {
   /** The addresses of the servers, as `host:port`. */
   readonly servers: readonly string[]
@@ -27,42 +27,42 @@ export interface ClientEnvironment {
   readonly report: (problem: string) => void
   /** The duration of the run. */
   readonly seconds: number
-  /** The history can be compacted up to this revision. */
+  /** Returns the revision that all watches have reached. Compacting up to it is safe. */
   readonly watchedRevision: () => number
 }
 
 /** Number of concurrent operations of one client. */
 const lanesPerClient = 3
-/** From a timeout that is too short even for a healthy cluster to several elections. */
+/** The timeouts of hasty clients: from too short for a healthy cluster to several elections. */
 const hastyTimeoutsMs = [20, 100, 300, 1000, 2000] as const
-/** Longer than all faults and their recovery together. Without an answer by then, it is lost. */
+/** The timeout of patient clients: longer than all faults and the recovery from them. */
 const patientTimeoutMs = 120_000
-/** Number of operations before a hasty client is replaced, over all lanes. */
+/** The range for the number of operations after which a hasty client is replaced. */
 const operationsPerClientMin = 50
 const operationsPerClientMax = 600
-/** Maximum pause between two operations of a lane, for a few hundred operations per second. */
+/** Maximum pause between two sequential operations, for a few hundred operations per second. */
 const thinkTimeMaxMs = 20
-/** Longer runs have longer pauses instead of more operations, which all stay in memory. */
+/** Runs longer than this slow their clients down, because all operations stay in memory. */
 const fullSpeedSeconds = 240
 /** The keys are few, so that clients compete for them. */
 const keysInUse = Array.from({ length: 6 }, (_, number) => utf8Encode(`store/${number}`))
 
 export class TortureClient {
   readonly #name: string
-  readonly #temper: (typeof behaviours)[number]
+  readonly #behaviour: (typeof behaviours)[number]
   readonly #random: Random
-  readonly #surroundings: ClientEnvironment
+  readonly #environment: ClientEnvironment
   #client: StoreClient
-  #lifeLeft = 0
-  #serials = 0
-  /** Number of clients so far, including the current one. */
+  #operationsLeft = 0
+  #lastSerial = 0
+  /** How many store clients this object has opened, including the current one. */
   lives = 0
 
-  constructor(place: number, random: Random, surroundings: ClientEnvironment) {
-    this.#name = `c${place + 1}`
-    this.#temper = behaviours[place % behaviours.length] ?? 'hasty'
+  constructor(slot: number, random: Random, environment: ClientEnvironment) {
+    this.#name = `c${slot + 1}`
+    this.#behaviour = behaviours[slot % behaviours.length] ?? 'hasty'
     this.#random = random.fork(this.#name)
-    this.#surroundings = surroundings
+    this.#environment = environment
     this.#client = this.#replacementClient()
   }
 
@@ -74,58 +74,58 @@ export class TortureClient {
   }
 
   async #runLane(lane: number, over: AbortSignal): Promise<void> {
-    const { recorder, report, seconds } = this.#surroundings
-    const thoughtMs = Math.round(thinkTimeMaxMs * Math.max(1, seconds / fullSpeedSeconds))
+    const { recorder, report, seconds } = this.#environment
+    const pauseMaxMs = Math.round(thinkTimeMaxMs * Math.max(1, seconds / fullSpeedSeconds))
     const name = `${this.#name}.${lane}`
     const random = this.#random.fork(name)
-    const isPatient = this.#temper === 'patient'
+    const isPatient = this.#behaviour === 'patient'
     while (!over.aborted) {
       if (!isPatient) this.#countOperation()
       const timeoutMs = isPatient ? patientTimeoutMs : random.pick(hastyTimeoutsMs)
-      const request = this.#draw(random)
+      const request = this.#pickRequest(random)
       const error = await recorder.perform(name, this.#client, request, timeoutMs)
-      if (error !== null && (isPatient || !isLoss(error))) {
+      if (error !== null && (isPatient || !isCausedByFault(error))) {
         report(`${name} got no valid answer to a ${request.kind}: ${error.message}`)
       }
-      await restUntil(over, random.integer(0, thoughtMs))
+      await restUntil(over, random.integer(0, pauseMaxMs))
     }
   }
 
-  /** Draws a request. Its value is a unique serial number, so that its effect can be identified. */
-  #draw(random: Random): Operation {
+  /** Picks a random request. It writes a unique serial number, which identifies its effect. */
+  #pickRequest(random: Random): Operation {
     const [first, second, third] = random.shuffle(keysInUse) as [Uint8Array, Uint8Array, Uint8Array]
-    this.#serials += 1
-    const serial = utf8Encode(`${this.#name}-${this.#serials};`)
+    this.#lastSerial += 1
+    const serial = utf8Encode(`${this.#name}-${this.#lastSerial};`)
     const put = { ...putOf(first, serial, 0n), withPrevious: true }
     const keys = { kind: 'key', key: third } as const
     const remove = { kind: 'delete', keys, withPrevious: true } as const
     const range = { ...wholeRange, keys: random.pick([keys, everyKey]) }
-    if (this.#temper === 'reader') return range
+    if (this.#behaviour === 'reader') return range
     if (random.chance(0.5)) return random.pick([put, put, remove, range, range])
-    const conditions = [this.#surroundings.recorder.seen.condition(first, random)]
+    const conditions = [this.#environment.recorder.seen.condition(first, random)]
     const success = [put, putOf(second, serial, 0n), remove].slice(0, random.integer(1, 3))
     return { kind: 'transaction', conditions, success, failure: [range] }
   }
 
   #countOperation(): void {
-    this.#lifeLeft -= 1
-    if (this.#lifeLeft > 0) return
-    // Other lanes may have operations in progress. Each of them receives its result.
+    this.#operationsLeft -= 1
+    if (this.#operationsLeft > 0) return
+    // Concurrent operations may be in progress. Closing the client settles each of them.
     void this.#client.close()
     this.#client = this.#replacementClient()
   }
 
   #replacementClient(): StoreClient {
-    const { servers } = this.#surroundings
-    this.#lifeLeft = this.#random.integer(operationsPerClientMin, operationsPerClientMax)
+    const { servers } = this.#environment
+    this.#operationsLeft = this.#random.integer(operationsPerClientMin, operationsPerClientMax)
     this.lives += 1
-    const known = this.#temper === 'reader' ? [this.#random.pick(servers)] : servers
+    const known = this.#behaviour === 'reader' ? [this.#random.pick(servers)] : servers
     return new StoreClient({ servers: known })
   }
 }
 
-/** Whether a fault explains the error. These clients send nothing that the store has to refuse. */
-function isLoss(error: Error): boolean {
+/** Whether an injected fault explains the error. The store has no reason to refuse a request. */
+function isCausedByFault(error: Error): boolean {
   if (error.name !== 'KontikiError' || !(error instanceof KontikiError)) return false
   if (error.outcome === 'applied') return false
   return error.code !== 'BAD_ANSWER' && error.code !== 'REFUSED'
@@ -133,7 +133,7 @@ function isLoss(error: Error): boolean {
 
 const compactEveryMs = 30_000
 
-/** Compacts the history. The servers rarely run for the five minutes after which they do that. */
+/** Compacts the history periodically. Servers rarely stay up long enough to do so themselves. */
 export async function compactHistory(
   { servers, watchedRevision }: ClientEnvironment,
   over: AbortSignal,
@@ -142,7 +142,7 @@ export async function compactHistory(
   for (;;) {
     await restUntil(over, compactEveryMs)
     if (over.aborted) return client.close()
-    // The next compaction makes up for one that fails.
+    // A failed compaction is ignored: the next one covers its revisions too.
     await client.propose({ kind: 'compact', revision: watchedRevision() }).catch(() => {})
   }
 }
@@ -150,7 +150,7 @@ export async function compactHistory(
 const leaseSeconds = 3
 const longestHoldMs = 8000
 
-/** Holds one lease after another. Some are closed, and the others end by themselves. */
+/** Holds one lease after another. Half of them are revoked, and the others expire. */
 export async function holdLeases(
   { servers, recorder, report }: ClientEnvironment,
   random: Random,
@@ -160,11 +160,11 @@ export async function holdLeases(
     const client = new StoreClient({ servers })
     try {
       const lease = await client.leases.open(leaseSeconds)
-      // The leader may end it at any time from now on.
+      // Record a revocation without an answer: the lease may expire at any time from now on.
       recorder.call(`lease ${number}`, { kind: 'revokeLease', leaseId: lease.id, term: null })
       const key = utf8Encode(`lease/${number}`)
       const put = putOf(key, key, lease.id)
-      // A lease can end before the key is put, if the cluster has no leader for that long.
+      // The put may fail: without a leader, the lease can expire before the key is written.
       if ((await recorder.perform('leases', client, put, longestHoldMs)) !== null) continue
       await restUntil(over, random.integer(0, longestHoldMs))
       const { count } = await client.range({ ...wholeRange, keys: { kind: 'key', key } })

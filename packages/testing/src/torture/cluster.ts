@@ -12,7 +12,7 @@ import { type ServerPlan, TortureServer } from './server.ts'
 interface ClusterPlan extends FolderRun, ServerPlan {
   /** The number of servers that create the cluster. */
   readonly servers: number
-  /** Additional places, for servers that are added later. */
+  /** The number of spare slots, for servers that are added later. */
   readonly spares: number
   /** Whether the servers also serve etcd's API. */
   readonly etcd: boolean
@@ -22,7 +22,7 @@ interface ClusterPlan extends FolderRun, ServerPlan {
 
 export const serversMax = 9
 
-/** Returns a to z, then a1 to z1, and so on. No name is used twice. */
+/** Returns the name of the nth server: a to z, then a1 to z1, and so on. */
 function nameOf(number: number): string {
   const letter = String.fromCharCode('a'.charCodeAt(0) + (number % 26))
   return number < 26 ? letter : `${letter}${Math.floor(number / 26)}`
@@ -30,14 +30,14 @@ function nameOf(number: number): string {
 
 export class TortureCluster {
   readonly network: Network
-  readonly places: readonly Place[]
+  readonly slots: readonly ServerSlot[]
   readonly note: FolderRun['note']
   readonly #plan: ClusterPlan
   readonly #processes: StoreProcesses
   /** The servers that create the cluster. Any other server joins. */
   readonly #initialMembers: readonly string[]
   #isClosed = false
-  /** Returns the place of the server that last reported itself as leader. */
+  /** Returns the slot of the server that last reported itself as leader. */
   leader: () => number | null = () => null
 
   private constructor(plan: ClusterPlan, ports: readonly number[]) {
@@ -46,155 +46,155 @@ export class TortureCluster {
     this.network = new Network(() => {
       for (const proxy of this.#proxies) proxy.flush()
     })
-    this.places = Array.from({ length: plan.servers + plan.spares }, (_, i) => {
-      return new Place(ports.slice(portsPerPlace * i), this.network)
+    this.slots = Array.from({ length: plan.servers + plan.spares }, (_, i) => {
+      return new ServerSlot(ports.slice(portsPerSlot * i), this.network)
     })
     this.#processes = new StoreProcesses({}, plan.folder)
     this.#initialMembers = Array.from({ length: plan.servers }, (_, number) => nameOf(number))
-    for (const place of this.places.slice(0, plan.servers)) this.#fill(place)
+    for (const slot of this.slots.slice(0, plan.servers)) this.#createServerIn(slot)
   }
 
   /** Reserves the ports. Starts no server. */
   static async prepare(plan: ClusterPlan): Promise<TortureCluster> {
-    const ports = await freePorts(portsPerPlace * (plan.servers + plan.spares))
+    const ports = await freePorts(portsPerSlot * (plan.servers + plan.spares))
     return new TortureCluster(plan, ports)
   }
 
   get #proxies(): readonly LinkProxy[] {
-    return this.places.flatMap(({ proxies }) => [...proxies.values()])
+    return this.slots.flatMap(({ proxies }) => [...proxies.values()])
   }
 
   get size(): number {
-    return this.places.length
+    return this.slots.length
   }
 
-  /** The addresses of all places, with or without a server. Clients use these. */
+  /** The addresses of all slots, with or without a server. Clients connect to these. */
   get addresses(): readonly string[] {
-    return this.places.map(({ address }) => address)
+    return this.slots.map(({ address }) => address)
   }
 
-  /** Places with a server. */
+  /** The indexes of the slots that have a server. */
   get taken(): readonly number[] {
-    return [...this.places.keys()].filter((place) => this.#place(place).occupant !== null)
+    return [...this.slots.keys()].filter((slot) => this.#slotAt(slot).occupant !== null)
   }
 
-  /** Puts a new server at the place, and returns its name. Does not start it. */
-  #fill(place: Place): string {
+  /** Puts a new server into the slot, and returns its name. Does not start the server. */
+  #createServerIn(slot: ServerSlot): string {
     const { addresses } = this.#processes
     const id = nameOf(Object.keys(addresses).length)
-    addresses[id] = place.address
-    const etcd = this.#plan.etcd ? ['--etcd-listen', place.ownEtcdAddress] : []
-    const flags = [...this.#plan.flags, ...etcd, '--listen', place.ownAddress]
-    place.take(
+    addresses[id] = slot.address
+    const etcd = this.#plan.etcd ? ['--etcd-listen', slot.ownEtcdAddress] : []
+    const flags = [...this.#plan.flags, ...etcd, '--listen', slot.ownAddress]
+    slot.take(
       new TortureServer(id, this.#processes, { members: this.#initialMembers, flags }, this.#plan),
     )
     return id
   }
 
   async startAll(): Promise<void> {
-    await Promise.all(this.places.map((place) => place.listen()))
-    await Promise.all(this.taken.map((place) => this.start(place)))
+    await Promise.all(this.slots.map((slot) => slot.listen()))
+    await Promise.all(this.taken.map((slot) => this.start(slot)))
   }
 
-  /** Starts a server that waits to be added to the cluster. Returns null if no place is free. */
-  async invite(): Promise<{ readonly id: string; readonly address: string } | null> {
-    const place = this.places.find(({ occupant }) => occupant === null)
-    if (place === undefined || this.#isClosed) return null
-    const id = this.#fill(place)
-    await this.start(this.places.indexOf(place))
-    return { id, address: place.address }
+  /** Starts a server that waits to be added to the cluster. Returns null if no slot is free. */
+  async startJoiningServer(): Promise<{ readonly id: string; readonly address: string } | null> {
+    const slot = this.slots.find(({ occupant }) => occupant === null)
+    if (slot === undefined || this.#isClosed) return null
+    const id = this.#createServerIn(slot)
+    await this.start(this.slots.indexOf(slot))
+    return { id, address: slot.address }
   }
 
-  /** Stops a server that is no longer a member, and frees its place. */
+  /** Stops a server that is no longer a member, and frees its slot. */
   async retire(id: string): Promise<void> {
-    const place = this.places.find(({ occupant }) => occupant?.id === id)
-    const process = place?.occupant
-    place?.leave()
+    const slot = this.slots.find(({ occupant }) => occupant?.id === id)
+    const process = slot?.occupant
+    slot?.leave()
     this.note(`${id} was removed, and is stopped`)
     await process?.kill()
   }
 
-  idAt(place: number): string | null {
-    return this.#place(place).occupant?.id ?? null
+  idAt(slot: number): string | null {
+    return this.#slotAt(slot).occupant?.id ?? null
   }
 
-  isUp(place: number): boolean {
-    return this.#place(place).occupant?.isUp ?? false
+  isUp(slot: number): boolean {
+    return this.#slotAt(slot).occupant?.isUp ?? false
   }
 
-  isPaused(place: number): boolean {
-    return this.#place(place).occupant?.isPaused ?? false
+  isPaused(slot: number): boolean {
+    return this.#slotAt(slot).occupant?.isPaused ?? false
   }
 
-  async kill(place: number): Promise<void> {
-    await this.#place(place).occupant?.kill()
+  async kill(slot: number): Promise<void> {
+    await this.#slotAt(slot).occupant?.kill()
   }
 
-  /** Starts the server at the place, unless it already runs or has been removed. */
-  async start(place: number): Promise<void> {
-    const process = this.#place(place).occupant
+  /** Starts the server in the slot, unless it already runs or has been removed. */
+  async start(slot: number): Promise<void> {
+    const process = this.#slotAt(slot).occupant
     if (this.#isClosed || process === null || process.isRunning) return
-    this.note(`${this.idAt(place)} starts`)
+    this.note(`${this.idAt(slot)} starts`)
     await process.start()
   }
 
   /** Whether the server is a voter, and the other voters can elect a leader without it. */
-  canBeRebuilt(place: number): boolean {
-    const status = this.#place(place).occupant?.status
+  canBeRebuilt(slot: number): boolean {
+    const status = this.#slotAt(slot).occupant?.status
     return status?.part === 'voter' && status.voters.length >= 3
   }
 
-  /** Damages a file of the server at the place. */
-  damage(place: number): void {
-    const process = this.#place(place).occupant
+  /** Damages a file of the server in the slot. */
+  damage(slot: number): void {
+    const process = this.#slotAt(slot).occupant
     if (process !== null) this.note(`${process.id}: ${damageSomeFile(process.dataDir)}`)
   }
 
-  pause(place: number): void {
-    this.#place(place).occupant?.pause()
+  pause(slot: number): void {
+    this.#slotAt(slot).occupant?.pause()
   }
 
-  resume(place: number): void {
-    this.#place(place).occupant?.resume()
+  resume(slot: number): void {
+    this.#slotAt(slot).occupant?.resume()
   }
 
   /** Closes all connections to and from the server. */
-  reset(place: number): void {
-    const id = this.idAt(place)
+  reset(slot: number): void {
+    const id = this.idAt(slot)
     for (const proxy of this.#proxies) {
       proxy.reset((caller) => proxy.callee === id || caller === id)
     }
   }
 
-  /** Notes the beginning of a fault. */
-  struck(fault: TortureFault, places: readonly number[]): void {
+  /** Writes the start of a fault to the run's journal. A `*` marks the leader. */
+  struck(fault: TortureFault, slots: readonly number[]): void {
     const leader = this.leader()
-    const who = places.map((place) => `${this.idAt(place)}${place === leader ? '*' : ''}`)
+    const who = slots.map((slot) => `${this.idAt(slot)}${slot === leader ? '*' : ''}`)
     this.note(`${JSON.stringify(fault)} strikes ${who.join(' ')}`)
   }
 
   /** Stops all servers and proxies. No server can be started afterwards. */
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all(this.places.map(({ occupant }) => occupant?.kill()))
+    await Promise.all(this.slots.map(({ occupant }) => occupant?.kill()))
     for (const proxy of this.#proxies) proxy.close()
   }
 
-  #place(place: number): Place {
-    const found = this.places[place]
-    if (found === undefined) throw new RangeError(`there is no place ${place}`)
+  #slotAt(slot: number): ServerSlot {
+    const found = this.slots[slot]
+    if (found === undefined) throw new RangeError(`there is no place ${slot}`)
     return found
   }
 }
 
-/*
- * A place for a server: a public address with a proxy, and the server behind it. The address stays
- * when members change: the next server at the place has another name.
+/**
+ * A slot for a server: a public address with a proxy, and the server behind it. The address stays
+ * when members change, but the next server in the slot has another name.
  */
 
-const portsPerPlace = 4
+const portsPerSlot = 4
 
-class Place {
+class ServerSlot {
   /** The public address, with the proxy. */
   readonly address: string
   /** The address on which the server itself listens. */
@@ -202,7 +202,7 @@ class Place {
   /** The public and the server's own address for etcd's API. */
   readonly etcdAddress: string
   readonly ownEtcdAddress: string
-  /** By their ports. */
+  /** The proxies of this slot, by their public ports. */
   readonly proxies: Map<number, LinkProxy> = new Map()
   occupant: TortureServer | null = null
 

@@ -10,12 +10,12 @@ import { faultKinds, type TortureFaultKind } from './faults.ts'
 import { type FolderRun, runInFolder } from './folder-test.ts'
 import { competeForLock } from './locks.ts'
 import { Torture, type TortureOptions, type TortureResult } from './torture.ts'
-import { keepWatch } from './warden.ts'
+import { runWarden } from './warden.ts'
 
-/** The whole history stays in memory until it is judged. */
+/** The longest run. The whole history stays in memory until it is checked. */
 const secondsMax = 3600
 
-/** Each client has a session and three concurrent operations. One host can serve no more. */
+/** The most clients that one host can serve. Each has a session and three concurrent operations. */
 const clientsMax = 50
 
 export function tortureCommand(): Command {
@@ -65,7 +65,7 @@ function lockClientCommand(): Command {
 
 /** The hidden command for the warden process (warden.ts). */
 function wardenCommand(): Command {
-  return new Command('warden').action(() => keepWatch(process.stdin))
+  return new Command('warden').action(() => runWarden(process.stdin))
 }
 
 function faultList(text: string): readonly TortureFaultKind[] {
@@ -84,13 +84,13 @@ async function runTorture(options: TortureOptions): Promise<void> {
   const { seconds, servers, clients, churn } = options
   const size = `${seconds} s, ${counted(servers, 'server')}, ${counted(clients, 'client')}`
   const heading = churn ? `${size}, with churn` : size
-  const run = (place: FolderRun) => new Torture(options, place).run()
+  const run = (slot: FolderRun) => new Torture(options, slot).run()
   const report = { passed: 'passed', lines: reportLines, fields: reportFields }
   try {
     await runInFolder({ name: 'torture', heading, run, ...report }, options)
   } finally {
-    // A connection that was reset, or a client that still waits, may keep the process alive. In the
-    // next turn, an error has been reported too.
+    // Exit explicitly: a reset connection or a waiting client may keep the process alive. Wait one
+    // turn first, so that a thrown error is printed.
     setImmediate(() => process.stdout.write('', () => process.exit()))
   }
 }

@@ -14,13 +14,13 @@ import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { KeyRange, KeyValue, Operation, StoreResult } from 'kontiki/internal/store'
 
-/** A call that has not succeeded. Without a text of the server, the message is empty. */
+/** A failed gRPC call. The message is the server's status text, or empty if there is none. */
 export class CallFailure extends Error {}
 
-/** The time limit of a connection's start and of a call. Some faults take longer. */
+/** The time limit for connecting, and for each call. Some faults last longer than this. */
 const timeoutMs = 2000
 
-/** Each message follows a byte for its compression and four for its length. */
+/** The size of a gRPC message's prefix: a compression flag and a four-byte length. */
 const prefixBytes = 5
 
 type MethodName<Name = MessageName> = Name extends `${infer Stem}Request`
@@ -39,13 +39,13 @@ export class EtcdConnection {
     this.#random = random
   }
 
-  /** Leaves the server after the calls in progress. The next call selects a random one. */
+  /** Disconnects after the calls in progress. The next call connects to a random server. */
   leave(): void {
     void this.#session?.then((session) => session?.close())
     this.#session = null
   }
 
-  /** Returns null if no server answers. */
+  /** Connects to a random server that answers. Returns null if none does. */
   async #connect(): Promise<ClientHttp2Session | null> {
     for (const server of this.#random.shuffle(this.#servers)) {
       const session = connect(`http://${server}`).on('error', () => {})
@@ -70,7 +70,7 @@ export class EtcdConnection {
     const session = await used
     const path = `/etcdserverpb.${service}/${name === 'Compaction' ? 'Compact' : name}`
     const messages = requests.map((request) => encode(`${name}Request`, request))
-    const failure = await exchange(session, path, messages, (bytes) => {
+    const failure = await grpcCall(session, path, messages, (bytes) => {
       receive(decode(`${name}Response`, bytes))
     })
     if (failure === null) return
@@ -104,7 +104,7 @@ export class EtcdConnection {
 }
 
 /** Makes one call. Resolves to null after a success, and otherwise to the text of the failure. */
-function exchange(
+function grpcCall(
   session: ClientHttp2Session | null,
   path: string,
   messages: readonly Uint8Array[],
@@ -155,7 +155,7 @@ type EtcdOperation =
 
 const modRevisionTarget = 2
 
-/** Translates what Kubernetes uses: no sorting, and only the condition that a revision is equal. */
+/** Converts an operation to etcd's form. Only what Kubernetes uses: no sorting, one comparison. */
 function requestOf(one: Operation): EtcdOperation {
   switch (one.kind) {
     case 'range':
@@ -191,7 +191,7 @@ function resultOf(response: Partial<Message<'ResponseOp'>>): StoreResult {
   return { kind: 'transaction', revision, succeeded: txn.succeeded, results }
 }
 
-/** A run keeps all answers. They share equal entries, so that an hour fits into the memory. */
+/** Interns equal entries. A run keeps all answers, and an hour of them must fit into memory. */
 const entries = new Map<string, KeyValue>()
 
 export function entryOf(received: Message<'KeyValue'>): KeyValue {

@@ -1,20 +1,20 @@
 /**
- * The faults of a torture run. Each one is an object in the table, which says what it strikes and
- * what happens. The plan follows from the seed, but the timing on the host does not: a seed repeats
- * a plan, not a run.
+ * The faults of a torture run. Each one is an object in the table, which defines its victims and
+ * its effect. The plan follows from the seed, but the timing on the host does not: the same seed
+ * plans the same faults, but the runs differ.
  */
 
 import type { Random } from 'kontiki/internal/base/random.js'
 import { restUntil, waitUntil } from '../process/index.ts'
 import type { TortureCluster } from './cluster.ts'
 import {
-  type Breakage,
-  deafness,
-  muteness,
+  blockClientResponses,
+  blockClients,
+  blockIncoming,
+  blockOutgoing,
+  delayAllLinks,
+  type LinkFault,
   partition,
-  seclusion,
-  slowness,
-  unansweredness,
 } from './network.ts'
 
 /** The names of the faults. */
@@ -22,7 +22,7 @@ export type TortureFaultKind =
   | ('kill' | 'blackout' | 'pause' | 'rot' | 'damage')
   | ('partition' | 'isolate' | 'deafen' | 'mute' | 'seclude' | 'unanswer' | 'reset' | 'slow')
 
-/** The place of a server, or the server that is the leader when the fault begins. */
+/** The slot of a server, or the server that is the leader when the fault begins. */
 export type Victim = number | 'leader'
 
 /** One fault. Several may be active at once. Each one ends after `forMs`. */
@@ -36,73 +36,77 @@ export interface TortureFault {
 
 interface FaultType {
   readonly draw: (random: Random, servers: number) => readonly Victim[]
-  readonly mostMs?: number
+  readonly forMsMax?: number
   /** The possible delays of a slow network. */
   readonly delaysMs?: readonly number[]
-  /** Whether the server at the place can be struck. By default it must be up. */
-  readonly hits?: (target: TortureCluster, place: number) => boolean
-  /** What happens to the links between the servers with these names, and to those of clients. */
-  readonly breaks?: (ids: readonly string[], delayMs: number) => Breakage
-  readonly begin?: (target: TortureCluster, place: number) => Promise<void> | void
-  readonly end?: (target: TortureCluster, place: number) => Promise<void> | void
+  /** Whether the fault can affect the server in this slot. By default the server must be up. */
+  readonly canAffect?: (target: TortureCluster, slot: number) => boolean
+  /** Returns the link fault for the servers with these names. */
+  readonly createLinkFault?: (ids: readonly string[], delayMs: number) => LinkFault
+  readonly begin?: (target: TortureCluster, slot: number) => Promise<void> | void
+  readonly end?: (target: TortureCluster, slot: number) => Promise<void> | void
 }
 
-const killed: Pick<FaultType, 'begin' | 'end'> = {
-  begin: (target, place) => target.kill(place),
-  end: (target, place) => target.start(place),
+const killAndRestart: Pick<FaultType, 'begin' | 'end'> = {
+  begin: (target, slot) => target.kill(slot),
+  end: (target, slot) => target.start(slot),
 }
 
-/** Only the server at the first place is damaged, so that a majority always has its data. */
-const frail: Pick<FaultType, 'draw' | 'hits'> = {
+/** Only the server in the first slot is damaged, so that a majority always has intact data. */
+const damageTarget: Pick<FaultType, 'draw' | 'canAffect'> = {
   draw: () => [0],
-  hits: (target, place) => target.isUp(place) && target.canBeRebuilt(place),
+  canAffect: (target, slot) => target.isUp(slot) && target.canBeRebuilt(slot),
 }
 
-const isTaken = (target: TortureCluster, place: number): boolean => target.idAt(place) !== null
+const hasServer = (target: TortureCluster, slot: number): boolean => target.idAt(slot) !== null
 
 const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
   /** Kills servers with SIGKILL, and restarts them afterwards. */
-  kill: { draw: oneOrTwo, ...killed },
-  /** Kills all servers, so that only the data on disk remains. Without any, nothing is tested. */
-  blackout: { draw: allOf, mostMs: 500, ...killed },
-  /** Pauses servers with SIGSTOP until SIGCONT. The process does not notice. */
+  kill: { draw: oneOrTwo, ...killAndRestart },
+  /** Kills all servers, so that only the data on disk remains. Short: no client can work then. */
+  blackout: { draw: allServers, forMsMax: 500, ...killAndRestart },
+  /** Pauses servers with SIGSTOP, and resumes them with SIGCONT. */
   pause: {
     draw: oneOrTwo,
-    hits: (target, place) => target.isUp(place) && !target.isPaused(place),
-    begin: (target, place) => target.pause(place),
-    end: (target, place) => target.resume(place),
+    canAffect: (target, slot) => target.isUp(slot) && !target.isPaused(slot),
+    begin: (target, slot) => target.pause(slot),
+    end: (target, slot) => target.resume(slot),
   },
   /** Flips a bit in a file of a running server, empties the file, or removes it. */
-  rot: { ...frail, mostMs: 0, begin: (target, place) => target.damage(place) },
-  /** Kills a server, damages one of its files in the same way, and restarts it. */
+  rot: { ...damageTarget, forMsMax: 0, begin: (target, slot) => target.damage(slot) },
+  /** Kills a server, damages one of its files as `rot` does, and restarts it. */
   damage: {
-    ...killed,
-    ...frail,
-    begin: async (target, place) => {
-      await target.kill(place)
-      target.damage(place)
+    ...killAndRestart,
+    ...damageTarget,
+    begin: async (target, slot) => {
+      await target.kill(slot)
+      target.damage(slot)
     },
   },
   /** Blocks all traffic between the two sides. Clients reach both. */
-  partition: { draw: side, hits: isTaken, breaks: (ids) => partition(new Set(ids)) },
+  partition: {
+    draw: partitionSide,
+    canAffect: hasServer,
+    createLinkFault: (ids) => partition(new Set(ids)),
+  },
   /** Blocks all traffic between a server and the others. Clients still reach it. */
-  isolate: { draw: one, breaks: (ids) => partition(new Set(ids)) },
+  isolate: { draw: oneServer, createLinkFault: (ids) => partition(new Set(ids)) },
   /** Messages from other servers do not arrive at the server. */
-  deafen: { draw: one, breaks: ([id = '']) => deafness(id) },
+  deafen: { draw: oneServer, createLinkFault: ([id = '']) => blockIncoming(id) },
   /** The server's messages do not arrive at other servers. */
-  mute: { draw: one, breaks: ([id = '']) => muteness(id) },
+  mute: { draw: oneServer, createLinkFault: ([id = '']) => blockOutgoing(id) },
   /** Blocks all traffic between a server and the clients. */
-  seclude: { draw: one, breaks: ([id = '']) => seclusion(id) },
+  seclude: { draw: oneServer, createLinkFault: ([id = '']) => blockClients(id) },
   /** Requests of clients arrive at the server, its answers do not. */
-  unanswer: { draw: one, breaks: ([id = '']) => unansweredness(id) },
+  unanswer: { draw: oneServer, createLinkFault: ([id = '']) => blockClientResponses(id) },
   /** Resets all connections of a server. */
-  reset: { draw: one, mostMs: 0, begin: (target, place) => target.reset(place) },
+  reset: { draw: oneServer, forMsMax: 0, begin: (target, slot) => target.reset(slot) },
   /** Delays all links, including those of the clients, in each direction. */
   slow: {
-    draw: allOf,
-    hits: isTaken,
+    draw: allServers,
+    canAffect: hasServer,
     delaysMs: [2, 10, 50, 200],
-    breaks: (_, delayMs) => slowness(delayMs),
+    createLinkFault: (_, delayMs) => delayAllLinks(delayMs),
   },
 }
 
@@ -115,8 +119,8 @@ interface PlannedFault {
 }
 
 /** Duration of a fault: from less than an election timeout to several elections. */
-const shortestMs = 50
-const longestMs = 2500
+const faultMinMs = 50
+const faultMaxMs = 2500
 
 /**
  * Yields faults without end. The run uses as many as its time allows. `calm` multiplies the times
@@ -131,40 +135,40 @@ export function* plannedFaults(
   for (;;) {
     // All kinds in turn, in random order, so that even a short run has many of them.
     for (const kind of random.shuffle(kinds)) {
-      const { draw, mostMs = longestMs, delaysMs = [0] } = faultTypes[kind]
+      const { draw, forMsMax = faultMaxMs, delaysMs = [0] } = faultTypes[kind]
       const afterMs = calm * random.integer(100, 1500)
-      const forMs = Math.min(mostMs, random.integer(shortestMs, Math.max(shortestMs, mostMs)))
+      const forMs = Math.min(forMsMax, random.integer(faultMinMs, Math.max(faultMinMs, forMsMax)))
       const fault = { kind, victims: draw(random, servers), forMs, delayMs: random.pick(delaysMs) }
       yield { afterMs, fault }
     }
   }
 }
 
-/** In half of the cases the leader, because its loss is the hardest test. */
-function one(random: Random, servers: number): readonly Victim[] {
+/** Picks one server. Half of the time it is the leader, whose loss is the hardest test. */
+function oneServer(random: Random, servers: number): readonly Victim[] {
   return [random.chance(0.5) ? 'leader' : random.integer(0, servers - 1)]
 }
 
 function oneOrTwo(random: Random, servers: number): readonly Victim[] {
-  const first = one(random, servers)
+  const first = oneServer(random, servers)
   return random.chance(0.25) ? [...first, random.integer(0, servers - 1)] : first
 }
 
-function allOf(_: Random, servers: number): readonly Victim[] {
-  return Array.from({ length: servers }, (_, place) => place)
+function allServers(_: Random, servers: number): readonly Victim[] {
+  return Array.from({ length: servers }, (_, slot) => slot)
 }
 
-/** At least one server, and not all. */
-function side(random: Random, servers: number): readonly Victim[] {
-  const places = random.shuffle(allOf(random, servers))
-  return places.slice(0, random.integer(1, Math.max(1, servers - 1)))
+/** Picks one side of a partition: at least one server, and not all. */
+function partitionSide(random: Random, servers: number): readonly Victim[] {
+  const slots = random.shuffle(allServers(random, servers))
+  return slots.slice(0, random.integer(1, Math.max(1, servers - 1)))
 }
 
 export type FaultCounts = Readonly<Record<TortureFaultKind, number>>
 
 /**
- * The clients must get this many changes acknowledged for each fault, or the next one waits. A slow
- * host would otherwise spend the whole run on restarts, and the run would check almost nothing.
+ * The next fault waits until this many writes per fault have been acknowledged. A slow host would
+ * otherwise spend the whole run on restarts, and the run would check almost nothing.
  */
 const changesPerFault = 10
 
@@ -191,12 +195,12 @@ export async function strike(
       progress.changes >= changesDue || over.aborted || problem !== null
     await waitUntil(mayGoOn, { timeoutMs: Infinity })
     if (over.aborted || problem !== null) break
-    const places = placesOf(fault, target)
-    if (places.length === 0) continue
+    const slots = affectedSlots(fault, target)
+    if (slots.length === 0) continue
     counts[fault.kind] += 1
     changesDue += changesPerFault
-    target.struck(fault, places)
-    const done: Promise<void> = hold(fault, places, target, over)
+    target.struck(fault, slots)
+    const done: Promise<void> = runFault(fault, slots, target, over)
       .catch((error) => {
         problem ??= error
       })
@@ -208,26 +212,26 @@ export async function strike(
   return counts
 }
 
-/** Returns the places that the fault affects now: none if the intended servers are already down. */
-function placesOf({ kind, victims }: TortureFault, target: TortureCluster): number[] {
-  const { hits } = faultTypes[kind]
+/** Returns the slots that the fault affects now: none if the intended servers are already down. */
+function affectedSlots({ kind, victims }: TortureFault, target: TortureCluster): number[] {
+  const { canAffect } = faultTypes[kind]
   const meant = new Set(victims.map((victim) => (victim === 'leader' ? target.leader() : victim)))
-  const isHit = (place: number): boolean => hits?.(target, place) ?? target.isUp(place)
-  return [...meant].filter((place) => place !== null).filter(isHit)
+  const isHit = (slot: number): boolean => canAffect?.(target, slot) ?? target.isUp(slot)
+  return [...meant].filter((slot) => slot !== null).filter(isHit)
 }
 
-async function hold(
+async function runFault(
   { kind, forMs, delayMs }: TortureFault,
-  places: readonly number[],
+  slots: readonly number[],
   target: TortureCluster,
   over: AbortSignal,
 ): Promise<void> {
-  const { breaks, begin, end } = faultTypes[kind]
-  const ids = places.map((place) => target.idAt(place) ?? '')
-  const breakage = breaks?.(ids, delayMs) ?? null
-  if (breakage !== null) target.network.add(breakage)
-  await Promise.all(places.map((place) => begin?.(target, place)))
+  const { createLinkFault, begin, end } = faultTypes[kind]
+  const ids = slots.map((slot) => target.idAt(slot) ?? '')
+  const linkFault = createLinkFault?.(ids, delayMs) ?? null
+  if (linkFault !== null) target.network.add(linkFault)
+  await Promise.all(slots.map((slot) => begin?.(target, slot)))
   await restUntil(over, forMs)
-  if (breakage !== null) target.network.remove(breakage)
-  await Promise.all(places.map((place) => end?.(target, place)))
+  if (linkFault !== null) target.network.remove(linkFault)
+  await Promise.all(slots.map((slot) => end?.(target, slot)))
 }

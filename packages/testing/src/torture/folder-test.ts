@@ -1,4 +1,4 @@
-/** What `torture` and `verify` share: a folder that is kept after a failure, and the verdict. */
+/** Runs `torture` or `verify` in a temporary folder, which is kept after a failure. */
 import { appendFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -59,7 +59,7 @@ export async function runInFolder<Result extends { readonly problems: readonly s
     result = await test.run({ folder, signal, note, show })
     isKept ||= result.problems.length > 0
   } catch (error) {
-    // The folder helps to find the cause of any error but an interruption.
+    // Keep the folder for debugging, unless the user interrupted the run.
     signal.throwIfAborted()
     isKept = true
     throw new Error(`${reasonFor(error)}; all files are kept in ${folder}`, { cause: error })

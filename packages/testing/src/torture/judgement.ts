@@ -21,7 +21,7 @@ import {
 } from '../linearizability/index.ts'
 import { isLockKey } from './locks.ts'
 import type { Attempt } from './recorder.ts'
-import { firstChange, type Informer, type WatchReport } from './watches.ts'
+import { firstChangeRevision, type Informer, type WatchReport } from './watches.ts'
 
 export interface Judgement {
   readonly linearizable: Verdict
@@ -31,9 +31,9 @@ export interface Judgement {
 }
 
 /** Maximum number of problems of each kind. Later ones usually follow from the first. */
-const shownMax = 5
+const problemsShownMax = 5
 
-/** After an early end there are no watches. Then only the order of the answers is checked. */
+/** Checks a run. One that ended early has no watches: then only the answers' order is checked. */
 export function judge(
   attempts: readonly Attempt[],
   watches: readonly WatchReport[],
@@ -42,7 +42,7 @@ export function judge(
   const history = new StoreHistory({ ...emptyStore, leases: null })
   for (const [, changes] of byRevision(watches[0]?.changes ?? [])) history.addChanges(changes)
   const ofWatches = watches.flatMap(({ keys, changes }) => {
-    const rules = new WatchCheck({ ...wholeWatch, keys }, history, firstChange)
+    const rules = new WatchCheck({ ...wholeWatch, keys }, history, firstChangeRevision)
     const problem = rules.received(changes) ?? rules.progressed(history.last.revision)
     return problem === null ? [] : [`a watch is wrong: ${problem}`]
   })
@@ -50,12 +50,12 @@ export function judge(
   for (const { keys, listed, checks } of isComplete ? informers : []) {
     const rules = new WatchCheck({ ...wholeWatch, keys, withPrevious: true }, history, listed + 1)
     const problem = checks.reduce<string | null>((found, check) => found ?? check(rules), null)
-    if (problem === null || ofWatches.length >= shownMax) continue
+    if (problem === null || ofWatches.length >= problemsShownMax) continue
     ofWatches.push(`the watch after the list at revision ${listed} is wrong: ${problem}`)
   }
   const order = new RevisionOrder(isComplete ? history : null, attempts)
   const wrong = [order.checkAnswers(), order.checkChanges()].flatMap((problems) =>
-    problems.slice(0, shownMax),
+    problems.slice(0, problemsShownMax),
   )
   const linearizable = wrong.length > 0 ? 'illegal' : isComplete ? 'ok' : 'unknown'
   return { linearizable, unknownApplied: order.unknownApplied, problems: [...ofWatches, ...wrong] }
@@ -73,7 +73,7 @@ class RevisionOrder {
     this.#attempts = attempts
   }
 
-  /** Checks that each answer is right at its revision. */
+  /** Checks each answer against the model's result at the answer's revision. */
   checkAnswers(): string[] {
     return this.#attempts.flatMap((attempt) => {
       const { request, ending } = attempt
@@ -99,7 +99,9 @@ class RevisionOrder {
     if (after === undefined || before == null) return 'which no watch has reported'
     const expected = encodeStoreResult(executeInModel(before, request, 0).result)
     if (!bytesEqual(expected, encodeStoreResult(result))) return 'at which its answer is wrong'
-    return isChange && !leadsTo(request, after) ? 'at which a watch reports other changes' : null
+    return isChange && !producesRevision(request, after)
+      ? 'at which a watch reports other changes'
+      : null
   }
 
   /** Checks that each unacknowledged change comes from a separate request of unknown outcome. */
@@ -111,14 +113,14 @@ class RevisionOrder {
       if (attempt.request.kind !== 'range') unknown.get(serial)?.push(attempt)
     }
     return (this.#history?.revisions ?? []).flatMap(([change], at) => {
-      const after = this.#history?.at(firstChange + at) as StoreState
+      const after = this.#history?.at(firstChangeRevision + at) as StoreState
       if (change === undefined || this.#acknowledged.has(after.revision)) return []
       // The requests of the lock's clients are not recorded.
       if (after.changes.every(({ key }) => isLockKey(key))) return []
       const serial = latin1Decode(change.value)
       const candidates = unknown.get(serial) ?? []
       const found = candidates.findIndex(
-        ({ request, floor }) => floor < after.revision && leadsTo(request, after),
+        ({ request, floor }) => floor < after.revision && producesRevision(request, after),
       )
       if (found === -1) {
         const what = serial === '' ? 'deletes' : `puts ${serial} to`
@@ -133,7 +135,7 @@ class RevisionOrder {
 }
 
 /** Whether the request makes the changes of this revision. */
-function leadsTo(request: StoreInput, { before, changes }: StoreState): boolean {
+function producesRevision(request: StoreInput, { before, changes }: StoreState): boolean {
   if (request.kind === 'history' || before === null) return false
   const { state } = executeInModel(before, request, 0)
   return state.revision > before.revision && changesText(state.changes) === changesText(changes)

@@ -1,6 +1,6 @@
 /**
- * The clients of `--etcd`, which use etcd's API as Kubernetes does. Controllers change keys by
- * transactions on their revisions. Informers list keys in pages, and watch them from there.
+ * The clients of `--etcd`, which use etcd's API as Kubernetes does. Controllers change keys with
+ * compare-and-swap transactions. Informers list keys in pages, and then watch them.
  */
 
 import type { Message } from '@kontiki/server/internal/etcd'
@@ -27,17 +27,17 @@ const pageSize = 5
 const leaseSeconds = 3
 /** Maximum pause between two steps of a client, for about twenty operations per second in all. */
 const thinkTimeMaxMs = 600
-/** Maximum pause between two compactions, and of an informer, which a compaction may overtake. */
+/** Maximum pause of the compactor and of an informer, so that some informers miss a compaction. */
 const pauseMaxMs = 8000
 
-/** The errors that faults explain. Like any client of etcd, this one recognizes them by text. */
+/** The errors that injected faults can cause. Clients of etcd recognize errors by their text. */
 const faultErrors = /^$|timed out|leader changed|server stopped|not supported for learner/
 const compacted = 'etcdserver: mvcc: required revision has been compacted'
 const leaseNotFound = 'etcdserver: requested lease not found'
 
 /**
- * `overtaken`: watches that a compaction has ended. `live`: events after a watch had caught up,
- * which the next connection would report as well.
+ * `overtaken`: watches that a compaction has cancelled. `live`: events that arrived after a watch
+ * had caught up with the store.
  */
 export type KubernetesCounts = Record<
   'lists' | 'watches' | 'events' | 'live' | 'overtaken' | 'compactions',
@@ -60,34 +60,34 @@ export class KubernetesClients {
     overtaken: 0,
     compactions: 0,
   }
-  readonly #surroundings: ClientEnvironment
-  readonly #over: AbortSignal
-  #serials = 0
+  readonly #environment: ClientEnvironment
+  readonly #stopSignal: AbortSignal
+  #lastSerial = 0
   /** The revisions of the last compaction that was sent, and the last that was acknowledged. */
   readonly #compaction = { sent: 0, done: 0 }
 
-  constructor(surroundings: ClientEnvironment, over: AbortSignal) {
-    this.#surroundings = surroundings
-    this.#over = over
+  constructor(environment: ClientEnvironment, over: AbortSignal) {
+    this.#environment = environment
+    this.#stopSignal = over
   }
 
   /** Runs this many controllers and informers, and waits for the operations in progress. */
   async run(clients: number, seeds: Random): Promise<void> {
-    const { servers, report } = this.#surroundings
+    const { servers, report } = this.#environment
     const repeat = async (name: string, step: (actor: Actor) => Promise<void>): Promise<void> => {
       const random = seeds.fork(name)
       const etcd = new EtcdConnection(servers, random.fork('servers'))
-      while (!this.#over.aborted) {
+      while (!this.#stopSignal.aborted) {
         await step({ name, random, etcd })
-          .catch(unlessLost)
+          .catch(ignoreFaultError)
           .catch((error: Error) => report(`${name} got no valid answer: ${error.message}`))
-        await restUntil(this.#over, random.integer(0, thinkTimeMaxMs))
+        await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
       }
       etcd.leave()
     }
-    const pairs = Array.from({ length: clients }, (_, place) => [
-      repeat(`controller ${place + 1}`, (actor) => this.#change(actor)),
-      repeat(`informer ${place + 1}`, (actor) => this.#inform(actor)),
+    const pairs = Array.from({ length: clients }, (_, slot) => [
+      repeat(`controller ${slot + 1}`, (actor) => this.#runController(actor)),
+      repeat(`informer ${slot + 1}`, (actor) => this.#runInformer(actor)),
     ])
     await Promise.all([
       ...pairs.flat(),
@@ -97,7 +97,7 @@ export class KubernetesClients {
   }
 
   async #perform({ name, etcd }: Actor, request: Operation): Promise<StoreResult> {
-    const end = this.#surroundings.recorder.call(name, request)
+    const end = this.#environment.recorder.call(name, request)
     try {
       const result = await etcd.execute(request)
       end(result)
@@ -122,20 +122,20 @@ export class KubernetesClients {
     }
   }
 
-  /** Creates, updates or deletes a key that it has read, or sends puts that can share a batch. */
-  async #change(actor: Actor): Promise<void> {
+  /** Reads a key and then changes it with a compare-and-swap, or sends several concurrent puts. */
+  async #runController(actor: Actor): Promise<void> {
     const { name, random } = actor
-    const put = (key: Uint8Array) => putOf(key, utf8Encode(`${++this.#serials};`), 0n)
+    const put = (key: Uint8Array) => putOf(key, utf8Encode(`${++this.#lastSerial};`), 0n)
     if (random.chance(0.25)) {
       const puts = Array.from({ length: random.integer(2, 5) }, (_, lane) => {
         return this.#perform({ ...actor, name: `${name}.${lane}` }, put(random.pick(keysInUse)))
       })
-      await Promise.all(puts.map((one) => one.catch(unlessLost)))
+      await Promise.all(puts.map((one) => one.catch(ignoreFaultError)))
       return
     }
     const keys = { kind: 'key', key: random.pick(keysInUse) } as const
     const operand = (await this.#read(actor, keys))?.entries[0]?.modRevision ?? 0
-    await restUntil(this.#over, random.integer(0, thinkTimeMaxMs / 4))
+    await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs / 4))
     await this.#perform(actor, {
       kind: 'transaction',
       conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
@@ -144,14 +144,14 @@ export class KubernetesClients {
     })
   }
 
-  /** Lists keys, and watches them on one server after another until a compaction overtakes it. */
-  async #inform(actor: Actor): Promise<void> {
+  /** Lists keys, then watches them across reconnects until a compaction cancels the watch. */
+  async #runInformer(actor: Actor): Promise<void> {
     const { random, etcd } = actor
     const keys = random.pick([everyKey, keysWithPrefix(utf8Encode('store/'))])
     let page = await this.#read(actor, keys)
     const listed = page?.revision ?? 0
     while (page?.more && keys.kind === 'range') {
-      await restUntil(this.#over, random.integer(0, thinkTimeMaxMs))
+      await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
       const last = page.entries.slice(-1).map(({ key }) => key)
       const first = concatBytes([...last, Uint8Array.of(0)])
       page = await this.#read(actor, { ...keys, first }, listed)
@@ -159,7 +159,7 @@ export class KubernetesClients {
     if (page === null) return
     const informer: Informer = { keys, listed, revision: listed, checks: [] }
     this.counts.lists = this.informers.push(informer)
-    while (informer.revision !== null && !this.#over.aborted) {
+    while (informer.revision !== null && !this.#stopSignal.aborted) {
       const watch = { ...rangeFields(keys), start_revision: informer.revision + 1, prev_kv: true }
       const requests = [{ create_request: watch }, { progress_request: {} }]
       let hasCaughtUp = false
@@ -168,9 +168,9 @@ export class KubernetesClients {
         hasCaughtUp ||= !response.created && response.events.length === 0
         this.#receive(informer, response)
       }
-      await etcd.stream(['Watch', 'Watch'], requests, receive).catch(unlessLost)
+      await etcd.stream(['Watch', 'Watch'], requests, receive).catch(ignoreFaultError)
       const restMs = random.chance(0.2) ? pauseMaxMs : thinkTimeMaxMs
-      await restUntil(this.#over, random.integer(0, restMs))
+      await restUntil(this.#stopSignal, random.integer(0, restMs))
     }
   }
 
@@ -197,26 +197,26 @@ export class KubernetesClients {
     }
   }
 
-  /** Puts keys with a lease, and renews that. Then it is revoked, or ends by itself. */
+  /** Puts keys with a lease and renews the lease. Then revokes it, or lets it expire. */
   async #holdLease(actor: Actor): Promise<void> {
     const { random, etcd } = actor
     let renewedAt = performance.now()
     const mayHaveEnded = (): boolean => performance.now() >= renewedAt + leaseSeconds * 1000
     const { ID } = await etcd.call(['Lease', 'LeaseGrant'], { TTL: leaseSeconds })
-    // The leader may end it at any time from now on.
+    // Record a revocation without an answer: the lease may expire at any time from now on.
     const revocation = { kind: 'revokeLease', leaseId: ID, term: null } as const
-    this.#surroundings.recorder.call(`lease ${ID}`, revocation)
-    const prefix = `lease/${++this.#serials}/`
+    this.#environment.recorder.call(`lease ${ID}`, revocation)
+    const prefix = `lease/${++this.#lastSerial}/`
     const keys = keysWithPrefix(utf8Encode(prefix))
     try {
-      // Watches must report the deletion of both in one message.
+      // Two keys, to test that watches report both deletions in one message.
       for (const key of [utf8Encode(`${prefix}a`), utf8Encode(`${prefix}b`)]) {
         await this.#perform(actor, putOf(key, key, ID))
       }
       for (let left = random.integer(0, 8); left > 0; left--) {
-        await restUntil(this.#over, (leaseSeconds * 1000) / 3)
+        await restUntil(this.#stopSignal, (leaseSeconds * 1000) / 3)
         const sentAt = performance.now()
-        const renewal = await etcd.call(['Lease', 'LeaseKeepAlive'], { ID }).catch(unlessLost)
+        const renewal = await etcd.call(['Lease', 'LeaseKeepAlive'], { ID }).catch(ignoreFaultError)
         if (renewal?.TTL === 0) throw new Error(leaseNotFound)
         if (renewal !== null) renewedAt = sentAt
       }
@@ -230,10 +230,10 @@ export class KubernetesClients {
     }
   }
 
-  /** Compacts the history, and reads at both sides of its new beginning. */
+  /** Compacts the history, then reads at the compacted revision and at the one before it. */
   async #compact(actor: Actor): Promise<void> {
-    await restUntil(this.#over, actor.random.integer(0, pauseMaxMs))
-    const revision = this.#surroundings.watchedRevision()
+    await restUntil(this.#stopSignal, actor.random.integer(0, pauseMaxMs))
+    const revision = this.#environment.watchedRevision()
     if (revision <= this.#compaction.sent) return
     this.#compaction.sent = revision
     await actor.etcd.call(['KV', 'Compaction'], { revision })
@@ -243,7 +243,7 @@ export class KubernetesClients {
   }
 }
 
-function unlessLost(error: unknown): null {
+function ignoreFaultError(error: unknown): null {
   if (error instanceof CallFailure && faultErrors.test(error.message)) return null
   throw error
 }

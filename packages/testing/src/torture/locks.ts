@@ -1,6 +1,7 @@
 /**
  * The locks of a torture run. Several client processes compete for one `store.lock`, and its holder
- * is paused or killed. Each holder reports the times at which its signal had not aborted.
+ * is paused or killed. Each holder reports the times at which it still considered itself the
+ * holder.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connectStore, type HeldLock, KontikiError, OptionError } from 'kontiki'
@@ -10,18 +11,18 @@ import { Program, restUntil } from '../process/index.ts'
 import { programPath, type Warden } from './warden.ts'
 
 const lockName = 'lock'
-/** The lock's TTL. Each new leader resets it, so a longer one would rarely expire among faults. */
+/** The lock's TTL. Each new leader restarts it, so a longer TTL would rarely expire. */
 const ttlMs = 1000
 const processCount = 3
 
-/** A holder checks its signal after each step, and releases the lock after the last one. */
+/** A holder works in short steps, checks its signal after each, and then releases the lock. */
 const stepMs = 20
 const steps = 12
 
-/** The end of a long pause, if no other process gets the lock, as in a cluster without a leader. */
+/** How long a paused holder stays paused at most, if no other process gets the lock. */
 const pauseMaxMs = 20_000
 
-/** Each period of this length must have enough lock activity, even with faults during it. */
+/** A run fails unless it has a minimum of lock activity for each period of this length. */
 const periodSeconds = 100
 
 export function isLockKey(key: Uint8Array): boolean {
@@ -42,9 +43,9 @@ export async function competeForLock(servers: string[]): Promise<never> {
 
 async function hold({ fencingToken, signal }: HeldLock): Promise<void> {
   for (let step = 0; step < steps; step++) {
-    // All processes of a host share this clock.
+    // A monotonic clock that is comparable between the processes of one host.
     const atMs = Number(process.hrtime.bigint()) / 1e6
-    // After a pause, the signal aborts when the overdue timers run. They run before this one.
+    // After a pause, the overdue timers that abort the signal fire before this sleep ends.
     await sleep(stepMs)
     if (signal.aborted) break
     process.stderr.write(`holds ${fencingToken} ${atMs}\n`)
@@ -52,8 +53,8 @@ async function hold({ fencingToken, signal }: HeldLock): Promise<void> {
   process.stderr.write(`ends ${fencingToken}\n`)
 }
 
-/** A time in which a process had the lock, and its signal had not aborted. */
-export interface Holding {
+/** An interval in which a process held the lock, and its signal had not aborted. */
+export interface HoldInterval {
   readonly holder: string
   readonly token: number
   readonly fromMs: number
@@ -78,15 +79,15 @@ interface LockEnvironment {
 }
 
 export class LockClients {
-  readonly #surroundings: LockEnvironment
+  readonly #environment: LockEnvironment
   readonly #counts: LockCounts = { acquired: 0, paused: 0, overtaken: 0, killed: 0 }
-  readonly #holdings: Holding[] = []
-  /** Each running process, with its holding until it reports the end. */
-  readonly #programs = new Map<Program, Holding | null>()
-  #started = 0
+  readonly #holdIntervals: HoldInterval[] = []
+  /** Each running process, with the interval in which it holds the lock now, or null. */
+  readonly #programs = new Map<Program, HoldInterval | null>()
+  #startedCount = 0
 
-  constructor(surroundings: LockEnvironment) {
-    this.#surroundings = surroundings
+  constructor(environment: LockEnvironment) {
+    this.#environment = environment
   }
 
   /** Runs the processes and their faults until `over` aborts, and reports all problems. */
@@ -98,15 +99,15 @@ export class LockClients {
       if (holder !== null) await faults[turn % faults.length]?.call(this, holder, over)
     }
     await Promise.all([...this.#programs.keys()].map((program) => program.kill()))
-    const counts = { ...this.#counts, acquired: this.#holdings.length }
-    const problem = lockProblem(this.#holdings)
-    if (problem !== null) this.#surroundings.report(problem)
+    const counts = { ...this.#counts, acquired: this.#holdIntervals.length }
+    const problem = lockProblem(this.#holdIntervals)
+    if (problem !== null) this.#environment.report(problem)
     return counts
   }
 
   #start(): void {
-    const { servers, warden, report } = this.#surroundings
-    const name = `lock client ${++this.#started}`
+    const { servers, warden, report } = this.#environment
+    const name = `lock client ${++this.#startedCount}`
     const command = [process.execPath, programPath, 'torture', 'lock-client', ...servers]
     const onLine = (line: string): void => this.#read(program, line)
     const program: Program = new Program(command, { name, hasGroup: true, onLine })
@@ -126,18 +127,18 @@ export class LockClients {
     let holding = this.#programs.get(program)
     if (holding == null) {
       holding = { holder: program.name, token: Number(token), fromMs: Number(atMs), toMs: 0 }
-      this.#holdings.push(holding)
+      this.#holdIntervals.push(holding)
       this.#programs.set(program, holding)
     }
     holding.toMs = Number(atMs)
   }
 
-  /** Lets some holders pass, and resolves soon after the next; to null if the run ends first. */
+  /** Skips `passing` holders of the lock, and resolves to the next; to null if the run ends. */
   async #holderAfter(passing: number, over: AbortSignal): Promise<Program | null> {
-    const last = this.#holdings.length + passing
+    const last = this.#holdIntervals.length + passing
     for (; !over.aborted; await restUntil(over, stepMs)) {
-      if (this.#holdings.length <= last) continue
-      const latest = this.#holdings.at(-1)
+      if (this.#holdIntervals.length <= last) continue
+      const latest = this.#holdIntervals.at(-1)
       for (const [program, holding] of this.#programs) if (holding === latest) return program
     }
     return null
@@ -148,8 +149,8 @@ export class LockClients {
   }
 
   async #pauseLong(program: Program, over: AbortSignal): Promise<void> {
-    const before = this.#holdings.length
-    const isOvertaken = (): boolean => this.#holdings.length > before
+    const before = this.#holdIntervals.length
+    const isOvertaken = (): boolean => this.#holdIntervals.length > before
     const hasHeld = await this.#pause(program, async () => {
       const endMs = performance.now() + pauseMaxMs
       await restUntil(over, ttlMs)
@@ -160,21 +161,21 @@ export class LockClients {
     if (hasHeld && isOvertaken()) this.#counts.overtaken += 1
   }
 
-  /** Resolves to whether the process still had the lock when it stopped. */
+  /** Pauses a process during `wait`. Resolves to whether it held the lock when it was paused. */
   async #pause(program: Program, wait: () => Promise<void>): Promise<boolean> {
     const holding = this.#programs.get(program)
-    this.#surroundings.note(`${program.name} is paused with token ${holding?.token}`)
+    this.#environment.note(`${program.name} is paused with token ${holding?.token}`)
     program.signal('SIGSTOP')
     await wait()
     const hasHeld = this.#programs.get(program) === holding
     if (hasHeld) this.#counts.paused += 1
-    this.#surroundings.note(`${program.name} continues`)
+    this.#environment.note(`${program.name} continues`)
     program.signal('SIGCONT')
     return hasHeld
   }
 
   async #kill(program: Program): Promise<void> {
-    this.#surroundings.note(`${program.name} is killed`)
+    this.#environment.note(`${program.name} is killed`)
     await program.kill()
     if (this.#programs.get(program) !== null) this.#counts.killed += 1
     this.#programs.delete(program)
@@ -183,7 +184,7 @@ export class LockClients {
 }
 
 /** Returns the first violation of mutual exclusion or of rising tokens; null if there is none. */
-export function lockProblem(holdings: readonly Holding[]): string | null {
+export function lockProblem(holdings: readonly HoldInterval[]): string | null {
   const sorted = holdings.toSorted((one, other) => one.fromMs - other.fromMs)
   for (const [at, { holder, token, fromMs, toMs }] of sorted.entries()) {
     const before = sorted[at - 1]
@@ -198,7 +199,7 @@ export function lockProblem(holdings: readonly Holding[]): string | null {
   return null
 }
 
-/** Returns a problem if a long run has done too little with the lock to show anything. */
+/** Returns a problem if a long run had too little lock activity to be a meaningful test. */
 export function idleLockProblems(counts: LockCounts | null, workedMs: number): string[] {
   const seconds = Math.round(workedMs / 1000)
   const periods = Math.floor(seconds / periodSeconds)

@@ -18,13 +18,13 @@ interface LinkState {
   readonly delayMs: number
 }
 
-const whole: LinkState = { inwardIsCut: false, outwardIsCut: false, delayMs: 0 }
+const healthyLink: LinkState = { inwardIsCut: false, outwardIsCut: false, delayMs: 0 }
 
 /** Returns the faults of a link, or null if it has none. */
-export type Breakage = (caller: Caller, callee: string) => Partial<LinkState> | null
+export type LinkFault = (caller: Caller, callee: string) => Partial<LinkState> | null
 
 export class Network {
-  readonly #breakages = new Set<Breakage>()
+  readonly #faults = new Set<LinkFault>()
   readonly #changed: () => void
 
   /** `changed` is called after each change of the faults. */
@@ -32,20 +32,20 @@ export class Network {
     this.#changed = changed
   }
 
-  add(breakage: Breakage): void {
-    this.#breakages.add(breakage)
+  add(linkFault: LinkFault): void {
+    this.#faults.add(linkFault)
     this.#changed()
   }
 
-  remove(breakage: Breakage): void {
-    this.#breakages.delete(breakage)
+  remove(linkFault: LinkFault): void {
+    this.#faults.delete(linkFault)
     this.#changed()
   }
 
   stateOf(caller: Caller, callee: string): LinkState {
-    let state = whole
-    for (const breakage of this.#breakages) {
-      const found = breakage(caller, callee)
+    let state = healthyLink
+    for (const linkFault of this.#faults) {
+      const found = linkFault(caller, callee)
       if (found === null) continue
       state = {
         inwardIsCut: state.inwardIsCut || found.inwardIsCut === true,
@@ -60,33 +60,33 @@ export class Network {
 const cut: Partial<LinkState> = { inwardIsCut: true, outwardIsCut: true }
 
 /** Blocks all traffic between the servers inside and those outside. Clients reach both. */
-export function partition(inside: ReadonlySet<string>): Breakage {
+export function partition(inside: ReadonlySet<string>): LinkFault {
   return (caller, callee) =>
     caller !== null && inside.has(caller) !== inside.has(callee) ? cut : null
 }
 
 /** Blocks what the other servers send to `server`. Its own messages arrive. */
-export function deafness(server: string): Breakage {
+export function blockIncoming(server: string): LinkFault {
   return (caller, callee) => (caller !== null && callee === server ? { inwardIsCut: true } : null)
 }
 
 /** Blocks what `server` sends to the others. Their messages arrive. */
-export function muteness(server: string): Breakage {
+export function blockOutgoing(server: string): LinkFault {
   return (caller) => (caller === server ? { inwardIsCut: true } : null)
 }
 
 /** Blocks all traffic between the clients and `server`. */
-export function seclusion(server: string): Breakage {
+export function blockClients(server: string): LinkFault {
   return (caller, callee) => (caller === null && callee === server ? cut : null)
 }
 
 /** Blocks the answers of `server` to clients. Their requests arrive. */
-export function unansweredness(server: string): Breakage {
+export function blockClientResponses(server: string): LinkFault {
   return (caller, callee) => (caller === null && callee === server ? { outwardIsCut: true } : null)
 }
 
 /** Delays all links. */
-export function slowness(delayMs: number): Breakage {
+export function delayAllLinks(delayMs: number): LinkFault {
   return () => ({ delayMs })
 }
 
@@ -95,9 +95,7 @@ export function slowness(delayMs: number): Breakage {
  * blocked link is silent: neither data nor the end of the connection arrives until then.
  */
 
-/**
- * Maximum number of bytes held in one direction. Then the source has to wait, as with a full pipe.
- */
+/** Maximum number of bytes buffered in one direction. Beyond it, the source socket is paused. */
 const heldBytesMax = 1024 * 1024
 
 class Link {
@@ -172,7 +170,7 @@ class Direction {
       this.#sourceHasEnded = true
       this.flush()
     })
-    sink.on('drain', () => this.#brake())
+    sink.on('drain', () => this.#applyBackpressure())
   }
 
   get heldBytes(): number {
@@ -189,11 +187,11 @@ class Direction {
   flush(): void {
     if (this.#timer !== null) clearTimeout(this.#timer)
     this.#timer = null
-    if (!this.#stateNow().isCut) this.#passOn()
-    this.#brake()
+    if (!this.#stateNow().isCut) this.#forwardDue()
+    this.#applyBackpressure()
   }
 
-  #passOn(): void {
+  #forwardDue(): void {
     const now = performance.now()
     let count = 0
     for (const { bytes, dueMs } of this.#held) {
@@ -214,8 +212,8 @@ class Direction {
     this.#sink.destroySoon()
   }
 
-  /** Pauses the source while the other end is slower. */
-  #brake(): void {
+  /** Applies backpressure: pauses the source while too many bytes are buffered. */
+  #applyBackpressure(): void {
     if (this.#heldBytes + this.#sink.writableLength > heldBytesMax) this.#source.pause()
     else this.#source.resume()
   }
@@ -276,8 +274,7 @@ export class LinkProxy {
 
   #accept(socket: Socket): void {
     const first = new FirstFrame()
-    // Registered before the link's own listener: the link needs the caller's name for the first
-    // data.
+    // Registered before the link's listener, which needs the caller's name to forward any data.
     socket.on('data', (bytes) => first.add(bytes))
     socket.once('close', () => first.end())
     const link: Link = new Link(
@@ -290,7 +287,7 @@ export class LinkProxy {
   }
 }
 
-/** Holds the caller's data until its name is known. */
+/** The state of a link until the caller's name has been read: its data is held back. */
 const unknownLink: LinkState = { inwardIsCut: true, outwardIsCut: false, delayMs: 0 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Observation of the servers over connections without faults: the leader, state machines that
- * differ, the number of snapshots, and the size of the directories.
+ * Polls the servers over connections that bypass the faults. Tracks the leader, diverging state
+ * machines, the number of snapshots, and the size of the data directories.
  */
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -35,7 +35,7 @@ export class ClusterObservation {
   readonly #cluster: TortureCluster
   readonly #bounds: LogBounds | null
   readonly #report: (problem: string) => void
-  readonly #watchers
+  readonly #statusClients
   /** By number of applied entries: the first reported digest, and its server. */
   readonly #digests = new Map<number, { readonly id: string; readonly digest: string }>()
   readonly #leaders = new Set<string>()
@@ -54,7 +54,7 @@ export class ClusterObservation {
     this.#cluster = cluster
     this.#bounds = bounds
     this.#report = report
-    this.#watchers = cluster.places.map(({ ownAddress }) => {
+    this.#statusClients = cluster.slots.map(({ ownAddress }) => {
       return openClient({ servers: [ownAddress], timeoutMs: statusTimeoutMs })
     })
     cluster.leader = () => this.leader()
@@ -73,32 +73,32 @@ export class ClusterObservation {
   /** Requests the status of all servers until `over` is aborted. `calm` multiplies the pauses. */
   async watch(over: AbortSignal, calm: number): Promise<void> {
     while (!over.aborted) {
-      await this.look()
+      await this.fetchStatuses()
       await new Promise((resolve) => setTimeout(resolve, calm * pollEveryMs))
     }
   }
 
   /** Returns the status of each server, or null for a server that does not answer. */
-  look(): Promise<readonly (ServerStatus | null)[]> {
-    return Promise.all(this.#cluster.taken.map((place) => this.#lookAt(place)))
+  fetchStatuses(): Promise<readonly (ServerStatus | null)[]> {
+    return Promise.all(this.#cluster.taken.map((slot) => this.#fetchStatus(slot)))
   }
 
-  async #lookAt(place: number): Promise<ServerStatus | null> {
-    const occupant = this.#cluster.places[place]?.occupant ?? null
-    const [report] = (await this.#watchers[place]?.status()) ?? []
+  async #fetchStatus(slot: number): Promise<ServerStatus | null> {
+    const occupant = this.#cluster.slots[slot]?.occupant ?? null
+    const [report] = (await this.#statusClients[slot]?.status()) ?? []
     const status = report?.status ?? null
-    // The place may have another server by now.
+    // Another server may have taken this slot during the request.
     if (occupant === null || (status !== null && status.id !== occupant.id)) return null
     occupant.status = status
     if (status === null) return null
-    this.#compare(status)
-    this.#follow(status)
+    this.#compareDigests(status)
+    this.#trackStatus(status)
     this.#measureDirectories(occupant)
     return status
   }
 
   /** Reports two servers that have applied the same entries and have different digests. */
-  #compare({ id, lastApplied, digest }: ServerStatus): void {
+  #compareDigests({ id, lastApplied, digest }: ServerStatus): void {
     const known = this.#digests.get(lastApplied)
     if (known === undefined) this.#digests.set(lastApplied, { id, digest })
     else if (known.digest !== digest) {
@@ -109,12 +109,12 @@ export class ClusterObservation {
     }
   }
 
-  #follow({ id, role, term, snapshotIndex, snapshotBytes, lastLogIndex }: ServerStatus): void {
+  #trackStatus({ id, role, term, snapshotIndex, snapshotBytes, lastLogIndex }: ServerStatus): void {
     if (role === 'leader') this.#leaders.add(`${id} ${term}`)
     this.#snapshotBytes = Math.max(this.#snapshotBytes, snapshotBytes)
     const before = this.#snapshotIndexes.get(id)
     if (before === undefined) {
-      // A new server has an empty log. If its first log has a snapshot, another server sent it.
+      // A new server starts empty. If it has a snapshot with its first entries, a peer sent it.
       if (lastLogIndex === 0) return
       if (snapshotIndex > 0) this.#snapshotsInstalled += 1
     } else if (snapshotIndex > before) this.#snapshotsTaken += 1
@@ -137,36 +137,36 @@ export class ClusterObservation {
   get #directoryBytesMax(): number | null {
     if (this.#bounds === null) return null
     const { snapshotLogBytes, segmentBytes } = this.#bounds
-    const entries = 2.25 * snapshotLogBytes * sectorsPerEntryMax
-    return Math.ceil(4 * (this.#snapshotBytes + snapshotSlack) + entries + 4 * segmentBytes)
+    const entries = 2.25 * snapshotLogBytes * diskOverheadFactorMax
+    return Math.ceil(4 * (this.#snapshotBytes + snapshotSlackBytes) + entries + 4 * segmentBytes)
   }
 
   leader(): number | null {
     let leader: number | null = null
     let term = 0
-    for (const [place, { occupant }] of this.#cluster.places.entries()) {
+    for (const [slot, { occupant }] of this.#cluster.slots.entries()) {
       const status = occupant?.status
       if (occupant?.isUp !== true || status?.role !== 'leader') continue
       if (status.term <= term) continue
-      leader = place
+      leader = slot
       term = status.term
     }
     return leader
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.#watchers.map((watcher) => watcher.close()))
+    await Promise.all(this.#statusClients.map((watcher) => watcher.close()))
   }
 }
 
 /**
- * Disk space per counted byte of an entry. An entry counts as at least 33 bytes (its command and 32
- * more). On disk it may use a whole sector of 512 bytes, if it is saved alone.
+ * The worst ratio of disk space to an entry's counted size. An entry counts as at least 33 bytes
+ * (its command and 32 more), and may use a whole sector of 512 bytes if it is saved alone.
  */
-const sectorsPerEntryMax = 512 / 33
+const diskOverheadFactorMax = 512 / 33
 
 /** The overhead of a snapshot file, and its possible growth since the last observation. */
-const snapshotSlack = 64 * 1024
+const snapshotSlackBytes = 64 * 1024
 
 /**
  * Returns the size of all files in a directory. Files that disappear in the meantime count as 0,

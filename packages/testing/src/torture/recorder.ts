@@ -1,4 +1,4 @@
-/** The record of all attempts: in a file for `kontiki check`, and in memory for the verdict. */
+/** Records all client requests: in a file for `kontiki check`, and in memory for the verdict. */
 import { createWriteStream, type WriteStream } from 'node:fs'
 import { finished } from 'node:stream/promises'
 import { KontikiError } from 'kontiki'
@@ -23,16 +23,16 @@ import type { WatchReport } from './watches.ts'
  * The answer to an attempt, or why there is none. `notApplied`: the store guarantees that the
  * request has no effect, now or later. `unknown`: the outcome is unknown, or the run ended first.
  */
-export type Ending = StoreOutput | 'notApplied' | 'unknown'
+export type Outcome = StoreOutput | 'notApplied' | 'unknown'
 
 export interface Attempt {
   readonly request: StoreInput
   /** The highest revision in any answer before the request. */
   readonly floor: number
-  ending: Ending
+  ending: Outcome
 }
 
-/** A call or an end for the history. */
+/** A call or a return that is waiting to be written to the history. */
 interface HistoryEvent {
   /** The revision in the answer; 0 if there is none. */
   readonly revision: number
@@ -41,7 +41,7 @@ interface HistoryEvent {
 }
 
 export class Recorder {
-  /** In the order of their calls. */
+  /** All recorded requests, in the order of their calls. */
   readonly attempts: Attempt[] = []
   readonly #history: HistoryBuilder<StoreInput, StoreOutput> = new HistoryBuilder()
   /** What all clients together have seen of the store. */
@@ -55,8 +55,8 @@ export class Recorder {
   changes = 0
 
   readonly #watch: WatchReport | undefined
-  /** The number of the watch's changes that were searched for those of the lock. */
-  #searched = 0
+  /** How many of the watch's changes have been scanned for changes to the lock's keys. */
+  #scannedChanges = 0
   /** Events that wait until the watch has reported their revision. */
   readonly #waiting: HistoryEvent[] = []
 
@@ -95,8 +95,8 @@ export class Recorder {
     }
   }
 
-  /** Records a call. The returned function records its end. */
-  call(process: string, request: StoreInput): (ending: Ending) => void {
+  /** Records a call. Returns the function that records its outcome. */
+  call(process: string, request: StoreInput): (ending: Outcome) => void {
     const attempt: Attempt = { request, floor: this.seen.revision, ending: 'unknown' }
     this.attempts.push(attempt)
     let id = 0
@@ -137,8 +137,8 @@ export class Recorder {
   }
 
   /**
-   * Writes the waiting events. Each change of the lock becomes a request of unknown outcome, just
-   * before the first answer that includes it.
+   * Writes the waiting events. Each change to a lock key is written as a request of unknown
+   * outcome, just before the first answer whose revision includes that change.
    */
   #flush(isFinal: boolean): void {
     const changes = this.#watch?.changes ?? []
@@ -146,8 +146,8 @@ export class Recorder {
     let count = 0
     for (const { revision, timeMs, write } of this.#waiting) {
       if (revision > reported) break
-      let change = changes[this.#searched]
-      for (; change && change.modRevision <= revision; change = changes[++this.#searched]) {
+      let change = changes[this.#scannedChanges]
+      for (; change && change.modRevision <= revision; change = changes[++this.#scannedChanges]) {
         if (!isLockKey(change.key)) continue
         const process = `lock ${change.modRevision}`
         const request = requestFor(change)

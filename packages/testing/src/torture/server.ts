@@ -1,6 +1,6 @@
 /**
- * One server of a torture run, through all its restarts. The warden knows its process, its log is
- * written to a file, and an end that no fault explains is reported.
+ * One server of a torture run, through all its restarts. Its process is registered for cleanup
+ * (warden.ts), its log is written to a file, and an unexpected exit is reported.
  */
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -17,10 +17,10 @@ export interface ServerPlan {
 }
 
 /**
- * Delays a program until a line of input arrives, which is sent when the warden has the process id.
- * Otherwise a server would be left running if this process were killed in between.
+ * Delays a program until a line of input arrives, which is sent after the process id is registered
+ * for cleanup. Otherwise a server would be left running if this process were killed in between.
  */
-const afterFirstLine = ['sh', '-c', 'read _ && exec "$@"', 'sh']
+const waitForInputWrapper = ['sh', '-c', 'read _ && exec "$@"', 'sh']
 
 export class TortureServer {
   readonly id: string
@@ -42,12 +42,12 @@ export class TortureServer {
     this.#plan = plan
     this.#options = {
       ...options,
-      program: [...afterFirstLine, process.execPath, plan.program ?? kontikiPath],
+      program: [...waitForInputWrapper, process.execPath, plan.program ?? kontikiPath],
       ...(plan.program !== undefined && { subcommand: [] }),
-      // The user's paths may be relative.
+      // Keep this working directory, because the path of `--program` may be relative.
       cwd: process.cwd(),
       hasGroup: true,
-      onLine: (line) => this.#note(line),
+      onLine: (line) => this.#appendToLog(line),
     }
   }
 
@@ -69,7 +69,7 @@ export class TortureServer {
     program.type('start')
     void program.ended.then(() => {
       if (pid !== undefined) this.#plan.warden.forget(pid)
-      this.#note(`ended ${program.death ?? 'by order'}`)
+      this.#appendToLog(`ended ${program.death ?? 'by order'}`)
       // If the server ends before it listens, the error below reports that.
       if (this.isUp && program.death !== null) {
         this.#plan.report(`server ${this.id} ended unexpectedly ${program.death}`)
@@ -84,12 +84,12 @@ export class TortureServer {
     }
   }
 
-  #note(line: string): void {
+  #appendToLog(line: string): void {
     const path = join(this.#processes.folder, `${this.id}.log`)
     appendFileSync(path, `${new Date().toISOString()} ${line}\n`)
   }
 
-  /** Sends SIGKILL, so that only data already handed to the system survives. */
+  /** Sends SIGKILL, so that only data already written to the operating system survives. */
   async kill(): Promise<void> {
     this.status = null
     this.#isKilled = true

@@ -67,11 +67,11 @@ export interface TortureResult {
   readonly longestGapMs: number
   readonly sights: Observations
   readonly attempts: readonly Attempt[]
-  /** Null without `churn`. */
+  /** The counts of membership changes; null without `--churn`. */
   readonly churn: ChurnCounts | null
-  /** Null without `etcd`. */
+  /** The counts of the etcd clients; null without `--etcd`. */
   readonly etcd: KubernetesCounts | null
-  /** Null without `locks`. */
+  /** The counts of the lock clients; null if the run has none. */
   readonly locks: LockCounts | null
   /** Number of clients, including replacements: hasty clients are often closed and opened again. */
   readonly clientLives: number
@@ -86,11 +86,11 @@ const shortLogFlags = [
   ...['--segment-bytes', String(shortLog.segmentBytes)],
 ]
 
-/** Starts of servers take most of the CPU time. Runs with `etcd` are long, so they have fewer. */
+/** The pace of faults and membership changes. Long `etcd` runs save CPU time with fewer of them. */
 const paces = { store: { calm: 1, churnRestMs: 500 }, etcd: { calm: 7, churnRestMs: 40_000 } }
 
-/** From this duration on, a run with `etcd` fails if a part of its workload never happened. */
-const completeAfterSeconds = 300
+/** A run with `etcd` of at least this length fails if a part of its workload never happened. */
+const fullCoverageSeconds = 300
 
 /** Time limit of the search for the answers that contradict each other in a failed run. */
 const searchMaxMs = 5000
@@ -101,11 +101,11 @@ export class Torture {
   readonly #warden = new Warden()
   readonly #recorder: Recorder
   readonly #problems: string[] = []
-  /** Aborted when the time is over or a problem was found. Continuing would show nothing new. */
-  readonly #over = new AbortController()
+  /** Aborted to end the run: when the time is over, or at the first problem. */
+  readonly #stop = new AbortController()
   readonly #watches = newWatches()
   #informers: readonly Informer[] = []
-  readonly #watchesOver = new AbortController()
+  readonly #stopWatches = new AbortController()
 
   constructor(options: TortureOptions, run: FolderRun) {
     this.#options = options
@@ -137,8 +137,8 @@ export class Torture {
     })
     const watching = new AbortController()
     const watch = observation.watch(AbortSignal.any([watching.signal, signal]), this.#pace.calm)
-    const watches = watchStore(cluster.addresses, this.#watches, this.#watchesOver.signal)
-    // Its error is reported at the end.
+    const watches = watchStore(cluster.addresses, this.#watches, this.#stopWatches.signal)
+    // Avoid an unhandled rejection. `#finish` reports the error.
     watches.catch(() => {})
     try {
       await orAborted(cluster.startAll(), signal)
@@ -157,7 +157,7 @@ export class Torture {
       return { options: this.#options, judgement, problems, sights, attempts, ...worked }
     } finally {
       watching.abort()
-      this.#watchesOver.abort()
+      this.#stopWatches.abort()
       await cluster.close()
       await watch
       await observation.close()
@@ -175,17 +175,17 @@ export class Torture {
 
   #report(problem: string): void {
     this.#problems.push(problem)
-    this.#over.abort()
+    this.#stop.abort()
   }
 
   /** Runs the clients and the faults until the time is over and all faults have ended. */
   async #work(cluster: TortureCluster) {
     const { seed, seconds, faults, churn, recoverySeconds } = this.#options
     const { signal } = this.#run
-    const over = AbortSignal.any([this.#over.signal, signal])
-    // Each waiting operation adds a listener, and removes it afterwards.
+    const over = AbortSignal.any([this.#stop.signal, signal])
+    // Many concurrent operations listen to this signal, so turn off Node's leak warning.
     setMaxListeners(0, over)
-    const timer = setTimeout(() => this.#over.abort(), seconds * 1000)
+    const timer = setTimeout(() => this.#stop.abort(), seconds * 1000)
     const startedMs = this.#recorder.nowMs
     const { calm, churnRestMs } = this.#pace
     this.#run.show(() => `${this.#recorder.attempts.length} operations`)
@@ -209,7 +209,7 @@ export class Torture {
       return { faults: counts, churn: churnCounts, workedMs, longestGapMs, ...ofClients }
     } finally {
       clearTimeout(timer)
-      this.#over.abort()
+      this.#stop.abort()
     }
   }
 
@@ -225,18 +225,18 @@ export class Torture {
   async #runClients(cluster: TortureCluster, over: AbortSignal) {
     const { seed, seconds, etcd, clients: count } = this.#options
     const random = new Random(`${seed}/clients`)
-    const surroundings = {
-      servers: cluster.places.map((place) => (etcd ? place.etcdAddress : place.address)),
+    const environment = {
+      servers: cluster.slots.map((slot) => (etcd ? slot.etcdAddress : slot.address)),
       recorder: this.#recorder,
       report: (problem: string) => this.#report(problem),
       seconds,
       watchedRevision: () => watchedRevision(this.#watches),
     }
     if (etcd) {
-      const clients = new KubernetesClients(surroundings, over)
+      const clients = new KubernetesClients(environment, over)
       this.#informers = clients.informers
       await clients.run(count, random)
-      const isLong = seconds >= completeAfterSeconds && this.#problems.length === 0
+      const isLong = seconds >= fullCoverageSeconds && this.#problems.length === 0
       if (isLong && Object.values(clients.counts).includes(0)) {
         this.#report(`a part of the workload never happened: ${JSON.stringify(clients.counts)}`)
       }
@@ -244,12 +244,12 @@ export class Torture {
     }
     const clients = Array.from(
       { length: count },
-      (_, place) => new TortureClient(place, random, surroundings),
+      (_, slot) => new TortureClient(slot, random, environment),
     )
     await Promise.all([
       ...clients.map((client) => client.run(over)),
-      holdLeases(surroundings, random.fork('leases'), over),
-      compactHistory(surroundings, over),
+      holdLeases(environment, random.fork('leases'), over),
+      compactHistory(environment, over),
     ])
     return { clientLives: clients.reduce((sum, { lives }) => sum + lives, 0), etcd: null }
   }
@@ -258,10 +258,10 @@ export class Torture {
   async #restartAndSettle(cluster: TortureCluster, observation: ClusterObservation): Promise<void> {
     if (this.#problems.length > 0) return
     await this.#settle(observation, 'after all faults had ended')
-    const places = cluster.taken
+    const slots = cluster.taken
     cluster.note('killing and restarting all servers')
-    await Promise.all(places.map((place) => cluster.kill(place)))
-    await orAborted(Promise.all(places.map((place) => cluster.start(place))), this.#run.signal)
+    await Promise.all(slots.map((slot) => cluster.kill(slot)))
+    await orAborted(Promise.all(slots.map((slot) => cluster.start(slot))), this.#run.signal)
     await this.#settle(observation, 'after all servers were killed and restarted')
   }
 
@@ -270,7 +270,7 @@ export class Torture {
     let reason: string | null = null
     const hasSettled = await waitUntil(
       async () => {
-        reason = whyUnsettled(await observation.look())
+        reason = whyUnsettled(await observation.fetchStatuses())
         return reason === null
       },
       { timeoutMs: recoveryMs, pollMs: 50, signal: this.#run.signal },
@@ -279,7 +279,7 @@ export class Torture {
     this.#report(`the servers did not agree within ${recoveryMs / 1000} s ${when}: ${reason}`)
   }
 
-  /** Waits for the end of all leases, reads all keys, and ends the watches by a last change. */
+  /** Waits until all leases expire, reads all keys, and writes the key that ends the watches. */
   async #finish(cluster: TortureCluster, watches: Promise<WatchReport[]>): Promise<WatchReport[]> {
     if (this.#problems.length > 0) return []
     const timeoutMs = this.#options.recoverySeconds * 1000
@@ -293,7 +293,7 @@ export class Torture {
         const error = await this.#recorder.perform('final', client, request, timeoutMs)
         if (error !== null) throw error
       }
-      setTimeout(() => this.#watchesOver.abort(), timeoutMs).unref()
+      setTimeout(() => this.#stopWatches.abort(), timeoutMs).unref()
       const reports = await watches
       const revisions = byRevision(reports[0]?.changes ?? []).map(([, changes]) => changes)
       this.#recorder.call('watch', { kind: 'history' })({ kind: 'history', revisions })
@@ -306,7 +306,7 @@ export class Torture {
     }
   }
 
-  /** Lets the checker draw the history, and returns its description of the contradiction. */
+  /** Writes an HTML picture of the history, and returns the checker's explanation. */
   async #explain(): Promise<readonly string[]> {
     const history = this.#recorder.history()
     const end = performance.now() + searchMaxMs

@@ -55,7 +55,7 @@ export class Warden {
 }
 
 /** Runs the warden process. */
-export async function keepWatch(input: NodeJS.ReadableStream): Promise<void> {
+export async function runWarden(input: NodeJS.ReadableStream): Promise<void> {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => {})
   const pids = new Set<number>()
   const folders = new Set<string>()

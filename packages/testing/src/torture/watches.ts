@@ -1,4 +1,4 @@
-/** The watches of a torture run, which follow the changes of the store to the last one. */
+/** The watches of a torture run, which record every change of the store. */
 
 import { StoreError } from 'kontiki'
 import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
@@ -8,10 +8,10 @@ import type { WatchCheck } from '../linearizability/index.ts'
 import { restUntil } from '../process/index.ts'
 
 /** The revision of the first change. */
-export const firstChange = 2
-/** The key of the last change. */
+export const firstChangeRevision = 2
+/** The key that a run writes last. A watch ends when it reports this key. */
 export const lastKey: Uint8Array = utf8Encode('store/last')
-/** How long a watch stays with its client, if it does not stay to the end. */
+/** How long each watch but the first uses one client before it resumes with a new one. */
 const shortWatchMs = 3000
 
 export interface WatchReport {
@@ -25,29 +25,29 @@ export interface Informer {
   readonly listed: number
   /** Everything up to this revision was reported. Null after a compaction has ended the watch. */
   revision: number | null
-  /** One for each message. They run at the end, when the history is complete. */
+  /** One check per received message. They run at the end, when the history is complete. */
   readonly checks: ((rules: WatchCheck) => string | null)[]
 }
 
-/** Returns the watches of a run before their start. The first one has all keys. */
+/** Returns an empty report for each watch of a run. The first watch covers all keys. */
 export function newWatches(): WatchReport[] {
   const ranges = [everyKey, everyKey, keysWithPrefix(utf8Encode('store/'))]
   return ranges.map((keys) => ({ keys, changes: [] }))
 }
 
-/** Returns the highest revision at which a compaction ends none of the watches. */
+/** Returns the revision that all watches have reached. Compacting up to it cancels no watch. */
 export function watchedRevision(reports: readonly WatchReport[]): number {
   return Math.min(...reports.map(({ changes }) => changes.at(-1)?.modRevision ?? 0))
 }
 
-/** Resolves when the reports are complete. Only the first watch stays with its client. */
+/** Runs the watches until each reports `lastKey`. All but the first change clients regularly. */
 export function watchStore(
   servers: readonly string[],
   reports: readonly WatchReport[],
   signal: AbortSignal,
 ): Promise<WatchReport[]> {
   const follow = async (report: WatchReport, visitMs: number | null): Promise<WatchReport> => {
-    while (!(await visit(servers, report, visitMs, signal))) {
+    while (!(await watchWithNewClient(servers, report, visitMs, signal))) {
       if (signal.aborted) throw new Error('a watch has not reported the last change')
       await restUntil(signal, 50)
     }
@@ -57,7 +57,7 @@ export function watchStore(
 }
 
 /** Continues a watch with a new client. Returns whether it has received the last change. */
-async function visit(
+async function watchWithNewClient(
   servers: readonly string[],
   { keys, changes }: WatchReport,
   visitMs: number | null,
@@ -66,8 +66,8 @@ async function visit(
   const client = new StoreClient({ servers })
   const end = new AbortController()
   const timer = visitMs === null ? undefined : setTimeout(() => end.abort(), visitMs)
-  // Some changes of the last revision may be missing, so all of them are received again.
-  const from = changes.at(-1)?.modRevision ?? firstChange
+  // Resume at the last revision seen, because only some of its changes may have arrived.
+  const from = changes.at(-1)?.modRevision ?? firstChangeRevision
   let isFirst = true
   try {
     const ended = AbortSignal.any([signal, end.signal])
@@ -78,7 +78,7 @@ async function visit(
       if (bytesEqual(change.key, lastKey)) return true
     }
   } catch (error) {
-    // After any other error the next client continues.
+    // Only a store error is fatal. After any other error, the watch resumes with a new client.
     if (error instanceof StoreError) throw new Error(`a watch ended: ${error.message}`)
   } finally {
     clearTimeout(timer)

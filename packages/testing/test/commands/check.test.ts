@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { Command } from 'commander'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
-import { type CheckWorld, checkCommand, checkStatus } from '../../src/commands/check.ts'
+import { type CheckIo, checkCommand, checkStatus } from '../../src/commands/check.ts'
 
 const histories = fileURLToPath(new URL('../linearizability/histories/', import.meta.url))
 
@@ -23,7 +23,7 @@ function run(...args: readonly string[]): Outcome {
   let status: number | null = null
   let out = ''
   let errors = ''
-  const world: CheckWorld = {
+  const world: CheckIo = {
     write: (text) => {
       out += text
     },

@@ -11,14 +11,14 @@ import { encodeHello } from '../../../kontiki/src/transport/handshake.ts'
 import type { TortureCluster } from '../../src/torture/cluster.ts'
 import { faultKinds, plannedFaults, strike, type Victim } from '../../src/torture/faults.ts'
 import {
-  deafness,
+  blockClientResponses,
+  blockClients,
+  blockIncoming,
+  blockOutgoing,
+  delayAllLinks,
   LinkProxy,
-  muteness,
   Network,
   partition,
-  seclusion,
-  slowness,
-  unansweredness,
 } from '../../src/torture/network.ts'
 
 const whole = { inwardIsCut: false, outwardIsCut: false, delayMs: 0 }
@@ -38,10 +38,10 @@ describe('the faults of a link', () => {
 
   test.each([
     ['a partition', partition(new Set(['a', 'c'])), [cut, cut, cut, cut, whole, whole]],
-    ['deafness', deafness('b'), [inward, whole, whole, inward, whole, whole]],
-    ['muteness', muteness('b'), [whole, inward, inward, whole, whole, whole]],
-    ['seclusion', seclusion('b'), [whole, whole, whole, whole, whole, cut]],
-    ['no answers', unansweredness('b'), [whole, whole, whole, whole, whole, outward]],
+    ['deafness', blockIncoming('b'), [inward, whole, whole, inward, whole, whole]],
+    ['muteness', blockOutgoing('b'), [whole, inward, inward, whole, whole, whole]],
+    ['seclusion', blockClients('b'), [whole, whole, whole, whole, whole, cut]],
+    ['no answers', blockClientResponses('b'), [whole, whole, whole, whole, whole, outward]],
   ])('%s', (_, breakage, states) => {
     const network = new Network(() => {})
     network.add(breakage)
@@ -52,7 +52,12 @@ describe('the faults of a link', () => {
 
   test('the worst of several faults counts', () => {
     const network = new Network(() => {})
-    for (const breakage of [slowness(9), slowness(5), deafness('b'), seclusion('a')]) {
+    for (const breakage of [
+      delayAllLinks(9),
+      delayAllLinks(5),
+      blockIncoming('b'),
+      blockClients('a'),
+    ]) {
       network.add(breakage)
     }
     expect(network.stateOf('a', 'b')).toEqual({ ...inward, delayMs: 9 })
@@ -139,7 +144,7 @@ describe('a proxy', () => {
   })
 
   test('distinguishes servers from clients by the first frame', async () => {
-    network.add(seclusion('b'))
+    network.add(blockClients('b'))
     const { near, far } = await call('a')
     near.socket.write('ask')
     await waitFor('the server to be heard', () => far.received === 'ask')
@@ -147,7 +152,7 @@ describe('a proxy', () => {
 
   test('holds one direction of a link while the other continues', async () => {
     const { near, far } = await call('a')
-    const deaf = deafness('b')
+    const deaf = blockIncoming('b')
     network.add(deaf)
     near.socket.write('unheard')
     far.socket.write('heard')
@@ -173,7 +178,7 @@ describe('a proxy', () => {
 
   test('delays, and keeps the order', async () => {
     const { near, far } = await call(null)
-    const slow = slowness(300)
+    const slow = delayAllLinks(300)
     network.add(slow)
     const sentAt = performance.now()
     near.socket.write('first ')
@@ -195,7 +200,7 @@ describe('a proxy', () => {
 
   test('stops reading from a caller whose bytes pile up', async () => {
     const { near, far } = await call('a')
-    const deaf = deafness('b')
+    const deaf = blockIncoming('b')
     network.add(deaf)
     const much = Buffer.alloc(32 * 1024 * 1024, 'x')
     near.socket.write(much)
@@ -252,8 +257,8 @@ describe('the plan of the faults', () => {
     for (const servers of [1, 2, 3, 5]) {
       for (const planned of take('many', servers, 500)) {
         const victims: readonly Victim[] = planned?.fault.victims ?? []
-        for (const place of victims.filter((one) => typeof one === 'number')) {
-          expect(place).toBeLessThan(servers)
+        for (const slot of victims.filter((one) => typeof one === 'number')) {
+          expect(slot).toBeLessThan(servers)
         }
         expect(victims.length).toBeGreaterThan(0)
         const most = planned?.fault.kind === 'partition' ? Math.max(1, servers - 1) : servers + 1
