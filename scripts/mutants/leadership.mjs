@@ -103,7 +103,7 @@ export const mutantsOfLeadership = [
   {
     name: 'failed-transfer-repeated-at-once',
     file: 'packages/kontiki/src/raft/transfer.ts',
-    replace: "raft.now < peer.internal.transferFrom ? 'failedRecently' : null",
+    replace: "raft.now < peer.internal.nextTransferAt ? 'failedRecently' : null",
     by: 'null',
     bug: 'repeated transfers to a voter that does not take over refuse all proposals',
     tests: ['packages/kontiki/test/raft/waiting-transfers.test.ts'],
@@ -247,8 +247,8 @@ export const mutantsOfLeadership = [
   {
     name: 'closed-connection-splits-votes',
     file: 'packages/kontiki/src/raft/election.ts',
-    replace: '  if (voteGranted) yieldElection(raft, request)\n  else noteRefusal(',
-    by: '  if (!voteGranted) noteRefusal(',
+    replace: '  if (voteGranted) yieldElection(raft, request)\n  else reportRefusedVote(',
+    by: '  if (!voteGranted) reportRefusedVote(',
     bug: 'followers that lose their leader together all become candidates',
     tests: ['packages/kontiki/test/raft/lost-leader.test.ts'],
   },

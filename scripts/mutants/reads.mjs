@@ -288,7 +288,8 @@ export const mutantsOfEarlyAnswers = [
   {
     name: 'follower-read-ignores-offers',
     file: reads,
-    replace: 'if (sendCommitIndex(raft, role, from) && acceptProven(raft, role, reader)) return',
+    replace:
+      'if (sendCommitIndex(raft, role, from) && acceptConfirmedRead(raft, role, reader)) return',
     by: 'if (sendCommitIndex(raft, role, from)) return grant(raft, reader, raft.commitIndex)',
     bug: "a follower's read misses a write that another follower has answered",
     tests: narrowWindows,

@@ -46,10 +46,10 @@ export const mutantsOfSnapshots = [
   {
     name: 'snapshot-published-without-sync',
     file: 'packages/kontiki/src/storage/snapshot-writer.ts',
-    replace: '    this.#file.sync((failure) => {\n      this.#shelf.ended()\n      this.#end(',
+    replace: '    this.#file.sync((failure) => {\n      this.#owner.ended()\n      this.#end(',
     by:
-      '    this.#shelf.soon(() => {\n      const failure = null as Error | null\n' +
-      '      this.#shelf.ended()\n      this.#end(',
+      '    this.#owner.soon(() => {\n      const failure = null as Error | null\n' +
+      '      this.#owner.ended()\n      this.#end(',
     bug: 'a snapshot gets its name before its content is durable (etcd 10219)',
   },
   {
@@ -136,8 +136,8 @@ export const mutantsOfSnapshots = [
   {
     name: 'lost-chunk-never-sent-again',
     file: 'packages/kontiki/src/raft/install-snapshot.ts',
-    replace: '    resendFrom(install, install.offset)\n    waitForAnswers',
-    by: '    waitForAnswers',
+    replace: '    resendFrom(install, install.offset)\n    setRetryInterval',
+    by: '    setRetryInterval',
     bug: 'a follower waits forever for a lost chunk (NuRaft 657)',
     tests: plays,
   },
@@ -195,8 +195,8 @@ export const mutantsOfSnapshots = [
     edits: [
       {
         file: 'packages/kontiki/src/raft/snapshot.ts',
-        replace: '  raft.trimTo = endOfPrefix(raft.log, taken.lastIndex, raft.options)\n',
-        by: '  raft.trimTo = endOfPrefix(raft.log, raft.lastApplied, raft.options)\n',
+        replace: '  raft.trimTo = lastTrimmableIndex(raft.log, taken.lastIndex, raft.options)\n',
+        by: '  raft.trimTo = lastTrimmableIndex(raft.log, raft.lastApplied, raft.options)\n',
       },
       {
         file: 'packages/kontiki/src/raft/trimming.ts',

@@ -34,13 +34,13 @@ interface Pause {
 const [heldMax, heldBytesMax] = [16_384, 64 * 1024 * 1024]
 
 /** While a member has not answered, it is asked again only after this time. */
-const askAgainMs = 100
+const featureRetryMs = 100
 
-/** While features are only unused, the leader checks for a rollback at most this often. */
+/** With no feature to activate, the leader checks the members for a rollback at most this often. */
 const rollbackCheckMs = 900
 
 /** An entry without effect. Its response shows that all earlier requests have been applied. */
-const lastRequest = requestOf('closeSession', 1, { clientId: 0 })
+const barrierRequest = requestOf('closeSession', 1, { clientId: 0 })
 
 interface ActivatingHost {
   readonly member: ClusterMember
@@ -55,7 +55,7 @@ export class Activator {
   readonly #trials: MigrationTrials
   readonly #parts: HostParts
   #pause: Pause | null = null
-  #nextQuestionAt = -Infinity
+  #nextCheckAt = -Infinity
   /** A term in which this leader has applied every activation of its log. */
   #settledTerm: Term | null = null
   #isPassingQuery = false
@@ -72,16 +72,16 @@ export class Activator {
     if (this.#pause !== null && this.#pauseContinues(this.#pause)) return
     const { features } = this.#parts.plan.machine
     if (features === undefined || this.#leader === null || this.#host.leadsWithOldState) return
-    // A new cluster needs no rollback, so activate now: at a first use, a member may be down.
+    // A new cluster needs no rollback, so activate on-demand features now, while all members run.
     if (this.#leader.state.configuration.addresses.size > 1 && this.#hasBootstrapped) {
       for (const name of features.use?.onDemand ?? []) features.want(name)
     }
     const hasNew = featuresToActivate(features.offered, []) !== null
     const now = this.#parts.clock.now()
-    if (now < this.#nextQuestionAt || (!hasNew && features.unused.length === 0)) return
-    this.#nextQuestionAt = now + (hasNew ? askAgainMs : rollbackCheckMs)
+    if (now < this.#nextCheckAt || (!hasNew && features.unused.length === 0)) return
+    this.#nextCheckAt = now + (hasNew ? featureRetryMs : rollbackCheckMs)
     this.#ask((answers) => {
-      if (hasNew) this.#nextQuestionAt = -Infinity
+      if (hasNew) this.#nextCheckAt = -Infinity
       const replica = this.#leader
       if (this.#pause !== null || replica === null || this.#host.leadsWithOldState) return
       const agreed = this.#agreedActivation(answers)
@@ -90,12 +90,12 @@ export class Activator {
     })
   }
 
-  /** Holds a request until the end of a pause. Returns false if the request need not wait. */
+  /** Holds a request while the leader pauses commands. Returns false if it need not wait. */
   holds(request: ClientRequestMessage, reply: Reply): boolean {
     const isFirstUse = this.#mayBeFirstUse(request)
     if (isFirstUse && this.#pause === null) {
       if (this.#leader !== null) this.#beginPause(this.#leader)
-      else this.#passToLeader(request)
+      else this.#forwardToLeader(request)
     }
     const pause = this.#pause
     const writes = request.kind === 'clientRequest' || request.kind === 'registerClientRequest'
@@ -109,7 +109,7 @@ export class Activator {
     return true
   }
 
-  /** Ends a pause, and passes its requests to the server. `mayHold` lets them begin another. */
+  /** Ends the pause, and handles the held requests. With `mayHold`, they may begin a new pause. */
   release(mayHold = false): void {
     const held = this.#pause?.held ?? []
     this.#pause = null
@@ -119,14 +119,14 @@ export class Activator {
     }
   }
 
-  /** The replica, while it leads and its state machine can have activations. */
+  /** The replica if it leads and no migration to the store is pending; otherwise null. */
   get #leader(): Replica | null {
     const { replica } = this.#member
     const leads = replica?.state.role.kind === 'leader' && !replica.isStopped
     return leads && this.#parts.migration?.isPending !== true ? replica : null
   }
 
-  /** Whether this process is among those that have bootstrapped the cluster, without any data. */
+  /** Whether this process has bootstrapped the cluster as an initial member, without any data. */
   get #hasBootstrapped(): boolean {
     const { founders, incarnation } = this.#member.presence
     const { backup, record } = this.#parts.data
@@ -134,7 +134,7 @@ export class Activator {
     return hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
   }
 
-  #lackedBy(request: ClientRequestMessage): readonly string[] {
+  #missingFeaturesOf(request: ClientRequestMessage): readonly string[] {
     const { features } = this.#parts.plan.machine
     if (features === undefined) return []
     if (request.kind === 'clientRequest') return features.lackedBy(request.command, 'command')
@@ -143,7 +143,7 @@ export class Activator {
 
   #mayBeFirstUse(request: ClientRequestMessage): boolean {
     const { features } = this.#parts.plan.machine
-    const lacked = this.#lackedBy(request)
+    const lacked = this.#missingFeaturesOf(request)
     if (features === undefined || lacked.length === 0) return false
     if (features.unused.some((name) => isAmong(name, lacked))) return true
     if (lacked.some((name) => features.isUnwanted(name))) return true
@@ -152,8 +152,8 @@ export class Activator {
     return term !== undefined && term !== this.#settledTerm && !this.#hasBootstrapped
   }
 
-  /** Lets the leader see a query that this follower refuses, and that its client will repeat. */
-  #passToLeader(request: ClientRequestMessage): void {
+  /** Sends the leader a query that needs an inactive feature, so that the leader activates it. */
+  #forwardToLeader(request: ClientRequestMessage): void {
     const { replica } = this.#member
     const leaderId = replica && leaderIdOf(replica.state)
     if (request.kind !== 'clientQueryRequest' || leaderId === null || this.#isPassingQuery) return
@@ -184,8 +184,8 @@ export class Activator {
   }
 
   /**
-   * Held requests do not wait for a member that is down. A member that runs is asked again, because
-   * the first request after its restart can use the connection to its former process.
+   * Asks a member for its features, unless it is down. Retries on failure, because the first
+   * request after a member's restart can use the connection to its former process.
    */
   #askIfRunning(id: string, address: string, done: (one: Answers[0]) => void, attempts = 3): void {
     const { peers, electionTimeoutMs } = this.#member.status()
@@ -202,13 +202,13 @@ export class Activator {
     const pause: Pause = { replica, term: replica.state.currentTerm, held: [], bytes: 0 }
     this.#pause = pause
     this.#whenApplied(pause, () => {
-      this.#ask((answers) => this.#pauseContinues(pause) && this.#tryAtEntry(pause, answers))
+      this.#ask((answers) => this.#pauseContinues(pause) && this.#tryMigrations(pause, answers))
     })
   }
 
   /** Calls `done` when the leader has applied its whole log, unless the pause ends before. */
   #whenApplied(pause: Pause, done: () => void): void {
-    pause.replica.handleClient(lastRequest, ({ status }) => {
+    pause.replica.handleClient(barrierRequest, ({ status }) => {
       this.#parts.defer(() => {
         if (!this.#pauseContinues(pause)) return
         if (status !== 'ok') return this.release()
@@ -218,9 +218,9 @@ export class Activator {
     })
   }
 
-  /** Tries the migrations on the state that the next entry will find. */
-  #tryAtEntry(pause: Pause, answers: Answers): void {
-    const used = [...new Set(pause.held.flatMap(([request]) => this.#lackedBy(request)))]
+  /** Dry-runs the migrations on the paused state, and activates those that pass. */
+  #tryMigrations(pause: Pause, answers: Answers): void {
+    const used = [...new Set(pause.held.flatMap(([request]) => this.#missingFeaturesOf(request)))]
     for (const name of used) this.#parts.plan.machine.features?.want(name)
     let activation = this.#agreedActivation(answers)
     this.#trials.run(activation, (failures) => {
@@ -260,7 +260,7 @@ export class Activator {
     return activation
   }
 
-  /** Returns whether a pause continues. Ends it if another leader may have added commands. */
+  /** Returns whether the pause is still in effect. Ends it if this server has lost leadership. */
   #pauseContinues(pause: Pause): boolean {
     if (pause !== this.#pause) return false
     const { replica, term } = pause

@@ -24,24 +24,24 @@ export function clockOfQuorum(
     const agreeing = clocks.filter((other) => distanceOf(one, other) <= toleranceMs)
     return isQuorum(new Set(agreeing.map(({ id }) => id)))
   })
-  return leastBy(agreed, ({ leastMs, mostMs }) => mostMs - leastMs)
+  return minClockBy(agreed, ({ leastMs, mostMs }) => mostMs - leastMs)
 }
 
 /**
- * Chooses among clocks without a quorum: the nearest to the time of an earlier quorum. If there was
- * none, the earliest clock is the safest, unless the log already has a later timestamp.
+ * Chooses a clock when no quorum agrees: the one nearest to the last agreed time. If no time was
+ * ever agreed, chooses the earliest clock that is not behind the log's last timestamp.
  */
 export function clockWithoutQuorum(
   clocks: readonly ClockReading[],
   earlierMs: Milliseconds | null,
   loggedMs: Milliseconds,
 ): ClockReading | undefined {
-  if (earlierMs !== null) return leastBy(clocks, ({ leastMs }) => Math.abs(leastMs - earlierMs))
+  if (earlierMs !== null) return minClockBy(clocks, ({ leastMs }) => Math.abs(leastMs - earlierMs))
   const possible = clocks.filter(({ mostMs }) => mostMs + toleranceMs >= loggedMs)
-  return leastBy(possible.length > 0 ? possible : clocks, ({ mostMs }) => mostMs)
+  return minClockBy(possible.length > 0 ? possible : clocks, ({ mostMs }) => mostMs)
 }
 
-function leastBy(clocks: readonly ClockReading[], rank: (clock: ClockReading) => number) {
+function minClockBy(clocks: readonly ClockReading[], rank: (clock: ClockReading) => number) {
   return [...clocks].sort((one, other) => rank(one) - rank(other))[0]
 }
 

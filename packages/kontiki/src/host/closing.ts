@@ -16,7 +16,7 @@ interface Closing {
 
 /** An unfinished snapshot is abandoned after this time. The log still has all its entries. */
 const snapshotMsMax = 2000
-const snapshotLookMs = 10
+const snapshotPollMs = 10
 
 /** Calls `done` when the member can be closed. */
 export function withdraw(host: Closing, parts: HostParts, done: () => void): void {
@@ -26,7 +26,7 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
     let hasLed = leads()
     // If another process takes over the data directory, the member keeps its vote.
     const keepsVote = discovery !== null && host.workers?.hasSuccessor === true
-    // The successor may have begun to close meanwhile.
+    // If that process has begun to close meanwhile, leave the cluster after all.
     const end = (): void => (keepsVote && host.workers?.hasSuccessor !== true ? leave() : done())
     const redirect = (): void => {
       // A former leader redirects clients for a moment. Without an answer, a command that is on
@@ -57,8 +57,8 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
 }
 
 /**
- * Shortens the next start, unless another process waits for the data directory. After that start
- * the log begins at the snapshot, so a member that is absent now could need the whole state.
+ * Takes a snapshot to speed up the next start. Skipped if another process waits for the data
+ * directory, or if a member is absent, which could then need the whole snapshot.
  */
 function takeSnapshot({ member, workers }: Closing, parts: HostParts, done: () => void): void {
   const isPresent = (id: string): boolean => id === member.id || !!member.transport.connectedAs(id)
@@ -66,7 +66,7 @@ function takeSnapshot({ member, workers }: Closing, parts: HostParts, done: () =
   const isTaking = isUseful ? member.replica?.snapshotForRestart() : undefined
   const deadline = parts.clock.now() + snapshotMsMax
   const look = (): void => {
-    if (isTaking?.() && parts.clock.now() < deadline) parts.dialer.later(snapshotLookMs, look)
+    if (isTaking?.() && parts.clock.now() < deadline) parts.dialer.later(snapshotPollMs, look)
     else done()
   }
   look()

@@ -46,9 +46,9 @@ interface ClockHost {
 
 interface ClockAnswer {
   readonly askedAtMs: Milliseconds
-  /** Null for a member of an earlier release. */
+  /** The member's clock; null for a member of an earlier release, which reports none. */
   readonly clock: ClockReading | null
-  /** The correction that the other member's last quorum implies for this server. */
+  /** The offset from this server's clock to the time that the other member has agreed on. */
   readonly correctionMs: Milliseconds | null
 }
 
@@ -56,20 +56,20 @@ export class ClusterClock {
   readonly #host: ClockHost
   readonly #parts: HostParts
   readonly #answers = new Map<ServerId, ClockAnswer>()
-  readonly #held: (readonly [ClientRequestMessage, Reply])[] = []
+  readonly #heldRequests: (readonly [ClientRequestMessage, Reply])[] = []
   readonly #warned = new Set<ServerId>()
   /** The members that have not answered their last request. */
   readonly #silent = new Set<ServerId>()
-  /** The members whose answers are awaited. A new set invalidates those answers. */
+  /** The members whose answers are awaited. Replacing the set discards pending answers. */
   #asked = new Set<ServerId>()
   #user: ClockUser | null = null
   /** The offset that `now` adds to this member's clock. */
   #correctionMs = 0
   /** This member's wall-clock time minus its monotonic time. It changes when the clock is set. */
-  #originMs = 0
+  #wallClockOffsetMs = 0
   #hadQuorum = false
   #isCompared = false
-  /** The term in which requests have timed out waiting. Later requests of that term do not wait. */
+  /** The term in which the wait for a clock comparison timed out. No request waits again in it. */
   #waitedInTerm: Term | null = null
   #cancelHold = (): void => {}
 
@@ -80,7 +80,7 @@ export class ClusterClock {
 
   start(user: ClockUser): void {
     this.#user = user
-    this.#originMs = user.ownWallClock() - this.#parts.clock.now()
+    this.#wallClockOffsetMs = user.ownWallClock() - this.#parts.clock.now()
   }
 
   /** Returns the milliseconds since 1970. */
@@ -119,12 +119,12 @@ export class ClusterClock {
   holds(request: ClientRequestMessage, reply: Reply): boolean {
     const isQuery = request.kind === 'clientQueryRequest' && request.consistency !== 'stale'
     if (!isQuery && request.kind !== 'clientRequest') return false
-    if (this.#held.length === 0) {
+    if (this.#heldRequests.length === 0) {
       if (!this.#mustWait(request)) return false
       this.#cancelHold = this.#parts.dialer.later(holdMsMax, () => this.release())
       this.#parts.defer(() => this.#requestClocks())
     }
-    if (this.#held.push([request, reply]) === heldMax) this.release()
+    if (this.#heldRequests.push([request, reply]) === heldMax) this.release()
     return true
   }
 
@@ -133,7 +133,7 @@ export class ClusterClock {
     const { member } = this.#host
     this.#cancelHold()
     this.#waitedInTerm = this.#isCompared ? null : (member.replica?.state.currentTerm ?? null)
-    for (const [request, reply] of this.#held.splice(0)) member.handleClient(request, reply)
+    for (const [request, reply] of this.#heldRequests.splice(0)) member.handleClient(request, reply)
   }
 
   #mustWait(request: ClientRequestMessage): boolean {
@@ -152,8 +152,8 @@ export class ClusterClock {
   /** Reads the local clock. After a jump, `now` ignores the jump until other clocks confirm it. */
   #ownWallClock(): Milliseconds {
     const dateMs = this.#user?.ownWallClock() ?? 0
-    const jumpMs = dateMs - this.#parts.clock.now() - this.#originMs
-    this.#originMs += jumpMs
+    const jumpMs = dateMs - this.#parts.clock.now() - this.#wallClockOffsetMs
+    this.#wallClockOffsetMs += jumpMs
     if (Math.abs(jumpMs) > toleranceMs) {
       this.#correctionMs -= jumpMs
       this.#answers.clear()
@@ -215,12 +215,12 @@ export class ClusterClock {
     // A member that is being repaired does not know the voters yet.
     const isComplete = (configuration?.voters.length ?? 0) > 0 && answers.length === others.length
     if (agreed || isComplete || clocks.length > 1 || !this.#hadQuorum) {
-      // A slow answer does not move a correction that lies within its bounds.
+      // Keep the current correction if it lies within the measurement's error bounds.
       const isWithin = chosen.leastMs <= this.#correctionMs && this.#correctionMs <= chosen.mostMs
       if (!isWithin) this.#correctionMs = chosen.leastMs
     }
     this.#hadQuorum ||= agreed !== undefined
-    // In a deploy, one member is down, and one of an earlier release reports no clock.
+    // In a deploy, one member may be down while another, of an earlier release, reports no clock.
     const isMixed = answers.some(({ clock }) => clock === null)
     const hasAskedAll = others.every((id) => this.#answers.has(id) || this.#silent.has(id))
     const isDecided = (isMixed && hasAskedAll) || (earlierMs !== null && clocks.length > 1)

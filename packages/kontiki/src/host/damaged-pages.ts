@@ -1,7 +1,7 @@
 /** Describes a database with damaged pages, which a member keeps until it finds an intact copy. */
 import type { MachineStats } from '../state-machine/index.ts'
 
-/** Returns the damage and the remedy, to follow the member's name; null if there is no damage. */
+/** Returns the warning's text after the member's name; null if no pages are damaged. */
 export function damagedPagesIn(stats: MachineStats): string | null {
   const key = Object.keys(stats).find((name) => /(^|\.)damagedPages$/.test(name))
   if (key === undefined) return null

@@ -8,8 +8,8 @@ import type { HostParts } from './parts.ts'
 /** A member that does not answer delays the closing by at most this time. */
 const answerTimeoutMs = 1000
 
-/** Earlier releases refuse this request. */
-const questionOf = (id: string): string => JSON.stringify({ kind: 'departure', id })
+/** Returns the announcement of a departure, as JSON. Earlier releases refuse it. */
+const departureJsonOf = (id: string): string => JSON.stringify({ kind: 'departure', id })
 
 /** Sends the announcement to all connected members, and calls `done` once. */
 export function announceDeparture(
@@ -31,7 +31,7 @@ export function announceDeparture(
     }
     const events = { opened: () => {}, message: close, nonsense: close, closed }
     const channel = open(member.addressOf(id), events)
-    channel.send(requestOf('admin', 1, { json: questionOf(member.id) }))
+    channel.send(requestOf('admin', 1, { json: departureJsonOf(member.id) }))
     return channel
   })
   const end = (): void => {
@@ -44,13 +44,13 @@ export function announceDeparture(
 }
 
 /** Handles the announcement of another member. Returns false for any other request. */
-export function notesDeparture(
+export function handleDeparture(
   member: ClusterMember,
   request: ClientRequestMessage,
   reply: Reply,
 ): boolean {
   if (request.kind !== 'adminRequest') return false
-  const id = membersOf(member).find((one) => request.json === questionOf(one))
+  const id = membersOf(member).find((one) => request.json === departureJsonOf(one))
   if (id === undefined) return false
   member.transport.expectOutage(id)
   reply(responseTo(request, { json: '{}' }))

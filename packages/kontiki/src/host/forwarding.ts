@@ -1,8 +1,9 @@
 /**
  * Saves a round trip for the calls that a follower forwards to its leader, for its own client and
- * for its workers. A command gets a ticket. The leader's offer (raft/offers.ts) names the entry of
- * that ticket, and the follower answers when it applies the entry. The leader answers too, and the
- * first answer counts. A query gets the follower's term, which saves a round of heartbeats.
+ * for its workers. Each command gets a number, its ticket. The leader's commit offer
+ * (raft/offers.ts) has the log index for that ticket, and the follower answers when it applies the
+ * entry. The leader answers too, and the first answer counts. A query gets the follower's term,
+ * which saves a round of heartbeats.
  */
 import { Fifo } from '../base/fifo.ts'
 import { NumberRing } from '../base/number-ring.ts'
@@ -37,7 +38,7 @@ interface Call {
 export class Forwarding {
   readonly #parts: ForwardingParts
   readonly #byTicket = new NumberRing<Call>()
-  /** The receipts of the leader of `#term` whose entries are not applied yet, in log order. */
+  /** The log indexes of forwarded commands of `#term` that are not applied yet, in log order. */
   readonly #receipts = new Fifo<Receipt>()
   #term: Term = 0
   #lastTicket: number
@@ -45,11 +46,11 @@ export class Forwarding {
 
   constructor(parts: ForwardingParts) {
     this.#parts = parts
-    // Neither an earlier process of this member nor a client may have the same tickets.
+    // Start at a random ticket, so that no earlier process or client has used the same ones.
     this.#lastTicket = parts.random.uint32() * 2 ** 20 + (parts.random.uint32() >>> 12)
   }
 
-  /** Returns channels whose requests name this member as their origin. */
+  /** Wraps `open`, so that requests on its channels are marked as forwarded by this member. */
   over(open: OpenChannel): OpenChannel {
     return (address, events) => {
       const calls = new NumberRing<Call>()
@@ -86,11 +87,11 @@ export class Forwarding {
     }
   }
 
-  /** Takes the receipts of an offer. Their entries have the term of that offer. */
+  /** Records the log indexes of forwarded commands, from a commit offer of the leader of `term`. */
   offered(receipts: readonly Receipt[], term: Term): void {
     if (term !== this.#term) this.#receipts.takeAll()
     this.#term = term
-    // While the state machine is behind, the leader answers the calls.
+    // Drop the indexes of calls that the leader has already answered.
     while (this.#receipts.first && this.#byTicket.get(this.#receipts.first.ticket) === null) {
       this.#receipts.shift()
     }

@@ -27,7 +27,7 @@ import { Activator } from './activation.ts'
 import { withdraw } from './closing.ts'
 import { ClusterClock } from './cluster-clock.ts'
 import { type AskStatus, leaderComparison } from './comparison.ts'
-import { notesDeparture } from './departure.ts'
+import { handleDeparture } from './departure.ts'
 import { Forwarding } from './forwarding.ts'
 import { LocalChannel } from './local-channel.ts'
 import { proposeMigration, snapshotAfterMigration } from './migration.ts'
@@ -49,7 +49,7 @@ export class Host {
   readonly client: ClientCore
   /** The wall-clock time on which the members agree. */
   readonly wallClock: ClusterClock
-  /** Null if no other process can use this server. */
+  /** The worker processes that share this server; null if no other process can use it. */
   workers: HostWorkers | null = null
   readonly #parts: HostParts
   readonly #forwarding: Forwarding
@@ -81,7 +81,7 @@ export class Host {
         ...this.wallClock.status,
       }),
       holds: (request, reply) =>
-        notesDeparture(this.member, request, reply) ||
+        handleDeparture(this.member, request, reply) ||
         this.wallClock.holds(request, reply) ||
         this.#activator.holds(request, reply),
       events: this.#replicaEvents(),
@@ -108,7 +108,7 @@ export class Host {
     if (features !== undefined) features.onWanted = () => parts.defer(() => this.#activate())
   }
 
-  /** With discovery, the address can change while the server runs. */
+  /** The server's own address. With discovery, it can change while the server runs. */
   get address(): string {
     return this.member.addressOf(this.id)
   }
@@ -287,7 +287,7 @@ export class Host {
     }
   }
 
-  /** A leader activates no feature that a worker lacks, or whose migration fails on this member. */
+  /** Returns the features for the status: those that all workers have, and failed migrations. */
   #features(): Partial<Pick<ServerStatus, 'features'>> {
     const { features } = this.#parts.plan.machine
     if (features === undefined) return {}
@@ -298,11 +298,11 @@ export class Host {
   #followLeader(): void {
     const { leaderId: id, addresses } = this.member.status()
     if (id !== null) this.client.follow({ id, address: addresses[id] ?? '' })
-    // Addresses change with discovery. The client would otherwise try all former ones.
+    // With discovery, addresses change. Replace the client's list, so that it tries no old ones.
     if (this.discovery !== null) this.client.useServers(Object.values(addresses))
   }
 
-  /** Runs in each new term, and regularly. */
+  /** Checks clocks, warnings and features. Runs in each new term, and at regular intervals. */
   #check(): void {
     if (this.#state !== 'running') return
     const { replica } = this.member
@@ -327,7 +327,7 @@ export class Host {
     if (this.#state === 'running') this.#activator.check()
   }
 
-  /** Only a server that joins stops. Between two members, it is unknown which one is wrong. */
+  /** Handles a leader with another state machine: a joining server stops, a member only warns. */
   #leaderDiffers(problem: string): void {
     const { plan, data } = this.#parts
     if ((plan.start === 'join' || plan.start === 'discover') && data.record === null) {

@@ -13,14 +13,14 @@ import type { HostParts } from './parts.ts'
 
 type Failures = readonly (readonly [MigrationTrial, problem: string])[]
 
-/** A failure counts only if it lasts this long. The state may be invalid between two commands. */
+/** A migration must fail for this long to be reported, since the state may be briefly invalid. */
 export const failureThresholdMs = 2000
 
-/** The pause between two trials: while their outcome is undecided, and afterwards. */
+/** The pause between two dry runs: while a failure is not confirmed yet, and otherwise. */
 const [retryMs, repeatMs] = [50, 2000]
 
-/** The pause is at least this many times as long as the trial, which delays commands. */
-const pausePerTrial = 50
+/** The pause is at least this multiple of a dry run's duration, because dry runs delay commands. */
+const pauseToTrialRatio = 50
 
 const barrierRequest = clientQueryRequest(1, 'linearizable', readBarrier)
 
@@ -52,7 +52,7 @@ export class MigrationTrials {
     this.#queue.clear()
   }
 
-  /** Returns a trial for each state machine that an activation would migrate. */
+  /** Returns a trial (a dry run) for each state machine that an activation would migrate. */
   of(activation: Activation | null): readonly MigrationTrial[] {
     return (activation && this.#parts.plan.machine.features?.hooks?.trials(activation)) ?? []
   }
@@ -89,7 +89,7 @@ export class MigrationTrials {
       const now = clock.now()
       this.#failingSince = failures.length === 0 ? null : (this.#failingSince ?? now)
       const isOpen = this.#failingSince !== null && now - this.#failingSince < failureThresholdMs
-      this.#tryAfter(isOpen ? retryMs : Math.max(repeatMs, pausePerTrial * (now - began)))
+      this.#tryAfter(isOpen ? retryMs : Math.max(repeatMs, pauseToTrialRatio * (now - began)))
       if (!isOpen) this.#record(failures)
     })
   }

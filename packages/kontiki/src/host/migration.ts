@@ -4,7 +4,7 @@ import type { Replica } from '../replica/index.ts'
 import { clientRequest } from '../wire/index.ts'
 import type { HostParts } from './parts.ts'
 
-/** Only a leader accepts the command. If the command is lost, the host proposes it again. */
+/** Proposes the migration command. Only a leader accepts it, and the host retries if it is lost. */
 export function proposeMigration(replica: Replica): void {
   replica.handleClient(clientRequest(0, 0, 0, 0, migrationCommand), () => {})
 }

@@ -46,7 +46,7 @@ export interface HostParts
   readonly clientClock: Clock
   /** Connects the server's own client to the other members. */
   readonly clientDialer: Dialer
-  /** Null for a server with a fixed list of servers. */
+  /** The parts for discovery; null for a server with a fixed list of servers. */
   readonly discovery: HostDiscovery | null
   /** Calls `callback` as soon as the current call stack has ended. */
   readonly defer: (callback: () => void) => void
@@ -57,7 +57,7 @@ export interface HostParts
   readonly emit: <Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]) => void
   /** Receives the events of the replica, before the host handles them. */
   readonly observer?: Partial<ReplicaEvents>
-  /** Without a guard, every client may make every request. */
+  /** The access control. Without it, every client may make every request. */
   readonly guard?: ServerGuard | undefined
   /** Describes an exception, with its stack. Default: `String`. */
   readonly inspect?: (error: unknown) => string

@@ -43,7 +43,7 @@ export function whenReady(
     const left = { timeoutMs: Math.max(1, deadline - clock.now()) }
     step = client.call('closeSession', { clientId }, left, (closed) => {
       if (closed.error !== null || discovery === null) return done(closed)
-      // The id of a session is the index of its entry. Members that have it were running just now.
+      // A session's id is its log index. Members that have this entry were running just now.
       step = untilSafe(discovery, clientId)
     })
   })

@@ -12,7 +12,7 @@ const repeatMs = 10_000
 /** A server warns when it has had no leader for this time. */
 const leaderlessMs = 10_000
 
-/** Within this time, a member with damaged pages usually finds another one with an intact copy. */
+/** The interval of checks for damaged database pages. A repair usually begins within it. */
 const pagesCheckMs = 5000
 
 export class Warnings {
@@ -63,7 +63,7 @@ export class Warnings {
     this.#warn('DISK_FULL', `${problem}; free some space, and it continues by itself`)
   }
 
-  /** Without this warning, a program that waits in `ready` would hang and print nothing. */
+  /** Warns after a long time without a leader. Otherwise `ready` would hang without any output. */
   checkLeader(member: ClusterMember, hasLeader: boolean): void {
     const now = this.#parts.clock.now()
     if (hasLeader) {

@@ -42,7 +42,7 @@ export function refusalOf(
   return ['DATA_LOST', `${from.serverId} has another data directory than before`]
 }
 
-/** Both servers have data, and only one of the two clusters can keep its own. */
+/** Returns the refusal for a server that belongs to another cluster. */
 function otherCluster(id: ServerId, clusterId: string, us: ServerIdentity): Objection {
   const text =
     `${id} belongs to cluster ${clusterId}, and ${us.serverId} to cluster ${us.clusterId}; to ` +
@@ -69,7 +69,7 @@ export function objectionTo(
   return ['OTHER_INCARNATION', text]
 }
 
-const aboutIdentity: readonly string[] = [
+const identityRefusalCodes: readonly string[] = [
   'OTHER_CLUSTER',
   'OTHER_SERVER',
   'OTHER_INCARNATION',
@@ -86,7 +86,7 @@ const aboutIdentity: readonly string[] = [
 
 /** Whether an operator has to act on a refusal with this code, since a retry would not help. */
 export function isAboutIdentity(code: string): boolean {
-  return aboutIdentity.includes(code)
+  return identityRefusalCodes.includes(code)
 }
 
 /** Whether both values are known and differ. */
@@ -97,8 +97,8 @@ function differs<Value extends string | number>(one: Value, other: Value): boole
 /** Number of servers to remember. Any client can invent names, so there must be a limit. */
 const serversMax = 1024
 
-interface Seen {
-  /** No other incarnation has been accepted, so all answers of this server came from this one. */
+interface SeenServer {
+  /** Whether this is the only incarnation accepted under this name, and so sent all its answers. */
   readonly isOnly: boolean
   readonly incarnation: number
   readonly boot: BootRecord
@@ -110,7 +110,7 @@ interface Seen {
  * servers therefore remember, while they run, how often it was started and what it acknowledged.
  */
 export class StaleCopyDetector {
-  readonly #seen = new Map<ServerId, Seen>()
+  readonly #seen = new Map<ServerId, SeenServer>()
   readonly #acknowledgedBy: (id: ServerId) => AcknowledgedState | null
 
   constructor(acknowledgedBy: (id: ServerId) => AcknowledgedState | null) {
@@ -123,7 +123,7 @@ export class StaleCopyDetector {
    */
   admit(peer: ServerIdentity, running: ServerIdentity | null = null): Objection | null {
     const { serverId, incarnation, boot } = peer
-    // A server with start count 0 has no diskor awaits a rebuild, and must not displace another.
+    // A server with start count 0 has no disk or awaits a rebuild. It must not displace another.
     if (boot.start === 0) {
       const isOther = running?.incarnation === incarnation && running.boot.startId !== boot.startId
       if (!isOther || boot.startId === 0) return null
@@ -143,7 +143,7 @@ export class StaleCopyDetector {
   #staleObjection({ serverId, incarnation, boot }: ServerIdentity): Objection | null {
     const acknowledged = this.#acknowledgedBy(serverId)
     if (acknowledged === null) return null
-    // The configuration need not have the incarnation of a learner.
+    // The configuration may lack a learner's incarnation. Then use the only one that was seen.
     const seen = this.#seen.get(serverId)
     const sender = acknowledged.incarnation ?? (seen?.isOnly === true ? seen.incarnation : null)
     if (sender !== incarnation) return null
@@ -151,7 +151,7 @@ export class StaleCopyDetector {
     return missing === null ? null : ['DATA_OLD', `${serverId} has promised ${missing}`]
   }
 
-  #remember(serverId: ServerId, seen: Seen): void {
+  #remember(serverId: ServerId, seen: SeenServer): void {
     this.#seen.delete(serverId)
     this.#seen.set(serverId, seen)
     const [oldest] = this.#seen.keys()

@@ -24,7 +24,7 @@ export class Bootstrap {
   readonly #phase: MemberPhase
   readonly #identity: ClusterIdentity
   readonly #settle: EnterCluster
-  #hasMetOthers: boolean
+  #hasOtherMembers: boolean
   #isBootstrappingLater = false
   #isSecondClusterReported = false
 
@@ -38,7 +38,7 @@ export class Bootstrap {
     this.#phase = phase
     this.#identity = identity
     this.#settle = settle
-    this.#hasMetOthers = parts.data.hasMetCluster
+    this.#hasOtherMembers = parts.data.hasMetCluster
   }
 
   /** Bootstraps the cluster if no other initial member is needed. Returns false if it does not. */
@@ -48,24 +48,24 @@ export class Bootstrap {
     return record !== null
   }
 
-  /** Handles an accepted connection, which may complete the initial members or show the cluster. */
+  /** Handles an accepted connection. The peer may be the last initial member, or have a cluster. */
   identified(peer: ServerIdentity, by: 'us' | 'peer'): void {
     const record = this.#identity.identified(peer, by)
     if (record === null || this.#phase.isClosed) return
     // Another initial member already belongs to the cluster, so the cluster exists.
     if (peer.standing === 'member') this.#settle(record, peer.isMigrated)
     else if (this.#isBootstrappingLater) return
-    else if (this.#identity.takeDispute()) this.#bootstrapLater()
+    else if (this.#identity.takeMemberListConflict()) this.#bootstrapLater()
     else this.#settle(record)
   }
 
   /** Handles a refusal, which may show that a cluster exists already. */
   refused(refusal: RefusedServer): void {
     if (this.#showsCluster(refusal)) this.noteCluster()
-    this.#noteFormerCluster(refusal)
+    this.#checkFormerCluster(refusal)
   }
 
-  /** Stores that a cluster exists, if this server has none yet. It then never bootstraps one. */
+  /** Records durably that a cluster exists, so that this server never bootstraps another. */
   noteCluster(): void {
     if (this.#identity.standing === 'member' || this.#identity.hasMetCluster) return
     this.#identity.hasMetCluster = true
@@ -77,22 +77,22 @@ export class Bootstrap {
   }
 
   /**
-   * Stores that a server that bootstrapped alone has other members, which can rebuild its log after
-   * damage.
+   * Records durably that a cluster of one has gained members, from which a damaged log can be
+   * rebuilt.
    */
-  noteOthers(founders: ClusterRecord['founders']): void {
-    if (this.#hasMetOthers || founders?.length !== 1) return
+  recordOtherMembers(founders: ClusterRecord['founders']): void {
+    if (this.#hasOtherMembers || founders?.length !== 1) return
     try {
       this.#parts.data.noteCluster()
-      this.#hasMetOthers = true
+      this.#hasOtherMembers = true
     } catch {
       // The write is retried at the next configuration or start. Until then, damage stops a start.
     }
   }
 
   /**
-   * Whether a refusal shows that a listed server has a cluster. Only answers count, because any
-   * program can send a hello. A restored backup is meant to replace that cluster.
+   * Whether a refusal shows that a listed server has a cluster. Only refusals by the peer count,
+   * since any program can send a hello. A server restored from a backup ignores that cluster.
    */
   #showsCluster({ by, code }: RefusedServer): boolean {
     if (by !== 'peer' || this.#identity.standing !== 'founding' || this.#parts.data.backup !== null)
@@ -108,7 +108,7 @@ export class Bootstrap {
    * Otherwise it logs a warning and continues, because a claim from the network must not stop a
    * working server.
    */
-  #noteFormerCluster(refusal: RefusedServer): void {
+  #checkFormerCluster(refusal: RefusedServer): void {
     const { configuration } = this.#phase
     const { id } = this.#parts.plan
     const address = this.#parts.servers.get(id) as string
@@ -145,7 +145,7 @@ export class Bootstrap {
       this.#isBootstrappingLater = false
       const record = this.#identity.newCluster()
       if (record === null) return
-      if (this.#identity.takeDispute()) this.#bootstrapLater()
+      if (this.#identity.takeMemberListConflict()) this.#bootstrapLater()
       else this.#settle(record)
     })
   }

@@ -25,13 +25,13 @@ import {
 } from '../raft/index.ts'
 import type { ClusterRecord, InitialMember } from '../storage/index.ts'
 
-/** What a server has at its start to determine its cluster. */
+/** The settings and stored data from which a starting server determines its cluster. */
 interface ClusterStart {
   readonly serverId: ServerId
   readonly incarnation: number
   /** The configured id of the cluster; '' if there is none. */
   readonly clusterId: string
-  /** The record in its data directory; null if there is none. */
+  /** The cluster record in the data directory; null if there is none. */
   readonly record: ClusterRecord | null
   /**
    * The servers that bootstrap the cluster if there is no record, including this one. Null if this
@@ -48,7 +48,7 @@ interface ClusterStart {
   readonly isMigrated?: () => boolean
 }
 
-/** Another server's place in the configurations of this server's log. */
+/** Whether another server is listed in the configurations of this server's log. */
 export interface PeerPlace {
   /** The newest configuration has the server with its current data directory. */
   readonly isExpected: boolean
@@ -72,7 +72,7 @@ export class ClusterIdentity {
   readonly #contacted = new Map<ServerId, ServerIdentity>()
   /** A cluster exists that this server should belong to, so it must not bootstrap one. */
   hasMetCluster: boolean
-  #isDisputed = false
+  #hasMemberListConflict = false
   #clusterId: string
   #standing: Standing
   #committedConfigurationIndex: LogIndex = 0
@@ -132,7 +132,7 @@ export class ClusterIdentity {
     return this.#standing
   }
 
-  /** '' if not known yet. */
+  /** The id of the cluster; '' if it is not known yet. */
   get clusterId(): string {
     return this.#clusterId
   }
@@ -194,8 +194,8 @@ export class ClusterIdentity {
   }
 
   /**
-   * A peer that does not claim to be a member is waiting to be added, or this server has not yet
-   * received the log entry that adds it.
+   * Returns the refusal for a peer that the log does not list. A peer that does not claim to be a
+   * member still waits to be added, and gets `NOT_ADDED`.
    */
   #refusalFor({ serverId: id, standing, clusterId, isCurrentMember }: ServerIdentity): Objection {
     const cluster = this.#clusterId === '' ? 'a cluster' : `cluster ${this.#clusterId}`
@@ -233,17 +233,17 @@ export class ClusterIdentity {
     if (this.hasMetCluster) return null
     const founders = this.#allInitialMembers()
     const clusterId = this.#clusterId || clusterIdOf(founders, this.#hash)
-    return this.#contradicting(clusterId) === null ? { clusterId, founders } : null
+    return this.#peerInOtherCluster(clusterId) === null ? { clusterId, founders } : null
   }
 
   /** Whether a server with another list of initial members has connected since the last call. */
-  takeDispute(): boolean {
-    const isDisputed = this.#isDisputed
-    this.#isDisputed = false
+  takeMemberListConflict(): boolean {
+    const isDisputed = this.#hasMemberListConflict
+    this.#hasMemberListConflict = false
     return isDisputed
   }
 
-  /** Applies a record that was stored. */
+  /** Makes this server a member of the cluster, after its record was stored. */
   settle({ clusterId }: ClusterRecord): void {
     this.#clusterId = clusterId
     this.#standing = 'member'
@@ -257,18 +257,18 @@ export class ClusterIdentity {
   }
 
   #waitingToBootstrap(): string {
-    if (this.hasMetCluster) return this.#metText
+    if (this.hasMetCluster) return this.#existingClusterText
     const { waitsFor } = this
     const names = [...this.#initialMembers.keys()].join(', ')
     const what = `bootstrapping a new cluster: ${names}`
     if (this.bootstrapsAlone) return `${what}; checking first whether it belongs to another cluster`
     if (waitsFor.length > 0) return `${what}; waiting for ${waitsFor.join(', ')}`
     const clusterId = this.#clusterId || clusterIdOf(this.#allInitialMembers(), this.#hash)
-    const other = this.#contradicting(clusterId)
+    const other = this.#peerInOtherCluster(clusterId)
     return `${what}; ${other?.serverId} already belongs to cluster ${other?.clusterId}`
   }
 
-  get #metText(): string {
+  get #existingClusterText(): string {
     return (
       `${this.#serverId} has met an existing cluster, and creates no second one; add it to that ` +
       'with --join, or stop all servers and empty their directories'
@@ -279,10 +279,11 @@ export class ClusterIdentity {
     const { serverId: id, standing, founders = '' } = peer
     const us = `${this.#serverId} is bootstrapping a cluster of ${this.#initialMembersText}`
     if (standing === 'joining') return ['NOT_FOUNDED', `${us}, but ${id} was started to join one`]
-    // This refusal informs another initial member of the cluster, even if no member is left.
-    if (this.hasMetCluster && standing === 'founding') return ['OTHER_CLUSTER', this.#metText]
+    // Warn the other initial member that a cluster exists, even if none of its members runs.
+    if (this.hasMetCluster && standing === 'founding')
+      return ['OTHER_CLUSTER', this.#existingClusterText]
     if (founders !== '' && founders !== this.#initialMembersText) {
-      this.#isDisputed = true
+      this.#hasMemberListConflict = true
       return [
         'NOT_FOUNDED',
         `${us}, but ${id} one of ${founders}: start all with the same list and the same data`,
@@ -314,7 +315,7 @@ export class ClusterIdentity {
     })
   }
 
-  #contradicting(clusterId: string): ServerIdentity | null {
+  #peerInOtherCluster(clusterId: string): ServerIdentity | null {
     const heard = [...this.#contacted.values()]
     return heard.find((peer) => peer.clusterId !== '' && peer.clusterId !== clusterId) ?? null
   }

@@ -7,7 +7,7 @@ import type { PeerAddresses } from './peer-addresses.ts'
 import { defaultBackoff, type PeerTransport } from './peer-transport.ts'
 import type { MemberPhase } from './phase.ts'
 
-/** The time in which several attempts reach a running server at a correct address. */
+/** The wait before an address counts as unreachable. It allows several attempts to connect. */
 const reachTimeoutMs = 3 * defaultBackoff.backoffMaxMs
 
 export class ConfiguredPeers {
@@ -57,7 +57,7 @@ export class ConfiguredPeers {
       if (members.has(id)) continue
       // The member that now has this server's address would refuse every connection.
       const isReplaced = taken.has(this.#addresses.addressOf(id))
-      // A removed server is still sent the log, but not if it has never presented its token.
+      // A removed server is still sent the log, unless it has never presented its join token.
       const stays = former.has(id) && !isReplaced && !isInvited(previous, id)
       if (stays) this.#transport.setIncarnation(id, 0)
       else this.#transport.removePeer(id)
@@ -69,7 +69,7 @@ export class ConfiguredPeers {
     this.#warnOf(unusable)
   }
 
-  /** Reported in a later turn, because there are no listeners yet during the start. */
+  /** Warns of new unusable members in a later turn, since the start has no listeners yet. */
   #warnOf(unusable: ReadonlyMap<string, string>): void {
     const before = this.#unusable
     this.#unusable = unusable

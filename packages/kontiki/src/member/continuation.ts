@@ -1,7 +1,8 @@
 /**
- * Where a cluster continues that is made from old data. Earlier clusters have used the log indexes
- * and revisions after that data: they are ids of sessions, positions of watches, and fencing tokens
- * in other systems. See docs/decisions/0015-a-restored-backup-bootstraps-a-cluster.md.
+ * Chooses the first log index and revision of a cluster that is restored from old data. Earlier
+ * clusters have used the log indexes and revisions after that data: they are ids of sessions,
+ * positions of watches, and fencing tokens in other systems. See
+ * docs/decisions/0015-a-restored-backup-bootstraps-a-cluster.md.
  */
 import type { Checksum } from '../base/crc32.ts'
 import type { Entry, Milliseconds } from '../raft/index.ts'
@@ -13,10 +14,10 @@ import {
 } from '../state-machine/index.ts'
 import { readStoreSnapshot, writeStoreSnapshot } from '../store/index.ts'
 
-/** The number of changes in 115 days, at 100,000 a second. */
+/** The indexes to skip if the clock is wrong: enough for 115 days at 100,000 changes a second. */
 const defaultSkip = 1e12
 
-/** Leaves half of the safe integers for later changes. */
+/** The highest index at which a cluster may continue. Half of the safe integers remain. */
 const continuationMax = 2 ** 52 - 1
 
 /**
@@ -72,7 +73,7 @@ export function* withRevision(
   const reader = new SectionReader(snapshot)
   yield* writeSection(reader.section())
   const { header, entries } = readStoreSnapshot(reader.section())
-  // The leases may have been renewed after their checkpoints.
+  // Drop the lease checkpoints, because the leases may have been renewed since.
   const renewed = { ...header, checkpoints: undefined }
   const raised = { ...renewed, revision: withinBounds(revision), compactRevision: revision }
   yield* writeSection(writeStoreSnapshot(raised, entries))

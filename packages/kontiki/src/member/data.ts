@@ -43,11 +43,11 @@ export interface MemberData {
    * placeholders, and the member waits for a leader before it replaces its log.
    */
   readonly damage: StorageError | null
-  /** Omitted if nothing is stored on disk. */
+  /** The data directory; omitted if nothing is stored on disk. */
   readonly directory?: DataDirectory
-  /** Omitted if the member has no on-disk state machine. */
+  /** The folders of the on-disk state machines; omitted if there are none. */
   readonly machineFiles?: MachineFolders
-  /** Set by {@link withStorage}. */
+  /** Wraps each storage that a repair opens. Set by {@link withStorage}. */
   readonly wrapStorage?: (storage: Storage) => Storage
   /** Closes the storage that is open now, which a repair may have replaced. */
   closeStorage(done: (error: Error | null) => void): void
@@ -65,7 +65,7 @@ export interface MemberData {
 
 /** The options that determine how the data is opened. */
 export interface DataPlan extends DirectoryPlan {
-  /** Null if the server must have data. */
+  /** What to do with an empty data directory; null if that is an error. */
   readonly start: Start | null
   /** The configured id of the cluster; '' if there is none. */
   readonly clusterId: string
@@ -90,7 +90,7 @@ export function openData(
   requireStart(plan, disk.path)
   const before = disk.list()
   try {
-    // The copy of an earlier log's record must not be restored beside the new log.
+    // Remove an earlier log's `cluster.copy`, so that no repair restores it for the new log.
     if (before.includes(clusterCopyName)) disk.remove(clusterCopyName)
     return openUsed(files, directory, plan, parts)
   } catch (error) {

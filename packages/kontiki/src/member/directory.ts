@@ -61,11 +61,11 @@ export interface DirectoryPlan {
   readonly rebuild: boolean
   readonly segmentBytes: number | null
   readonly reserveBytes: number | null
-  /** See {@link SegmentedLogOptions}. The simulator chooses a tail of a few entries. */
+  /** The memory for the newest entries: see {@link SegmentedLogOptions}. */
   readonly tailBytes?: number | undefined
 }
 
-/** Two segments, so that a follower that is a little behind needs no reads from the disk. */
+/** Two segments of entries stay in memory, so a slightly lagging follower needs no disk reads. */
 const defaultTailBytes = 2 * defaultSegmentBytes
 
 export interface DataParts {
@@ -117,13 +117,13 @@ export class DataDirectory {
   #logId = ''
   /** The count of starts that this process has written. */
   #start = Number.POSITIVE_INFINITY
-  #limit: TermLimit | null = null
+  #termLimit: TermLimit | null = null
   #isClosed = false
-  /** Kept in memory too, because the marker file may not fit on a full disk. */
+  /** Whether the directory was marked as stale. The marker file may not fit on a full disk. */
   #isMarkedStale = false
   /** The number of directory changes in progress outside of the log, and their waiters. */
   #changesInProgress = 0
-  readonly #whenQuiet: (() => void)[] = []
+  readonly #idleCallbacks: (() => void)[] = []
   /** The latest entry that is known to be committed. */
   #committedEntry: CommittedEntry
   /** The content of the file `committed`, including a write in progress. */
@@ -136,7 +136,7 @@ export class DataDirectory {
     this.#plan = plan
     this.#parts = parts
     this.#options = {
-      // The other members are in the log, and may change.
+      // `servers` is empty, because the members are stored in the log and may change.
       identity: { serverId: plan.id, servers: [] },
       checksum,
       random: random.fork('log'),
@@ -148,7 +148,7 @@ export class DataDirectory {
       tailBytes: plan.tailBytes ?? defaultTailBytes,
       boundsTerms: true,
       bounded: (limit) => {
-        this.#limit = limit
+        this.#termLimit = limit
       },
     }
     this.committed = readCommitted(disk, checksum)
@@ -172,7 +172,7 @@ export class DataDirectory {
       this.#requireCurrent()
       this.#repairTermBound(hasOthers)
       const open = (): SegmentedLog => (hasOthers ? this.#open() : this.#openAlone())
-      return rebuild ? this.#openMending(open) : open()
+      return rebuild ? this.#openWithRepair(open) : open()
     } catch (error) {
       const isOfMarks =
         isDamage(error) && [termBoundName, staleMarkerName].includes(error.file ?? '')
@@ -181,7 +181,7 @@ export class DataDirectory {
       const facts = { ...usualFacts, rebuild, voters: hasOthers ? 'others' : 'onlySelf' } as const
       const plan = planRepair({ kind: 'log', problem: problemOf(damage) }, facts)
       if (plan !== 'stop') return { damage, logId }
-      throw rebuild ? withoutOthers(damage) : damage
+      throw rebuild ? noOtherMembersError(damage) : damage
     }
   }
 
@@ -190,7 +190,7 @@ export class DataDirectory {
    * directory of another server, which a repair would destroy. `done` may be called at once.
    */
   keepLock(done: Done): void {
-    const foreign = this.#foreignDirectory()
+    const foreign = this.#foreignDirectoryError()
     if (foreign !== null || this.#parts.keepLock === undefined) done(foreign)
     else this.#parts.keepLock(done)
   }
@@ -201,11 +201,11 @@ export class DataDirectory {
     try {
       this.#disk.create(staleMarkerName, noBytes, 0)
     } catch {
-      // This process still does not participate, and the next one is probably refused again.
+      // The flag in memory suffices for this process. The peers probably refuse the next one too.
     }
   }
 
-  /** When diverged state machines were last replaced; `pending` before that; NaN if never. */
+  /** When diverged state machines were last replaced; `pending` if that is due; NaN if never. */
   get divergedAt(): Milliseconds | 'pending' {
     if (!this.#disk.list().includes(divergedName)) return Number.NaN
     const text = utf8Decode(this.#disk.read(divergedName)) ?? ''
@@ -221,7 +221,7 @@ export class DataDirectory {
     }
   }
 
-  /** Counts the start, and begins to protect the files. Call it when the open log is accepted. */
+  /** Increases the start count, and sets up the file checks. Call it once the log is accepted. */
   begin(log: SegmentedLog, startMin = 1): StartRecord {
     const start = countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, startMin)
     this.#start = start.start
@@ -272,12 +272,12 @@ export class DataDirectory {
   }
 
   /**
-   * Records that the open log is intact, but lacks what was saved after a copy was made. No save
-   * may be in progress. Returns the new rebuild term, which is at least `termMin`.
+   * Records that the open log is intact, but stale: it is an old copy that lacks later saves. No
+   * save may be in progress. Returns the new rebuild term, which is at least `termMin`.
    */
   markOutdated(termMin: Term): { readonly rebuildTerm: Term; readonly start: StartRecord } {
     this.repairSmallFiles()
-    const limit = this.#limit as TermLimit
+    const limit = this.#termLimit as TermLimit
     const bound = boundOfRebuild(limit.bound, termMin)
     limit.replace(bound)
     this.#unmarkStale()
@@ -328,7 +328,7 @@ export class DataDirectory {
   #record({ extent: { sequence, active } }: SegmentedLog): void {
     const progress = { ...this.#committedEntry, sequence, salt: active.salt }
     const isKnown = progress.index === this.#recorded.index && sequence === this.#recorded.sequence
-    if (isKnown || sequence === 1 || this.#foreignDirectory() !== null) return
+    if (isKnown || sequence === 1 || this.#foreignDirectoryError() !== null) return
     this.#recorded = progress
     const writer = { segment: active.number, isClosed: this.#isClosed }
     writeCommitted(
@@ -339,9 +339,9 @@ export class DataDirectory {
     )
   }
 
-  #onceQuiet(then: () => void): void {
+  #whenIdle(then: () => void): void {
     if (this.#changesInProgress === 0) then()
-    else this.#whenQuiet.push(then)
+    else this.#idleCallbacks.push(then)
   }
 
   /** Counts a change of the directory until the returned function is called. */
@@ -350,7 +350,7 @@ export class DataDirectory {
     return () => {
       if (--this.#changesInProgress > 0) return
       // Latest first: closing a log may begin a write, for which the other callbacks must wait.
-      for (const then of this.#whenQuiet.splice(0).reverse()) this.#onceQuiet(then)
+      for (const then of this.#idleCallbacks.splice(0).reverse()) this.#whenIdle(then)
     }
   }
 
@@ -360,44 +360,44 @@ export class DataDirectory {
     this.repair = null
     this.#log = null
     if (log === null) {
-      this.#onceQuiet(() => done(null))
+      this.#whenIdle(() => done(null))
       return
     }
     const ended = this.#trackChange()
     log.close((error) => {
-      this.#onceQuiet(() => {
+      this.#whenIdle(() => {
         // The file may have been deleted since its last write.
         this.#recorded = { index: 0, sequence: 0 }
         if (error === null) this.#record(log)
-        this.#onceQuiet(() => done(error))
+        this.#whenIdle(() => done(error))
       })
       ended()
     })
   }
 
   /**
-   * The other servers refuse a count of starts that they have seen. A stale directory does not have
-   * the latest count, so the count skips to the rebuild term, which only grows.
+   * Records a new start with a count of at least the rebuild term. The other servers refuse a start
+   * count that they have seen, and a stale directory lacks the latest count.
    */
   #beginAt(log: SegmentedLog, { rebuildTerm }: TermBound): StartRecord {
     if (log !== this.#log) return this.begin(log, rebuildTerm)
     return countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, rebuildTerm)
   }
 
-  /** Call it before a repair: the background check pauses while a member waits for a leader. */
+  /** Rewrites damaged small files. Call it before a repair, when the background check is paused. */
   repairSmallFiles(): void {
-    const foreign = this.#foreignDirectory()
+    const foreign = this.#foreignDirectoryError()
     if (foreign !== null) throw foreign
     for (const name of this.#disk.damaged()) this.#disk.rewrite(name)
     repairSmallFiles(this.#disk, this.#parts.checksum)
   }
 
   /** Returns an error if intact files show that the directory is not this process's; or null. */
-  #foreignDirectory(): StorageError | null {
+  #foreignDirectoryError(): StorageError | null {
     const { path } = this.#disk
     try {
       const { logId } = decodeIdentity(path, this.#disk.read(identityName), this.#parts.checksum)
-      if (logId === this.#logId) return this.#laterStart()
+      if (logId === this.#logId) return this.#otherProcessError()
     } catch {
       return null
     }
@@ -406,8 +406,8 @@ export class DataDirectory {
     return new StorageError('IDENTITY_MISMATCH', `${problem}; ${remedy}`, identityName)
   }
 
-  /** A lock can fail on a network volume. Another process's writes must not count as damage. */
-  #laterStart(): StorageError | null {
+  /** Returns an error if another process has opened the directory, as a failed lock allows. */
+  #otherProcessError(): StorageError | null {
     const found = readStartRecord(this.#disk, this.#logId, this.#parts.checksum)
     if (found === null || found.start < this.#start) return null
     if (found.startId === 0 || found.startId === this.startId) return null
@@ -438,7 +438,7 @@ export class DataDirectory {
     return openSegmentedLog(this.#disk, this.#options)
   }
 
-  /** A copy of a running server's directory may have read `committed` after the segments. */
+  /** Opens a lone server's log. In a live copy, `committed` may be ahead, and is then removed. */
   #openAlone(): SegmentedLog {
     try {
       return this.#open()
@@ -456,7 +456,7 @@ export class DataDirectory {
     }
   }
 
-  #openMending(open: () => SegmentedLog): SegmentedLog {
+  #openWithRepair(open: () => SegmentedLog): SegmentedLog {
     try {
       return open()
     } catch (error) {
@@ -469,7 +469,7 @@ export class DataDirectory {
     }
   }
 
-  /** A server that bootstrapped alone writes a marker file when it first has other members. */
+  /** Whether the cluster has had other members. A lone initial member has a marker file then. */
   #hasOthers({ founders }: ClusterRecord): boolean {
     return founders?.length !== 1 || this.isStale || this.#disk.list().includes(metClusterName)
   }
@@ -485,7 +485,7 @@ export class DataDirectory {
   }
 
   /**
-   * Lets the opening write a lost `terms.json` again. That file also shows whether the log is being
+   * Prepares the rewrite of a lost `terms.json`. That file also shows whether the log is being
    * rebuilt. So this throws unless the log ends with an entry of its current term, which proves
    * that no rebuild is in progress.
    */
@@ -495,7 +495,7 @@ export class DataDirectory {
     const exists = names.includes(termBoundName)
     // The first releases write none of these files, nor do commands that create a directory.
     const hadBound = exists || names.includes(startRecordName) || names.includes(clusterCopyName)
-    // Without `rebuild`, the opening refuses a damaged file.
+    // Without `rebuild`, a damaged file stays, and opening the log fails.
     if (!hadBound || (exists && !this.#plan.rebuild) || this.#termBound() !== null) return
     const problem = `${disk.path}/${termBoundName} is ${exists ? 'damaged' : 'missing'}`
     const log = this.#readableLog()
@@ -508,7 +508,7 @@ export class DataDirectory {
   }
 }
 
-function withoutOthers(error: StorageError): StorageError {
+function noOtherMembersError(error: StorageError): StorageError {
   const lastResort = error.lacksLastWrites
     ? `; to start without the last writes, delete the file ${committedName}`
     : ''

@@ -17,7 +17,7 @@ export function missingToken(
   token: string | undefined,
   hash: Hash,
 ): Objection | null {
-  // A member that is behind may still ask for a token that was used.
+  // A member that is behind may still ask for a join token that was already used.
   if (!isInvitation(wanted) || hasNewerView(us, peer)) return null
   if (token !== undefined && hintOf(invitationFor(token, hash)) === wanted) return null
   const problem = `${us.serverId} has ${token === undefined ? 'no' : 'the wrong'} join token`
@@ -35,8 +35,8 @@ export function hasValidToken(raft: RaftState, peer: ServerIdentity, hash: Hash)
  * On a member: whether a server must wait until the log lists it with its data directory.
  *
  * A server can claim that it was added by a later configuration. A member without a leader must
- * accept that, because it may need this server to catch up. A member with a leader receives every
- * configuration from there, so a false claim gains nothing.
+ * accept that, because it may need this server to catch up. A member with a leader ignores the
+ * claim, and waits for the leader to send that configuration.
  */
 export function waitsForLog(
   raft: RaftState,

@@ -15,12 +15,12 @@ import {
 
 interface ProbeParts {
   readonly id: ServerId
-  /** Random, so that an answer to an earlier process is not taken for the answer to this one. */
+  /** A random id, so that an answer to an earlier process is not mistaken for this one's. */
   readonly requestId: number
   /**
    * How long a leader must have been heard before it is asked. A leader without a majority steps
-   * down within this time. That matters for leaders of earlier releases, which count the request
-   * itself as part of their proof.
+   * down within this time. That matters for leaders of earlier releases, which count the requester
+   * toward the quorum.
    */
   readonly patienceMs: Milliseconds
   readonly send: (message: Message) => void

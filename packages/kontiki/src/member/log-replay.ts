@@ -28,7 +28,7 @@ export class LogReplay implements DiskHost {
   readonly snapshotIndex: LogIndex
   readonly #parts: ReplayParts
   readonly #sessions: SessionMachine
-  /** Null after the end. */
+  /** The remaining steps of the replay; null once it has ended. */
   #steps: Steps<Iterable<Uint8Array>> | null = this.#replay()
   #isWaiting = false
   #failure: Error | null = null

@@ -78,7 +78,7 @@ export class MachineFolders {
     this.#port.check()
   }
 
-  /** Lets snapshots succeed without the damaged files, until `suspend`. They will be replaced. */
+  /** Ignores sync errors of the damaged files until `suspend`, so that snapshots still succeed. */
   abandon(): void {
     this.#isAbandoned = true
   }
@@ -149,12 +149,12 @@ export class MachineFolders {
     yield (done) => this.#port.remove(damagedFolder, done)
   }
 
-  /** Returns a port whose writes may take the space of the quarantined files. */
+  /** Wraps a port so that it deletes the quarantined files when it needs their space. */
   #adapted(port: DiskPort): DiskPort {
     return {
       ...port,
       sync: (forgetThrough, done) => {
-        // After a crash, the snapshot shows that the files lack entries.
+        // Safe to ignore: after a crash, the snapshot shows that the files lack entries.
         port.sync(forgetThrough, (ended) => done(this.#isAbandoned ? { value: undefined } : ended))
       },
       apply: (batch, done) => {

@@ -45,7 +45,7 @@ import { Skip } from './skip.ts'
 interface Presence extends InitialMember, ClusterRecord {
   readonly hasMetCluster: boolean
   readonly isMigrated: boolean
-  /** Its data directory is stale, so it does not participate. */
+  /** Whether the server's data directory is stale, so that the server does not participate. */
   readonly isOld: boolean
   /** The number and id of this start; null if nothing is stored on disk. */
   readonly start: StartRecord | null
@@ -66,7 +66,7 @@ export class ClusterMember {
   /** A placeholder that is never started. It describes this server until the replica exists. */
   #placeholderReplica: Replica | null = null
   #initialMembers: ClusterRecord['founders'] = null
-  /** Whether the transport waits for `resume`, in whatever phase the start has ended. */
+  /** Whether `hold` was called, and `resume` not yet. The transport is then not started. */
   #isHeld = false
 
   constructor(parts: MemberParts) {
@@ -135,8 +135,8 @@ export class ClusterMember {
   resume(): void {
     const { record } = this.#parts.data
     this.#isHeld = false
-    // Peers remember the data with which this server started. If the first hello did not contain
-    // it, a later hello would look like a stale data directory.
+    // The first hello must already describe the recovered log. Peers remember that hello, and would
+    // take a later, different one for a stale data directory.
     this.transport.become(this.#identity.own)
     this.transport.start((source, bytes) => {
       if (source.kind !== 'server') return
@@ -247,7 +247,7 @@ export class ClusterMember {
     this.transport.stop()
   }
 
-  /** A server without a port must not report its address to others. */
+  /** Throws if a server without a port has the data of a cluster with other members. */
   #requireAlone(): void {
     const members = serversOf(this.#phase.configuration)
     const hasCluster = this.replica !== null || this.#identity.hasMetCluster
@@ -349,13 +349,10 @@ export class ClusterMember {
     }
   }
 
-  /**
-   * Returns the incarnation of a connected server. An earlier one may be out of date, so it is not
-   * used.
-   */
+  /** Returns the incarnation of a server; null unless that server is connected now. */
   #incarnationOf(id: string): number | null {
     if (id === this.id) return this.#parts.data.incarnation
-    // A connection from before the invitation may still be closing.
+    // Ignore connections of an invited server: one from before the invitation may still be open.
     if (isInvited(this.#phase.configuration, id)) return null
     return this.transport.connectedAs(id)?.incarnation || null
   }
@@ -408,7 +405,7 @@ export class ClusterMember {
   #settle(record: ClusterRecord, isMigrated = false): void {
     if (this.#phase.isClosed) return
     if (this.#skip.isDue) {
-      // Each new replica takes over the on-disk state machines, so the skip must not create one.
+      // Create the placeholder now: during the skip, it would take over the on-disk state machines.
       if (this.#parts.data.machineFiles !== undefined) this.#placeholder()
       this.#skip.run(record, (error) => (error ? this.#parts.failed(error) : this.#settle(record)))
       return
@@ -450,7 +447,7 @@ export class ClusterMember {
     this.#identity.begins({ ...noBoot, ...this.#parts.data.start })
   }
 
-  /** Sends a hello that claims no data, so that peers accept it despite earlier promises. */
+  /** Stops participating, and reconnects with a hello that claims no data, which peers accept. */
   #withdraw(isReplicaStopped: boolean): void {
     if (isReplicaStopped) this.#phase.enter({ kind: 'damaged', members: this.#phase.configuration })
     else this.#phase.continueAs('outdated')
@@ -471,21 +468,21 @@ export class ClusterMember {
     this.#reconnectPeers({ ...start, term: rebuildTerm, lastIndex, rebuildTerm })
   }
 
-  /** Connects to the peers again, with a hello that describes other data. */
+  /** Connects to the peers again, with `boot` in the hello. */
   #reconnectPeers(boot: BootRecord): void {
     this.#identity.begins(boot)
     this.#gate.renewed()
     this.transport.become(this.#identity.own)
   }
 
-  /** Follows a change of the configurations. */
+  /** Updates the peers and this server's identity after the configuration has changed. */
   #onConfigurationChange(): void {
     if (this.replica === null) return
     const { configurations } = this.replica.state
     this.#peers.adopt(configurations)
     this.#updateIdentity()
     const hasOthers = serversOf(configurations.newest).some((id) => id !== this.id)
-    if (hasOthers) this.#bootstrap.noteOthers(this.#initialMembers)
+    if (hasOthers) this.#bootstrap.recordOtherMembers(this.#initialMembers)
   }
 
   /**
@@ -526,7 +523,7 @@ function isAboutServer(request: ClientRequestMessage): boolean {
   return typeof question !== 'string' && question.kind === 'observe'
 }
 
-/** Returns the members until the log holds a configuration. A joining server has none yet. */
+/** Returns the configuration of the initial members; an empty one for a joining server. */
 function firstConfiguration(founders: readonly InitialMember[] | null): Configuration {
   if (founders === null) return emptyConfiguration
   return makeConfiguration(

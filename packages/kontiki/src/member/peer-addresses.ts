@@ -29,7 +29,7 @@ export class PeerAddresses {
     this.#addresses = new Map(given)
   }
 
-  /** '' if not known. */
+  /** Returns the address in use for a server; '' if it is not known. */
   addressOf(id: ServerId): string {
     return this.#addresses.get(id) ?? ''
   }
@@ -39,15 +39,15 @@ export class PeerAddresses {
     this.#addresses.set(this.#own, address)
   }
 
-  /** Returns the address that a server last reported for itself, if another one is used for it. */
+  /** Returns the address that a server last reported for itself, if another one is in use. */
   unusedAddressOf(id: ServerId): string | null {
     const declared = this.#reported.get(id)
     return declared === undefined || declared === this.addressOf(id) ? null : declared
   }
 
   /**
-   * Takes the addresses of a new configuration. Those of the first one are used only for servers
-   * without an address.
+   * Takes the addresses of a new configuration. The first configuration after the start only fills
+   * in missing addresses.
    */
   configured(addresses: ReadonlyMap<ServerId, string>): void {
     const before = this.#configured

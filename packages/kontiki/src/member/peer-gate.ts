@@ -1,6 +1,6 @@
 /**
- * Decides which servers a member accepts, by what its log knows of them, and handles the refusals
- * of both sides. admission.ts has the rules that need only the two identities.
+ * Decides which servers a member accepts, by the configurations in its log, and handles the
+ * refusals of both sides. admission.ts has the rules that need only the two identities.
  */
 import type { Objection, ServerIdentity } from '../ports/index.ts'
 import { acknowledgedBy, incarnationOf, serversOf } from '../raft/index.ts'
@@ -17,7 +17,7 @@ import type { Repairs } from './repairs.ts'
 /** Refusals that discovery resolves by itself: a server has moved, was removed, or is new. */
 const transientWithDiscovery = ['NOT_MEMBER', 'OTHER_SERVER', 'OTHER_INCARNATION', 'DATA_LOST']
 
-interface GatedMember {
+interface PeerGateParts {
   readonly identity: ClusterIdentity
   readonly transport: PeerTransport
   readonly bootstrap: Bootstrap
@@ -28,7 +28,7 @@ export class PeerGate {
   readonly refusals: Refusals
   readonly #parts: MemberParts
   readonly #phase: MemberPhase
-  readonly #member: GatedMember
+  readonly #member: PeerGateParts
   /** The peers that have accepted this process with its current count of starts. */
   readonly #acceptedBy = new Set<string>()
   readonly #staleCopies = new StaleCopyDetector((id) => {
@@ -36,7 +36,7 @@ export class PeerGate {
     return replica === null ? null : acknowledgedBy(replica.state, id)
   })
 
-  constructor(parts: MemberParts, phase: MemberPhase, member: GatedMember) {
+  constructor(parts: MemberParts, phase: MemberPhase, member: PeerGateParts) {
     this.refusals = new Refusals(parts.plan.id, parts.servers.get(parts.plan.id) as string)
     this.#parts = parts
     this.#phase = phase
@@ -73,7 +73,7 @@ export class PeerGate {
     if (by === 'peer') this.#acceptedBy.add(id)
   }
 
-  /** Must be called when this server's hello begins to describe other data. */
+  /** Must be called when the boot record in this server's hello changes. */
   renewed(): void {
     this.#acceptedBy.clear()
   }
@@ -110,7 +110,7 @@ export class PeerGate {
     )
   }
 
-  /** Returns why one of the two servers has not joined yet. A valid token is used here. */
+  /** Returns why one of the two servers has not joined yet. Admits a peer with a valid token. */
   #checkJoining(peer: ServerIdentity, wanted: number | null): Objection | null {
     const { plan, hash, clock } = this.#parts
     const { own } = this.#member.identity

@@ -52,7 +52,7 @@ export class PeerLink {
   readonly #lane: Lane
   readonly #owner: LinkOwner
   #address = ''
-  /** The next attempt uses the peer's last working address, since the new one may be wrong. */
+  /** Whether the next attempt uses the peer's last working address. The new one may be wrong. */
   #usesProvenAddress = false
   #state: LinkState = 'idle'
   #connection: ServerConnection | null = null

@@ -6,8 +6,9 @@
  *
  * A server connects only to peers set by `setPeer`, and never to a server just because of its
  * hello. A server that joins or returns late may have to be accepted before its address is known.
- * It is answered over its own connection. So is a server with a newer configuration that cannot be
- * reached: a member that is still catching up may have an outdated address for its leader.
+ * Such a server is answered over its own connection. The same applies to an unreachable server with
+ * a newer configuration: a member that is still catching up may have an outdated address for its
+ * leader.
  */
 import { assert } from '../base/assert.ts'
 import { hasNewerView } from '../base/incarnation.ts'
@@ -35,7 +36,7 @@ const lanes: readonly Lane[] = ['normal', 'bulk']
 export interface PeerTransportOptions extends Backoff {
   /** The address at which others reach this server; '' if it does not report one. */
   readonly address: string
-  /** The token of this server, for members that have invited it. */
+  /** This server's join token, which it presents to members that have invited it. */
   readonly joinToken?: string | undefined
 }
 
@@ -48,7 +49,7 @@ export const defaultBackoff: Omit<Backoff, 'random'> = { backoffMinMs: 20, backo
 /** Another server to connect to. */
 export interface KnownPeer {
   readonly id: string
-  /** `host:port`; '' if not known, and then it is taken from the peer's own hello. */
+  /** The peer's `host:port`. If it is '', the address is taken from the peer's hello. */
   readonly address: string
   /** The incarnation that the peer must have; 0 for any. */
   readonly incarnation: number
@@ -184,7 +185,7 @@ export class PeerTransport implements Transport {
   start(receive: Receive): void {
     assert(this.#receive === null, 'a transport is started once')
     this.#receive = receive
-    for (const peer of this.#peers.values()) this.#reach(peer)
+    for (const peer of this.#peers.values()) this.#connect(peer)
   }
 
   onDisconnected(listener: (from: string) => void): void {
@@ -218,7 +219,7 @@ export class PeerTransport implements Transport {
     }
     const link = peer.links[lane]
     if (link.state === 'idle' && this.#receive !== null) link.reach(peer.peer.address)
-    // Messages would follow the hello, before the server has presented its token.
+    // Send nothing to an invited server before it has presented its join token.
     const isHeldBack = isInvitation(peer.peer.incarnation) && link.state !== 'open'
     const isTaken = !isHeldBack && link.send(bytes)
     const isFull = link.state === 'open'
@@ -228,7 +229,7 @@ export class PeerTransport implements Transport {
   /** Returns the connection of a server over which it may be answered; null if there is none. */
   #returnPath(to: string, lane: Lane): ServerConnection | null {
     const { address = '', incarnation = 0 } = this.#peers.get(to)?.peer ?? {}
-    // Anyone can claim a newer configuration. An invited server must present its token first.
+    // Any server can claim a newer configuration, so an invited one must present its token first.
     const mayBeNewer = !isInvitation(incarnation)
     const usable = this.#incoming.from(to).filter(({ lacksAddress, hello }) => {
       return (
@@ -257,7 +258,7 @@ export class PeerTransport implements Transport {
     if (known === undefined) {
       const added = this.#newPeer(peer)
       this.#peers.set(peer.id, added)
-      if (this.#receive !== null) this.#reach(added)
+      if (this.#receive !== null) this.#connect(added)
       return
     }
     const isElsewhere = known.peer.address !== peer.address
@@ -309,7 +310,7 @@ export class PeerTransport implements Transport {
     for (const lane of lanes) known.links[lane].stop()
   }
 
-  /** Allows a closing peer the time for a restart before it is reported as lost. */
+  /** Delays the report that a peer is unreachable, because the peer has announced a restart. */
   expectOutage(id: string): void {
     this.#outages.expected.add(id)
   }
@@ -326,7 +327,7 @@ export class PeerTransport implements Transport {
     return this.#incoming.has(id)
   }
 
-  /** Returns the address at which a peer answers. It is an earlier one if the new one is wrong. */
+  /** Returns the address at which a peer answers. This may be its former address. */
   openAddressOf(id: string): string | null {
     return this.#peers.get(id)?.links.normal.openAddress ?? null
   }
@@ -365,13 +366,13 @@ export class PeerTransport implements Transport {
     const refusal = this.#refusalOf(hello)
     if (refusal !== null) {
       const [code, text] = refusal
-      this.#tellRefused(refusalByUs(hello, this.#identity, connection.remote, refusal))
+      this.#reportRefusal(refusalByUs(hello, this.#identity, connection.remote, refusal))
       return { code, text }
     }
     this.#incoming.endEarlierProcesses(hello.from)
     this.#events.identified(hello.from, hello.address, 'us')
     const { serverId: id } = hello.from
-    const isKnown = this.#noteIncoming(hello)
+    const isKnown = this.#handlePeerHello(hello)
     const remove = this.#incoming.add({ connection, hello, lacksAddress: !isKnown })
     const source: Source = { kind: 'server', id }
     const joinToken = isInvitation(hello.toIncarnation) ? this.#options.joinToken : undefined
@@ -381,14 +382,14 @@ export class PeerTransport implements Transport {
       welcome: joinToken === undefined ? this.#identity : { ...this.#identity, joinToken },
       handlers: {
         frame: (bytes) => {
-          if (isHeard) this.#takeIn(source, bytes)
+          if (isHeard) this.#deliver(source, bytes)
         },
         arriving: () => {
           if (isHeard) this.#arriving?.(id)
         },
         closed: (error) => {
           if (!remove() || this.#isStopped || !isClosedByPeer(error)) return
-          // A last ping in the bulk lane may have arrived after the end of the normal lane.
+          // Report the loss again if the bulk lane closes last, since it may have had a late ping.
           const isGone = hello.lane === 'normal' || this.#incoming.from(id).length === 0
           if (isGone) this.#disconnected?.(id)
         },
@@ -400,7 +401,7 @@ export class PeerTransport implements Transport {
    * Uses the hello of a connected peer, which must be running: retries the links to it at once, or
    * takes its address from the hello. Returns whether its address is known.
    */
-  #noteIncoming({ from, address }: Hello): boolean {
+  #handlePeerHello({ from, address }: Hello): boolean {
     const known = this.#peers.get(from.serverId)
     if (known === undefined) return false
     if (known.peer.address !== '') for (const lane of lanes) known.links[lane].hurry()
@@ -426,20 +427,20 @@ export class PeerTransport implements Transport {
       const refusal = this.#refusalOf(hello)
       if (refusal === null) continue
       connection.refuse(...refusal)
-      this.#tellRefused(refusalByUs(hello, this.#identity, connection.remote, refusal))
+      this.#reportRefusal(refusalByUs(hello, this.#identity, connection.remote, refusal))
     }
     for (const { links } of this.#peers.values()) for (const lane of lanes) links[lane].recheck()
   }
 
-  #takeIn(source: Source, bytes: Uint8Array): void {
+  #deliver(source: Source, bytes: Uint8Array): void {
     if (this.#isStopped || this.#receive === null) return
     this.counters.received++
     this.counters.receivedBytes += bytes.length
     this.#receive(source, bytes)
   }
 
-  #reach({ peer, links }: LinkedPeer): void {
-    // The other lane is rarely needed, and is connected on first use.
+  #connect({ peer, links }: LinkedPeer): void {
+    // The bulk lane is rarely needed, and is connected on first use.
     if (!this.#isStopped) links.normal.reach(peer.address)
   }
 
@@ -490,12 +491,12 @@ export class PeerTransport implements Transport {
     const { serverId: id } = identity
     const objection = this.#events.objection(identity, this.#identity.incarnation)
     if (objection === null) {
-      this.#takeIn({ kind: 'server', id }, bytes)
+      this.#deliver({ kind: 'server', id }, bytes)
       return
     }
     const [code, text] = objection
     const remote = this.#peers.get(id)?.peer.address ?? ''
-    this.#tellRefused({ by: 'us', peer: id, remote, code, text, formerCluster: null })
+    this.#reportRefusal({ by: 'us', peer: id, remote, code, text, formerCluster: null })
   }
 
   #failed(id: string, problem: ConnectionProblem, lane: Lane): void {
@@ -504,10 +505,10 @@ export class PeerTransport implements Transport {
     const remote = this.#peers.get(id)?.peer.address ?? ''
     const { code, message: text } = problem
     if (!isAboutIdentity(code)) return
-    this.#tellRefused({ by: 'peer', peer: id, remote, code, text, formerCluster: null })
+    this.#reportRefusal({ by: 'peer', peer: id, remote, code, text, formerCluster: null })
   }
 
-  #tellRefused(refusal: RefusedServer): void {
+  #reportRefusal(refusal: RefusedServer): void {
     this.counters.refused++
     const known = this.#peers.get(refusal.peer)
     const said = `${refusal.code} ${refusal.text}`
@@ -531,7 +532,7 @@ interface Incoming {
  * Their hellos are kept, because they are checked again when the expected identities change.
  */
 class IncomingConnections {
-  readonly #byPlace = new Map<string, Incoming>()
+  readonly #byLane = new Map<string, Incoming>()
 
   /**
    * Adds a connection, and closes an older one of the same server and lane. Returns the function to
@@ -541,10 +542,10 @@ class IncomingConnections {
     const { connection, hello } = incoming
     const { serverId } = hello.from
     const place = `${hello.lane} ${serverId}`
-    const before = this.#byPlace.get(place)?.connection
+    const before = this.#byLane.get(place)?.connection
     before?.refuse('REPLACED', `server ${serverId} has opened another connection`)
-    this.#byPlace.set(place, incoming)
-    return () => this.#byPlace.get(place)?.connection === connection && this.#byPlace.delete(place)
+    this.#byLane.set(place, incoming)
+    return () => this.#byLane.get(place)?.connection === connection && this.#byLane.delete(place)
   }
 
   /** Closes the connections of a server's earlier process after a restart. */
@@ -557,12 +558,12 @@ class IncomingConnections {
 
   /** A copy of the list of all connections. */
   get all(): readonly Incoming[] {
-    return [...this.#byPlace.values()]
+    return [...this.#byLane.values()]
   }
 
-  /** Called for each forwarded request, so it allocates no list. */
+  /** Whether the server is connected. Runs for each forwarded request, so it allocates no list. */
   has(serverId: string): boolean {
-    for (const { hello } of this.#byPlace.values()) {
+    for (const { hello } of this.#byLane.values()) {
       if (hello.from.serverId === serverId) return true
     }
     return false
@@ -600,7 +601,7 @@ class Outages {
   readonly expected = new Set<string>()
   readonly #timers: Pick<ServerDialer, 'later'>
   readonly #events: OutageEvents
-  /** The peers that have been connected at some time. */
+  /** The connection state of each peer that has been connected at some time. */
   readonly #states = new Map<string, 'connected' | 'lost' | { problem: string; cancel(): void }>()
 
   constructor(timers: Pick<ServerDialer, 'later'>, events: OutageEvents) {

@@ -11,7 +11,7 @@ type Phase =
   | { readonly kind: 'running'; readonly replica: Replica }
   /** The directory is stale. The replica neither sends nor receives messages. */
   | { readonly kind: 'outdated'; readonly replica: Replica }
-  /** Files are damaged or being replaced. `members` are the last ones that were known. */
+  /** Files are damaged or being replaced. `members` is the last known configuration. */
   | { readonly kind: 'damaged'; readonly members: Configuration }
   | { readonly kind: 'closed'; readonly replica: Replica | null }
 

@@ -15,10 +15,10 @@ const linesMax = 64
 const unknownLinesMax = 10
 const unknownPeriodMs = 10 * 60_000
 
-/** A refused server tries again every second. If it has stopped trying, it is no longer listed. */
+/** How long a refusal stays in the status. A running server retries every second. */
 const refusalShownMs = 60_000
 
-const repairsItself = 'it gets its data from the others, unless rebuild is off; in that case'
+const selfRepairAdvice = 'it gets its data from the others, unless rebuild is off; in that case'
 
 /** Whether the refusal means that this server has lost data that it acknowledged. */
 export function isOwnDataLoss({ by, code }: Pick<RefusedServer, 'by' | 'code'>): boolean {
@@ -26,7 +26,7 @@ export function isOwnDataLoss({ by, code }: Pick<RefusedServer, 'by' | 'code'>):
   return code === 'DATA_LOST' || code === 'DATA_OLD'
 }
 
-interface Told {
+interface LoggedRefusal {
   readonly by: RefusedServer['by']
   readonly peer: string
   readonly line: string
@@ -38,13 +38,13 @@ export class Refusals {
   readonly #id: string
   readonly #address: string
   /** The logged refusals by server name. All unknown servers share the key ''. */
-  readonly #loggedRefusals = new Map<string, Told>()
+  readonly #loggedRefusals = new Map<string, LoggedRefusal>()
   /** The lines about unknown servers that were logged in this period. */
   readonly #unknownServerLines = new Set<string>()
   #periodEndsAt = Number.NEGATIVE_INFINITY
   /** Refused connections of unknown servers: since the start, and since the last log line. */
   #unknownCount = 0
-  #unlogged = 0
+  #unloggedCount = 0
 
   constructor(id: string, address: string) {
     this.#id = id
@@ -103,12 +103,12 @@ export class Refusals {
       lines.clear()
     }
     if (lines.has(line) || lines.size >= unknownLinesMax) {
-      this.#unlogged += 1
+      this.#unloggedCount += 1
       return null
     }
     lines.add(line)
-    const more = andMore(this.#unlogged)
-    this.#unlogged = 0
+    const more = andMore(this.#unloggedCount)
+    this.#unloggedCount = 0
     return line + more
   }
 
@@ -121,7 +121,7 @@ export class Refusals {
     if (by === 'us' && code === 'DATA_OLD') {
       return (
         `rejected server ${peer}, whose data directory is stale: ${text}; ` +
-        `${repairsItself} ${rejoinAdvice(peer, 'ADDRESS')}`
+        `${selfRepairAdvice} ${rejoinAdvice(peer, 'ADDRESS')}`
       )
     }
     const lost = by === 'us' ? code === 'DATA_LOST' : code === 'OTHER_INCARNATION'
@@ -157,7 +157,7 @@ export class Refusals {
     return `${what}: ${text}; stop it, or add it again (kontiki member add ${id}=${address})`
   }
 
-  /** The server that runs under this name has its data, so the advice must not be to remove it. */
+  /** Describes a name conflict. The running server has its data, so do not advise removing it. */
   #lineOfName({ by, peer, text, remote }: RefusedServer): string {
     if (by === 'us') {
       return `rejected another server ${peer} at ${remote}: ${text}; stop it, or rename it`
@@ -173,7 +173,7 @@ export class Refusals {
         : `server ${peer} rejected this server: ${text}`
     return (
       `${what}; stop all copies but one; if only one runs, its data directory is ` +
-      `stale: ${repairsItself} ${rejoinAdvice(id, address)}`
+      `stale: ${selfRepairAdvice} ${rejoinAdvice(id, address)}`
     )
   }
 }

@@ -4,7 +4,7 @@
  * 0048 in docs/decisions explain why they are safe.
  */
 
-/** In the kinds, `state` means the files of the member's on-disk state machines. */
+/** What is damaged. Here `state` means the files of the member's on-disk state machines. */
 export type DamageKind =
   /** A file is damaged, and the member's memory or its other files have the content. */
   | 'file'
@@ -44,7 +44,7 @@ export interface RepairFacts {
   readonly hasDivergedRecently: boolean
 }
 
-/** The facts about a member of a larger cluster that has had no damage before. */
+/** The facts for the usual case: a member with other voters, and without earlier damage. */
 export const usualFacts: RepairFacts = {
   rebuild: true,
   voters: 'others',
@@ -54,23 +54,23 @@ export const usualFacts: RepairFacts = {
   hasDivergedRecently: false,
 }
 
-/** Each comment says what the plan discards. Discarded files are quarantined, not deleted. */
+/** The ways to repair damage. Discarded files are quarantined, not deleted. */
 export type RepairPlan =
-  /** Nothing. The member writes the file again, and keeps serving. */
+  /** The member writes the file again, and keeps serving. */
   | 'rewrite'
-  /** Nothing. Once a leader answers, the member continues, and votes when its log is current. */
+  /** The member keeps its data, resumes once a leader answers, and votes after catching up. */
   | 'rejoin'
-  /** Nothing yet. The member keeps its log and its vote, and fetches the leader's snapshot. */
+  /** The member keeps its log and its vote, and fetches the leader's snapshot. */
   | 'fetchState'
-  /** The state. The member restores it from its own durable snapshot. */
+  /** The member discards its state, and restores it from its own durable snapshot. */
   | 'swapFiles'
-  /** The log, once a leader has proved that it has a majority without this member. */
+  /** The member discards its log, once a leader has confirmed a majority without this member. */
   | 'rebuildLog'
-  /** The log, the snapshot and the state, once such a leader has its own state too. */
+  /** Like `rebuildLog`, but also discards snapshot and state. The leader must have its state. */
   | 'rebuildAll'
-  /** Nothing. The member runs, and the other members refuse it. */
+  /** The member keeps its data and runs, but the other members refuse it. */
   | 'stayRefused'
-  /** Nothing. The member stops with an error. */
+  /** The member keeps its data, and stops with an error. */
   | 'stop'
 
 export function planRepair({ kind }: Damage, facts: RepairFacts): RepairPlan {

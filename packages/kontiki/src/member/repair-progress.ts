@@ -16,7 +16,7 @@ interface Rewrite extends Repair {
 
 type Step =
   | { readonly kind: 'none' }
-  /** The replica has retired. Its files are being closed, and a kept log is opened again. */
+  /** The replica has stopped. Its files are being closed; a log that is kept is then reopened. */
   | { readonly kind: 'closingFiles'; readonly repair: Repair }
   /** Nothing is discarded before a leader has answered the probe. */
   | { readonly kind: 'awaitingLeader'; readonly repair: Repair; readonly probe: LeaderProbe }
@@ -58,7 +58,7 @@ export class RepairProgress {
     return this.#step.kind !== 'none' && this.#step.kind !== 'catchingUp'
   }
 
-  /** A rewrite is not a step, because a file can be damaged while the member catches up. */
+  /** The background rewrite of a damaged file, or null. It can overlap the step `catchingUp`. */
   get rewrite(): Rewrite | null {
     return this.#rewrite
   }

@@ -42,9 +42,9 @@ interface RepairedMember {
   readonly send: (to: string, bytes: Uint8Array) => void
   /** Called with each background check. */
   readonly checked: () => void
-  /** The member stops participating. `isStopped`: its replica has retired. */
+  /** The member stops participating. `isStopped`: its replica has stopped. */
   readonly withdraw: (isStopped: boolean) => void
-  /** The member participates again, with a new replica. `lacksState`: that replica fetches it. */
+  /** The member participates again, with a new replica. `lacksState`: it must fetch its state. */
   readonly restart: (log: NewLog, lacksState: boolean) => void
   /** The member participates again with its stale log, from a new rebuild term on. */
   readonly rejoin: (start: StartRecord, rebuildTerm: Term) => void
@@ -59,20 +59,20 @@ const closingPauseMs = 50
 const divergenceMemoryMs = 24 * 60 * 60 * 1000
 
 /** A repair that still needs a snapshot after this many checks requests one less often. */
-const frequentChecks = 5
+const eagerSnapshotChecks = 5
 const lateCheckEvery = 15
 
 export class Repairs {
   readonly #parts: MemberParts
   readonly #member: RepairedMember
   readonly #progress = new RepairProgress()
-  /** Unless the state is intact, it has to be replaced. */
+  /** The condition of the on-disk state machines. Unless intact, they have to be replaced. */
   #state: 'intact' | 'damaged' | 'diverged' = 'intact'
   #hasReplacedState = false
   /** The code of the warning about a fetch that still fails. */
   #fetchWarning: string | null = null
-  #count = 0
-  #latest: string | null = null
+  #repairCount = 0
+  #latestProblem: string | null = null
   #cancelCheck = (): void => {}
   #isClosed = false
 
@@ -105,11 +105,11 @@ export class Repairs {
   /** The part of the cluster's status that describes repairs. */
   get status(): Pick<ClusterStatus, 'repairs'> {
     const pending = this.#problem
-    if (this.#count === 0 && pending === null) return {}
-    return { repairs: { count: this.#count, pending, latest: this.#latest } }
+    if (this.#repairCount === 0 && pending === null) return {}
+    return { repairs: { count: this.#repairCount, pending, latest: this.#latestProblem } }
   }
 
-  /** Why the start must not use the state; null if it may. */
+  /** The damage of the on-disk state machines that the start has found; null if there is none. */
   get damageAtStart(): Error | null {
     const { directory, machineFiles } = this.#parts.data
     if (machineFiles === undefined) return null
@@ -173,10 +173,10 @@ export class Repairs {
     this.#isClosed = true
     this.#cancelCheck()
     this.#parts.data.directory?.repair?.close()
-    this.#noteCommitted()
+    this.#recordCommitted()
   }
 
-  /** Reports committed entries that the log must drop, and copies them. Call it at once. */
+  /** Reports committed entries that the log must drop, and copies them. Call before the save. */
   lostEntries({
     from,
     through,
@@ -259,7 +259,7 @@ export class Repairs {
     return { damage, plan: planRepair(damage, facts) }
   }
 
-  /** The directory returns such an error only if it has a record of other members. */
+  /** Begins the rebuild of a log that cannot be opened. Other voters are known to exist. */
   #foundUnusableLog(error: StorageError): void {
     const known = { voters: 'others', isStale: this.#directory.isStale } as const
     const repair = this.#plan({ kind: 'log', problem: problemOf(error) }, known)
@@ -267,7 +267,7 @@ export class Repairs {
     this.#reportWait(repair)
   }
 
-  /** Begins a repair after the replica has retired. `cause` is its error, if it has failed. */
+  /** Begins a repair after the replica has stopped. `cause` is its error, if it has failed. */
   #closeFiles(repair: Repair, cause?: Error): void {
     const { kind, problem } = repair.damage
     const keepsLog = repair.plan === 'fetchState' || repair.plan === 'swapFiles'
@@ -275,12 +275,12 @@ export class Repairs {
     if (!keepsLog) this.#reportWait(repair)
     else if (this.#state === 'intact') this.#report('REBUILD', problem, this.#fetchingLine)
     if (kind === 'diverged') {
-      // A fetched snapshot brings the leader's digest, which would hide this after a restart.
+      // Store the divergence: after a restart, the digest of a fetched snapshot would hide it.
       this.#directory.noteDivergence('pending')
       this.#state = 'diverged'
     } else if (kind !== 'log' && this.#state === 'intact') this.#state = 'damaged'
     this.#hasReplacedState ||= kind !== 'log' && kind !== 'supersededState'
-    // Not during the call in which the replica has failed, which may still use the state machine.
+    // Reset in a later turn: the failing call of the replica may still use the state machine.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
       const next = this.#then(() => (keepsLog ? this.#reopen(repair) : this.#awaitLeader(repair)))
@@ -305,7 +305,7 @@ export class Repairs {
     done(null)
   }
 
-  /** Continues with the same log. */
+  /** Reopens the existing log, and restarts the replica with it. */
   #reopen(repair: Repair): void {
     const opened = this.#thenWithResult<NewLog | DamagedLog>((log) => {
       if ('damage' in log) this.#foundUnusableLog(log.damage)
@@ -333,7 +333,7 @@ export class Repairs {
 
   #rejoin(repair: Repair, termMin: Term): void {
     const replica = this.#member.replica() as Replica
-    // The messages of a save would be sent in an old term. The probe asks the leader again.
+    // Wait for the pending save, whose messages have the old term. The probe will ask again.
     if (replica.isSaving) return
     const ownMin = Math.max(termMin, replica.state.currentTerm + 1)
     const { start, rebuildTerm } = this.#directory.markOutdated(ownMin)
@@ -348,8 +348,8 @@ export class Repairs {
       directory.rebuild(termMin, this.#thenWithResult(then))
     if (repair.plan === 'rebuildLog') rebuildLog((log) => this.#restartWithState(repair, log))
     else {
-      // The mark quarantines the snapshot, which omits the state. After a crash, it also keeps the
-      // old log from being used with the new state.
+      // The stale marker makes the rebuild quarantine the snapshot, which lacks the state's files.
+      // After a crash, it also keeps the old log from being used with the new state.
       directory.repairSmallFiles()
       directory.markStale()
       this.#replaceMachines(() => rebuildLog((log) => this.#restart(repair, log)))
@@ -382,7 +382,7 @@ export class Repairs {
     this.#member.restart(log, this.#state !== 'intact')
   }
 
-  #noteCommitted(): void {
+  #recordCommitted(): void {
     const state = this.#member.replica()?.state
     if (state === undefined) return
     const { commitIndex: index, committedBeforeStart, log } = state
@@ -390,7 +390,7 @@ export class Repairs {
     this.#parts.data.directory?.recordProgress(entry)
   }
 
-  /** Only a member with a data directory begins a repair. */
+  /** The data directory. It exists, because only a member with one begins a repair. */
   get #directory(): DataDirectory {
     return this.#parts.data.directory as DataDirectory
   }
@@ -452,7 +452,7 @@ export class Repairs {
   #checkLater(directory: DataDirectory): void {
     const check = this.#then(() => {
       if (!this.isWaiting) {
-        this.#noteCommitted()
+        this.#recordCommitted()
         this.#member.checked()
         this.#checkFiles(directory)
         this.#checkMachines(directory)
@@ -513,10 +513,10 @@ export class Repairs {
     if (!replica.isStopped) replica.retire(() => this.#closeFiles(this.#plan(damage)))
   }
 
-  /** The repair of the state opens the log again, so the log is first written from memory. */
+  /** Whether a repair of the state must wait for a rewrite of the log, which it will reopen. */
   #awaitsLog(damage: Error): boolean {
     const { rewrite } = this.#progress
-    const isRewriting = rewrite !== null && rewrite.checks <= frequentChecks
+    const isRewriting = rewrite !== null && rewrite.checks <= eagerSnapshotChecks
     return isRewriting && this.#state === 'intact' && this.repairFor(damage) !== null
   }
 
@@ -525,7 +525,7 @@ export class Repairs {
     const replica = this.#member.replica()
     const { rewrite } = this.#progress
     const checks = rewrite === null ? 0 : rewrite.checks++
-    if (replica === null || (checks >= frequentChecks && checks % lateCheckEvery !== 0)) return
+    if (replica === null || (checks >= eagerSnapshotChecks && checks % lateCheckEvery !== 0)) return
     const isBehind = replica.lastApplied < snapshotThrough
     if ((save || isBehind) && !replica.appendEntry()) this.#parts.appendEntry?.()
     if (snapshotThrough > 0 && !isBehind) replica.takeSnapshot()
@@ -540,8 +540,8 @@ export class Repairs {
   }
 
   #report(code: string, problem: string, text: string): void {
-    this.#count += 1
-    this.#latest = problem
+    this.#repairCount += 1
+    this.#latestProblem = problem
     this.#warn(code, text)
   }
 

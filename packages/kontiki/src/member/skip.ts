@@ -25,9 +25,9 @@ import type { MemberData } from './data.ts'
 import { LogReplay } from './log-replay.ts'
 
 /**
- * Returns the `backup` for the record of a restored directory. `bump` is the number of skipped
- * revisions, or null if the revision follows the index. The initial members do not compare the
- * index at the end. Earlier versions do, and so bootstrap no cluster with different snapshots.
+ * Returns the `backup` field for the cluster record of a restored directory. `bump` is the number
+ * of skipped revisions, or null if the revision follows the index. Initial members ignore the final
+ * index when they compare this field. Earlier versions compare it too, and so refuse to bootstrap.
  */
 export function backupMark(hash: string, bump: number | null, index: number): string {
   return `${hash}+${bump ?? 'time'} skipped@${index}`
@@ -48,7 +48,7 @@ type Done = (error: Error | null) => void
 export class Skip {
   /** The backup that all initial members must have; null if there is none. */
   readonly backup: string | null
-  /** The storage for the replica, which must not be created before a due skip. */
+  /** The storage for the replica. The replica must not be created while `isDue` is true. */
   readonly storage: Storage
   readonly #parts: SkipParts
   readonly #skipsRevisions: boolean
@@ -96,8 +96,8 @@ export class Skip {
   }
 
   /**
-   * A snapshot that still has the index of its backup comes before the whole log of a cluster from
-   * that backup. So the server can join, and gets the leader's snapshot like any late follower.
+   * Returns why this restored server cannot join; null if it can. It can if its snapshot still has
+   * the backup's index, which is below the cluster's log. The leader then sends it a snapshot.
    */
   #followerProblem(): Error | null {
     const isEarlier = (this.#recovered?.snapshot?.lastIndex ?? 0) < this.#parts.data.incarnation
@@ -127,7 +127,7 @@ export class Skip {
     const { index, term, command } = entries.at(-1) as Entry
     const save = (ended: Ended<Iterable<Uint8Array>>): void => {
       if ('error' in ended) throw ended.error
-      // A store reaches this code if it has additional state machines.
+      // Only a store has additional state machines. Other stores skip in `kontiki recover`.
       const isStore = machine.additionalMachines().size > 0
       const revision = isStore ? Number(machine.describe().revision) : 0
       const lastIndex = continuationOf(Math.max(index, revision), this.#parts.clock.now())

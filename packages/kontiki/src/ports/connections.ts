@@ -24,15 +24,16 @@ export interface Connection {
 }
 
 /*
- * Receipts. On a slow link a ping waits behind the data, so its pong would come too late to show
- * that the connection works. Instead the sender puts pings between its frames, and the receiver
- * sends pongs unasked while one frame is slowly arriving. Earlier releases accept both.
+ * Progress reports (receipts). On a slow link a ping waits behind the data, so its pong would come
+ * too late to show that the connection works. Instead the sender puts pings between its frames, and
+ * the receiver sends pongs unasked while one frame is slowly arriving. Earlier releases accept
+ * both.
  */
 
-/** A ping precedes the frame that completes this much output. */
+/** The sender inserts a ping each time it has sent this many bytes. */
 export const receiptBytes: number = 32 * 1024
 
-/** A frame is slow if none has been completed for this time. Also the pause between receipts. */
+/** After this long without a complete frame, the receiver sends pongs, at this interval. */
 export const receiptMs = 20
 
 /** The end of a connection at which data is arriving. */
@@ -44,7 +45,7 @@ export interface ConnectionHandlers {
   frame(bytes: Uint8Array): void
   /** A part of a slow frame has arrived `here`, or the other end has confirmed sent data. */
   arriving?(where: ArrivalPlace): void
-  /** The connection has ended. Called once, as the last callback. Null if nothing was wrong. */
+  /** The connection has ended. Called once, last. `error` is null after a normal close. */
   closed(error: Error | null): void
 }
 

@@ -42,7 +42,7 @@ export const noBoot: BootRecord = { start: 0, startId: 0, term: 0, lastIndex: 0,
 export interface ServerIdentity {
   readonly clusterId: string
   readonly serverId: ServerId
-  /** Chosen when the data directory was created. It changes if the server has lost its data. */
+  /** The random id of the data directory. It changes if the server has lost its data. */
   readonly incarnation: number
   readonly standing: Standing
   /** For servers that bootstrap a cluster: equal if their lists of initial members are equal. */
@@ -54,7 +54,7 @@ export interface ServerIdentity {
   /** Whether the log of its cluster begins with the commands of the key-value state machine. */
   readonly isMigrated?: boolean
   readonly boot: BootRecord
-  /** Only in the welcome of an invited server, if the hello has asked for its token. */
+  /** The join token. Only an invited server sends it, in a welcome, if the hello asked for it. */
   readonly joinToken?: string
 }
 
@@ -67,8 +67,8 @@ export interface Hello {
   /** The address of that server; empty if it does not report one. */
   readonly address: string
   /**
-   * The server that it wants to reach, and its data directory; 0 means any. The hint of an
-   * invitation asks for the token instead.
+   * The server that the sender wants to reach. `toIncarnation` is its expected incarnation, 0 for
+   * any, or the hint of an invitation, which asks for the join token.
    */
   readonly to: ServerId
   readonly toIncarnation: number
@@ -128,7 +128,7 @@ export interface ServerConnection extends Connection {
   refuse(code: RefusalCode, text: string): void
   /** Closes the connection at once. `closed` reports this reason. */
   abandon(code: RefusalCode, text: string): void
-  /** Calls `answered` with the time that a ping has taken. It replaces a callback that waits. */
+  /** Calls `answered` with the time that a ping has taken. Replaces a pending callback. */
   measureRoundTrip?(answered: (durationMs: Milliseconds) => void): void
 }
 
@@ -139,13 +139,13 @@ export interface ConnectionProblem {
 }
 
 export interface ServerConnectionEvents {
-  /** The other end has answered the hello, or refuses later. Null if it is not a server. */
+  /** Called with the answer to the hello, or a later refusal; null if the peer is no server. */
   answered(answer: Welcome | Refusal | null): void
   /** A message from the other end has arrived. */
   frame(bytes: Uint8Array): void
   /** See {@link ConnectionHandlers.arriving}. */
   arriving?(where: ArrivalPlace): void
-  /** The connection has ended. Called once, as the last callback. Null if nothing was wrong. */
+  /** The connection has ended. Called once, last. `problem` is null after a normal close. */
   closed(problem: ConnectionProblem | null): void
 }
 

@@ -61,8 +61,8 @@ export interface SaveBatch {
 /** The free space of a storage that can run out of it. */
 export interface Space {
   /**
-   * The disk has no space for more log than is already reserved. Further saves are written as long
-   * as they fit. Others wait, and are neither refused nor acknowledged.
+   * Whether the disk has no space for more log than is already reserved. Further saves are written
+   * as long as they fit. Others wait, and are neither refused nor acknowledged.
    */
   readonly isFull: boolean
   /** Bytes of entries that still fit if the disk is full, without those for terms and votes. */
@@ -74,9 +74,9 @@ export interface Space {
 }
 
 export interface Storage {
-  /** Omitted or null if a save without enough space fails like any other. */
+  /** Reports a full disk. If omitted or null, a save that does not fit simply fails. */
   readonly space?: Space | null
-  /** Returns the stored state. Called once, before the first save. Damage was reported before. */
+  /** Returns the stored state. Called once, before the first save. Opening has checked it. */
   recover(): Recovered
   /**
    * Makes the batches durable in order. After a crash, all of them or only the first ones are

@@ -11,24 +11,24 @@ import type { LogIndex, ServerId, Term } from './types.ts'
 
 /** What one server has acknowledged. */
 export interface AcknowledgedState {
-  /** Its incarnation in our configuration at that time; null if the configuration had none. */
+  /** The server's incarnation in our configuration at that time; null if none was listed. */
   readonly incarnation: number | null
-  /** The latest term that it has reported. */
+  /** The latest term that the server has reported. */
   readonly term: Term
-  /** The last entry that it has acknowledged in that term; 0 if none. */
+  /** The last entry that the server has acknowledged in `term`; 0 if none. */
   readonly matchIndex: LogIndex
   /**
-   * The committed entries that it has acknowledged. Every later log contains them. There is usually
-   * one element, or none. A server that has recovered its log may have acknowledged more in an
-   * earlier term than in a later one. The latest term is first; indexes increase.
+   * The committed log prefixes that the server has acknowledged, which its log must keep. There is
+   * usually at most one. A server that has rebuilt its log may have acknowledged more in an earlier
+   * term than in a later one. The latest term is first; indexes increase.
    */
   readonly committed: readonly Committed[]
 }
 
 interface Committed {
-  /** The term in which it acknowledged them. */
+  /** The term in which the server acknowledged the prefix. */
   readonly term: Term
-  /** The last of these entries. */
+  /** The index of the last entry of the prefix. */
   readonly index: LogIndex
 }
 
@@ -43,27 +43,28 @@ export interface RecoveredState {
   readonly rebuildTerm: Term
 }
 
-/** Records the term of a message that is sent only after its term is durable. */
-export function noteTerm(raft: RaftState, id: ServerId, term: Term): void {
-  if (isMember(raft.configuration, id)) remember(raft, id, { term, matchIndex: 0, committed: [] })
+/** Records a peer's term, from a message that the peer sends only once that term is durable. */
+export function recordTerm(raft: RaftState, id: ServerId, term: Term): void {
+  if (isMember(raft.configuration, id))
+    recordAcknowledged(raft, id, { term, matchIndex: 0, committed: [] })
 }
 
-/** Records what the peers of a leader have acknowledged, because it steps down. */
-export function noteMatches(raft: RaftState, leader: Leader): void {
+/** Records the matchIndex of each peer when the leader steps down. */
+export function recordMatchIndexes(raft: RaftState, leader: Leader): void {
   for (const id of leader.peers.keys()) {
-    const matched = matchedBy(raft, leader, id)
-    if (matched !== null) remember(raft, id, matched)
+    const matched = matchedStateOf(raft, leader, id)
+    if (matched !== null) recordAcknowledged(raft, id, matched)
   }
 }
 
-/** Returns everything that the server has acknowledged to this one; null if nothing. */
+/** Returns what the peer `id` has acknowledged to this server; null if nothing. */
 export function acknowledgedBy(raft: RaftState, id: ServerId): AcknowledgedState | null {
   const { role, acknowledged } = raft
-  const matched = role.kind === 'leader' ? matchedBy(raft, role, id) : null
+  const matched = role.kind === 'leader' ? matchedStateOf(raft, role, id) : null
   const before = acknowledged.get(id) ?? null
   return matched === null
     ? before
-    : merged(before, { ...matched, incarnation: incarnationFor(raft, id) })
+    : mergeStates(before, { ...matched, incarnation: incarnationFor(raft, id) })
 }
 
 /** Describes the acknowledged data that the server has lost; null if it has lost none. */
@@ -87,16 +88,19 @@ export function missingAcknowledgements(
 
 type Matched = Omit<AcknowledgedState, 'incarnation'>
 
-function matchedBy(raft: RaftState, { peers, term }: Leader, id: ServerId): Matched | null {
+function matchedStateOf(raft: RaftState, { peers, term }: Leader, id: ServerId): Matched | null {
   const matchIndex = peers.get(id)?.matchIndex ?? 0
   if (matchIndex === 0) return null
   const index = Math.min(matchIndex, raft.commitIndex)
   return { term, matchIndex, committed: index === 0 ? [] : [{ term, index }] }
 }
 
-function remember(raft: RaftState, id: ServerId, promise: Matched): void {
+function recordAcknowledged(raft: RaftState, id: ServerId, promise: Matched): void {
   const before = raft.acknowledged.get(id) ?? null
-  raft.acknowledged.set(id, merged(before, { ...promise, incarnation: incarnationFor(raft, id) }))
+  raft.acknowledged.set(
+    id,
+    mergeStates(before, { ...promise, incarnation: incarnationFor(raft, id) }),
+  )
 }
 
 function incarnationFor(raft: RaftState, id: ServerId): number | null {
@@ -104,7 +108,10 @@ function incarnationFor(raft: RaftState, id: ServerId): number | null {
 }
 
 /** Combines two records. If the data directory differs, only the new record counts. */
-function merged(before: AcknowledgedState | null, promise: AcknowledgedState): AcknowledgedState {
+function mergeStates(
+  before: AcknowledgedState | null,
+  promise: AcknowledgedState,
+): AcknowledgedState {
   if (before === null || before.incarnation !== promise.incarnation) return promise
   const [low, high] = before.term > promise.term ? [promise, before] : [before, promise]
   const isSameTerm = low.term === high.term

@@ -21,24 +21,24 @@ export interface Delay {
   readonly endedAt: Milliseconds
 }
 
-/** How long a delay counts. */
+/** How long a measured delay affects the election timeouts. */
 const delayMemoryMs: Milliseconds = 60_000
 
 /** The shortest election timeout is this many times the delay. */
-const timeoutPerDelay = 3
+const timeoutToDelayRatio = 3
 
 /** Whether the timeouts of a server with these options adapt. */
 export function adapts({ adaptiveTimeoutMaxMs, leaseClockDriftMax }: RaftOptions): boolean {
   return adaptiveTimeoutMaxMs !== null && leaseClockDriftMax === null
 }
 
-/** Whether a delay of this length counts: it takes more than half of the configured timeout. */
+/** Whether a delay is long enough to be recorded: over half of the configured timeout. */
 export function isLongDelay({ configured }: RaftState, ms: Milliseconds): boolean {
   return ms > configured.electionTimeoutMinMs / 2 && adapts(configured)
 }
 
-/** Records a delay that ends now. Delays that overlap have one cause, and count as one. */
-export function noteDelay(raft: RaftState, kind: DelayKind, ms: Milliseconds): void {
+/** Records a delay that ends now. Overlapping delays are merged into one. */
+export function recordDelay(raft: RaftState, kind: DelayKind, ms: Milliseconds): void {
   if (!isLongDelay(raft, ms)) return
   const { delays, now } = raft
   const last = delays.at(-1)
@@ -48,8 +48,8 @@ export function noteDelay(raft: RaftState, kind: DelayKind, ms: Milliseconds): v
   updateTimeouts(raft)
 }
 
-/** Shortens the timeouts again, as delays become too old to count. */
-export function forgetDelays(raft: RaftState): void {
+/** Removes the delays older than `delayMemoryMs`, and recomputes the election timeouts. */
+export function expireDelays(raft: RaftState): void {
   const { delays, now } = raft
   const count = delays.length
   while (delays[0] !== undefined && now >= delays[0].endedAt + delayMemoryMs) delays.shift()
@@ -76,8 +76,8 @@ export function leaderSilenceMaxMs({ configured, delays }: RaftState): Milliseco
 }
 
 /**
- * Returns when a non-leader needs a tick to measure its own pauses, which make the tick late.
- * Otherwise a pause shorter than the election timeout would look like a late heartbeat.
+ * Returns when a non-leader needs an extra tick. A late tick reveals a pause of this process, which
+ * would otherwise look like a late heartbeat.
  */
 export function pauseCheckAt({ delays, now, options }: RaftState): Milliseconds {
   return delays.length === 0 ? Number.POSITIVE_INFINITY : now + options.heartbeatIntervalMs
@@ -85,7 +85,7 @@ export function pauseCheckAt({ delays, now, options }: RaftState): Milliseconds 
 
 function shortestTimeoutMs(configured: RaftOptions, delays: Delay[]): Milliseconds {
   const { electionTimeoutMinMs: min, adaptiveTimeoutMaxMs } = configured
-  const wantedMs = Math.ceil(timeoutPerDelay * (decisiveDelay({ delays })?.ms ?? 0))
+  const wantedMs = Math.ceil(timeoutToDelayRatio * (decisiveDelay({ delays })?.ms ?? 0))
   return Math.max(min, Math.min(wantedMs, adaptiveTimeoutMaxMs ?? min))
 }
 

@@ -5,10 +5,10 @@
  */
 
 import { assert } from '../base/assert.ts'
-import { noteTerm } from './acknowledged.ts'
-import { noteDelay } from './adaptive-timeout.ts'
+import { recordTerm } from './acknowledged.ts'
+import { recordDelay } from './adaptive-timeout.ts'
 import { appendToLog, isUnreadable, truncateLog } from './configuration-history.ts'
-import { mayAcknowledgeNow, takeRoom } from './disk.ts'
+import { mayAcknowledgeNow, reserveDiskRoom } from './disk.ts'
 import { resetElectionTimer } from './election-timer.ts'
 import { withCondition } from './impairment.ts'
 import {
@@ -44,7 +44,7 @@ export function handleAppendEntriesRequest(raft: RaftState, request: AppendEntri
     refuse(raft, request, hintIndex, hintTerm)
     return
   }
-  if (hasNewEntries(raft, request) && !takeRoom(raft, request.entries)) {
+  if (hasNewEntries(raft, request) && !reserveDiskRoom(raft, request.entries)) {
     refuseForFullDisk(raft, request)
     return
   }
@@ -81,8 +81,8 @@ function hasNewEntries({ log }: RaftState, { entries }: AppendEntriesRequest): b
 
 /**
  * Refuses entries for which the full disk has no room. None of them is stored, and the answer
- * contains the last index at which the logs agree. A leader that does not number its requests would
- * take this for a conflict, and go back to the first entry. It receives no answer.
+ * contains the last index at which the logs agree. A leader that sends no request ids gets no
+ * answer: it would take the refusal for a conflict, and resend its log from the first entry.
  */
 function refuseForFullDisk(raft: RaftState, request: AppendEntriesRequest): void {
   if (request.requestId === 0) return
@@ -112,9 +112,10 @@ export function followLeader(raft: RaftState, leaderId: ServerId): boolean {
     becomeFollower(raft, leaderId, ['leaderFound', `${leaderId} leads`])
   } else {
     const lateMs = raft.now - raft.leaderContactAt - raft.options.heartbeatIntervalMs
-    noteDelay(raft, 'heartbeat', lateMs)
+    recordDelay(raft, 'heartbeat', lateMs)
   }
-  if (role.kind !== 'follower' || role.leaderId === null) noteTerm(raft, leaderId, raft.currentTerm)
+  if (role.kind !== 'follower' || role.leaderId === null)
+    recordTerm(raft, leaderId, raft.currentTerm)
   resetElectionTimer(raft)
   raft.leaderContactAt = raft.now
   raft.leaderLostAt = Number.NEGATIVE_INFINITY

@@ -20,7 +20,7 @@ import type { RaftState } from './state.ts'
 import type { Entry, LogIndex, ServerId } from './types.ts'
 
 interface HistoryItem {
-  /** The index of its entry; for the base, the last index that it covers, which may be 0. */
+  /** The index of the configuration's log entry. For the base: the snapshot's last index, or 0. */
   readonly index: LogIndex
   readonly configuration: Configuration
 }
@@ -42,7 +42,7 @@ export class ConfigurationHistory {
     return this.#last.configuration
   }
 
-  /** The index of its entry. For the base: the index before the first entry in the log. */
+  /** The log index of the newest configuration. For the base: the index before the first entry. */
   get newestIndex(): LogIndex {
     return this.#last.index
   }
@@ -135,8 +135,8 @@ export function historyOf(
 
 /*
  * Changes to the log that may change the configuration. A new configuration applies as soon as its
- * entry is in the log (§4.1). What follows from it on every server is done here; the leader's
- * decisions are in membership.ts.
+ * entry is in the log (§4.1). These functions run on every server; the leader's decisions are in
+ * membership.ts.
  */
 
 /** Appends an entry to the log. If it is a configuration, it applies from now on. */
@@ -174,12 +174,12 @@ export function isUnreadable(entry: Entry): boolean {
 }
 
 /**
- * Whether the server may start an election. Voters may. So may a voter that is being removed, until
- * it knows that its removal is committed (§4.2.2): the entry that removes it may be on no other
- * disk, and then no other server can win. Its own vote does not count. All others wait: learners,
- * removed servers, new servers without a configuration, and servers that have lost their log
- * (election.ts). A server that has joined under a former voter's name does not get that vote while
- * it copies the old entries: the former voter may have been a majority by itself.
+ * Whether the server may start an election. A voter may. A voter that is being removed may too,
+ * until it knows that its removal is committed (§4.2.2): the removal entry may be on no other disk,
+ * and then no other server can win. Its own vote does not count. Learners, removed servers, servers
+ * without a configuration, and servers that have lost their log (election.ts) may not. Nor may a
+ * new server with a former voter's name while it copies the old entries: the former voter may have
+ * been a majority by itself.
  */
 export function mayCampaign(raft: RaftState): boolean {
   const { id, incarnation, configuration, configurations, commitIndex } = raft
@@ -195,7 +195,7 @@ export function mayCampaign(raft: RaftState): boolean {
  * server. A server that returns under its old name with an empty directory receives entries about
  * the former server of that name, which do not apply to it.
  */
-export function noteCommitted(raft: RaftState): void {
+export function reportCommittedConfiguration(raft: RaftState): void {
   const { configurations, commitIndex, configuration, id, incarnation } = raft
   const index = configurations.newestIndex
   if (index > commitIndex || index <= raft.reportedConfigurationIndex) return

@@ -191,8 +191,8 @@ function isSameMap<Value>(
 }
 
 /**
- * Whether `after` may directly follow `before`. Any quorum of the one then shares a server with any
- * quorum of the other (§4.3), so that they cannot elect two leaders in one term.
+ * Whether `after` may directly follow `before`. Their quorums must overlap (§4.3), so that two
+ * leaders cannot be elected in one term.
  */
 export function mayFollow(before: Configuration, after: Configuration): boolean {
   if (after.votersOld !== null) {

@@ -29,7 +29,7 @@ export function handleSaved(raft: RaftState, saved: Saved): void {
   outbox.diskHeardAt = raft.now
   assert(saved.currentTerm >= raft.durableTerm, 'the durable term does not go back')
   raft.durableTerm = saved.currentTerm
-  // In another epoch the log was truncated after this save. A later save contains the new entries.
+  // If the epoch differs, the log was truncated after this save, so its last index is outdated.
   if (saved.epoch === log.epoch) {
     const isDropped = saved.lastIndex < log.baseIndex
     const isThere = isDropped || log.matches(saved.lastIndex, saved.lastTerm)
@@ -43,12 +43,12 @@ export function handleSaved(raft: RaftState, saved: Saved): void {
 
 /*
  * A disk that has stopped responding. (§10.2.1 only requires that the leader's disk acknowledges in
- * the end.) It counts as silent if a save is pending and it has acknowledged nothing for an
- * election timeout. A slow disk that continues to acknowledge is not silent, however long its queue
- * is.
+ * the end.) It counts as stalled if a save is pending and it has acknowledged nothing for an
+ * election timeout. A slow disk that continues to acknowledge is not stalled, however long its
+ * queue is.
  */
 
-/** Returns when the disk counts as silent, unless it responds before; infinity if it is idle. */
+/** Returns when the disk counts as stalled unless a save completes; infinity if it is idle. */
 export function diskStalledAt(raft: RaftState): Milliseconds {
   return diskBusySince(raft) + stallTimeoutMs(raft)
 }
@@ -63,7 +63,7 @@ function stallTimeoutMs({ options }: RaftState): Milliseconds {
   return options.diskStallTimeoutMs ?? options.electionTimeoutMaxMs
 }
 
-/** Whether the disk is silent. The server then cannot save its own vote, and does not campaign. */
+/** Whether the disk is stalled. The server then cannot save its own vote, and does not campaign. */
 export function diskIsStalled(raft: RaftState): boolean {
   return raft.now >= diskStalledAt(raft)
 }
@@ -71,21 +71,20 @@ export function diskIsStalled(raft: RaftState): boolean {
 /*
  * Slow disks, with `tolerateSlowDisks`. An election does not make a disk faster, and needs two
  * saves. So a follower acknowledges at once what its disk already holds, and the leader adds such a
- * request to its heartbeats (replication.ts). A leader whose disk is silent hands over to a server
+ * request to its heartbeats (replication.ts). A leader whose disk is stalled hands over to a server
  * whose disk is faster, if there is one (leadership.ts).
  */
 
 /**
- * After this many longest election timeouts a silent disk counts as broken. Without a limit,
- * servers that will never save again could keep a leader in place that cannot commit, while another
- * one could.
+ * A disk that is stalled for this many maximum election timeouts counts as broken. Without a limit,
+ * followers with broken disks could keep a leader in place that can never commit.
  */
 const brokenDiskTimeouts = 40
 
 /** A disk counts as faster if it takes less than this fraction of the other disk's time. */
-const fasterShare = 1 / 2
+const fasterDiskRatio = 1 / 2
 
-/** Returns how long the disk may be silent before it counts as broken. */
+/** Returns how long the disk may be stalled before it counts as broken. */
 export function brokenDiskTimeoutMs(raft: RaftState): Milliseconds {
   const { tolerateSlowDisks, electionTimeoutMaxMs } = raft.configured
   const slowMs = tolerateSlowDisks ? brokenDiskTimeouts * electionTimeoutMaxMs : 0
@@ -98,14 +97,14 @@ export function mayAcknowledgeNow(raft: RaftState, index: LogIndex): boolean {
   return index <= raft.durableIndex && raft.now < diskBusySince(raft) + brokenDiskTimeoutMs(raft)
 }
 
-/** Whether the current term is not durable yet. An election in it then still waits for the disk. */
+/** Whether the current term is not durable yet, so that its election still waits for the disk. */
 export function isSavingTerm({ durableTerm, currentTerm }: RaftState): boolean {
   return durableTerm < currentTerm
 }
 
 /**
- * Restarts the election timer once a vote is durable: only now does the vote, or the request for
- * votes, leave. Other disks may be as slow as this one was, and have another save to finish first.
+ * Restarts the election timer once a vote is durable, since only then is the vote or RequestVote
+ * sent. The timeout is extended by two saves, because the other disks may be equally slow.
  */
 function waitForVotes(raft: RaftState, saveMs: Milliseconds): void {
   if (!raft.options.tolerateSlowDisks || raft.votedFor === null || leaderIdOf(raft) !== null) return
@@ -113,12 +112,12 @@ function waitForVotes(raft: RaftState, saveMs: Milliseconds): void {
   campaignLater(raft, Math.min(2 * saveMs, brokenDiskTimeoutMs(raft)))
 }
 
-/** Whether the peer has saved entries that the leader's disk has not, and has saved much faster. */
+/** Whether the peer's disk is ahead of the leader's disk, and saves much faster. */
 export function hasFasterDisk(raft: RaftState, peer: Peer): boolean {
   if (peer.heldIndex <= raft.durableIndex) return false
   const unsavedSince = peer.sentAtOf(peer.matchIndex + 1) ?? raft.now
   const peerMs = Math.max(peer.saveMs, raft.now - unsavedSince)
-  return peerMs < fasterShare * (raft.now - diskBusySince(raft))
+  return peerMs < fasterDiskRatio * (raft.now - diskBusySince(raft))
 }
 
 /*
@@ -128,8 +127,8 @@ export function hasFasterDisk(raft: RaftState, peer: Peer): boolean {
  * stores no more than fits.
  */
 
-/** The maximum overhead of a save on the disk, which is padded to whole sectors. */
-const saveBytes = 1024
+/** The maximum disk overhead of one save, which is padded to whole sectors. */
+const saveOverheadBytes = 1024
 
 /** Records that the disk is full, with the remaining room, or that it has space again. */
 export function handleDiskSpace(raft: RaftState, { isFull, roomBytes }: DiskSpace): void {
@@ -152,9 +151,9 @@ export function hasRoomToPropose(raft: RaftState, { peers }: Leader): boolean {
 }
 
 /** Reserves room for these entries on a full disk. Returns false if there is too little. */
-export function takeRoom(raft: RaftState, entries: readonly Entry[]): boolean {
+export function reserveDiskRoom(raft: RaftState, entries: readonly Entry[]): boolean {
   if (!raft.diskIsFull) return true
-  let bytes = saveBytes
+  let bytes = saveOverheadBytes
   for (const entry of entries) bytes += raft.options.sizeOfEntry(entry)
   if (bytes > raft.diskRoomBytes) return false
   raft.diskRoomBytes -= bytes

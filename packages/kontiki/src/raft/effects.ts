@@ -28,7 +28,7 @@ export interface Effects {
   readonly apply: readonly Entry[]
   /**
    * One answer for each proposal and membership change in the batch, and for each read and
-   * leadership transfer that is settled now.
+   * leadership transfer that has ended.
    */
   readonly answers: readonly Answer[]
   /** Chunks of snapshots to read, store or discard. Inputs report what was read or stored. */
@@ -130,7 +130,7 @@ export type TransferRefusal =
   | 'otherLeader'
 
 /**
- * Why a transfer has not begun within an election timeout. The leader has accepted proposals.
+ * Why a transfer has not begun within an election timeout. The leader kept accepting proposals.
  * - `unreachable`: the successor does not answer.
  * - `behind`: the successor lacks committed entries.
  * - `failedRecently`: a transfer to the successor has just failed.
@@ -150,14 +150,14 @@ export type TransferAnswer =
       readonly kind: 'transferRefused'
       readonly transferId: TransferId
       readonly refusal: TransferRefusal
-      /** Only with `timedOut`, if the transfer has not begun. */
+      /** Why the transfer never began. Set only if `refusal` is `timedOut`. */
       readonly obstacle?: TransferObstacle
       readonly leaderId: ServerId | null
     }
 
 /**
  * The result of a read. `readGranted`: the state machine may answer once it has applied the entry
- * at `index`. The answer is linearizable, however much later it is (§6.4).
+ * at `index`. The answer is linearizable even if it is sent much later (§6.4).
  */
 export type ReadAnswer =
   | { readonly kind: 'readGranted'; readonly readId: ReadId; readonly index: LogIndex }

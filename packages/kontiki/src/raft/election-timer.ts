@@ -23,7 +23,7 @@ export function resetElectionTimer(raft: RaftState): void {
 export function setFirstElectionTimer(raft: RaftState): void {
   const { id, now, random, options } = raft
   resetElectionTimer(raft)
-  // A working leader's followers refuse an early pre-vote. With leases, the server must wait.
+  // Campaigning early is safe: followers of a working leader refuse. Leases require a wait.
   if (options.campaignsEarly && options.preVote && options.leaseClockDriftMax === null) {
     const earlyMs = random.between(2 * options.heartbeatIntervalMs, 4 * options.heartbeatIntervalMs)
     campaignBy(raft, now + earlyMs)
@@ -38,7 +38,7 @@ export function campaignBy(raft: RaftState, at: Milliseconds): void {
   raft.electionDeadline = Math.min(raft.electionDeadline, at)
 }
 
-/** Extends the running timer, by default so far that healthy servers campaign first. */
+/** Extends the election timer. The default extension lets the other servers campaign first. */
 export function campaignLater(
   raft: RaftState,
   byMs: Milliseconds = raft.options.electionTimeoutMaxMs,

@@ -4,8 +4,8 @@
  */
 
 import { assert } from '../base/assert.ts'
-import { noteTerm } from './acknowledged.ts'
-import { leaderSilenceMaxMs, noteDelay } from './adaptive-timeout.ts'
+import { recordTerm } from './acknowledged.ts'
+import { leaderSilenceMaxMs, recordDelay } from './adaptive-timeout.ts'
 import { isVoter, votersOf } from './configuration.ts'
 import { mayCampaign } from './configuration-history.ts'
 import { diskIsStalled, isSavingTerm } from './disk.ts'
@@ -33,8 +33,8 @@ import type { ServerId } from './types.ts'
 /** Starts an election because the election timeout has elapsed (raft.tla's Timeout). */
 export function timeout(raft: RaftState): void {
   assert(raft.now >= raft.electionDeadline, 'the election timeout has passed')
-  // While the disk is silent, this server's vote for itself cannot become durable. A new term would
-  // only disturb the current leader.
+  // With a stalled disk, this server's vote for itself cannot become durable. A new term would only
+  // disturb the current leader.
   if (!mayCampaign(raft) || diskIsStalled(raft) || waitsForDisk(raft)) {
     resetElectionTimer(raft)
     return
@@ -59,7 +59,7 @@ function waitsForDisk(raft: RaftState): boolean {
 /** Grants or refuses a vote (Figure 3.1). `receive` has already applied the term rule. */
 export function handleRequestVoteRequest(raft: RaftState, request: RequestVoteRequest): void {
   assert(request.term <= raft.currentTerm, 'a later term is adopted first')
-  noteTerm(raft, request.from, request.term)
+  recordTerm(raft, request.from, request.term)
 
   const logIsUpToDate = raft.log.isNoNewerThan(request.lastLogTerm, request.lastLogIndex)
   const voteIsFree = raft.votedFor === null || raft.votedFor === request.from
@@ -71,21 +71,21 @@ export function handleRequestVoteRequest(raft: RaftState, request: RequestVoteRe
     raft.votedFor = request.from
     resetElectionTimer(raft)
   }
-  if (!voteGranted) noteRefusal(raft, request)
+  if (!voteGranted) reportRefusedVote(raft, request)
   // A vote must survive a crash, and so must the term in a refusal (§3.8).
   sendAfterSave(raft, requestVoteResponse(request, raft.currentTerm, voteGranted))
 }
 
 /** Refuses a vote, because this server hears a working leader. It ignores the candidate's term. */
 export function refuseDisruption(raft: RaftState, request: RequestVoteRequest): void {
-  noteRefusal(raft, request)
+  reportRefusedVote(raft, request)
   sendAfterSave(raft, requestVoteResponse(request, raft.currentTerm, false))
 }
 
 /** Counts a vote, on the candidate. Votes count only in their own term, and once per server. */
 export function handleRequestVoteResponse(raft: RaftState, response: RequestVoteResponse): void {
   assert(response.term === raft.currentTerm, 'answers of earlier terms were dropped')
-  noteTerm(raft, response.from, response.term)
+  recordTerm(raft, response.from, response.term)
   if (candidacyOf(raft) === null || !response.voteGranted) return
   countVote(raft, response.from)
 }
@@ -161,9 +161,9 @@ function beginPreVote(raft: RaftState, reason: RoleChangeReason): void {
 
 /**
  * Grants or refuses a pre-vote. The term in the request has not begun, so it is not adopted. The
- * answer contains the voter's real term. A server with the more complete log but an earlier term
- * needs it to start a later one; otherwise two halves of a healthy cluster could refuse each other
- * for ever.
+ * answer contains the voter's real term. A server with a more complete log but an earlier term
+ * needs that term to campaign above it; otherwise two halves of a healthy cluster could refuse each
+ * other for ever.
  */
 export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): void {
   const { currentTerm, log } = raft
@@ -172,13 +172,13 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
   const voteGranted = request.term > currentTerm && logIsUpToDate && mayVote && !waitsForDisk(raft)
   raft.refusedPreVote = voteGranted ? null : { request, at: raft.now }
   if (voteGranted) yieldElection(raft, request)
-  else noteRefusal(raft, request)
+  else reportRefusedVote(raft, request)
   if (mayVote && !logIsUpToDate) campaignDespitePauses(raft)
   sendAfterSave(raft, preVoteResponse(request, currentTerm, voteGranted))
 }
 
 /**
- * Shortens an election timer that this server's own pauses have lengthened. Another server has lost
+ * Shortens an election timer that this server's own pauses have lengthened. The requester has lost
  * the leader too, and may be unable to win because this server has the longer log.
  */
 function campaignDespitePauses(raft: RaftState): void {
@@ -194,9 +194,9 @@ function campaignDespitePauses(raft: RaftState): void {
  */
 export function handlePreVoteResponse(raft: RaftState, response: PreVoteResponse): void {
   const { role } = raft
-  // If round trips take longer than the timeout, only late answers can measure them.
+  // An answer to an earlier round shows that round trips take longer than the timeout.
   if (role.kind === 'preCandidate' && response.requestId < raft.preVoteRound) {
-    noteDelay(raft, 'roundTrip', raft.now - (role.askedBeforeAt ?? raft.now))
+    recordDelay(raft, 'roundTrip', raft.now - (role.askedBeforeAt ?? raft.now))
   }
   if (role.kind !== 'preCandidate' || response.requestId !== raft.preVoteRound) return
   if (response.voteGranted) countPreVote(raft, response.from)
@@ -243,7 +243,7 @@ export function isDisruptive(raft: RaftState, request: RequestVoteRequest): bool
 /* Reports of refused votes, which show an operator why no leader is elected (§3.6.1). */
 
 /** Reports that a vote or pre-vote was refused, with the first reason that applies. */
-function noteRefusal(raft: RaftState, request: RequestVoteRequest | PreVoteRequest): void {
+function reportRefusedVote(raft: RaftState, request: RequestVoteRequest | PreVoteRequest): void {
   const { from, term } = request
   const isPreVote = request.kind === 'preVoteRequest'
   notice(raft, {
@@ -255,7 +255,7 @@ function noteRefusal(raft: RaftState, request: RequestVoteRequest | PreVoteReque
   })
 }
 
-/** Returns the reason. docs/reference/leaders.md explains the reasons to operators. */
+/** Returns why the vote is refused. docs/reference/leaders.md explains the reasons to operators. */
 function refusalText(raft: RaftState, request: RequestVoteRequest | PreVoteRequest): string {
   const { currentTerm, votedFor, log } = raft
   const { kind, from, term, lastLogIndex, lastLogTerm } = request

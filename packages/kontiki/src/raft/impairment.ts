@@ -3,9 +3,9 @@
  * machine does not apply committed entries, for example because its files have no space or a call
  * hangs. Or the process pauses most of the time, as it does when it lacks memory.
  *
- * An impaired leader transfers its leadership, but only to a voter that does better. If a command
- * is slow on all servers, an election would only add to the delay. An impaired follower leaves the
- * next election to the others. Only liveness depends on these rules.
+ * An impaired leader transfers its leadership, but only to a voter that is not impaired. If a
+ * command is slow on all servers, an election would only add to the delay. An impaired follower
+ * leaves the next election to the others. Only liveness depends on these rules.
  */
 import { brokenDiskTimeoutMs, isKnownToHaveRoom } from './disk.ts'
 import type { AppendEntriesRequest, AppendEntriesResponse } from './message.ts'
@@ -30,24 +30,24 @@ const stallMinMs: Milliseconds = 2000
 /** The length of the recent period over which pauses are added up. */
 const pausesPeriodMs: Milliseconds = 20_000
 
-/** A server that pauses for this share of the time is impaired. At twice that, it stops leading. */
+/** A server paused for this fraction of the time is impaired. At twice that, a leader leaves. */
 const pausedShareMax = 1 / 4
 
 /**
- * For this time after a transfer, the new leader does not hand over because of load that any leader
- * may have. Otherwise the leadership could be passed around for ever.
+ * For this long after a transfer, the new leader starts no transfer because of pauses or file
+ * copies. Any leader may have such load, so the leadership could be passed around for ever.
  */
 const transferCooldownMs: Milliseconds = 600_000
 
 /** Records that the driver could not apply a committed entry yet. */
-export function noteUnapplied(raft: RaftState): void {
+export function recordApplyBacklog(raft: RaftState): void {
   const { applyBacklog, commitIndex, lastApplied, now } = raft
   if (!raft.options.tolerateSlowDisks || lastApplied < (applyBacklog?.goalIndex ?? 0)) return
   raft.applyBacklog = { goalIndex: commitIndex, since: now, successorMs: Number.POSITIVE_INFINITY }
 }
 
 /** Reports when the state machine has stalled, and when it has caught up. Called once per batch. */
-export function watchMachine(raft: RaftState): void {
+export function checkMachineStall(raft: RaftState): void {
   if (raft.applyBacklog === null) return
   if (raft.lastApplied >= raft.applyBacklog.goalIndex) raft.applyBacklog = null
   const isStalled = backlogMs(raft) >= stallMs(raft)
@@ -65,8 +65,8 @@ function stallMs({ configured }: RaftState): Milliseconds {
 }
 
 /**
- * Returns the share of the last period in which this process has paused, without the longest pause.
- * Only adaptive timeouts record pauses. Without them, a pausing leader is deposed anyway.
+ * Returns the fraction of `pausesPeriodMs` that this process was paused, without the longest pause.
+ * Pauses are recorded only with adaptive timeouts; otherwise a pausing leader is deposed anyway.
  */
 function pausedShare({ delays, now, options }: RaftState): number {
   if (delays.length < 2 || !options.tolerateSlowDisks) return 0
@@ -83,12 +83,12 @@ function isImpaired(raft: RaftState): boolean {
   return raft.machineIsStalled || pausedShare(raft) >= pausedShareMax
 }
 
-/** Whether this server would only pass the leadership on, if it won an election. */
+/** Whether this server has a full disk or is impaired, so that it should not lead. */
 export function isUnfitToLead(raft: RaftState): boolean {
   return raft.diskIsFull || isImpaired(raft)
 }
 
-/** Adds this follower's condition to its answer to a heartbeat. Other answers stay short. */
+/** Adds this follower's apply progress and health to a heartbeat response, and to no other. */
 export function withCondition(
   raft: RaftState,
   request: AppendEntriesRequest,
@@ -100,14 +100,14 @@ export function withCondition(
 }
 
 /** Stores the condition that a follower has reported, on the leader. */
-export function noteCondition({ role }: RaftState, response: AppendEntriesResponse): void {
+export function recordCondition({ role }: RaftState, response: AppendEntriesResponse): void {
   if (response.condition === undefined || role.kind !== 'leader') return
   const peer = role.peers.get(response.from)
   if (peer !== undefined) peer.condition = response.condition
 }
 
 /** Records how long the first voter took to apply the leader's backlog. Called once per batch. */
-export function timeSuccessors(raft: RaftState, { peers }: Leader): void {
+export function measureSuccessors(raft: RaftState, { peers }: Leader): void {
   const { applyBacklog } = raft
   if (applyBacklog === null || backlogMs(raft) < stallMs(raft) / 2) return
   if (![...peers.values()].some((peer) => hasAppliedBacklog(raft, peer))) return
@@ -129,15 +129,15 @@ function hasStalledMachine(raft: RaftState, { peers }: Leader): boolean {
   if (!raft.machineIsStalled || backlogMs(raft) < stallMs(raft) / 2) return false
   // An on-disk state machine applies nothing while it begins a copy of its files for a follower.
   const mayBeCopying = [...peers.values()].some(({ install }) => install !== null)
-  return !mayBeCopying || (backlogMs(raft) >= brokenDiskTimeoutMs(raft) && !isSettling(raft))
+  return !mayBeCopying || (backlogMs(raft) >= brokenDiskTimeoutMs(raft) && !isInCooldown(raft))
 }
 
 /** Whether the leader's process pauses for half of the time. */
 export function pausesTooOften(raft: RaftState): boolean {
-  return pausedShare(raft) >= 2 * pausedShareMax && !isSettling(raft)
+  return pausedShare(raft) >= 2 * pausedShareMax && !isInCooldown(raft)
 }
 
-/** Whether the peer is fit, and has applied the entries that the leader has not applied yet. */
+/** Whether the peer is healthy, and has applied the entries that the leader has not applied yet. */
 export function hasAppliedBacklog(raft: RaftState, peer: Peer): boolean {
   const goalIndex = raft.applyBacklog?.goalIndex ?? 0
   return isFit(raft, peer) && (peer.condition?.lastApplied ?? 0) >= goalIndex
@@ -148,6 +148,6 @@ export function isFit(raft: RaftState, peer: Peer): boolean {
   return peer.condition?.isImpaired === false && isKnownToHaveRoom(raft, peer)
 }
 
-function isSettling({ now, tookOverAt }: RaftState): boolean {
+function isInCooldown({ now, tookOverAt }: RaftState): boolean {
   return now < tookOverAt + transferCooldownMs
 }

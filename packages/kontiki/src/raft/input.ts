@@ -44,11 +44,11 @@ export interface Propose {
   /** The kind of the new entry. The core does not interpret the kind or the command. */
   readonly entryKind: ProposedKind
   readonly command: Uint8Array
-  /** The follower that waits for this entry, and so receives an offer of its commit. */
+  /** The follower that has forwarded the proposal. It receives a commit offer: see offers.ts. */
   readonly origin?: ProposalOrigin | undefined
 }
 
-/** A follower that has forwarded a proposal, and its ticket for that proposal. */
+/** A follower that has forwarded a proposal, and its number (`ticket`) for the proposal. */
 export interface ProposalOrigin {
   readonly id: ServerId
   readonly ticket: number
@@ -64,7 +64,7 @@ export interface Read {
   readonly kind: 'read'
   readonly readId: ReadId
   readonly consistency: ReadConsistency
-  /** The follower that has forwarded the read. Its term counts like the answer to a heartbeat. */
+  /** The follower that has forwarded the read. Its request counts as a heartbeat response. */
   readonly origin?: ReadOrigin | undefined
 }
 
@@ -92,8 +92,8 @@ export interface ChangeMembership {
 
 /**
  * A save is durable, and so are all before it. The leader's own disk acknowledges entries as a
- * follower does (§10.2.1). The input repeats what was saved. So an acknowledgement of entries that
- * were truncated since is not mistaken for one of their replacements.
+ * follower does (§10.2.1). The input includes the log's epoch, so that a save of entries that were
+ * truncated since is not mistaken for a save of their replacements.
  */
 export interface Saved {
   readonly kind: 'saved'
@@ -196,9 +196,9 @@ export interface Disconnected {
 }
 
 /**
- * Data is making progress between this server and `peer`: a part of the peer's message has arrived,
- * or the peer's transport has confirmed a part of this server's messages. A driver need not report
- * this; it only prevents elections on slow links.
+ * A slow transfer between this server and `peer` is progressing: a part of the peer's message has
+ * arrived, or the peer's transport has confirmed a part of this server's messages. A driver need
+ * not report this; it only prevents elections on slow links.
  */
 export interface Arriving {
   readonly kind: 'arriving'

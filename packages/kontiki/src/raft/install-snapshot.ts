@@ -32,16 +32,16 @@ export interface Install {
   offset: number
   /** The offset of the next chunk to read. */
   nextOffset: number
-  /** The driver has been reading a chunk since `askedAt`. */
+  /** Whether the driver is reading a chunk. `askedAt` is the time at which that read began. */
   isReading: boolean
   askedAt: Milliseconds
   /** Chunks without an answer, oldest first. */
   sent: SentChunk[]
-  /** The follower is storing chunks, so further ones are sent without waiting for its answers. */
+  /** Whether chunks are pipelined. True once the follower has stored a chunk. */
   isStreaming: boolean
-  /** The follower was in contact when the transfer began, or has answered since. */
+  /** Whether the follower was in contact when the transfer began, or has answered since. */
   hasAnswered: boolean
-  /** When the follower last answered, or was sent a chunk while no other was on its way. */
+  /** When the follower last answered, or when a chunk was sent with none in flight. */
   heardAt: Milliseconds
   /** How long to wait for an answer before sending again. Longer if the connection is slow. */
   retryMs: Milliseconds
@@ -120,25 +120,25 @@ export function retryInstall(raft: RaftState, peer: Peer): void {
     peer.install = null
   } else if (install.sent.length > 0 && raft.now >= install.heardAt + install.retryMs) {
     resendFrom(install, install.offset)
-    waitForAnswers(raft, install, 2 * install.retryMs)
+    setRetryInterval(raft, install, 2 * install.retryMs)
   }
 }
 
-function waitForAnswers({ options }: RaftState, install: Install, ms: Milliseconds): void {
+function setRetryInterval({ options }: RaftState, install: Install, ms: Milliseconds): void {
   const { electionTimeoutMinMs: shortest } = options
   install.retryMs = Math.max(shortest, Math.min(ms, retryTimeoutsMax * shortest))
 }
 
 /**
- * Whether only the last chunk is missing. The follower answers that one after its state machine has
- * restored the snapshot. Until then it does nothing else, however long it takes.
+ * Whether only the last chunk is unanswered. The follower answers that chunk only after its state
+ * machine has restored the snapshot, which can take any length of time.
  */
 function mayBeRestoring({ options }: RaftState, install: Install): boolean {
   const { hasAnswered, snapshot, offset } = install
   return hasAnswered && snapshot.size - offset <= options.snapshotChunkBytesMax
 }
 
-/** Sends the snapshot again from `offset` on, at first one chunk. */
+/** Resends the snapshot from `offset` on, one chunk at a time until the follower answers. */
 function resendFrom(install: Install, offset: number): void {
   install.offset = offset
   install.nextOffset = offset
@@ -162,7 +162,7 @@ export function chunkRead(raft: RaftState, read: ChunkRead): void {
   install.isReading = false
   if (install.nextOffset !== read.offset) return
   if (read.data === null) {
-    // If this is still the latest snapshot, it cannot be opened now. Do not ask again at once.
+    // The latest snapshot cannot be opened now: retry later. A replaced one ends the transfer.
     if (raft.snapshot !== null && isSameSnapshot(raft.snapshot, read.snapshot))
       pauseInstall(raft, install)
     else peer.install = null
@@ -225,7 +225,7 @@ function handleChunkAnswer(
 ): void {
   install.hasAnswered = true
   install.heardAt = raft.now
-  waitForAnswers(raft, install, 2 * (raft.now - chunk.sentAt))
+  setRetryInterval(raft, install, 2 * (raft.now - chunk.sentAt))
   const isProgress = bytesStored > install.offset
   if (isProgress) install.progressAt = raft.now
   if (bytesStored > 0 && bytesStored >= chunk.end) {
@@ -275,7 +275,7 @@ export interface Receiving {
   bytesStored: number
   /** The request whose chunk the driver is storing; null if there is none. */
   storing: InstallSnapshotRequest | null
-  /** Chunks that have arrived meanwhile, oldest first. Limited like the leader's window. */
+  /** Chunks that have arrived meanwhile, oldest first. The in-flight limits apply. */
   readonly waiting: InstallSnapshotRequest[]
 }
 
@@ -286,8 +286,8 @@ export function handleInstallSnapshotRequest(
 ): void {
   assert(request.term <= raft.currentTerm, 'a later term is adopted first')
   if (request.term < raft.currentTerm) {
-    // The answer's term makes the sender step down. This kind of answer also contains the request's
-    // term. If the sender leads again by then, it will not take the id for one of its new term.
+    // The answer's term makes the sender step down. The answer also has the request's term, so a
+    // sender that is re-elected meanwhile does not mistake it for an answer in its new term.
     sendAfterSave(raft, appendEntriesObsolete(request, raft.currentTerm))
     return
   }
@@ -296,11 +296,11 @@ export function handleInstallSnapshotRequest(
   // The previous snapshot has not replaced the log on disk yet.
   if (raft.durableIndex < raft.log.baseIndex) return
   if (raft.receiving === null || raft.receiving.storing === null) storeChunk(raft, request)
-  else if (mayWait(raft, raft.receiving)) raft.receiving.waiting.push(request)
+  else if (canQueueChunk(raft, raft.receiving)) raft.receiving.waiting.push(request)
 }
 
-/** Whether another chunk may wait. If not, it is dropped, and the leader sends it again. */
-function mayWait({ options }: RaftState, { waiting }: Receiving): boolean {
+/** Whether the queue has room for a chunk. If not, the leader has to resend the chunk. */
+function canQueueChunk({ options }: RaftState, { waiting }: Receiving): boolean {
   const bytes = waiting.reduce((sum, { data }) => sum + data.length, 0)
   return waiting.length < options.inflightMessagesMax && bytes < options.inflightBytesMax
 }

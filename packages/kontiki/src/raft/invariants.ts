@@ -134,7 +134,7 @@ export function checkStep(before: StateSnapshot, raft: RaftState, input: Input):
   if (before.role === 'leader' && isSameTerm) {
     assert(raft.log.epoch === before.epoch, 'a leader removes no entries (Leader Append-Only)')
   }
-  // A follower commits by counting replicas only for an offer, when its own save completes.
+  // A follower counts replicas only for a commit offer (offers.ts), when its own save completes.
   const hasCounted = raft.role.kind === 'leader' || input.kind === 'saved'
   if (raft.commitIndex > before.commitIndex && hasCounted) {
     assert(

@@ -3,7 +3,7 @@
  * health. Leases (§6.4.1) are based on the same contact. Figure 3.1 needs none of these rules.
  */
 
-import { isLongDelay, noteDelay } from './adaptive-timeout.ts'
+import { isLongDelay, recordDelay } from './adaptive-timeout.ts'
 import { isVoter } from './configuration.ts'
 import {
   brokenDiskTimeoutMs,
@@ -29,16 +29,16 @@ import type { RaftState } from './state.ts'
 import { handOver } from './transfer.ts'
 import type { Milliseconds, ServerId } from './types.ts'
 
-interface ReasonToLeave {
+interface StepDownRule {
   readonly applies: (raft: RaftState, leader: Leader) => boolean
   readonly leave: (raft: RaftState, leader: Leader) => void
 }
 
-/** When a reason to leave is checked: at `quorumDeadline`, after a heartbeat, or after a batch. */
+/** When a step-down rule is checked: at `quorumDeadline`, after a heartbeat, or after a batch. */
 type CheckTrigger = 'deadline' | 'heartbeat' | 'batch'
 
 /** The reasons for which a leader gives up leadership, in the order of their checks. */
-const reasonsToLeave: Readonly<Record<CheckTrigger, readonly ReasonToLeave[]>> = {
+const reasonsToLeave: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
   deadline: [
     {
       applies: (raft, leader) => raft.now >= diskDeadline(raft, leader),
@@ -67,22 +67,22 @@ const reasonsToLeave: Readonly<Record<CheckTrigger, readonly ReasonToLeave[]>> =
     { applies: hasSlowMachine, leave: handOverTo(hasAppliedBacklog) },
     {
       applies: hasBrokenMachine,
-      // Earlier releases report no condition, and never transfer back: one election follows.
+      // Peers of earlier releases report no health, and never transfer the leadership back.
       leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && !peer.condition),
     },
     { applies: pausesTooOften, leave: handOverTo(isFit) },
   ],
 }
 
-function stepDown(...reason: RoleChangeReason): ReasonToLeave['leave'] {
+function stepDown(...reason: RoleChangeReason): StepDownRule['leave'] {
   return (raft) => becomeFollower(raft, null, reason)
 }
 
-function handOverTo(isSuccessor: (raft: RaftState, peer: Peer) => boolean): ReasonToLeave['leave'] {
+function handOverTo(isSuccessor: (raft: RaftState, peer: Peer) => boolean): StepDownRule['leave'] {
   return (raft, leader) => handOver(raft, leader, (peer) => isSuccessor(raft, peer))
 }
 
-/** Steps down or begins a transfer, if one of the reasons for this occasion applies. */
+/** Steps down or begins a transfer, if one of the rules for this trigger applies. */
 export function considerLeaving(raft: RaftState, leader: Leader, occasion: CheckTrigger): void {
   for (const { applies, leave } of reasonsToLeave[occasion]) {
     if (raft.role === leader && applies(raft, leader)) leave(raft, leader)
@@ -103,11 +103,11 @@ export function isInContact({ now, options }: RaftState, peer: Peer): boolean {
 }
 
 /** Records the round trip of a request sent at `sentAt`, unless a quorum has answered faster. */
-export function noteRoundTrip(raft: RaftState, from: ServerId, sentAt: Milliseconds): void {
+export function recordRoundTrip(raft: RaftState, from: ServerId, sentAt: Milliseconds): void {
   const { role, now, configuration } = raft
   if (role.kind !== 'leader' || !isLongDelay(raft, now - sentAt)) return
   if (isVoter(configuration, from) && quorumContactAt(raft, role) < sentAt) {
-    noteDelay(raft, 'roundTrip', now - sentAt)
+    recordDelay(raft, 'roundTrip', now - sentAt)
   }
 }
 
@@ -119,7 +119,7 @@ function contactAt(raft: RaftState, leader: Leader, ownContactAt: Milliseconds):
 
 /**
  * Returns when the leader must step down: after an election timeout without answers from a quorum,
- * or when its disk has been silent for too long. Without a quorum, another leader may have been
+ * or when its disk has been stalled for too long. Without a quorum, another leader may have been
  * elected, and clients should look for that one (§6.2). A leader that is a majority by itself never
  * loses its quorum.
  */
@@ -130,9 +130,9 @@ export function quorumDeadline(raft: RaftState, leader: Leader): Milliseconds {
 }
 
 /**
- * Returns when the leader must step down because of its disk. With a silent disk it can neither
- * shorten its log nor read a snapshot for a follower. Yet followers that hear it elect no other
- * leader. A leader without peers waits for its disk.
+ * Returns when the leader must step down because of its disk. With a stalled disk it can neither
+ * shorten its log nor read a snapshot for a follower. But while it sends heartbeats, the followers
+ * elect no other leader. A leader without peers waits for its disk.
  */
 function diskDeadline(raft: RaftState, { peers }: Leader): Milliseconds {
   if (peers.size === 0) return Number.POSITIVE_INFINITY

@@ -26,9 +26,8 @@ export function wantsLegacyRequest(raft: RaftState, peer: Peer): boolean {
 
 /**
  * Whether the peer needs no heartbeat, because it was sent something within half an interval. This
- * also limits the number of requests on their way. Each answer causes another request while entries
- * are unacknowledged. Under constant load every additional request would therefore circulate for
- * ever, and each heartbeat would add one.
+ * also limits the requests in flight: under constant load each answer causes another request, so
+ * each extra heartbeat would add one for good.
  */
 export function wasSentRecently(raft: RaftState, peer: Peer): boolean {
   if (peer.echoes !== false) return false
@@ -36,10 +35,9 @@ export function wasSentRecently(raft: RaftState, peer: Peer): boolean {
 }
 
 /**
- * Sends a silent peer a heartbeat about the last entry of the leader's log. If the last probe were
- * repeated instead, many requests with a low `cover` would accumulate. Once the peer is back, each
- * of them would need one more answer before any entry is certain. Returns false if a normal
- * heartbeat should be sent.
+ * Sends a silent peer a heartbeat about the leader's last entry. Repeating the last probe instead
+ * would accumulate requests with a low `cover` (defined below), and each of them would cost one
+ * more answer before matchIndex can rise. Returns false if a normal heartbeat should be sent.
  */
 export function legacyHeartbeat(raft: RaftState, peer: Peer): boolean {
   if (peer.unanswered < silentAfterRequests || peer.nextIndex > raft.log.lastIndex) return false
@@ -51,11 +49,11 @@ export function legacyHeartbeat(raft: RaftState, peer: Peer): boolean {
 
 /** Handles an answer without a request id. It is not known which request it answers. */
 export function handleLegacyResponse(raft: RaftState, peer: Peer, success: boolean): void {
-  if (peer.echoes === true) return // Sent by a Kontiki server before it was able to echo ids.
+  if (peer.echoes === true) return // A late answer from a peer that now echoes ids.
   peer.echoes = false
   peer.streaming = false
   peer.probing = false
-  // The request was sent now or earlier. This is enough to remain leader, but not for a lease.
+  // The send time is unknown, so the answer counts as contact, but does not extend a lease.
   peer.contactAt = raft.now
   // If there are more answers than requests, some were duplicates.
   if (peer.answeredThrough < peer.nextRequestId - 1) peer.answeredThrough += 1
@@ -79,7 +77,7 @@ function backUp(raft: RaftState, peer: Peer): void {
   if (peer.nextIndex <= peer.matchIndex + 1 && !peer.forgetful) {
     peer.refusalsAtMatch += 1
     if (peer.refusalsAtMatch < refusalsAtMatchMax || peer.matchIndex === 0) {
-      // All possible entries have been refused. Wait for the next heartbeat before asking again.
+      // nextIndex cannot go lower. Wait for the next heartbeat before asking again.
       peer.probing = true
       return
     }
@@ -120,7 +118,7 @@ const coversMax = 4096
 
 /** Computes what a peer certainly holds from the number of its successful answers. */
 export class LegacyCredit {
-  /** The covers above `#certain`, ascending, and the number of requests with each. */
+  /** The last indexes (covers) of the requests above `#certain`, ascending, and their counts. */
   readonly #covers: LogIndex[] = []
   readonly #counts: number[] = []
   /** The number of requests whose cover is at most `#certain`. */

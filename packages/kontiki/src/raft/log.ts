@@ -1,8 +1,8 @@
 /**
  * The log (Figure 3.1, §3.5). It contains the entries after `baseIndex`; earlier ones are covered
- * by a snapshot and were dropped (§5.1). The entries from `tailIndex` on are in memory. Of the
- * others it knows the terms (see tail.ts). The log does not depend on roles or commitment. Entries
- * are shared with messages and saves, never copied.
+ * by a snapshot and were dropped (§5.1). The entries from `tailIndex` on are in memory. For older
+ * entries, only the terms are in memory (see tail.ts). The log does not depend on roles or
+ * commitment. Entries are shared with messages and saves, never copied.
  */
 import { assert, broken } from '../base/assert.ts'
 import { type LogOutline, StoredEntries } from './stored-entries.ts'
@@ -188,7 +188,7 @@ export class Log {
     return this.#entries.slice(from - this.#tailIndex, to - this.#tailIndex)
   }
 
-  /** Whether the entry at `index` is in the tail, or in a page that was read back. */
+  /** Whether the entry at `index` is in memory: in the tail, or in a page read back from disk. */
   isLoaded(index: LogIndex): boolean {
     return index >= this.#tailIndex || this.stored?.pageOf(index) !== undefined
   }

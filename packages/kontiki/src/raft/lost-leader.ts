@@ -1,8 +1,8 @@
 /**
  * Elections after the leader's connection has closed, as it does when the leader's process ends.
- * Its followers then do not wait for the election timeout. They ask for pre-votes one after the
- * other, and grant them. The leader may be healthy after all: then it refuses, as do the followers
- * that still hear it, and its next message restores the usual rules.
+ * Its followers then do not wait for the election timeout. They ask for pre-votes at staggered
+ * times, and grant each other's requests. The leader may be healthy after all: then the leader and
+ * its remaining followers refuse the pre-votes, and its next message restores the usual rules.
  */
 
 import { votersOf } from './configuration.ts'
@@ -14,7 +14,7 @@ import type { PreVoteRequest } from './message.ts'
 import type { RaftState } from './state.ts'
 import type { Milliseconds } from './types.ts'
 
-/** Followers begin their pre-votes in turn, at this many evenly spaced times per heartbeat. */
+/** The number of slots per heartbeat interval in which followers stagger their pre-votes. */
 const preVoteSlots = 4
 
 /** A request for a pre-vote, and when it was refused. */
@@ -41,9 +41,9 @@ export function handleDisconnected(raft: RaftState, { from }: Disconnected): voi
 
 /**
  * Leaves the election to the server that has just been granted a pre-vote, so that the votes do not
- * split. Of two that ask each other, the one with the longer log continues, or else with the lower
- * name. This applies only shortly after the loss of the leader. Otherwise a server that asks and
- * can never win could keep all others from campaigning.
+ * split. If two pre-candidates ask each other, the one with the longer log continues; with equal
+ * logs, the one with the lower name. This applies only shortly after the loss of the leader.
+ * Otherwise a server that asks and can never win could keep all others from campaigning.
  */
 export function yieldElection(raft: RaftState, request: PreVoteRequest): void {
   const { role, log, now, options } = raft

@@ -31,7 +31,7 @@ import { isTransferring } from './transfer.ts'
 import { entry, type LogIndex, type Milliseconds, type ServerId } from './types.ts'
 
 /** Why a change is refused, and which servers are the reason. */
-interface Reason {
+interface RefusalReason {
   readonly refusal: ChangeRefusal
   readonly servers: readonly ServerId[]
 }
@@ -41,7 +41,7 @@ export function changeMembership(raft: RaftState, change: ChangeMembership): voi
   const { changeId } = change
   const { role, outbox } = raft
   const target = targetOf(change, raft.configuration)
-  const reason = reasonAgainst(raft, target, change.force)
+  const reason = refusalOf(raft, target, change.force)
   if (reason !== null || role.kind !== 'leader') {
     const { refusal, servers } = reason ?? refuseBecause('notLeader')
     const leaderId = leaderIdOf(raft)
@@ -60,9 +60,9 @@ function targetOf(change: ChangeMembership, current: Configuration): Configurati
 }
 
 /**
- * Returns the incarnations for the new configuration. A learner's may be replaced, but not a
- * voter's: a voter that has lost its data would vote and acknowledge as if it had not. It must
- * leave, and join again as a learner.
+ * Returns the incarnations for the new configuration. Only a learner's incarnation may be replaced:
+ * a voter that has lost its data would vote and acknowledge as if it had not. It must leave, and
+ * join again as a learner.
  */
 function incarnationsOf(
   target: Configuration,
@@ -109,7 +109,7 @@ function finalConfiguration({
   return { ...simple, addresses: new Map(staying), ...withIncarnations(new Map(known)) }
 }
 
-function reasonAgainst(raft: RaftState, target: Configuration, force: boolean): Reason | null {
+function refusalOf(raft: RaftState, target: Configuration, force: boolean): RefusalReason | null {
   const { role, configuration } = raft
   if (role.kind !== 'leader') return refuseBecause('notLeader')
   // Before it has committed an entry of its own term, a leader does not know whether its
@@ -130,15 +130,15 @@ function reasonAgainst(raft: RaftState, target: Configuration, force: boolean): 
   const readBack = decodeConfiguration(bytes)
   if (readBack === null || !isSameConfiguration(readBack, next)) return refuseBecause('invalid')
   if (isSameGroup(configuration.voters, target.voters)) return null
-  return reasonAgainstVoters(raft, role, target, force)
+  return voterChangeRefusalOf(raft, role, target, force)
 }
 
-function reasonAgainstVoters(
+function voterChangeRefusalOf(
   raft: RaftState,
   leader: Leader,
   target: Configuration,
   force: boolean,
-): Reason | null {
+): RefusalReason | null {
   const { configuration, now, options } = raft
   const { voters } = target
   const isNew = (id: ServerId): boolean => !isVoter(configuration, id)
@@ -157,7 +157,7 @@ function reasonAgainstVoters(
   )
 }
 
-function refuseBecause(refusal: ChangeRefusal, servers: readonly ServerId[] = []): Reason {
+function refuseBecause(refusal: ChangeRefusal, servers: readonly ServerId[] = []): RefusalReason {
   return { refusal, servers }
 }
 
@@ -207,7 +207,7 @@ export function continueChange(raft: RaftState): void {
   } else if (!isVoter(raft.configuration, raft.id)) {
     stepDownAsRemoved(raft)
   } else {
-    forgetDeparted(raft, role)
+    dropRemovedPeers(raft, role)
   }
 }
 
@@ -221,17 +221,17 @@ function stepDownAsRemoved(raft: RaftState): void {
 
 /*
  * The servers to which a leader replicates: all other members, and for a while those that were just
- * removed, so that they learn of it and stay quiet.
+ * removed, so that they learn of their removal and start no elections.
  */
 
 /**
- * How long a removed server is still sent entries, in longest election timeouts. After that it may
+ * How long a removed server is still sent entries, in maximum election timeouts. After that it may
  * be gone for good. If it returns, the rules for votes keep it from disturbing the cluster.
  */
-const departureTimeouts = 10
+const removedPeerTimeouts = 10
 
 /** Creates a new leader's peers: all members, and those that the newest configuration removes. */
-export function beginPeers(raft: RaftState, leader: Leader): void {
+export function initializePeers(raft: RaftState, leader: Leader): void {
   const nextIndex = raft.log.lastIndex + 1
   syncPeers(raft, leader, nextIndex)
   // The previous leader may not have informed the removed servers yet.
@@ -268,7 +268,7 @@ export function syncPeers(raft: RaftState, leader: Leader, nextIndex: LogIndex):
 }
 
 /** Stops sending to removed servers that know of their removal, or whose time is up. */
-function forgetDeparted(raft: RaftState, leader: Leader): void {
+function dropRemovedPeers(raft: RaftState, leader: Leader): void {
   const index: LogIndex = raft.configurations.newestIndex
   for (const peer of leader.peers.values()) {
     if (peer.departsAt === null) continue
@@ -283,7 +283,7 @@ function addPeer(raft: RaftState, leader: Leader, server: ServerId, nextIndex: L
 }
 
 function markDeparting({ now, options }: RaftState, peer: Peer): void {
-  const departureMs: Milliseconds = departureTimeouts * options.electionTimeoutMaxMs
+  const departureMs: Milliseconds = removedPeerTimeouts * options.electionTimeoutMaxMs
   peer.departsAt ??= now + departureMs
   peer.catchUp = null
 }

@@ -10,7 +10,7 @@ import type { Entry, LogIndex, RequestId, ServerId, Term } from './types.ts'
 /** RequestVote, sent by candidates to gather votes (Figure 3.1, §3.4). */
 export interface RequestVoteRequest {
   readonly kind: 'requestVoteRequest'
-  /** The figure's candidateId. */
+  /** The candidateId of Figure 3.1. */
   readonly from: ServerId
   readonly to: ServerId
   /** The candidate's term. */
@@ -51,16 +51,16 @@ export interface AppendEntriesRequest {
   readonly leaderCommit: LogIndex
   /** Echoed by Kontiki servers; 0 if the sender is another implementation. */
   readonly requestId: RequestId
-  /** True if it only announces `leaderCommit`. Then a success needs no answer. */
+  /** True if the request only announces `leaderCommit`. Then a success is not answered. */
   readonly isAnnouncement?: boolean | undefined
   /**
-   * Present if the leader offers the entries through prevLogIndex: they are committed once the
-   * receiver has saved them (offers.ts). The list has the receiver's own proposals among them.
+   * Present in a commit offer (offers.ts): the receiver may commit the entries through prevLogIndex
+   * once it has saved them. The list has the log indexes of the proposals that it has forwarded.
    */
   readonly offer?: readonly Receipt[] | undefined
 }
 
-/** The place in the log of a proposal that a follower has forwarded with this ticket. */
+/** The log index of a forwarded proposal, and the number (`ticket`) that the follower gave it. */
 export interface Receipt {
   readonly ticket: number
   readonly index: LogIndex
@@ -74,10 +74,7 @@ export interface AppendEntriesResponse {
   /** The follower's currentTerm, for the leader to update itself. */
   readonly term: Term
   readonly success: boolean
-  /**
-   * The request's id. It is 0 from implementations that do not echo it, and so are the fields
-   * below.
-   */
+  /** The request's id. Implementations that do not echo ids send 0 here and in the fields below. */
   readonly requestId: RequestId
   /**
    * On success: prevLogIndex + entries.length of the request, which is what it has verified
@@ -90,9 +87,8 @@ export interface AppendEntriesResponse {
    * prevLogIndex whose term is not later than prevLogTerm, so that one conflicting term is skipped
    * at a time (§3.5). Both fields are 0 if there is no such entry.
    *
-   * If only hintIndex is 0, the request came from the term hintTerm, which is over. The answer says
-   * nothing about the log, and its request id belongs to that term. The sender may lead again when
-   * it arrives.
+   * If hintIndex is 0 and hintTerm is not, the request had the stale term hintTerm. Its sender may
+   * be leader again in a later term, and must then ignore the answer.
    */
   readonly hintIndex: LogIndex
   readonly hintTerm: Term
@@ -100,11 +96,11 @@ export interface AppendEntriesResponse {
   readonly diskIsFull: boolean
   /** Only in answers to heartbeats, with `tolerateSlowDisks`. Earlier releases omit it. */
   readonly condition?: FollowerCondition
-  /** The last entry on the follower's disk: see offers.ts. Only sent together with `condition`. */
+  /** The last entry on the follower's disk: see offers.ts. Sent only with `condition`. */
   readonly durableIndex?: LogIndex
 }
 
-/** How well a follower could serve as leader: see impairment.ts. */
+/** A follower's health, by which a leader chooses its successor: see impairment.ts. */
 export interface FollowerCondition {
   readonly lastApplied: LogIndex
   readonly isImpaired: boolean
@@ -174,8 +170,8 @@ export function isAnswer({ kind }: Message): boolean {
   )
 }
 
-/** The parts of a request that its answer needs. */
-interface Answered {
+/** The fields of a request that are needed to build its response. */
+interface RequestHeader {
   readonly from: ServerId
   readonly to: ServerId
   readonly requestId: RequestId
@@ -208,7 +204,7 @@ export function requestVoteRequest(
 
 /** Answers `request`. The answer goes to its sender and echoes its id. */
 export function requestVoteResponse(
-  request: Answered,
+  request: RequestHeader,
   term: Term,
   voteGranted: boolean,
 ): RequestVoteResponse {
@@ -245,7 +241,7 @@ export function appendEntriesRequest(
 
 /** Accepts `request`: the follower's log agrees with the leader's through `matchIndex`. */
 export function appendEntriesAccepted(
-  request: Answered,
+  request: RequestHeader,
   term: Term,
   matchIndex: LogIndex,
   diskIsFull = false,
@@ -255,7 +251,7 @@ export function appendEntriesAccepted(
 
 /** Refuses `request`, with the entry at which the leader should continue. */
 export function appendEntriesRefused(
-  request: Answered,
+  request: RequestHeader,
   term: Term,
   hintIndex: LogIndex,
   hintTerm: Term,
@@ -266,14 +262,14 @@ export function appendEntriesRefused(
 
 /** Refuses `request` because its term is over. The answer contains the current term. */
 export function appendEntriesObsolete(
-  request: Answered & { readonly term: Term },
+  request: RequestHeader & { readonly term: Term },
   term: Term,
 ): AppendEntriesResponse {
   return appendEntriesResponse(request, term, false, 0, 0, request.term, false)
 }
 
 function appendEntriesResponse(
-  request: Answered,
+  request: RequestHeader,
   term: Term,
   success: boolean,
   matchIndex: LogIndex,
@@ -310,9 +306,9 @@ export function installSnapshotRequest(
   return { kind, from, to, term, snapshot, offset, data, checksum, requestId }
 }
 
-/** Answers `request` with the stored size of the snapshot, and the entries that it proves. */
+/** Answers `request` with the bytes stored so far, and with `matchIndex` once it is installed. */
 export function installSnapshotResponse(
-  request: Answered,
+  request: RequestHeader,
   term: Term,
   bytesStored: number,
   matchIndex: LogIndex,
@@ -398,7 +394,7 @@ export interface ReadIndexResponse {
   readonly requestId: RequestId
   /** False if the receiver does not lead, or if too many reads are waiting there. */
   readonly success: boolean
-  /** The leader's commitIndex after the request was sent, confirmed as for its own reads. */
+  /** The read index: the leader's commitIndex, after it has confirmed its leadership. */
   readonly index: LogIndex
 }
 

@@ -17,14 +17,18 @@ import type { RaftState } from './state.ts'
 import type { LogIndex, RequestId, ServerId } from './types.ts'
 
 /** Records on the leader that a follower waits for the entry at `index`. */
-export function noteOrigin(leader: Leader, { id, ticket }: ProposalOrigin, index: LogIndex): void {
+export function recordForwarded(
+  leader: Leader,
+  { id, ticket }: ProposalOrigin,
+  index: LogIndex,
+): void {
   const peer = leader.peers.get(id)
   if (peer === undefined) return
   peer.awaitedIndex = index
   peer.receipts.push({ ticket, index })
 }
 
-/** Sends the offers that are due. Called once per batch, after the entries have been sent. */
+/** Sends the commit offers that are due. Called once per batch, after the entries were sent. */
 export function offerCommits(raft: RaftState, leader: Leader): void {
   for (const peer of leader.peers.values()) {
     const index = Math.min(peer.awaitedIndex, peer.nextIndex - 1, raft.durableIndex)
@@ -34,14 +38,14 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
       leader.internal.offeredTo.add(peer)
       offer(raft, peer, index)
     }
-    // The leader's own answers to these proposals are on their way.
+    // Committed proposals need no offer: the leader answers them itself.
     while ((peer.receipts.first?.index ?? Infinity) <= raft.commitIndex) peer.receipts.shift()
   }
 }
 
 /**
- * Whether the peer's disk would complete a quorum. A settled leader has committed an entry of its
- * own term, so no offer commits an entry of an earlier term (§3.6.2).
+ * Whether the peer's disk would complete a quorum. The leader must have committed an entry of its
+ * own term, so that no offer commits an entry of an earlier term (§3.6.2).
  */
 function mayOffer(raft: RaftState, leader: Leader, peer: Peer): boolean {
   if (!raft.options.offerCommits || !takesOffers(peer) || !votersCanSave(raft, leader)) return false
@@ -67,7 +71,7 @@ function votersCanSave(raft: RaftState, leader: Leader): boolean {
   return true
 }
 
-/** The offer replaces the announcement of the commit. If it is lost, the next heartbeat has it. */
+/** Sends a commit offer through `index`. If it is lost, a later heartbeat carries the commit. */
 function offer(raft: RaftState, peer: Peer, index: LogIndex): void {
   const { id, currentTerm: term, log, commitIndex } = raft
   const receipts = []
@@ -84,7 +88,7 @@ function offer(raft: RaftState, peer: Peer, index: LogIndex): void {
   peer.sentCommit = Math.min(commitIndex, index)
 }
 
-/** Accepts an offer of the current leader. The follower's log must match through `index`. */
+/** Accepts a commit offer of the current leader. The follower's log must match through `index`. */
 export function takeOffer(raft: RaftState, index: LogIndex): void {
   const { role } = raft
   if (role.kind === 'follower') role.offeredIndex = Math.max(role.offeredIndex, index)
@@ -104,7 +108,7 @@ export function readIndexOf({ commitIndex }: RaftState, leader: Leader): LogInde
 }
 
 /** On the leader, records the last index that a follower reports as durable. */
-export function noteDurableIndex({ role }: RaftState, response: AppendEntriesResponse): void {
+export function recordPeerDurableIndex({ role }: RaftState, response: AppendEntriesResponse): void {
   const { from, requestId, durableIndex } = response
   const peer = role.kind === 'leader' ? role.peers.get(from) : undefined
   if (peer === undefined || durableIndex === undefined) return
@@ -114,9 +118,9 @@ export function noteDurableIndex({ role }: RaftState, response: AppendEntriesRes
 }
 
 /**
- * Whether no follower had applied more than the leader's commitIndex when the requests in `after`
- * were the latest. A follower applies only offered entries that are on its disk. So it is enough
- * that each follower with an open offer has answered a later request, and had not saved more.
+ * Whether no follower had applied more than the leader's commitIndex when a read began. This holds
+ * if each follower with a commit offer has answered a request later than that in `after`, and had
+ * not saved more: a follower applies only entries that are on its disk.
  */
 export function offersWereUnused(
   { commitIndex }: RaftState,

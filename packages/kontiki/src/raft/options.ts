@@ -11,7 +11,7 @@ export interface RaftOptions {
    * than a message takes to reach all servers.
    */
   readonly electionTimeoutMinMs: Milliseconds
-  /** The library's servers use twice the minimum, if only a minimum above 200 is set. */
+  /** The upper limit. If only a minimum above 200 is set, the library uses twice that minimum. */
   readonly electionTimeoutMaxMs: Milliseconds
   /**
    * The limit to which `electionTimeoutMinMs` grows while the server measures long pauses and round
@@ -53,7 +53,7 @@ export interface RaftOptions {
   readonly snapshotChunkBytesMax: number
   /** Entries returned for application in one batch. The limit keeps the process responsive. */
   readonly applyEntriesMax: number
-  /** Reads that may wait on one server for the leader's proof. Above it, reads are `overloaded`. */
+  /** Reads that may wait on one server for a read index. Further reads are `overloaded`. */
   readonly readsMax: number
   /** Returns the bytes that an entry takes in a message; by default, its command and 32 more. */
   readonly sizeOfEntry: (entry: Entry) => number
@@ -70,9 +70,9 @@ export interface RaftOptions {
    * the same on all servers.
    */
   readonly leaseClockDriftMax: number | null
-  /** Tell followers of a commit at once, and not with the next entries or heartbeat. */
+  /** Send a new commit index to followers at once, and not with the next entries or heartbeat. */
   readonly announceCommits: boolean
-  /** How long the announcement of several commits waits for new entries that would carry it. */
+  /** After several commits: how long to wait for new entries that would carry the commit index. */
   readonly announceDelayMs: Milliseconds
   /**
    * As the leader of three voters, let a follower commit the commands that it has forwarded, which
@@ -82,14 +82,14 @@ export interface RaftOptions {
   readonly offerCommits: boolean
   /**
    * Keep the leader, and complete elections, while saves or messages take longer than an election
-   * timeout. A leader whose disk or state machine stalls hands over to a server that does better.
-   * Turn it on together with `preVote`.
+   * timeout. A leader whose disk or state machine stalls transfers its leadership to a healthy
+   * server. Turn it on together with `preVote`.
    */
   readonly tolerateSlowDisks: boolean
   /**
    * How long the disk may acknowledge nothing while a save is pending. After that a server starts
-   * no election, and a leader steps down: with `tolerateSlowDisks` only for a server with a faster
-   * disk. Null: the longest election timeout.
+   * no election, and a leader steps down. With `tolerateSlowDisks`, the leader instead transfers to
+   * a server with a faster disk. Null: the longest election timeout.
    */
   readonly diskStallTimeoutMs: Milliseconds | null
   /** @deprecated Use `diskStallTimeoutMs`. */

@@ -73,7 +73,7 @@ export function notice(raft: RaftState, notice: Notice): void {
   raft.outbox.notices.push(notice)
 }
 
-/** Empties the outbox into one batch. The caller passes `apply`, which moves lastApplied. */
+/** Empties the outbox into one batch of effects. `apply` has the newly committed entries. */
 export function takeOutbox(raft: RaftState, apply: Effects['apply']): Effects {
   const { outbox } = raft
   const save = nextSave(raft)

@@ -24,12 +24,12 @@ export interface Inflight {
 
 /** The part of a peer that is not public. New fields go here. */
 interface PeerInternals {
-  /** The last entry on the peer's disk when it answered request `durableAsOf`: see offers.ts. */
+  /** The last entry on the peer's disk, as the peer has last reported it: see offers.ts. */
   durableIndex: LogIndex
-  /** 0 until the peer has reported its `durableIndex`. */
+  /** The request whose answer reported `durableIndex`; 0 if there was none. */
   durableAsOf: RequestId
-  /** Earliest time of the next requested transfer to the peer: see transfer.ts. */
-  transferFrom: Milliseconds
+  /** The earliest time for the next leadership transfer to the peer: see transfer.ts. */
+  nextTransferAt: Milliseconds
 }
 
 export class Peer {
@@ -37,19 +37,19 @@ export class Peer {
   /** As in Figure 3.1. `nextIndex` is a guess and may decrease; `matchIndex` never does. */
   nextIndex: LogIndex
   matchIndex: LogIndex
-  /** Whether its answers contain our request id; null until it has answered in this term. */
+  /** Whether the peer's answers contain our request id; null until it answers in this term. */
   echoes: boolean | null
-  /** True: several messages are sent ahead of the answers. False: one probe at a time. */
+  /** Whether requests are pipelined. If false, the leader sends one probe at a time. */
   streaming: boolean
   /** The id of the next request. Ids are unique for one peer and term. */
   nextRequestId: RequestId
-  /** A probe is on its way. The next one waits for the answer, or for the next heartbeat. */
+  /** Whether a probe is in flight. The next probe waits for the answer or a heartbeat. */
   probing: boolean
   /** Refusals of requests with a lower id are out of date, because nextIndex was changed later. */
   refusalsFrom: RequestId
   /** Requests from this id on were sent after `matchIndex` had its current value. */
   matchKnownFrom: RequestId
-  /** When the latest request was sent that the peer has answered in this term (§6.2). */
+  /** The send time of the latest request that the peer has answered in this term (§6.2). */
   contactAt: Milliseconds
   /** Like `contactAt`, but only if it is certain which request was answered. Leases use it. */
   provenContactAt: Milliseconds
@@ -62,11 +62,11 @@ export class Peer {
   answeredThrough: RequestId
   /** Requests sent since the peer last answered. */
   unanswered: number
-  /** The `cover` of the latest request, for peers that do not echo ids. */
+  /** The last index that the latest request covers, for peers that do not echo ids. */
   latestCover: LogIndex
   /** When the latest request was sent. */
   latestSentAt: Milliseconds
-  /** The latest request was a `legacyHeartbeat`, whose answer says nothing about nextIndex. */
+  /** Whether the latest request was a `legacyHeartbeat`, whose answer must not move nextIndex. */
   latestWasHeartbeat: boolean
   /** How far the next refusal without a hint moves nextIndex back. Doubles each time. */
   backUpStep: number
@@ -80,42 +80,42 @@ export class Peer {
   saveMs: Milliseconds
   /** What the peer has last reported about its state machine; null if it has reported nothing. */
   condition: FollowerCondition | null
-  /** Since when the peer has been waiting for the entry after `index`: see slow-link.ts. */
+  /** The peer's matchIndex, and the time since which it has not advanced: see slow-link.ts. */
   progress: { readonly index: LogIndex; readonly at: Milliseconds }
   /** Requests with a lower id may have been delayed behind large messages. */
   delayedBefore: RequestId
   /** When the peer last closed its connection. */
   disconnectedAt: Milliseconds
-  /** The snapshot that it is being sent, if it needs entries that the log no longer has. */
+  /** The snapshot transfer to the peer; null if none is in progress. */
   install: Install | null
   /**
    * When the peer confirmed a snapshot. The log keeps the entries after that snapshot until the
    * peer has them. Null at other times.
    */
   installedAt: Milliseconds | null
-  /** The size of the latest snapshot that the leader began to send it; 0 if there was none. */
+  /** The size of the latest snapshot whose transfer to the peer has begun; 0 if there was none. */
   installBytes: number
   readonly credit: LegacyCredit
-  /** Oldest first. `remember` limits its length. */
+  /** The unanswered requests, oldest first. `remember` limits their number. */
   readonly #inflight: Inflight[]
   #inflightBytes: number
   /** The number of requests in `#inflight` that carry entries. */
   #inflightLoads: number
 
   /**
-   * Answers to earlier requests are ignored. They were meant for a former peer of the same name, or
-   * may be from before the peer lost its log.
+   * Answers with a lower request id are ignored. They come from a former peer of the same name, or
+   * from before the peer lost its log.
    */
   firstRequestId: RequestId
   /** The last entry that the peer certainly knows to be committed. */
   knownCommit: LogIndex
-  /** The last entry whose commit was sent to the peer. */
+  /** The highest commit index that was sent to the peer. */
   sentCommit: LogIndex
-  /** The last entry that the peer has been offered: see offers.ts. */
+  /** The last entry of the latest commit offer to the peer: see offers.ts. */
   offeredIndex: LogIndex
-  /** The last entry for which a call on the peer waits; 0 if the peer takes no offers. */
+  /** The index of the latest proposal that the peer has forwarded; 0 if there was none. */
   awaitedIndex: LogIndex
-  /** The peer's own proposals that have not been offered yet: see offers.ts. */
+  /** The proposals that the peer has forwarded, until a commit offer lists them: see offers.ts. */
   readonly receipts: Fifo<Receipt>
   /** The progress of a learner; null for voters and for servers that were removed. */
   catchUp: CatchUp | null
@@ -165,7 +165,7 @@ export class Peer {
     this.installedAt = null
     this.installBytes = 0
     this.credit = new LegacyCredit()
-    this.internal = { durableIndex: 0, durableAsOf: 0, transferFrom: Number.NEGATIVE_INFINITY }
+    this.internal = { durableIndex: 0, durableAsOf: 0, nextTransferAt: Number.NEGATIVE_INFINITY }
     this.#inflight = []
     this.#inflightBytes = 0
     this.#inflightLoads = 0
@@ -176,7 +176,7 @@ export class Peer {
     return this.forgetful ? 0 : this.matchIndex
   }
 
-  /** The commitIndex that the peer reaches from the commits and offers that were sent to it. */
+  /** The commitIndex that the peer will have once it receives everything that was sent to it. */
   get toldCommit(): LogIndex {
     return Math.max(this.sentCommit, Math.min(this.offeredIndex, this.matchIndex))
   }
@@ -216,7 +216,7 @@ export class Peer {
   /**
    * Records a request that was sent. It keeps at most `messagesMax` requests with entries (only
    * repeated probes can exceed this), and as many heartbeats. Beyond that, the oldest of the same
-   * kind is removed. Its answer is then judged by its own content.
+   * kind is removed. The matchIndex for that request is then taken from its answer.
    */
   remember(inflight: Inflight, messagesMax: number): void {
     this.#inflight.push(inflight)
@@ -235,9 +235,9 @@ export class Peer {
   }
 
   /**
-   * Records that the peer's log agrees through `index`, as answered to the request `answeredId`.
-   * Earlier requests that could prove no more are removed, since their answers may be lost. Later
-   * ones remain, because their answers prove contact: if a round trip takes longer than the
+   * Records that the peer's log agrees through `index`, by the answer to request `answeredId`.
+   * Earlier requests that cannot raise matchIndex are removed, since their answers may be lost.
+   * Later ones remain, because their answers prove contact: if a round trip takes longer than the
    * heartbeat interval, an idle leader always has several heartbeats on their way.
    */
   matched(index: LogIndex, answeredId: RequestId): void {
@@ -251,16 +251,15 @@ export class Peer {
     }
   }
 
-  /** Raises nextIndex: the peer probably holds the entries before. Only `probeFrom` lowers it. */
+  /** Raises nextIndex past entries that the peer probably holds. Only `probeFrom` lowers it. */
   skipTo(nextIndex: LogIndex): void {
     this.nextIndex = Math.max(this.nextIndex, nextIndex, this.heldIndex + 1)
     if (nextIndex > this.matchIndex) this.forgetful = false
   }
 
   /**
-   * Begins to send requests ahead of the answers. Entries that were sent in probes are sent again,
-   * so unanswered probes are removed from the window. A lost probe would otherwise keep the window
-   * closed for ever, and nothing could be sent that proves a match.
+   * Switches from probing to pipelining. Unanswered probes are forgotten, since their entries are
+   * sent again. A lost probe would otherwise occupy the in-flight window for ever.
    */
   stream(): void {
     this.streaming = true

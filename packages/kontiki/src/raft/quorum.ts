@@ -67,7 +67,7 @@ export function reachedByQuorum(
   return votersOld === null ? reached : Math.min(reached, reachedByGroup(votersOld, valueAt))
 }
 
-/** Reused by all counts, because a leader counts after each answer. */
+/** A scratch array, reused because a leader computes the quorum after each answer. */
 const values: number[] = []
 
 function reachedByGroup(group: readonly ServerId[], valueAt: (id: ServerId) => number): number {

@@ -5,10 +5,10 @@
  */
 
 import { assert, broken, unreachable } from '../base/assert.ts'
-import { forgetDelays, noteDelay, pauseCheckAt } from './adaptive-timeout.ts'
+import { expireDelays, pauseCheckAt, recordDelay } from './adaptive-timeout.ts'
 import { handleAppendEntriesRequest } from './append-entries.ts'
 import { isMember } from './configuration.ts'
-import { noteCommitted } from './configuration-history.ts'
+import { reportCommittedConfiguration } from './configuration-history.ts'
 import { handleDiskSpace, handleSaved } from './disk.ts'
 import type { Effects } from './effects.ts'
 import {
@@ -21,7 +21,12 @@ import {
   timeout,
 } from './election.ts'
 import { resetElectionTimer } from './election-timer.ts'
-import { noteCondition, noteUnapplied, timeSuccessors, watchMachine } from './impairment.ts'
+import {
+  checkMachineStall,
+  measureSuccessors,
+  recordApplyBacklog,
+  recordCondition,
+} from './impairment.ts'
 import type { Input, Resume } from './input.ts'
 import {
   chunkRead,
@@ -34,16 +39,16 @@ import { considerLeaving, dropLease, quorumDeadline } from './leadership.ts'
 import { handleDisconnected } from './lost-leader.ts'
 import { changeMembership, continueChange } from './membership.ts'
 import { isAnswer, type Message } from './message.ts'
-import { noteDurableIndex, offerCommits } from './offers.ts'
+import { offerCommits, recordPeerDurableIndex } from './offers.ts'
 import { takeOutbox } from './outbox.ts'
 import {
-  askLeader,
   beginReadRound,
   handleRead,
   handleReadIndexRequest,
   handleReadIndexResponse,
   relayDeadline,
   requestConfirmations,
+  requestReadIndex,
   settleReads,
   tickRelayedReads,
 } from './reads.ts'
@@ -57,16 +62,16 @@ import {
   takeCommitted,
 } from './replication.ts'
 import { becomeFollower, setTerm } from './role.ts'
-import { handleArriving, noteDelayedAnswer } from './slow-link.ts'
+import { handleArriving, recordDelayedAnswer } from './slow-link.ts'
 import { type SnapshotPoint, snapshotPoint, snapshotTaken } from './snapshot.ts'
 import { initialState, type RaftSetup, type RaftState } from './state.ts'
-import { entriesRead, keepTail } from './tail.ts'
+import { entriesRead, manageLogTail } from './tail.ts'
 import {
   advanceTransfer,
   expireTransfer,
+  handlePeerDisconnected,
   handleTimeoutNowRequest,
   handleTransfer,
-  losePeer,
   reviewWaitingTransfers,
 } from './transfer.ts'
 import { trimLog } from './trimming.ts'
@@ -88,11 +93,11 @@ export class Raft {
     const { state } = this
     if (now < state.now) broken(`time does not go back, from ${state.now} to ${now}`)
     state.now = now
-    forgetDelays(state)
+    expireDelays(state)
     const before = state.options.verify ? snapshotOf(state) : null
     dispatch(state, input)
     continueChange(state)
-    noteCommitted(state)
+    reportCommittedConfiguration(state)
     if (before !== null) {
       checkState(state)
       checkStep(before, state, input)
@@ -105,22 +110,22 @@ export class Raft {
    */
   takeEffects(): Effects {
     const { state } = this
-    watchMachine(state)
+    checkMachineStall(state)
     lead(state)
-    askLeader(state)
+    requestReadIndex(state)
     trimLog(state)
-    keepTail(state)
+    manageLogTail(state)
     return takeOutbox(state, takeCommitted(state))
   }
 
-  /** Makes a later batch return the committed entries from `index` on again, as not yet applied. */
+  /** Marks the entries from `index` on as not applied, so that a later batch returns them again. */
   takeBack(index: LogIndex): void {
     assert(index <= this.state.lastApplied, 'only entries that were returned are taken back')
     this.state.lastApplied = index - 1
-    noteUnapplied(this.state)
+    recordApplyBacklog(this.state)
   }
 
-  /** The position of a snapshot that is taken after all returned entries have been applied. */
+  /** The index, term and configuration for a snapshot at `lastApplied`. */
   get snapshotPoint(): SnapshotPoint {
     return snapshotPoint(this.state)
   }
@@ -185,14 +190,14 @@ function dispatch(raft: RaftState, input: Input): void {
       break
     case 'paused':
       dropLease(raft)
-      noteDelay(raft, 'pause', input.forMs ?? 0)
+      recordDelay(raft, 'pause', input.forMs ?? 0)
       break
     case 'diskSpace':
       handleDiskSpace(raft, input)
       break
     case 'disconnected':
       handleDisconnected(raft, input)
-      losePeer(raft, input.from)
+      handlePeerDisconnected(raft, input.from)
       break
     case 'arriving':
       handleArriving(raft, input)
@@ -276,9 +281,9 @@ function handle(raft: RaftState, message: Message): void {
       break
     case 'appendEntriesResponse':
       if (isStale) break
-      noteDelayedAnswer(raft, message)
-      noteCondition(raft, message)
-      noteDurableIndex(raft, message)
+      recordDelayedAnswer(raft, message)
+      recordCondition(raft, message)
+      recordPeerDurableIndex(raft, message)
       handleAppendEntriesResponse(raft, message)
       break
     case 'installSnapshotRequest':
@@ -340,7 +345,7 @@ function lead(raft: RaftState): void {
   if (round !== null) settleReads(raft)
   offerCommits(raft, role)
   announceCommit(raft, role)
-  timeSuccessors(raft, role)
+  measureSuccessors(raft, role)
   reviewWaitingTransfers(raft, role)
   considerLeaving(raft, role, 'batch')
   advanceTransfer(raft)

@@ -21,7 +21,7 @@ import { type Follower, type Leader, leaderIdOf } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex, Milliseconds, RequestId, ServerId } from './types.ts'
 
-/** One round in progress and one after it, so that a read waits for at most two round trips. */
+/** The most heartbeat rounds in progress at once. A read waits for at most two round trips. */
 const roundsMax = 2
 
 /** Accepts or refuses a read. The leader serves it; a follower asks its leader for an index. */
@@ -32,10 +32,10 @@ export function handleRead(raft: RaftState, { readId, consistency, origin }: Rea
   if (role.kind === 'leader') {
     const reader = { from: null, id: readId }
     if (consistency === 'lease' && knowsCommitted(raft, role) && now < leaseDeadline(raft, role)) {
-      if (acceptProven(raft, role, reader)) return
+      if (acceptConfirmedRead(raft, role, reader)) return
     }
-    if (origin?.term === raft.currentTerm && requestIsProof(raft, role, origin.id)) {
-      if (acceptProven(raft, role, reader)) return
+    if (origin?.term === raft.currentTerm && requestConfirmsLeadership(raft, role, origin.id)) {
+      if (acceptConfirmedRead(raft, role, reader)) return
     }
     if (role.reads.count < options.readsMax) {
       role.reads.add(reader)
@@ -61,8 +61,8 @@ function knowsCommitted(raft: RaftState, leader: Leader): boolean {
 }
 
 /**
- * Begins a round for the waiting reads, if another round is allowed. Called once per batch before
- * anything is sent, so that the batch's own messages count for the round.
+ * Begins a heartbeat round for the waiting reads, if another round is allowed. Called once per
+ * batch before anything is sent, so that the batch's own messages count for the round.
  */
 export function beginReadRound(raft: RaftState): ReadRound | null {
   const { role } = raft
@@ -95,11 +95,11 @@ export function requestConfirmations(raft: RaftState, round: ReadRound): void {
 export function settleReads(raft: RaftState): void {
   const { role } = raft
   if (role.kind !== 'leader') return
-  endProvenRounds(raft, role)
+  endConfirmedRounds(raft, role)
   releaseHeldReads(raft, role)
 }
 
-function endProvenRounds(raft: RaftState, role: Leader): void {
+function endConfirmedRounds(raft: RaftState, role: Leader): void {
   const { rounds } = role.reads
   for (;;) {
     const oldest = rounds[0]
@@ -134,19 +134,19 @@ export interface ReadRound {
   readonly index: LogIndex
   readonly readers: readonly Reader[]
   /**
-   * The last request to each peer before the round. Only answers to later requests were certainly
-   * given after the reads arrived. Another leader may have been elected after an earlier answer.
+   * The last request to each peer before the round. Only answers to later requests confirm the
+   * leadership, since only those were certainly sent after the reads arrived.
    */
   readonly after: ReadonlyMap<ServerId, RequestId>
 }
 
 /** The reads that wait until the leader has proved that it still leads. */
 export class PendingReads {
-  /** Reads that are in no round yet. */
+  /** Reads that wait for the next heartbeat round. */
   waiting: Reader[] = []
-  /** Rounds under way, oldest first. The proof of one is also a proof of those before it. */
+  /** Rounds in progress, oldest first. Confirming one round also confirms all earlier ones. */
   readonly rounds: ReadRound[] = []
-  /** The number of pending reads: those that wait for a round, are in one, or are held. */
+  /** The number of reads that wait for a round, are in a round, or wait for a commit. */
   count = 0
 
   add(reader: Reader): void {
@@ -163,12 +163,12 @@ export class PendingReads {
 
 /*
  * A follower may have answered a write that the leader has only offered (offers.ts). The leader
- * holds a proven read until that entry is committed, or until the follower reports that it has not
- * saved the entry. So a read is granted only at a committed index, and waits for no slow disk.
+ * holds a confirmed read until that entry is committed, or until the follower reports that it has
+ * not saved the entry. So a read is granted only at a committed index, and waits for no slow disk.
  */
 
-/** Grants or holds a read that needs no round. Returns false if too many reads wait. */
-function acceptProven(raft: RaftState, leader: Leader, reader: Reader): boolean {
+/** Grants or queues a read that needs no heartbeat round. Returns false if too many reads wait. */
+function acceptConfirmedRead(raft: RaftState, leader: Leader, reader: Reader): boolean {
   if (readIndexOf(raft, leader) === raft.commitIndex) {
     grant(raft, reader, raft.commitIndex)
     return true
@@ -194,7 +194,7 @@ function settle(raft: RaftState, { reads }: Leader, { readers, index }: ReadRoun
   for (const reader of readers) grant(raft, reader, Math.min(index, raft.commitIndex))
 }
 
-/** Answers the reader: it may read the state machine once that has applied the entry at `index`. */
+/** Grants a read, which may be served once the state machine has applied the entry at `index`. */
 function grant(raft: RaftState, { from, id }: Reader, index: LogIndex): void {
   if (from === null) raft.outbox.answers.push({ kind: 'readGranted', readId: id, index })
   else sendNow(raft, readIndexResponse(raft.id, from, raft.currentTerm, id, index))
@@ -229,11 +229,11 @@ function refuseAll(raft: RaftState, readers: readonly Reader[], leaderId: Server
  * changes.
  */
 
-/** One request in progress and one after it, as for the leader's rounds. */
+/** The most ReadIndex requests that a follower has in flight at once. */
 const readIndexRequestsMax = 2
 
 /** Asks the leader for an index for the waiting reads. Called once per batch. */
-export function askLeader(raft: RaftState): void {
+export function requestReadIndex(raft: RaftState): void {
   const { role } = raft
   if (role.kind !== 'follower' || role.leaderId === null) return
   const { reads } = role
@@ -270,7 +270,7 @@ export function relayDeadline(raft: RaftState): Milliseconds {
 function sendReadIndexRequest(
   raft: RaftState,
   { leaderId }: Follower,
-  question: ReadIndexQuestion,
+  question: PendingReadIndex,
 ): void {
   if (leaderId === null) return
   question.sentAt = raft.now
@@ -288,8 +288,8 @@ function freshRequestId(raft: RaftState): RequestId {
 }
 
 /**
- * A damaged server uses request ids from this one on. Such a request does not count toward the
- * quorum, since it asks whether a majority works without that server. Other ids begin below 2^48.
+ * A damaged server uses request ids from this one on. Its request does not count toward the quorum,
+ * because the server needs to know that a majority works without it. Other ids begin below 2^48.
  */
 export const damagedReadIdMin: RequestId = 2 ** 49
 
@@ -299,9 +299,9 @@ export function handleReadIndexRequest(raft: RaftState, request: ReadIndexReques
   const { from, term, requestId } = request
   if (role.kind === 'leader' && term === currentTerm) {
     if (role.reads.isAwaited(from, requestId)) return
-    if (requestId < damagedReadIdMin && requestIsProof(raft, role, from)) {
+    if (requestId < damagedReadIdMin && requestConfirmsLeadership(raft, role, from)) {
       const reader = { from, id: requestId }
-      if (sendCommitIndex(raft, role, from) && acceptProven(raft, role, reader)) return
+      if (sendCommitIndex(raft, role, from) && acceptConfirmedRead(raft, role, reader)) return
     }
     if (role.reads.count < options.readsMax) {
       role.reads.add({ from, id: requestId })
@@ -312,17 +312,17 @@ export function handleReadIndexRequest(raft: RaftState, request: ReadIndexReques
 }
 
 /**
- * Whether a follower's request needs no round. It was sent in this term after its reads began, so
- * it counts like an answer to a heartbeat. Of three voters, the follower and the leader are a
- * quorum.
+ * Whether a follower's request needs no heartbeat round. The request was sent in this term after
+ * its reads began, so it counts like an answer to a heartbeat. Of three voters, the follower and
+ * the leader are a quorum.
  */
-function requestIsProof(raft: RaftState, leader: Leader, from: ServerId): boolean {
+function requestConfirmsLeadership(raft: RaftState, leader: Leader, from: ServerId): boolean {
   return knowsCommitted(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, from)
 }
 
 /**
- * Sends a follower the commit index, if it lacks it. Returns false if the follower has to learn
- * the commit index from a round.
+ * Sends a follower the commit index, if it lacks it. Returns false if the follower has to learn the
+ * commit index from a heartbeat round.
  */
 function sendCommitIndex(raft: RaftState, leader: Leader, from: ServerId): boolean {
   const peer = leader.peers.get(from)
@@ -344,12 +344,12 @@ export function handleReadIndexResponse(raft: RaftState, response: ReadIndexResp
 
 interface RelayedRead {
   readonly readId: ReadId
-  /** When the read is refused. By then the leader has probably changed. */
+  /** The time at which the read times out. By then the leader has probably changed. */
   readonly deadline: Milliseconds
 }
 
 /** One request to the leader, for all reads that were waiting when it was first sent. */
-interface ReadIndexQuestion {
+interface PendingReadIndex {
   readonly requestId: RequestId
   reads: readonly RelayedRead[]
   sentAt: Milliseconds
@@ -357,10 +357,10 @@ interface ReadIndexQuestion {
 
 /** The reads that wait on a follower, and its requests to the leader. */
 export class RelayedReads {
-  /** Reads that are in no request yet. */
+  /** Reads that wait for the next ReadIndex request. */
   waiting: RelayedRead[] = []
   /** Requests under way, oldest first. */
-  questions: ReadIndexQuestion[] = []
+  questions: PendingReadIndex[] = []
   count = 0
 
   add(readId: ReadId, deadline: Milliseconds): void {
@@ -376,7 +376,7 @@ export class RelayedReads {
 
   /** Answers the reads of this request and of earlier ones, for which the index is valid, too. */
   answered(requestId: RequestId, index: LogIndex, outbox: Outbox): void {
-    const isCovered = (question: ReadIndexQuestion): boolean => question.requestId <= requestId
+    const isCovered = (question: PendingReadIndex): boolean => question.requestId <= requestId
     if (!this.questions.some((question) => question.requestId === requestId)) return
     for (const { reads } of this.questions.filter(isCovered)) {
       this.count -= reads.length

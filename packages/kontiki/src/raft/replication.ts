@@ -9,7 +9,7 @@ import { hasRoomToPropose } from './disk.ts'
 import type { Refusal } from './effects.ts'
 import type { Propose } from './input.ts'
 import { endInstall, install, needsSnapshot, retryInstall } from './install-snapshot.ts'
-import { noteRoundTrip } from './leadership.ts'
+import { recordRoundTrip } from './leadership.ts'
 import {
   handleLegacyResponse,
   legacyHeartbeat,
@@ -17,7 +17,7 @@ import {
   wasSentRecently,
 } from './legacy-peer.ts'
 import { type AppendEntriesResponse, appendEntriesRequest } from './message.ts'
-import { noteOrigin } from './offers.ts'
+import { recordForwarded } from './offers.ts'
 import { notice, sendNow } from './outbox.ts'
 import type { Inflight, Peer } from './peer.ts'
 import { reachedByQuorum } from './quorum.ts'
@@ -95,12 +95,12 @@ function appendEntries(raft: RaftState, peer: Peer): void {
     sendAppendEntries(raft, peer, raft.log.baseIndex, noEntries)
     return
   }
-  // A large probe may still be on its way. The empty request behind it shows if it was lost.
+  // While a large probe is in flight, send an empty request. Its answer reveals a lost probe.
   const mayCarry = peer.streaming ? hasRoom(raft, peer) : !hasBacklog(raft, peer)
   const bytesMax = peer.diskIsFull
     ? Math.min(appendEntriesBytesMax, fullDiskBytesMax)
     : appendEntriesBytesMax
-  // An empty probe at index 0 would count as a ping. That probe carries the first entry, a no-op.
+  // A probe at index 0 always carries an entry. An empty one would be mistaken for a ping.
   const hasEntries = mayCarry || (!peer.streaming && peer.nextIndex === 1)
   const entries = hasEntries
     ? raft.log.batch(peer.nextIndex, mayCarry ? bytesMax : 1, sizeOfEntry)
@@ -149,14 +149,14 @@ function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntri
   // Answers may arrive out of order. Only the answer to the latest request counts.
   if (response.requestId >= peer.answeredThrough) peer.diskIsFull = response.diskIsFull
   peer.answeredThrough = Math.max(peer.answeredThrough, response.requestId)
-  if (request !== null) noteRoundTrip(raft, peer.id, request.sentAt)
+  if (request !== null) recordRoundTrip(raft, peer.id, request.sentAt)
   if (request !== null) peer.heardSince(request.sentAt)
   // The answer to a request from before the current probe can still prove a match. But it must not
   // start streaming or move nextIndex back.
   const isFresh = response.requestId >= peer.refusalsFrom
   if (response.success) {
-    // The request shows what its success proves. The answer's own value is used only if the request
-    // is no longer recorded.
+    // Take matchIndex from the recorded request. Use the answer's value only if that record is
+    // gone.
     const matchIndex = request?.cover ?? response.matchIndex
     // The answer to a ping says nothing about the log.
     if (matchIndex === 0 && raft.options.tolerateSlowDisks) return
@@ -165,7 +165,7 @@ function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntri
     if (request !== null) {
       peer.knownCommit = Math.max(peer.knownCommit, Math.min(request.leaderCommit, request.cover))
     }
-    noteCatchUp(raft, peer)
+    advanceCatchUp(raft, peer)
     peer.skipTo(matchIndex + 1)
     if (!needsSnapshot(raft, peer)) endInstall(raft, peer)
     if (isFresh && !peer.streaming) peer.stream()
@@ -175,8 +175,8 @@ function handleEchoedResponse(raft: RaftState, peer: Peer, response: AppendEntri
   }
 }
 
-/** Ends a learner's round if this answer completes it (§4.2.1). Reports when it has caught up. */
-function noteCatchUp(
+/** Updates a learner's catch-up round (§4.2.1), and reports when the learner has caught up. */
+function advanceCatchUp(
   { log, now, options, outbox }: RaftState,
   { id, matchIndex, catchUp }: Peer,
 ): void {
@@ -196,7 +196,7 @@ function responseProblem(
 ): string | null {
   if (requestId >= peer.nextRequestId) return 'answers a request that was never made'
   if (matchIndex > raft.log.lastIndex) return 'acknowledges entries that do not exist'
-  // A peer that echoes only the id sends 0 here.
+  // A peer that echoes only the request id sends a matchIndex of 0.
   const isOther = request !== null && matchIndex !== 0 && matchIndex !== request.cover
   return isOther ? 'acknowledges other entries than it was sent' : null
 }
@@ -304,9 +304,9 @@ export function commitThrough(raft: RaftState, index: LogIndex): void {
 }
 
 /**
- * Tells followers of new commits, with `announceCommits`. Called once per batch, after all other
- * requests. Under load the next entries carry the commitIndex. So it is sent only to a follower
- * that has acknowledged all entries: at once after a single commit, and with a delay after several.
+ * Sends a new commitIndex to followers, with `announceCommits`. Called last in a batch. Under load
+ * the next entries carry it, so it is sent only to a follower that has acknowledged all entries: at
+ * once after a single commit, and with a delay after several.
  */
 export function announceCommit(raft: RaftState, leader: Leader): void {
   if (!raft.options.announceCommits) return
@@ -366,7 +366,7 @@ export function clientRequest(raft: RaftState, proposal: Propose): void {
   const index = log.lastIndex + 1
   log.append(entry(index, currentTerm, entryKind, command))
   role.uncommittedBytes += command.length
-  if (proposal.origin !== undefined) noteOrigin(role, proposal.origin, index)
+  if (proposal.origin !== undefined) recordForwarded(role, proposal.origin, index)
   outbox.answers.push({ kind: 'accepted', proposalId, index, term: currentTerm })
 }
 

@@ -7,16 +7,16 @@
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
 import { Fifo } from '../base/fifo.ts'
-import { noteMatches } from './acknowledged.ts'
+import { recordMatchIndexes } from './acknowledged.ts'
 import type { RoleChangeReason } from './effects.ts'
 import { resetElectionTimer } from './election-timer.ts'
-import { beginPeers } from './membership.ts'
+import { initializePeers } from './membership.ts'
 import { notice } from './outbox.ts'
 import type { Peer } from './peer.ts'
 import { hasQuorum } from './quorum.ts'
 import { abandonReads, PendingReads, type ReadRound, RelayedReads } from './reads.ts'
 import type { RaftState } from './state.ts'
-import { abandonWaitingTransfers, leaderIsKnown, type WaitingTransfer } from './transfer.ts'
+import { abandonWaitingTransfers, finishTransfer, type WaitingTransfer } from './transfer.ts'
 import {
   entry,
   type LogIndex,
@@ -31,7 +31,7 @@ export interface Follower {
   /** The leader of the current term, once this server has heard it. Clients are sent there. */
   leaderId: ServerId | null
   readonly reads: RelayedReads
-  /** The last entry that this leader has offered: see offers.ts. */
+  /** The last entry of the current leader's latest commit offer: see offers.ts. */
   offeredIndex: LogIndex
 }
 
@@ -41,8 +41,8 @@ export interface PreCandidate {
   /** The servers that have granted a pre-vote in this round. */
   readonly votesGranted: Set<ServerId>
   /**
-   * Its election in the current term, which has timed out; null if there was none. With
-   * `tolerateSlowDisks`, votes that took long to save can still win it.
+   * This server's timed-out election in the current term; null if there was none. With
+   * `tolerateSlowDisks`, late votes can still win that election.
    */
   readonly candidacy: Candidate | null
   /** When this round of pre-votes began, and when the previous one began if it has timed out. */
@@ -58,25 +58,25 @@ export interface Candidate {
 
 export interface Leader {
   readonly kind: 'leader'
-  /** The term that it leads. While it steps down, `currentTerm` may already be later. */
+  /** The term of this leadership. While the leader steps down, `currentTerm` may be later. */
   readonly term: Term
   /** All other servers that receive the log: voters, learners, and servers being removed. */
   readonly peers: Map<ServerId, Peer>
-  /** First request id for new peers. It is later than every id sent to a peer that was dropped. */
+  /** First request id for new peers. It is above every id sent to a dropped peer. */
   freshRequestId: RequestId
   /** The index of this term's no-op. Entries from here on may be committed by counting replicas. */
   readonly firstIndexOfTerm: LogIndex
   heartbeatDeadline: Milliseconds
-  /** When the commit is announced, unless entries carry it before; infinity if none is due. */
+  /** When to send followers the commitIndex in an empty request; infinity if none is due. */
   announceAt: Milliseconds
-  /** The last entry that was offered to a follower, which may have applied it: see offers.ts. */
+  /** The last entry of any commit offer. A follower may have applied it: see offers.ts. */
   offeredIndex: LogIndex
   /** Total size of the commands in the log after commitIndex. */
   uncommittedBytes: number
   readonly reads: PendingReads
   /** Answers to requests sent before this time do not extend the lease (see leadership.ts). */
   leaseFrom: Milliseconds
-  /** Earliest time of the next transfer attempt while the leader cannot serve. */
+  /** The earliest time at which an unhealthy leader tries another leadership transfer. */
   handOverFrom: Milliseconds
   /** @internal */
   readonly internal: LeaderInternals
@@ -84,11 +84,11 @@ export interface Leader {
 
 /** The part of a leader's state that is not public. New fields go here. */
 interface LeaderInternals {
-  /** The peers that have received an offer in this term, also those that were dropped since. */
+  /** The peers that have received a commit offer in this term, including removed ones. */
   readonly offeredTo: Set<Peer>
-  /** Proven reads that wait for an offered entry, oldest first: see reads.ts. */
+  /** Confirmed reads that wait until an offered entry is committed, oldest first: see reads.ts. */
   readonly heldReads: Fifo<ReadRound>
-  /** Requests for transfers whose successors are not ready: see transfer.ts. */
+  /** Requests for leadership transfers whose successors are not ready: see transfer.ts. */
   readonly waitingTransfers: WaitingTransfer[]
 }
 
@@ -116,7 +116,7 @@ export function leaderIdOf(raft: RaftState): ServerId | null {
 
 /**
  * Becomes a follower in the current term. The vote is kept, since a server votes at most once per
- * term. Only a leader has no running election timer, so only then is the timer restarted.
+ * term. The election timer is restarted only for a former leader, whose timer was not running.
  */
 export function becomeFollower(
   raft: RaftState,
@@ -126,12 +126,12 @@ export function becomeFollower(
   const { role } = raft
   if (role.kind === 'leader') {
     resetElectionTimer(raft)
-    noteMatches(raft, role)
+    recordMatchIndexes(raft, role)
     abandonWaitingTransfers(raft, role, leaderId)
   }
   leaveRole(raft, leaderId)
   raft.role = { kind: 'follower', leaderId, reads: new RelayedReads(), offeredIndex: 0 }
-  if (leaderId !== null) leaderIsKnown(raft, leaderId)
+  if (leaderId !== null) finishTransfer(raft, leaderId)
   noticeRole(raft, leaderId, reason)
 }
 
@@ -201,7 +201,7 @@ export function becomeLeader(raft: RaftState): void {
     handOverFrom: Number.NEGATIVE_INFINITY,
     internal: { offeredTo: new Set(), heldReads: new Fifo(), waitingTransfers: [] },
   }
-  beginPeers(raft, leader)
+  initializePeers(raft, leader)
   raft.role = leader
   raft.log.append(entry(nextIndex, raft.currentTerm, 'noop', noBytes))
   noticeRole(raft, raft.id, ['elected', why])
@@ -216,7 +216,7 @@ function noticeRole(
   notice(raft, { kind: 'roleChanged', role: role.kind, term, leaderId, cause, why })
 }
 
-/** Entries that are only on disk since a restart take no memory, and do not count. */
+/** Returns the size of the uncommitted commands in memory. Those only on disk do not count. */
 function uncommittedBytes(raft: RaftState): number {
   let bytes = 0
   const first = Math.max(raft.commitIndex + 1, raft.log.tailIndex)

@@ -20,7 +20,7 @@ export const slowestBytesPerMs = 25
 /** This much data can delay a heartbeat noticeably on the slowest link. */
 const backlogBytesMin = 2048
 
-/** Whether so many bytes of entries are on their way to the peer that a heartbeat may wait. */
+/** Whether enough bytes of entries are in flight to the peer to delay a heartbeat. */
 export function hasBacklog({ options }: RaftState, peer: Peer): boolean {
   return peer.inflightBytes >= backlogBytesMin && options.tolerateSlowDisks
 }
@@ -55,10 +55,10 @@ export function handleArriving(raft: RaftState, { peer: id }: Arriving): void {
 }
 
 /**
- * Counts an answer as contact from now, if its request may have waited behind data. Other answers
- * count from the time of their request (§6.2).
+ * Sets the contact time to now, if the answered request may have been queued behind large data. For
+ * other answers, the contact time is the send time of the request (§6.2).
  */
-export function noteDelayedAnswer(
+export function recordDelayedAnswer(
   raft: RaftState,
   { from, requestId }: AppendEntriesResponse,
 ): void {
@@ -73,9 +73,9 @@ function isReceivingData(raft: RaftState, peer: Peer): boolean {
 }
 
 /**
- * Whether the leader's links carry pings, but deliver no entries to a quorum, even at the
- * lowest supported speed. The followers hear this leader, and would never elect one with a working
- * link. The leader stays if the others are too few to elect a successor.
+ * Whether the leader's links carry pings, but deliver no entries to a quorum, even at the lowest
+ * supported speed. The followers hear this leader, and would never elect one with a working link.
+ * Returns false if the followers are too few to elect a successor.
  */
 export function hasBlockedLinks(raft: RaftState, leader: Leader): boolean {
   const { id, now, configuration, options } = raft

@@ -1,7 +1,7 @@
 /**
- * Snapshots (§5.1): their description, and what follows when this server has taken one. The entries
- * that it covers may then be dropped from the log, except for the last ones, which followers that
- * are a little behind can still receive. Snapshots are sent and received in install-snapshot.ts.
+ * Snapshots (§5.1): their metadata, and the handling of a newly taken one. The entries that it
+ * covers may then be dropped from the log, except for the last ones, which followers that are a
+ * little behind can still receive. Snapshots are sent and received in install-snapshot.ts.
  */
 import { assert } from '../base/assert.ts'
 import type { Configuration } from './configuration.ts'
@@ -24,7 +24,7 @@ export interface Snapshot {
   readonly checksum: number
 }
 
-/** Creates a snapshot's description. All are created here, so that they have one shape. */
+/** Creates a snapshot's description. One factory gives all of them the same V8 shape. */
 export function snapshot(
   lastIndex: LogIndex,
   lastTerm: Term,
@@ -84,14 +84,14 @@ export function snapshotTaken(raft: RaftState, taken: Snapshot): void {
   assert(taken.lastIndex <= raft.lastApplied, 'a snapshot covers only applied entries')
   assert(raft.log.matches(taken.lastIndex, taken.lastTerm), 'it ends with an entry of the log')
   raft.snapshot = taken
-  raft.trimTo = endOfPrefix(raft.log, taken.lastIndex, raft.options)
+  raft.trimTo = lastTrimmableIndex(raft.log, taken.lastIndex, raft.options)
 }
 
 /**
  * Returns the last entry that may be dropped. Those after it, up to the snapshot, are kept for
  * followers that are a little behind, as far as they are in memory.
  */
-function endOfPrefix(log: Log, lastIndex: LogIndex, options: RaftOptions): LogIndex {
+function lastTrimmableIndex(log: Log, lastIndex: LogIndex, options: RaftOptions): LogIndex {
   const { trailingEntriesMax, trailingBytesMax, sizeOfEntry } = options
   let index = lastIndex
   let bytes = 0

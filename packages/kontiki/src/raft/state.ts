@@ -77,7 +77,7 @@ export interface RaftState {
   commitIndex: LogIndex
   /** Index of the last entry returned to the driver for application. */
   lastApplied: LogIndex
-  /** Null while the state machine applies entries at once: see impairment.ts. */
+  /** The committed entries that wait for a slow state machine, or null: see impairment.ts. */
   applyBacklog: ApplyBacklog | null
   machineIsStalled: boolean
   /** Entries through this index were committed before the start: see lost-entries.ts. */

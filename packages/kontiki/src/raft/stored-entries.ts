@@ -35,7 +35,7 @@ export interface EntriesRead extends ReadEntries {
   readonly entries: readonly Entry[]
 }
 
-/** Returns roughly how much memory some entries take whose commands have `bytes` together. */
+/** Estimates the memory of this many entries, whose commands total `bytes`. */
 export function memoryOf(entries: number, bytes: number): number {
   return bytes + 200 * entries
 }
@@ -44,12 +44,12 @@ export class StoredEntries {
   readonly tailBytes: number
   /** Consecutive entries that were read back. No page is empty. */
   pages: (readonly Entry[])[] = []
-  /** When the driver was asked to read from an index, if it has not answered yet. */
+  /** The start time of each unanswered disk read, by its first index. */
   readonly askedAt: Map<LogIndex, Milliseconds> = new Map()
   /** The first entry that the disk has lost; infinity if there is none. */
   lostIndex: LogIndex = Number.POSITIVE_INFINITY
   #terms: TermRun[]
-  /** The size of the commands of each release. Entries from before the start are not counted. */
+  /** The batches of entries that have left memory since the start, with their command bytes. */
   #releases: { readonly lastIndex: LogIndex; readonly bytes: number }[] = []
   #bytes = 0
 

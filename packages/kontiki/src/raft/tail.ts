@@ -12,10 +12,10 @@ import type { Entry, LogIndex } from './types.ts'
 const backlogTailFactor = 4
 
 /** A read without an answer is repeated after this many maximum election timeouts. */
-const readTimeouts = 4
+const readRetryTimeouts = 4
 
 /** Releases old entries and pages, and requests the missing pages. Called once per batch. */
-export function keepTail(raft: RaftState): void {
+export function manageLogTail(raft: RaftState): void {
   const { log, role } = raft
   const { stored } = log
   if (stored === null) return
@@ -38,7 +38,7 @@ function releaseOldEntries(raft: RaftState, { tailBytes }: StoredEntries): void 
   if (bytes <= tailBytes) return
   const isBacklog = bytes > backlogTailFactor * tailBytes
   const last = Math.min(durableIndex, isBacklog ? commitIndex : lastApplied)
-  // Each release copies the list of the other entries, so it frees a quarter of the tail at a time.
+  // Removing entries copies the remaining list, so free a quarter of the tail at a time.
   let index = log.tailIndex
   for (; index <= last && bytes > 0.75 * tailBytes; index++) {
     bytes -= memoryOf(1, log.entryAt(index).command.length)
@@ -46,7 +46,7 @@ function releaseOldEntries(raft: RaftState, { tailBytes }: StoredEntries): void 
   if (index > log.tailIndex) log.release(index - 1)
 }
 
-/** Adds the two pages of a reader at `from` to `needed`, or requests the first that is missing. */
+/** Adds the page of entry `from` and the next page to `needed`, or requests the missing one. */
 function requirePages(
   raft: RaftState,
   stored: StoredEntries,
@@ -69,7 +69,7 @@ function requirePages(
 function requestPage(raft: RaftState, { askedAt }: StoredEntries, index: LogIndex): void {
   const { log, now, options, outbox } = raft
   for (const [asked, at] of askedAt) {
-    if (now >= at + readTimeouts * options.electionTimeoutMaxMs) askedAt.delete(asked)
+    if (now >= at + readRetryTimeouts * options.electionTimeoutMaxMs) askedAt.delete(asked)
   }
   if (askedAt.has(index)) return
   askedAt.set(index, now)

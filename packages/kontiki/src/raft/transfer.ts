@@ -29,7 +29,7 @@ export interface WaitingTransfer extends Pick<Transfer, 'transferId' | 'to'> {
   readonly deadline: Milliseconds
 }
 
-/** Further requests are refused as `transferring`. */
+/** The most transfer requests that may wait. Further ones are refused as `transferring`. */
 const waitingTransfersMax = 64
 
 /** Failed transfers to one server block proposals for at most this share of the time. */
@@ -62,10 +62,10 @@ function beginOrWait(raft: RaftState, leader: Leader, request: WaitingTransfer):
   if (now >= deadline) {
     refuse(raft, transferId, 'timedOut', obstacle ?? 'behind')
   } else if (obstacle === null) {
-    // A slow successor needs a whole timeout for the newest entries. A closing leader cannot wait.
+    // A named successor gets a full timeout to catch up. A closing leader (no `to`) cannot wait.
     const endsAt = request.to === null ? deadline : now + raft.options.electionTimeoutMaxMs
     const { id: to, internal } = successor
-    internal.transferFrom = now + (endsAt - now) / blockedShareMax
+    internal.nextTransferAt = now + (endsAt - now) / blockedShareMax
     raft.transfer = { transferId, to, term: currentTerm, deadline: endsAt, askedAt: null }
   } else if (waitingTransfers.length < waitingTransfersMax) {
     waitingTransfers.push(request)
@@ -77,7 +77,7 @@ function beginOrWait(raft: RaftState, leader: Leader, request: WaitingTransfer):
 function obstacleOf(raft: RaftState, peer: Peer, goalIndex: LogIndex): TransferObstacle | null {
   if (!isInContact(raft, peer)) return 'unreachable'
   if (peer.heldIndex < goalIndex) return 'behind'
-  return raft.now < peer.internal.transferFrom ? 'failedRecently' : null
+  return raft.now < peer.internal.nextTransferAt ? 'failedRecently' : null
 }
 
 /** Checks the waiting requests again. Called once per batch. */
@@ -110,7 +110,7 @@ function refuse(
 
 /**
  * Begins a transfer to the most up-to-date voter that is fit, if there is one. If the transfer
- * fails, the leader serves what it can for an election timeout before it tries again.
+ * fails, the leader keeps serving for an election timeout before it tries again.
  */
 export function handOver(raft: RaftState, leader: Leader, isFit: (peer: Peer) => boolean): void {
   const { now, currentTerm, options } = raft
@@ -137,12 +137,12 @@ function successorFor(
   return to !== null && peer.diskIsFull ? 'diskFull' : peer
 }
 
-/** Chooses among the connected voters. Returns null if they are too few for an election. */
+/** Chooses a successor among the connected voters; null if they are too few for an election. */
 function bestSuccessor(raft: RaftState, leader: Leader): ServerId | null {
   const isConnected = (peer: Peer): boolean => isInContact(raft, peer)
   const connected = [...leader.peers.values()].filter(isConnected).map(({ id }) => id)
   if (!hasQuorum(raft.configuration, new Set([raft.id, ...connected]))) return null
-  const isAllowed = (peer: Peer): boolean => raft.now >= peer.internal.transferFrom
+  const isAllowed = (peer: Peer): boolean => raft.now >= peer.internal.nextTransferAt
   const hasRoom = (peer: Peer): boolean => isConnected(peer) && isAllowed(peer) && !peer.diskIsFull
   return (
     mostUpToDate(raft, leader, (peer) => hasRoom(peer) && peer.condition?.isImpaired !== true) ??
@@ -152,7 +152,7 @@ function bestSuccessor(raft: RaftState, leader: Leader): ServerId | null {
 }
 
 /** Records that a peer has closed its connection. A transfer to that peer is given up at once. */
-export function losePeer(raft: RaftState, id: ServerId): void {
+export function handlePeerDisconnected(raft: RaftState, id: ServerId): void {
   const { role, transfer } = raft
   const peer = role.kind === 'leader' ? role.peers.get(id) : undefined
   if (peer !== undefined) peer.disconnectedAt = raft.now
@@ -191,8 +191,8 @@ export function advanceTransfer(raft: RaftState): void {
   if (askedAt !== null && now < askedAt + raft.options.heartbeatIntervalMs) return
   const peer = role.peers.get(transfer.to)
   if (peer === undefined || peer.matchIndex < raft.log.lastIndex) return
-  // A leader that steps down cannot answer the proposals that it has not committed. It waits for
-  // them, unless its own disk, which the majority may need, is the reason to leave.
+  // A leader that steps down cannot answer the proposals that it has not committed. So it waits for
+  // their commit, unless its own disk is full or stalled, which may block the commit.
   const diskWorks = !raft.diskIsFull && !diskIsStalled(raft)
   if (diskWorks && raft.commitIndex < raft.log.lastIndex) return
   renounceLeases(role)
@@ -226,7 +226,7 @@ export function handleTimeoutNowRequest(raft: RaftState, request: TimeoutNowRequ
  * already a follower when it learns who leads.
  */
 export interface PendingTransfer {
-  /** Null if the leader began the transfer itself, because it cannot serve. */
+  /** The id of the request; null if an unhealthy leader began the transfer by itself. */
   readonly transferId: TransferId | null
   readonly to: ServerId
   /** The old leader's term. */
@@ -244,7 +244,7 @@ export function isTransferring(raft: RaftState): boolean {
 }
 
 /** Ends the transfer once the leader of a later term is known. */
-export function leaderIsKnown(raft: RaftState, leaderId: ServerId): void {
+export function finishTransfer(raft: RaftState, leaderId: ServerId): void {
   const { transfer, outbox, currentTerm } = raft
   if (transfer === null || currentTerm === transfer.term) return
   if (transfer.to !== leaderId) {

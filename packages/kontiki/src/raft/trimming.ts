@@ -10,11 +10,11 @@ import type { Leader } from './role.ts'
 import type { RaftState } from './state.ts'
 import type { LogIndex } from './types.ts'
 
-/** A log on disk is held until it is this many times as large as a follower's snapshot. */
-const heldSnapshots = 4
+/** A log on disk is kept for a lagging follower up to this multiple of the snapshot's size. */
+const heldLogToSnapshotRatio = 4
 
 /** A follower that needs no snapshot counts as down after this many maximum election timeouts. */
-const silentTimeouts = 4
+const silentFollowerTimeouts = 4
 
 /** Returns roughly the size of the log. An entry takes more than its command. */
 function logBytesOf({ bytes, stored, lastIndex, baseIndex }: Log): number {
@@ -37,7 +37,7 @@ export function trimLog(raft: RaftState): void {
   if (index <= log.baseIndex) return
   assert(index <= (raft.snapshot?.lastIndex ?? 0), 'only covered entries are trimmed')
   log.discardPrefix(index)
-  // The base configuration gets a higher index, which must not cause a second report.
+  // Trimming raises the base configuration's index. Do not report it as committed again.
   const wasNoted = raft.configurations.newestIndex <= raft.reportedConfigurationIndex
   raft.configurations.discardedPrefix(index)
   if (wasNoted) raft.reportedConfigurationIndex = raft.configurations.newestIndex
@@ -58,7 +58,7 @@ function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
     const isDown = raft.now >= Math.max(contactAt, installedAt ?? contactAt) + patienceMs
     if (matchIndex >= raft.trimTo || isDown) peer.installedAt = null
     if (!mayHold(raft, peer)) continue
-    const isCatchingUp = peer.installedAt !== null || isWorthWaiting(raft, peer)
+    const isCatchingUp = peer.installedAt !== null || prefersLogOverSnapshot(raft, peer)
     const needed = install?.snapshot.lastIndex ?? (isCatchingUp ? matchIndex : null)
     // If the entries are gone already, the follower needs another snapshot in any case.
     if (needed !== null && needed >= raft.log.baseIndex) index = Math.min(index, needed)
@@ -74,16 +74,16 @@ function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
 function mayHold({ log, snapshot, options, diskIsFull }: RaftState, peer: Peer): boolean {
   if (log.stored === null) return logBytesOf(log) <= options.heldBytesMax
   const snapshotBytes = Math.max(snapshot?.size ?? 0, peer.installBytes)
-  const bytesMax = Math.max(options.heldBytesMax, heldSnapshots * snapshotBytes)
+  const bytesMax = Math.max(options.heldBytesMax, heldLogToSnapshotRatio * snapshotBytes)
   return !diskIsFull && logBytesOf(log) <= bytesMax
 }
 
 /**
  * Whether a follower that lags behind should get entries from the disk instead of a snapshot. If
- * both fit into the messages that may be in flight, the snapshot is as quick.
+ * the log and the snapshot each fit into the in-flight window, the snapshot is just as fast.
  */
-function isWorthWaiting({ log, snapshot, options, now }: RaftState, peer: Peer): boolean {
+function prefersLogOverSnapshot({ log, snapshot, options, now }: RaftState, peer: Peer): boolean {
   if (log.stored === null || peer.diskIsFull) return false
   if (Math.max(snapshot?.size ?? 0, logBytesOf(log)) <= options.inflightBytesMax) return false
-  return now < peer.contactAt + silentTimeouts * options.electionTimeoutMaxMs
+  return now < peer.contactAt + silentFollowerTimeouts * options.electionTimeoutMaxMs
 }

@@ -39,7 +39,7 @@ export interface Entry {
 }
 
 /**
- * Creates an entry. All entries are created here, so that they have one shape.
+ * Creates an entry. All entries are created here, so that they share one V8 object shape.
  *
  * @example
  * ```ts

@@ -69,7 +69,7 @@ export interface AdministrationParts {
   readonly disks: Pick<DiskMachines, 'preparedBytes' | 'fullBytes' | 'endPause'> | null
 }
 
-interface TransferAsked {
+interface PendingTransferRequest {
   readonly caller: Caller
   readonly to: ServerId | null
 }
@@ -78,9 +78,9 @@ export class Administration {
   readonly #parts: AdministrationParts
   readonly #refusals: RefusalResponses
   readonly #changes = new Map<number, Caller>()
-  readonly #transfers = new Map<number, TransferAsked>()
+  readonly #transfers = new Map<number, PendingTransferRequest>()
   /** Callbacks of `handOver`, by transfer id. */
-  readonly #handingOver = new Map<number, () => void>()
+  readonly #handOverCallbacks = new Map<number, () => void>()
 
   constructor(parts: AdministrationParts) {
     this.#parts = parts
@@ -99,7 +99,7 @@ export class Administration {
     }
     const question = parseAdminQuestion(request.json)
     if (typeof question === 'string') fail([caller], failure('badRequest', question))
-    else this.#ask(question, caller)
+    else this.#handleQuestion(question, caller)
   }
 
   /**
@@ -131,13 +131,13 @@ export class Administration {
       return
     }
     const transferId = nextId()
-    this.#handingOver.set(transferId, done)
+    this.#handOverCallbacks.set(transferId, done)
     server.transfer(transferId, null)
   }
 
   /**
-   * On a leader: replaces the invitation of a learner by its incarnation. If that fails,
-   * the next connection to the learner causes another attempt.
+   * On a leader: records a member's incarnation in the configuration. If that fails, the next
+   * connection to the member causes another attempt.
    */
   admit(id: ServerId, incarnation: number): void {
     const { server, nextId } = this.#parts
@@ -153,8 +153,8 @@ export class Administration {
   forget(): void {
     this.#changes.clear()
     this.#transfers.clear()
-    const handedOver = [...this.#handingOver.values()]
-    this.#handingOver.clear()
+    const handedOver = [...this.#handOverCallbacks.values()]
+    this.#handOverCallbacks.clear()
     for (const done of handedOver) done()
   }
 
@@ -166,7 +166,7 @@ export class Administration {
     fail(waiting, failure('unknown', 'the server was closed'))
   }
 
-  #ask(question: AdminQuestion, caller: Caller): void {
+  #handleQuestion(question: AdminQuestion, caller: Caller): void {
     const { server, nextId } = this.#parts
     if (question.kind === 'snapshot') {
       this.#takeSnapshot(caller, question.to)
@@ -221,10 +221,10 @@ export class Administration {
 
   #takeSnapshot(caller: Caller, to: LogIndex | null): void {
     const { server } = this.#parts
-    // Each backup begins with this request, and must not fail because of an earlier attempt.
+    // A backup begins with a request without `to`. Clear the failure of an earlier backup.
     if (to === null) server.snapshotFailures.clear('full')
-    // With `to`, the client repeats its request until the snapshot exists. A failed attempt is then
-    // the answer, and not a reason for a new attempt.
+    // With `to`, the client repeats its request until the snapshot exists. After a failed attempt,
+    // report the failure instead of trying again.
     if (to === null || server.snapshotFailure === null) {
       server.takeSnapshot(to ?? Number.POSITIVE_INFINITY)
     }
@@ -301,9 +301,9 @@ export class Administration {
 
   #transferAnswered(answer: TransferAnswer): boolean {
     const { transferId } = answer
-    const handedOver = this.#handingOver.get(transferId)
+    const handedOver = this.#handOverCallbacks.get(transferId)
     if (handedOver !== undefined) {
-      this.#handingOver.delete(transferId)
+      this.#handOverCallbacks.delete(transferId)
       handedOver()
       return true
     }
@@ -333,7 +333,7 @@ function refuse(caller: Caller, code: string, message: string, isTransient: bool
 
 /* The answer to `members`: each member with its progress, from the leader's state. */
 
-/** Requires a leader. `addressOf` returns the address at which the leader reaches a server now. */
+/** Lists the members, on a leader. `addressOf` returns the address in use for a server. */
 function membersView(raft: RaftState, addressOf: (id: ServerId) => string): MembersAnswer {
   const { id, role, currentTerm, configuration, configurations, log, commitIndex, options } = raft
   assert(role.kind === 'leader', 'only the leader lists the members')

@@ -59,9 +59,9 @@ export interface ClientServiceParts {
   readonly server: Pick<RaftDriver, 'propose' | 'read' | 'soon' | 'state'>
   readonly machine: Pick<SessionMachine, 'query' | 'openWatch' | 'timeMs' | 'rules'> &
     Partial<Pick<SessionMachine, 'queryInSteps'>>
-  /** Whether the state machine adds facts to its commands, such as a timestamp. */
+  /** Whether the state machine adds data to its commands, such as a timestamp. */
   readonly hasStamps?: boolean
-  /** Whether a response has the results of several calls. Only a message limits its size. */
+  /** Whether a response combines several results. Then `responseBytesMax` does not apply. */
   readonly isSharedResponse?: (response: Uint8Array) => boolean
   readonly clock: Pick<Clock, 'now'>
   /** Returns a new number for a proposal or a read. No number is used twice. */
@@ -72,7 +72,7 @@ export interface ClientServiceParts {
   readonly status: (isBrief: boolean) => string
   /** Handles an operator's request; null if this server has no administration. */
   readonly admin: ((request: OperatorRequest, reply: Reply) => void) | null
-  /** Whether a server may be the origin of a request. Default: no server may. */
+  /** Whether a server may forward requests as a follower. Default: no server may. */
   readonly isAdmitted?: ((id: ServerId) => boolean) | undefined
   readonly options: ServiceOptions
 }
@@ -85,7 +85,7 @@ export class ClientService {
   readonly #waiters = new Waiters()
   readonly #reading: Reading
   readonly #watching: Watching
-  /** Used only while this server leads. */
+  /** Supplies the cluster's time for new entries, while this server leads. */
   readonly #clusterClock = new ClusterClock()
   #lastApplied: LogIndex = 0
   #isClosed = false
@@ -129,7 +129,7 @@ export class ClientService {
         this.#reading.ask(request, reply)
         break
       case 'watchRequest':
-        if (this.#reading.sendsClientsOn) reply(responseTo(request, this.#reading.stalled))
+        if (this.#reading.redirectsClients) reply(responseTo(request, this.#reading.stalled))
         else this.#watching.ask(request, reply)
         break
       case 'loginRequest':
@@ -194,7 +194,7 @@ export class ClientService {
 
   notice(notice: Notice): void {
     this.#watching.notice(notice)
-    if (this.#reading.sendsClientsOn) {
+    if (this.#reading.redirectsClients) {
       this.#reading.refuseWaiting(this.#reading.stalled)
       this.#watching.end(this.#reading.stalled)
     }
@@ -243,7 +243,7 @@ export class ClientService {
       fail([caller], this.#refusals.notLeader())
       return
     }
-    // A stamp depends on the state: a store that has not replayed its log sees no overdue keys.
+    // The data added to a command, such as expired keys, is wrong until the log is replayed.
     if (request.kind === 'clientRequest' && this.#parts.hasStamps && this.#reading.isReplaying) {
       fail([caller], replaying)
       return
@@ -285,8 +285,8 @@ export class ClientService {
     if (role.kind === 'leader' && currentTerm === term) {
       return this.#waiters.accept(proposalId, index, term)
     }
-    // The core accepted the proposal and lost leadership in the same turn. The notice of that loss
-    // came first, and did not cover this waiter.
+    // The core accepted the proposal and lost leadership in the same turn. The role change was
+    // handled first, when this waiter was not yet marked as accepted.
     const waiter = this.#waiters.takeProposed(proposalId)
     if (waiter !== null) fail(waiter.callers, this.#refusals.unknown('leadership was lost'))
     return waiter !== null
@@ -329,8 +329,8 @@ export type ClientReplica = Pick<Replica, 'id' | 'handleClient'> &
  */
 export function clientListener(replica: () => ClientReplica | null): Listener {
   return (connection) => {
-    // A response that the connection does not accept is lost, like one that the network loses. The
-    // client of a watch would wait for it without limit, so it has to connect again.
+    // A response that the connection does not accept is lost, like one that the network loses. A
+    // watch has no timeout, so close the connection to make its client reconnect.
     const reply = (response: ClientResponseMessage): void => {
       const isAccepted = connection.send(encodeClientMessage(response))
       if (!isAccepted && response.kind === 'watchResponse') connection.close()
@@ -360,7 +360,7 @@ export function entryKindOf(request: LoggedRequest): ProposedKind {
   return request.kind === 'clientRequest' && request.clientId === 0 ? 'command' : 'session'
 }
 
-/** Memory for commands without a session, which are released in the order of the log. */
+/** Allocates the copies of commands without a session. They are freed in log order. */
 const slab = new Slab()
 
 /** Returns the content of the request's log entry. `timeMs` is the cluster's time now. */
@@ -412,15 +412,15 @@ export interface ServiceOptions {
    */
   readonly requestsMax: number
   /**
-   * Total bytes of these proposals. The default is a quarter of the uncommitted bytes that the log
-   * accepts.
+   * Total bytes of the waiting proposals. The default is a quarter of the uncommitted bytes that
+   * the log accepts.
    */
   readonly requestsBytesMax: number
   /** Requests that may wait for the same proposal, when a client retries quickly. */
   readonly repeatsMax: number
   /** Queries that may wait, for their index to be applied or for their turn. */
   readonly queriesMax: number
-  /** Total bytes of these queries, and of those of watches. */
+  /** The limit for the total bytes of the waiting queries, and separately of the watches. */
   readonly queriesBytesMax: number
   /** Watches that may wait for changes. */
   readonly watchesMax: number

@@ -42,10 +42,10 @@ export const batchCommandsMax = 256
 /** A batch ends with the command that exceeds this size. */
 const batchBytesMax = 1024 * 1024
 
-/** A start reads all results since the last snapshot, so this many bytes cause a new one. */
+/** Stored command results of this size trigger a snapshot, because a start reads them all. */
 const resultBytesMax = 16 * 1024 * 1024
 
-/** Returns the first commands of `entries`, as far as `runner` may execute them together. */
+/** Returns the leading commands of `entries` that `runner` may execute as one batch. */
 export function batchOf(
   entries: readonly Entry[],
   runner: object,
@@ -72,9 +72,9 @@ export class DiskMachines implements DiskHost {
   readonly #parts: DiskParts
   readonly #runners: readonly DiskRunner[]
   #isWaiting = false
-  /** The last index of the latest snapshot that was begun or restored, if it is full; or 0. */
+  /** The last index of the latest snapshot begun or restored; 0 if that snapshot is not full. */
   #fullIndex: LogIndex = 0
-  /** The latest snapshot when the full one was begun. It is small, even at the same index. */
+  /** The snapshot that the full one replaces. It has no files, but may have the same index. */
   #replacedSnapshot: Snapshot | null = null
   /** The snapshot that is being restored. */
   #restoring: Snapshot | null = null
@@ -86,7 +86,7 @@ export class DiskMachines implements DiskHost {
   #keptUntil: Milliseconds = 0
   /** After a failed copy, snapshots are small until this time, so that the log is still trimmed. */
   #noFullBefore: Milliseconds = 0
-  /** No snapshot becomes due here before this time. */
+  /** `takeDue` returns false before this time. */
   #notDueBefore: Milliseconds = 0
   #isTaking = false
 
@@ -107,7 +107,7 @@ export class DiskMachines implements DiskHost {
     this.#isWaiting = true
   }
 
-  /** Returns and clears the flag that the last step waits for the driver's next turn. */
+  /** Returns whether the last step has called `wait`, and resets that flag. */
   takeWaiting(): boolean {
     const isWaiting = this.#isWaiting
     this.#isWaiting = false
@@ -206,7 +206,7 @@ export class DiskMachines implements DiskHost {
     this.#replacedSnapshot = null
   }
 
-  /** Whether the latest snapshot is full, as `peer` or a backup needs. If not, may request one. */
+  /** Whether a full snapshot is ready for `peer` (null: a backup). If not, may request one. */
   offer(peer: ServerId | null): boolean {
     if (this.#isFull) return true
     const { role, now, options } = this.#parts.state()
@@ -236,7 +236,7 @@ export class DiskMachines implements DiskHost {
    * snapshot must not depend on a new commit.
    */
 
-  /** Whether a full snapshot is wanted, and may have the index of the latest one. */
+  /** Whether a full snapshot is wanted, and may be taken at the latest snapshot's index. */
   get repeatsIndex(): boolean {
     const { log } = this.#parts.state()
     return (
@@ -247,7 +247,7 @@ export class DiskMachines implements DiskHost {
     )
   }
 
-  /** The last entry in the files, if a full snapshot waits for a restarted leader to apply it. */
+  /** The files' last entry, if a restarted leader must commit it for a full snapshot; or null. */
   get unknownCommitIndex(): LogIndex | null {
     if (!this.#isWanted) return null
     const { role, commitIndex, log } = this.#parts.state()

@@ -13,9 +13,8 @@ import type { DiskSpace, Milliseconds } from '../raft/index.ts'
 export const recheckMs: Milliseconds = 1000
 
 /**
- * Upper limit of the back-off between snapshots on a full disk. If a snapshot does not free enough
- * space, the next one follows after one check, then after two, four, and so on up to this number,
- * because each attempt may write nearly all of a large state.
+ * Upper limit of the back-off between snapshots on a full disk. The number of checks between two
+ * snapshots doubles up to this limit, because each attempt may write nearly all of a large state.
  */
 const checksBetweenSnapshotsMax = 64
 
@@ -30,8 +29,8 @@ export class DiskWatch {
   readonly #parts: DiskWatchParts
   /** Time of the next check; infinite while the disk has space. */
   #recheckAt = Number.POSITIVE_INFINITY
-  #looksToSnapshot = 0
-  #looksBetweenSnapshots = 1
+  #checksUntilSnapshot = 0
+  #checksBetweenSnapshots = 1
 
   constructor(space: Space | null, parts: DiskWatchParts) {
     this.#space = space
@@ -48,7 +47,7 @@ export class DiskWatch {
   }
 
   /** Reports the disk's state to the core, which may have missed a change while suspended. */
-  tell(): void {
+  reportSpace(): void {
     if (this.#space === null) return
     const { isFull, roomBytes } = this.#space
     this.#parts.step({ kind: 'diskSpace', isFull, roomBytes })
@@ -59,28 +58,28 @@ export class DiskWatch {
     const now = this.#parts.now()
     if (this.#space === null || now < this.#recheckAt) return
     this.#recheckAt = now + recheckMs
-    this.tell()
-    this.#freeSome()
+    this.reportSpace()
+    this.#snapshotIfDue()
     this.#space.recheck()
   }
 
   #changed(): void {
     const isFull = this.#space?.isFull === true
     this.#recheckAt = isFull ? this.#parts.now() + recheckMs : Number.POSITIVE_INFINITY
-    this.#looksToSnapshot = 0
-    this.#looksBetweenSnapshots = 1
-    this.tell()
-    if (isFull) this.#freeSome()
+    this.#checksUntilSnapshot = 0
+    this.#checksBetweenSnapshots = 1
+    this.reportSpace()
+    if (isFull) this.#snapshotIfDue()
   }
 
-  #freeSome(): void {
-    if (this.#looksToSnapshot > 0) {
-      this.#looksToSnapshot -= 1
+  #snapshotIfDue(): void {
+    if (this.#checksUntilSnapshot > 0) {
+      this.#checksUntilSnapshot -= 1
       return
     }
-    this.#looksToSnapshot = this.#looksBetweenSnapshots - 1
-    this.#looksBetweenSnapshots = Math.min(
-      2 * this.#looksBetweenSnapshots,
+    this.#checksUntilSnapshot = this.#checksBetweenSnapshots - 1
+    this.#checksBetweenSnapshots = Math.min(
+      2 * this.#checksBetweenSnapshots,
       checksBetweenSnapshotsMax,
     )
     this.#parts.takeSnapshot()

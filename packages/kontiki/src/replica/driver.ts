@@ -33,10 +33,10 @@ import {
 } from '../raft/index.ts'
 import { DiskWatch } from './disk-watch.ts'
 import { SnapshotFailures } from './snapshot-failures.ts'
-import { type PartRead, type SnapshotParts, Snapshots } from './snapshots.ts'
+import { type SnapshotParts, type SnapshotReadCallback, Snapshots } from './snapshots.ts'
 
 /** Time for applying entries in one turn, well below a heartbeat interval. */
-const applyingMs = 10
+const applyBudgetMs = 10
 
 /** Entries between two readings of the clock. One reading costs as much as a small command. */
 const clockCheckEveryEntries = 16
@@ -50,17 +50,17 @@ export class RaftDriver {
   readonly #saver: Saver
   readonly #snapshots: Snapshots | null
   readonly #diskWatch: DiskWatch
-  /** Inputs since the last drain. They form the batch of one turn. */
+  /** The inputs that are not processed yet. They form the batch of one turn. */
   #inbox: Input[] = []
-  #drainIsDue = false
+  #isDrainScheduled = false
   #isDraining = false
   /** True if a later turn will continue with committed entries. */
-  #moreIsDue = false
+  #isContinuationScheduled = false
   /** True if the next entry waits for an on-disk state machine. */
   #isWaiting = false
   /** The time for which the timer was last set. */
   #alarmAt = Number.POSITIVE_INFINITY
-  /** The total time of suspensions that the clock had missed at the last drain. */
+  /** The last value of `Clock.suspendedMs`. An increase means that the host was suspended. */
   #suspendedMs = 0
   readonly #wakeUp = (): void => this.#wake()
   #state: 'new' | 'running' | 'suspended' | 'stopped' = 'new'
@@ -92,7 +92,7 @@ export class RaftDriver {
     this.#setAlarm()
   }
 
-  /** The core's state. Read only. */
+  /** The core's state, which callers must not change. */
   get state(): RaftState {
     return this.#parts.raft.state
   }
@@ -117,14 +117,14 @@ export class RaftDriver {
    * Reads a part of a snapshot. Returns false if too many reads are in progress. `done` is not
    * called then, nor if the server is not running.
    */
-  readSnapshot(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
+  readSnapshot(lastIndex: LogIndex, offset: number, done: SnapshotReadCallback): boolean {
     if (this.#state !== 'running') return true
     if (this.#snapshots !== null) return this.#snapshots.read(lastIndex, offset, done)
     done(null, null)
     return true
   }
 
-  get snapshots(): Pick<Snapshots, 'isTaking' | 'shortensStart'> | null {
+  get snapshots(): Pick<Snapshots, 'isTaking' | 'wouldSpeedUpRestart'> | null {
     return this.#snapshots
   }
 
@@ -198,7 +198,7 @@ export class RaftDriver {
     if (this.#state !== 'suspended') return
     this.#state = 'running'
     this.#accept(rebuildTerm === undefined ? { kind: 'resume' } : { kind: 'resume', rebuildTerm })
-    this.#diskWatch.tell()
+    this.#diskWatch.reportSpace()
   }
 
   /** Calls `callback` in a later turn, unless the server has stopped by then. */
@@ -233,10 +233,10 @@ export class RaftDriver {
   #accept(input: Input): void {
     if (this.#state !== 'running') return
     this.#inbox.push(input)
-    if (this.#drainIsDue) return
-    this.#drainIsDue = true
+    if (this.#isDrainScheduled) return
+    this.#isDrainScheduled = true
     this.#parts.clock.soon(() => {
-      this.#drainIsDue = false
+      this.#isDrainScheduled = false
       this.#guard(() => this.#drain())
     })
   }
@@ -308,15 +308,15 @@ export class RaftDriver {
 
   /** Continues with entries and snapshots in a later turn, even if there is no input. */
   continueSoon(): void {
-    if (this.#moreIsDue) return
-    this.#moreIsDue = true
+    if (this.#isContinuationScheduled) return
+    this.#isContinuationScheduled = true
     this.soon(() => this.#drainMore())
   }
 
   /** Applies entries while there is time in this turn. The core returns the rest again later. */
   #apply(entries: readonly Entry[]): void {
     const { raft, clock, apply } = this.#parts
-    const end = clock.now() + applyingMs
+    const end = clock.now() + applyBudgetMs
     this.#isWaiting = false
     for (const [i, entry] of entries.entries()) {
       if (this.isStopped) return
@@ -331,7 +331,7 @@ export class RaftDriver {
         return
       }
       this.#snapshots?.applied(entry)
-      // A snapshot may have waited for the end of this entry.
+      // End the batch after a long entry, so that a postponed snapshot can begin.
       if (progress === 'finished' && !this.isStopped) {
         const next = entries[i + 1]
         if (next !== undefined) raft.takeBack(next.index)
@@ -341,7 +341,7 @@ export class RaftDriver {
   }
 
   #drainMore(): void {
-    this.#moreIsDue = false
+    this.#isContinuationScheduled = false
     if (this.#state === 'running') this.#perform()
   }
 
@@ -410,7 +410,7 @@ export interface RaftDriverParts {
    * Applies a committed entry, in order. An exception stops the server. A long entry is applied in
    * steps: after the result `'unfinished'` the call is repeated in a later turn, and its last step
    * returns `'finished'`. After `'waiting'` it is repeated after the next input, or `continueSoon`.
-   * Other results mean nothing.
+   * Other results are ignored.
    */
   readonly apply: (entry: Entry) => unknown
   /**

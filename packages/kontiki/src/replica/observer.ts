@@ -40,13 +40,13 @@ export interface ObservedMessage {
   readonly message: Message
   /** The whole message as text, truncated if it is long. */
   readonly text: string
-  /** Whether it carries entries or a part of a snapshot. */
+  /** Whether the message carries entries or a part of a snapshot. */
   readonly isLoaded: boolean
 }
 
 /** The state of Figure 3.1, except for the log. */
 export interface ObservedState {
-  /** A server that belongs to no cluster yet is `waiting` for one. */
+  /** The server's run state. `waiting`: it belongs to no cluster yet. */
   readonly status: 'running' | 'waiting' | 'paused' | 'stopped'
   readonly role: RaftState['role']['kind']
   readonly currentTerm: Term
@@ -55,9 +55,9 @@ export interface ObservedState {
   readonly commitIndex: LogIndex
   readonly lastApplied: LogIndex
   readonly durableIndex: LogIndex
-  /** The servers that have voted for it, if it is a candidate. */
+  /** On a candidate: the servers that have voted for it. */
   readonly votes: readonly ServerId[]
-  /** What a leader stores about the others. */
+  /** On a leader: the replication progress of each follower. */
   readonly peers: readonly {
     readonly id: ServerId
     readonly nextIndex: LogIndex
@@ -104,7 +104,7 @@ export class Observer {
   #received: ObservedMessage[] = []
   #sent: ObservedMessage[] = []
   /** When the turn began; null if nothing has happened since the last report. */
-  #at: Milliseconds | null = null
+  #turnStartedAt: Milliseconds | null = null
   /** The reported state, each value as JSON. */
   #reported: Readonly<Record<string, string>> = {}
   #knownLog = { epoch: -1, lastIndex: 0 }
@@ -126,10 +126,10 @@ export class Observer {
 
   /** Reports the changes at the end of the turn. */
   look(): void {
-    if (this.#at !== null) return
+    if (this.#turnStartedAt !== null) return
     const { clock } = this.#parts
-    this.#at = clock.now()
-    clock.soon(() => this.#report(this.#at ?? clock.now()))
+    this.#turnStartedAt = clock.now()
+    clock.soon(() => this.#report(this.#turnStartedAt ?? clock.now()))
   }
 
   #report(at: Milliseconds): void {
@@ -139,7 +139,7 @@ export class Observer {
     const values = Object.entries(observed)
     const changed = values.filter(([name, value]) => this.#reported[name] !== JSON.stringify(value))
     const [received, sent, log] = [this.#received, this.#sent, this.#newEntries(state)]
-    this.#at = null
+    this.#turnStartedAt = null
     this.#received = []
     this.#sent = []
     if (received.length + sent.length + changed.length === 0 && log === null) return
@@ -207,7 +207,7 @@ export function observedEntry(
   return { index, term, kind: 'command', text: text.slice(0, textLengthMax) }
 }
 
-/** Returns a command that is text, and the size of any other one. */
+/** Returns the command as text, or its size if it is binary. */
 function summaryOf(command: Uint8Array): string {
   const text = command.some((byte) => byte < 9) ? null : utf8Decode(command)
   return text ?? `${command.length} bytes`
@@ -233,9 +233,9 @@ function observedMessage(message: Message): ObservedMessage {
 /* Observations for a page in another process, which polls several times a second. */
 
 /** How long a server is observed after the last request. */
-const observedMs = 10_000
+const observationTimeoutMs = 10_000
 
-/** The length of the observations that are kept, as JSON. It fits into one response. */
+/** The maximum JSON length of all stored observations, which must fit into one response. */
 const keptLengthMax = 256 * 1024
 
 /**
@@ -246,19 +246,19 @@ const newLengthMax = 24 * 1024
 
 export class Observations {
   readonly #parts: Omit<ObserverParts, 'report'>
-  /** Null while no page asks. */
+  /** The current observer; null while no page polls this server. */
   observer: Observer | null = null
   #kept: string[] = []
   #keptLength = 0
-  /** The length of what was kept since the last request. */
+  /** The JSON length of the observations that were stored since the last request. */
   #newLength = 0
-  /** The number of the last observation. It starts from the time, so no restart repeats it. */
-  #last: number
+  /** The number of the last observation. It starts from the clock, so that it is never reused. */
+  #lastNumber: number
   #askedAt = 0
 
   constructor(parts: Omit<ObserverParts, 'report'>) {
     this.#parts = parts
-    this.#last = Math.max(1, Math.floor(parts.clock.now()))
+    this.#lastNumber = Math.max(1, Math.floor(parts.clock.now()))
   }
 
   /**
@@ -269,7 +269,7 @@ export class Observations {
     const now = this.#parts.clock.now()
     this.#askedAt = now
     this.#newLength = 0
-    const last = this.#last
+    const last = this.#lastNumber
     const missing = last - after
     const isContinued = missing >= 0 && missing <= this.#kept.length
     if (this.observer === null || !isContinued) {
@@ -281,7 +281,7 @@ export class Observations {
   }
 
   #store(observation: Observation): boolean {
-    if (this.#parts.clock.now() - this.#askedAt > observedMs) {
+    if (this.#parts.clock.now() - this.#askedAt > observationTimeoutMs) {
       this.observer = null
       this.#kept = []
       this.#keptLength = 0
@@ -290,7 +290,7 @@ export class Observations {
     if (this.#newLength > newLengthMax) return false
     const text = JSON.stringify(observation)
     this.#newLength += text.length
-    this.#last += 1
+    this.#lastNumber += 1
     this.#kept.push(text)
     this.#keptLength += text.length
     while (this.#keptLength > keptLengthMax) this.#keptLength -= this.#kept.shift()?.length ?? 0

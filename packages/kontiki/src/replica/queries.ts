@@ -74,7 +74,7 @@ export class Reading {
   readonly #readable: { readonly index: LogIndex; readonly reader: Reader }[] = []
   /** Queries that can be answered, and wait for their turn. */
   readonly #ready = new Fifo<Reader>()
-  /** Queries that need more steps, and their callers. */
+  /** Queries that run over several turns. `#longCallers` has their callers. */
   readonly #longQueries: StepQueue
   readonly #longCallers = new Set<Caller>()
   #longBytes = 0
@@ -92,13 +92,13 @@ export class Reading {
 
   /** Whether the log is being replayed, so that the state may be older than before a restart. */
   get isReplaying(): boolean {
-    // A leader can remove entries from the end of the log. These were never applied.
+    // The log may have been truncated since the start. Truncated entries need no replay.
     this.#replayIndex = Math.min(this.#replayIndex, this.#parts.server.state.log.lastIndex)
     return this.#lastApplied < this.#replayIndex
   }
 
   /** Whether this follower redirects clients, because its state machine has stalled. */
-  get sendsClientsOn(): boolean {
+  get redirectsClients(): boolean {
     const { machineIsStalled, role } = this.#parts.server.state
     return machineIsStalled && role.kind === 'follower' && role.leaderId !== null
   }
@@ -121,7 +121,7 @@ export class Reading {
     const caller = callerOf(request, reply)
     const reader: Reader = { caller, query }
     const needsLeader = !options.followerReads && query !== readBarrier
-    if (this.sendsClientsOn) {
+    if (this.redirectsClients) {
       fail([caller], this.stalled)
       return
     }
@@ -153,8 +153,8 @@ export class Reading {
     if (answer.kind === 'readRefused') {
       fail(this.#remove([reader]), this.#parts.refusals.of(answer.refusal))
     } else if (answer.index <= this.#lastApplied) {
-      this.#takeTurn(reader)
-    } else if (this.sendsClientsOn) {
+      this.#enqueueReady(reader)
+    } else if (this.redirectsClients) {
       fail(this.#remove([reader]), this.stalled)
     } else {
       this.#waitFor(answer.index, reader)
@@ -169,7 +169,7 @@ export class Reading {
     for (let last = this.#readable.at(-1); last !== undefined; last = this.#readable.at(-1)) {
       if (last.index > lastApplied) break
       this.#readable.pop()
-      this.#takeTurn(last.reader)
+      this.#enqueueReady(last.reader)
     }
   }
 
@@ -204,7 +204,7 @@ export class Reading {
     this.#readable.splice(place, 0, { index, reader })
   }
 
-  #takeTurn(reader: Reader): void {
+  #enqueueReady(reader: Reader): void {
     this.#ready.push(reader)
     // The limit includes the time that this turn has already used, for applying entries for
     // example.
@@ -264,7 +264,7 @@ export class Reading {
     caller.reply(queryResponse(caller, answer, this.#lastApplied, options.responseBytesMax))
   }
 
-  /** Passes a query to an on-disk state machine. Returns false if it is for another one. */
+  /** Passes a query to an on-disk state machine. Returns false if it is for one in memory. */
   #readLater(caller: Caller, query: Uint8Array): boolean {
     const { machine, options } = this.#parts
     const index = this.#lastApplied
@@ -280,7 +280,7 @@ export class Reading {
     return false
   }
 
-  /** Counts a query that is answered later, or refuses it. */
+  /** Registers a query that is answered later. Refuses it and returns false above the limits. */
   #admitLong(caller: Caller, bytes: number): boolean {
     const { queriesBytesMax } = this.#parts.options
     if (this.#longCallers.size >= longQueriesMax || this.#longBytes + bytes > queriesBytesMax) {

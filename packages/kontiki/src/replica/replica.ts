@@ -75,14 +75,14 @@ import {
 export class Replica {
   readonly id: ServerId
   readonly counters: ReplicaCounters = { invalidMessages: 0, termLeaps: 0 }
-  /** Null unless this replica lacks its state. */
+  /** Fetches the on-disk state machines from the leader; null unless they were lost. */
   readonly fetch: StateFetch | null
   readonly #parts: ReplicaParts
   readonly #events: Partial<ReplicaEvents>
   readonly #runner: Runner
   readonly #machine: SessionMachine
   readonly #applier: Applier
-  /** Null if all state machines are in memory. */
+  /** The on-disk state machines; null if all state machines are in memory. */
   readonly #disks: DiskMachines | null
   readonly #server: RaftDriver
   readonly #service: ClientService
@@ -91,7 +91,7 @@ export class Replica {
   readonly #administration: Administration
   readonly #observations: Observations
   readonly #recent = new RecentEvents()
-  readonly #madeAt: number
+  readonly #createdAt: number
   #directReads = 0
   /** Whether a snapshot is partly restored, or still to be fetched. The entries after it wait. */
   #isRestoring = false
@@ -103,7 +103,7 @@ export class Replica {
     this.id = parts.id
     this.#parts = parts
     this.#events = parts.events ?? {}
-    this.#madeAt = parts.clock.now()
+    this.#createdAt = parts.clock.now()
     this.#runner = runnerOf(parts.machine)
     this.#machine = new SessionMachine(parts.machine, parts.checksum, (error, index) => {
       this.#events.commandFailed?.(error, index)
@@ -220,13 +220,13 @@ export class Replica {
   }
 
   /**
-   * Begins a snapshot if it is quick, and shortens the next start, unless one is in progress. The
-   * result shows whether that snapshot is still in progress.
+   * Begins a snapshot before a shutdown, if that is quick and speeds up the next start. The
+   * returned function reports whether the snapshot is still in progress.
    */
   snapshotForRestart(): () => boolean {
     const { snapshots } = this.#server
     const isAllowed = this.#runner.hasStableSnapshots() && !this.state.diskIsFull
-    if (!isAllowed || snapshots?.shortensStart !== true) return () => false
+    if (!isAllowed || snapshots?.wouldSpeedUpRestart !== true) return () => false
     this.takeSnapshot()
     return () => snapshots.isTaking
   }
@@ -258,7 +258,7 @@ export class Replica {
     return this.#server.isSuspended
   }
 
-  /** Counts a read of the state machine that has not passed through this replica. */
+  /** Adds a direct read of the state machine, made without a query, to the status's `reads`. */
   countRead(): void {
     this.#directReads += 1
   }
@@ -278,7 +278,7 @@ export class Replica {
       leaderAddress: leaderId === null ? null : this.#addressOf(leaderId) || null,
       sessions: this.#machine.sessionCount,
       clusterTimeMs: this.#machine.timeMs,
-      uptimeMs: Math.floor(this.#parts.clock.now() - this.#madeAt),
+      uptimeMs: Math.floor(this.#parts.clock.now() - this.#createdAt),
       requestsWaiting: this.#service.requestsWaiting,
       queriesWaiting: this.#service.queriesWaiting,
       savesPending: this.#server.pendingSaves,
@@ -398,7 +398,7 @@ export class Replica {
       options: { sizeOfEntry, ...this.#parts.raft },
       random,
       now: clock.now(),
-      // Not a copy with `...`, which would load all entries of the log.
+      // Spreading `recovered` would call its `entries` getter, which loads the whole log.
       recovered: Object.assign(recovered, { committed: this.#parts.committed ?? null }),
       ...(incarnation === null ? {} : { incarnation }),
     })
@@ -592,7 +592,7 @@ export class Replica {
 
 export interface ReplicaParts {
   readonly id: ServerId
-  /** The members until the log holds a configuration. */
+  /** The initial configuration, in use until the log contains one. */
   readonly configuration: Configuration
   readonly machine: Runnable
   readonly clock: Clock
@@ -619,11 +619,11 @@ export interface ReplicaParts {
   readonly openAddressOf?: (id: ServerId) => string | null
   /** Identifies the data directory of a connected server; null if unknown. */
   readonly incarnationOf?: (id: ServerId) => number | null
-  /** Whether this server counts the answers of another one. Only such a server gets offers. */
+  /** Whether this server has accepted a peer's connection. Only such a peer gets commit offers. */
   readonly isAdmitted?: (id: ServerId) => boolean
   /** Delays of the event loop, if they are measured. */
   readonly eventLoop?: () => EventLoopStatus
-  /** The parts of the status that only a real server has. */
+  /** Returns the fields of the status that a simulated server does not have. */
   readonly measured?:
     | (() => Pick<ServerStatus, 'syncs' | 'certificateExpiresAt' | 'clock'>)
     | undefined
@@ -634,7 +634,7 @@ export interface ReplicaParts {
   readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
   /** The on-disk state machines are lost. The replica fetches a full snapshot first. */
   readonly lacksState?: boolean
-  /** Returns the argument for `retire` after a failure; null if the server must stop. */
+  /** Returns a function that begins the repair after a failure; null if the server must stop. */
   readonly repairFor?: (error: Error) => (() => void) | null
 }
 
@@ -668,7 +668,7 @@ export interface ReplicaEvents {
   statesDiffer(text: string): void
   /** A snapshot replaced the state machine's state, and the log entries that it covers. */
   restored(snapshot: Snapshot): void
-  /** The core reported something. Includes role changes. */
+  /** The core emitted a notice, such as a role change. */
   noticed(notice: Notice): void
   /** The core answered a request made through {@link Replica.driver}. */
   answered(answer: Answer): void
@@ -695,7 +695,7 @@ export interface ReplicaCounters {
  * for an hour at most.
  */
 
-/** Added for hosts whose clock starts at 0. It would take years of elections to reach this term. */
+/** The margin of the term limit, for hosts whose clock starts at 0. It lasts for years. */
 const termAllowance: Term = 2 ** 32
 
 /** Returns the highest term that a server accepts at this time of its clock. */

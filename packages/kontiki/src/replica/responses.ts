@@ -113,7 +113,7 @@ export function queryResponse(
   lastApplied: LogIndex,
   responseBytesMax: number,
 ): ClientResponseMessage {
-  // Checked by the size of its elements, as in SessionMachine.
+  // Unlike `instanceof`, this check accepts a Uint8Array from another realm.
   if (response?.BYTES_PER_ELEMENT !== 1) {
     return responseTo(caller, failure('badRequest', 'query returned no bytes'))
   }
@@ -193,7 +193,7 @@ export class RefusalResponses {
 
 /* Explanations for operators: why a membership change or a leadership transfer is refused. */
 
-/** In a larger cluster the leader would be busy with heartbeats, and agreement would be slow. */
+/** The most members of a cluster. With more, the leader would be busy with heartbeats. */
 const serversMax = 100
 
 /**

@@ -103,7 +103,7 @@ export class SnapshotChunks {
       if (this.#isClosed) return
       if (chunk !== null) this.#step({ ...said, ...chunk })
       else if (this.#store.unreadable?.(snapshot, error) === true) {
-        // The core asks again after a heartbeat, and then for the latest snapshot.
+        // The snapshot will be replaced. The core asks for the new one after a heartbeat.
         if (this.#readers.get(peer) === reader) this.#forget(peer)
         this.#step({ ...said, data: null, checksum: 0 })
       } else this.#failed(error ?? new Error('a chunk could not be read'))
@@ -156,7 +156,7 @@ export class SnapshotChunks {
       return
     }
     writer.append(data, (error) => {
-      if (error !== null) this.#startAgain(receiving, stored, error)
+      if (error !== null) this.#discardReceived(receiving, stored, error)
       else if (writer.size < snapshot.size) stored(writer.size, false)
       else this.#finish(receiving, stored)
     })
@@ -176,16 +176,16 @@ export class SnapshotChunks {
   #finish(receiving: Receiving, stored: (bytesStored: number, isWhole: boolean) => void): void {
     const { writer, snapshot } = receiving
     if (writer.checksum !== snapshot.checksum) {
-      this.#startAgain(receiving, stored)
+      this.#discardReceived(receiving, stored)
       return
     }
     writer.finish((error) => {
-      if (error !== null) this.#startAgain(receiving, stored, error)
+      if (error !== null) this.#discardReceived(receiving, stored, error)
       else stored(writer.size, true)
     })
   }
 
-  #startAgain(
+  #discardReceived(
     receiving: Receiving,
     stored: (bytesStored: number, isWhole: boolean) => void,
     error?: Error,

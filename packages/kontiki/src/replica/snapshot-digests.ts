@@ -18,25 +18,25 @@ export class SnapshotDigests {
   readonly #machine: ByteMachine
   /** The digest of the state at the start or after a restore; null before the start. */
   #basis: number | null = null
-  readonly #changed: () => void
+  readonly #onRestoreMismatch: () => void
   /** The digest of the restored snapshot, until the state has been compared with it. */
   #expected: number | null = null
   #isVerified = false
   #isDisabled = false
 
-  /** `changed` is called if a restored state gives another snapshot. */
+  /** `changed` is called if a restored state's snapshot differs from the one that was restored. */
   constructor(machine: ByteMachine, changed: () => void) {
     this.#machine = machine
-    this.#changed = changed
+    this.#onRestoreMismatch = changed
   }
 
-  /** Digests the state from which this server continues. `bytes` is the size of its snapshot. */
+  /** Hashes the state at the start or after a restore. `bytes` is the size of its snapshot. */
   begin(bytes: number): void {
     if (bytes > snapshotBytesMax) this.#isDisabled = true
     this.#basis = this.#read()?.digest ?? null
   }
 
-  /** Returns the function that digests the chunks of a snapshot while it is restored. */
+  /** Returns the function that hashes the chunks of a snapshot while it is restored. */
   restoring(): (chunk: Uint8Array) => void {
     this.verify()
     this.#expected = 0
@@ -56,7 +56,7 @@ export class SnapshotDigests {
     this.#compareRestored()
   }
 
-  /** Digests the initial state again before it changes, to detect a dependence on the clock. */
+  /** Hashes the initial state again before it changes, to detect a dependence on the clock. */
   verify(): void {
     if (this.#isVerified || this.#basis === null) return
     this.#isVerified = true
@@ -68,10 +68,10 @@ export class SnapshotDigests {
     const expected = this.#expected
     this.#expected = null
     if (this.#isDisabled || this.#basis === null || expected === null) return
-    if (expected !== this.#basis) this.#changed()
+    if (expected !== this.#basis) this.#onRestoreMismatch()
   }
 
-  /** Returns null if the state machine cannot be compared. */
+  /** Returns the digest of the current state; null if the state machine cannot be compared. */
   take(): StateDigest | null {
     const first = this.#read()
     if (first === null || this.#basis === null) return null

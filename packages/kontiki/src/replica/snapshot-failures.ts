@@ -18,7 +18,7 @@ const purposes: Readonly<Record<SnapshotKind, string>> = {
   unpacked: 'the files in its snapshot',
 }
 
-/** A copy is repeated only while it is needed, so an older failure no longer matters. */
+/** How long the failure of a full or received snapshot is reported. It may never be retried. */
 const copyFailureKeptMs: Milliseconds = 60_000
 
 /** Returns the error for a member whose disk is too small. `neededBytes` is 0 if unknown. */

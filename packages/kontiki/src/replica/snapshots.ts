@@ -32,11 +32,11 @@ import type { SnapshotFailures, SnapshotKind } from './snapshot-failures.ts'
 /** The state machine's functions for snapshots. */
 export interface SnapshotSource {
   /**
-   * Returns the state as of this call. The pieces are read later, while entries continue to be
-   * applied.
+   * Returns the state as of this call, in chunks. The chunks are read later, while entries continue
+   * to be applied.
    */
   take(): Iterable<Uint8Array>
-  /** Called with true after `take`, and with false when its pieces are no longer read. */
+  /** Called with true after `take`, and with false when its chunks are no longer read. */
   taking?(isTaking: boolean): void
   /**
    * Replaces the state by that of the snapshot, as it was after the snapshot's last entry. If it
@@ -77,9 +77,9 @@ export class Snapshots {
   readonly #taker: SnapshotTaker
   readonly #chunks: SnapshotChunks
   readonly #downloads: SnapshotDownloads
-  /** The argument of a `take` that waits for the end of an entry; 0 if there is none. */
+  /** The `to` argument of a postponed `take`; 0 if no snapshot is postponed. */
   #postponedIndex: LogIndex = 0
-  /** The remaining steps of a received snapshot. */
+  /** Runs the remaining steps of a snapshot's restore, in later turns. */
   readonly #restoring: StepQueue
   /** Steps that wait for an on-disk state machine. They continue in the driver's next turn. */
   readonly #waiting: (() => void)[] = []
@@ -116,7 +116,7 @@ export class Snapshots {
     const { store, disks } = this.#parts
     if (store.latest === null) return
     const reader = store.open()
-    const steps = this.#installing(contentOf(reader), reader.snapshot)
+    const steps = this.#restoreSteps(contentOf(reader), reader.snapshot)
     while (steps.next().done !== true) {
       if (disks?.takeWaiting() !== true) continue
       this.#continue(steps)
@@ -133,7 +133,7 @@ export class Snapshots {
     this.#driver.failures.clear('received')
     this.#taker.restored()
     this.#restoring.clear()
-    const steps = this.#installing(this.#chunks.takeReceived()[Symbol.iterator](), restore)
+    const steps = this.#restoreSteps(this.#chunks.takeReceived()[Symbol.iterator](), restore)
     // A snapshot of a newer program is refused in the first step, before it replaces the log.
     if (steps.next().done !== true) this.#continue(steps)
   }
@@ -145,8 +145,8 @@ export class Snapshots {
     this.#restoring.add(steps, () => {}, failed)
   }
 
-  /** An on-disk state machine without space for its files is restored again after a pause. */
-  *#installing(first: Iterator<Uint8Array>, snapshot: Snapshot): Steps<void> {
+  /** Restores a snapshot. If an on-disk state machine runs out of space, retries after a pause. */
+  *#restoreSteps(first: Iterator<Uint8Array>, snapshot: Snapshot): Steps<void> {
     const { source, store, disks } = this.#parts
     const { raft, failures } = this.#driver
     for (let chunks = first; ; chunks = contentOf(store.open())) {
@@ -162,7 +162,7 @@ export class Snapshots {
       } finally {
         chunks.return?.()
       }
-      // Each attempt fills the disk, so a long pause leaves the space to the log most of the time.
+      // Each attempt fills the disk. Pause for long, so that the log has space most of the time.
       const repeatAt = raft.state.now + fullPauseMs + 4 * (raft.state.now - startedAt)
       while (raft.state.now < repeatAt) yield disks.wait()
     }
@@ -189,8 +189,8 @@ export class Snapshots {
     return this.#taker.isTaking
   }
 
-  get shortensStart(): boolean {
-    return this.#taker.shortensStart
+  get wouldSpeedUpRestart(): boolean {
+    return this.#taker.wouldSpeedUpRestart
   }
 
   /** Why the last attempt to take a snapshot failed; null if it did not fail. */
@@ -221,7 +221,7 @@ export class Snapshots {
   }
 
   /** Reads a part of a snapshot for a backup; see {@link SnapshotDownloads.read}. */
-  read(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
+  read(lastIndex: LogIndex, offset: number, done: SnapshotReadCallback): boolean {
     if (lastIndex === 0 && this.#parts.disks?.offer(null) === false) return false
     return this.#downloads.read(lastIndex, offset, done)
   }
@@ -248,18 +248,18 @@ function* contentOf(reader: SnapshotReader): Generator<Uint8Array> {
  */
 
 /** Receives a part of a snapshot, or the error, or two nulls if the snapshot is not available. */
-export type PartRead = (
+export type SnapshotReadCallback = (
   error: Error | null,
   part: { readonly snapshot: Snapshot; readonly chunk: SnapshotChunk } | null,
 ) => void
 
-/** Size of a part. It is sent as text, which is a third longer. */
+/** The most bytes of a snapshot in one response to a backup. */
 const partBytes = 256 * 1024
 
 /** The number of parts that are read at once. A backup requests one part at a time. */
 const readsMax = 4
 
-/** The number of snapshots that stay open. Each backup takes a snapshot of its own. */
+/** The most snapshots that stay open for backups. Each backup takes a snapshot of its own. */
 const openMax = 4
 
 /** An open file uses disk space even after its removal, so it is closed after this time. */
@@ -282,7 +282,7 @@ class SnapshotDownloads {
    * selects the latest snapshot. Returns false, and does not call `done`, if too many reads are in
    * progress.
    */
-  read(lastIndex: LogIndex, offset: number, done: PartRead): boolean {
+  read(lastIndex: LogIndex, offset: number, done: SnapshotReadCallback): boolean {
     if (this.#reads >= readsMax) return false
     this.#reads += 1
     if (lastIndex === 0) this.#closeReplaced()
@@ -293,7 +293,7 @@ class SnapshotDownloads {
     return true
   }
 
-  #read(lastIndex: LogIndex, offset: number, done: PartRead): void {
+  #read(lastIndex: LogIndex, offset: number, done: SnapshotReadCallback): void {
     let reader: SnapshotReader | null
     try {
       reader = this.#readerOf(lastIndex)
@@ -353,8 +353,8 @@ class SnapshotDownloads {
 /** Approximate size of a log entry without its command. */
 const entryBytes = 32
 
-/** A larger snapshot would delay the closing of a server for too long. */
-const closingBytesMax = 64 * 1024 * 1024
+/** The largest snapshot that a server takes while it closes. A larger one would take too long. */
+const closingSnapshotBytesMax = 64 * 1024 * 1024
 
 /**
  * Size of the part that is read and written in one turn. Entries wait meanwhile. With smaller
@@ -363,12 +363,12 @@ const closingBytesMax = 64 * 1024 * 1024
 const turnBytes = 512 * 1024
 
 /** The buffer for one turn. All snapshots share it, because their writers copy it at once. */
-const turnMemory = new Uint8Array(turnBytes)
+const turnBuffer = new Uint8Array(turnBytes)
 
 interface Taking {
   readonly writer: SnapshotWriter
   readonly pieces: Iterator<Uint8Array>
-  /** The remainder of a piece that was too large for one turn. */
+  /** The remainder of a chunk that was too large for one turn. */
   rest: Uint8Array
 }
 
@@ -429,17 +429,17 @@ class SnapshotTaker {
     if (this.#taking !== null || this.#entries === 0) return false
     // While the state grows as fast as the log, a snapshot would only write the same bytes again.
     const size = Math.max(store.latest?.size ?? 0, estimate)
-    // Otherwise each restart and each new member would load the data that was deleted.
+    // Take a snapshot after large deletions, or restarts and new members would load deleted data.
     const freedBytes = this.#estimateMax - estimate
     if (freedBytes > Math.max(options.logBytesMin, estimate, size / 2)) return true
     return this.#bytes >= logBytesAfter(size, options) || this.#entries >= options.logEntriesMax
   }
 
-  /** Whether the state is small, and a start would replay much log without the next snapshot. */
-  get shortensStart(): boolean {
+  /** Whether the state is small, and a snapshot would spare the next start a long log replay. */
+  get wouldSpeedUpRestart(): boolean {
     const size = this.#parts.source.nextBytes?.() ?? 0
     const logBytesMin = Math.max(this.#parts.options.logBytesMin, size / 4)
-    return size <= closingBytesMax && (this.isTaking || this.#bytes >= logBytesMin)
+    return size <= closingSnapshotBytesMax && (this.isTaking || this.#bytes >= logBytesMin)
   }
 
   /** Starts a snapshot of the current state. */
@@ -448,8 +448,8 @@ class SnapshotTaker {
     assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')
     const { store, source, disks } = this.#parts
     // Reset even if the attempt fails, for example on a full disk. The log is then kept, and the
-    // next attempt follows after the same growth. So attempts never cost more than the log, and
-    // never stop.
+    // next attempt follows after the same growth. So failed attempts are always retried, but write
+    // no more than the log does.
     this.#bytes = 0
     this.#entries = 0
     this.#estimateMax = 0
@@ -545,7 +545,7 @@ class SnapshotTaker {
       taking.writer.finish((error) => this.#finished(taking, error))
       return
     }
-    // An empty append would take a turn, in which the state machine's wake-up could be missed.
+    // Skip an empty append: it takes a turn, in which the state machine's wake-up could be missed.
     if (this.#parts.disks != null && (bytes as Uint8Array).length === 0) {
       this.#soon(() => this.#next(taking))
       return
@@ -594,16 +594,16 @@ function nextTurnBytes(taking: Taking): Uint8Array | null {
   while (bytes < turnBytes) {
     if (taking.rest.length === 0) {
       const next = taking.pieces.next()
-      if (next.done === true) return bytes === 0 ? null : turnMemory.subarray(0, bytes)
+      if (next.done === true) return bytes === 0 ? null : turnBuffer.subarray(0, bytes)
       if (next.value === snapshotPause) break
       taking.rest = next.value
     }
     const part = taking.rest.subarray(0, turnBytes - bytes)
     taking.rest = taking.rest.subarray(part.length)
-    turnMemory.set(part, bytes)
+    turnBuffer.set(part, bytes)
     bytes += part.length
   }
-  return turnMemory.subarray(0, bytes)
+  return turnBuffer.subarray(0, bytes)
 }
 
 /*

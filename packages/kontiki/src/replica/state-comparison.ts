@@ -29,11 +29,11 @@ interface ComparisonParts {
 
 export class StateComparison {
   readonly #parts: ComparisonParts
-  /** Null if the state machine has a digest of its own. */
+  /** Computes digests from snapshots; null if the state machine has a digest of its own. */
   readonly #snapshots: SnapshotDigests | null
   /** The reports of all servers, also of this one, by index. */
   readonly #reports = new Map<LogIndex, Map<ServerId, StateReport>>()
-  /** The basis of each server when its snapshot last agreed with that of this server. */
+  /** Each server's starting digest (`basis`) when its state last matched this server's state. */
   readonly #agreed = new Map<ServerId, number>()
   readonly #differing = new Set<ServerId>()
   #origin: ServerId
@@ -80,7 +80,7 @@ export class StateComparison {
   applied(index: LogIndex): void {
     const { state, everyEntries, send } = this.#parts
     if (index % everyEntries !== 0) return
-    // By powers of two, so that servers with different sizes still have indexes in common.
+    // The interval grows by powers of two, so servers with different sizes share some indexes.
     const doublings = Math.ceil(Math.log2(Math.max(1, this.#bytes / bytesPerEntry / everyEntries)))
     if (index % (everyEntries * 2 ** doublings) !== 0) return
     const others = serversOf(state.configuration).filter((id) => id !== state.id)

@@ -3,9 +3,9 @@
  * the leader a digest of everything that it has applied. The digest of a majority of the voters is
  * correct, and a server with another digest stops, even if it is the leader.
  *
- * A server may have sent a wrong state to others in a snapshot. Servers whose states come from the
- * same origin therefore count only once. docs/internals/sessions.md describes the digest and its
- * limits.
+ * A server may have sent a wrong state to others in a snapshot. So all servers whose state was
+ * copied from the same server (its origin) count as one vote. docs/internals/sessions.md describes
+ * the digest and its limits.
  */
 import { KontikiError } from '../base/errors.ts'
 import {
@@ -24,15 +24,15 @@ import { digestText } from './status.ts'
 /** Number of indexes whose reports are kept. A server that is further behind is not checked. */
 const reportsMax = 64
 
-/** The origin of a state whose parts come from two servers. It is no independent copy. */
+/** Marks a state that combines data from two servers. Its digest does not count as a vote. */
 export const mixedOrigin = '*'
 
-/** Frequent enough to find a difference soon, and cheap compared with applying the entries. */
+/** Entries between two comparisons. This finds a difference soon, and costs little. */
 export const defaultDigestEveryEntries = 1024
 
 /**
- * For state machines with versions. A new program that gives old commands other results must stop
- * before a rolling deploy has given it the majority, however few commands there are.
+ * The interval of comparisons for state machines with versions. A new program that changes the
+ * results of old commands must stop before a rolling deploy gives it the majority.
  */
 export const versionedDigestEveryMs = 1000
 
@@ -67,11 +67,11 @@ export class DivergenceError extends KontikiError<'DIVERGED'> {
 interface DigestsParts {
   readonly state: RaftState
   readonly everyEntries: number
-  /** The first entry of each period of this length is compared too. */
+  /** Digests are also compared at the first entry of each period of this length. */
   readonly everyMs: Milliseconds
   readonly send: (to: ServerId, report: DigestReport) => void
   readonly diverged: (error: DivergenceError) => void
-  /** The digests differ, and no independent majority decides. Called once for each such split. */
+  /** Called once for each split in which the digests differ and none has a majority. */
   readonly undecided: (text: string) => void
   /**
    * Whether the digest at this index covers the whole state. Files on disk can have damage that no
@@ -116,7 +116,7 @@ export class Digests {
     this.#origin = origin
   }
 
-  /** `timeMs` is the cluster's time after the entry, so all servers choose the same indexes. */
+  /** Reports the digest if one is due. `timeMs` is the cluster's time, the same on all servers. */
   applied(index: LogIndex, digest: number, timeMs: Milliseconds): void {
     const period = Math.floor(timeMs / this.#parts.everyMs)
     if (index % this.#parts.everyEntries !== 0 && period === this.#period) return
@@ -210,7 +210,7 @@ export function correctDigestOf(
   return digests.size === 1 && voters.every((id) => all.has(id)) ? only : null
 }
 
-/** Returns the voters with this digest, one for each origin. */
+/** Returns the voters with this digest. Of those with copies of one state, only one counts. */
 function independentVotersOf(
   configuration: Configuration,
   all: ReadonlyMap<ServerId, DigestVote>,

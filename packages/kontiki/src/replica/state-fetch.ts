@@ -21,15 +21,15 @@ import { encodeStateMessage, type StateMessage } from '../wire/index.ts'
 import type { RaftDriver } from './driver.ts'
 
 /**
- * A damaged server asks for a read index with an id from this one on if it will discard its files
- * too. Those may be the last copy, so a leader without its state does not answer.
+ * A damaged server that will discard its state machine's files uses read request ids from this one
+ * on. A leader that has lost its own files ignores such a request, to preserve the last copy.
  */
 export const needsStateReadIdMin: number = 2 * damagedReadIdMin
 
 /** A leader that ignores this many requests runs a release that does not know them. */
 const ignoredRequestsMax = 10
 
-/** The ticks after which a part is requested again. After the last, the transfer ends. */
+/** A chunk is requested again after each of these numbers of ticks without an answer. */
 const retryTicks = [3, 8, 16]
 const idleTicksMax = 24
 
@@ -81,8 +81,8 @@ export class StateFetch {
   readonly #ownSnapshot: Snapshot | null
   #transfer: Transfer | null = null
   /** The number of requests in a row that the current leader has not answered. */
-  #ignored = 0
-  /** The leader of this term has answered, so its later silence says nothing about its release. */
+  #unanswered = 0
+  /** The latest term whose leader has answered a request, and so is known to support them. */
   #answeredTerm: Term | null = null
 
   constructor(driver: RaftDriver, transport: Transport, store: SnapshotStore) {
@@ -98,13 +98,14 @@ export class StateFetch {
     const { state } = this.#driver
     const leaderId = leaderIdOf(state)
     const asksLeader = this.#transfer === null && leaderId !== null && leaderId !== state.id
-    this.#ignored = asksLeader && this.#answeredTerm !== state.currentTerm ? this.#ignored + 1 : 0
+    this.#unanswered =
+      asksLeader && this.#answeredTerm !== state.currentTerm ? this.#unanswered + 1 : 0
     if (this.#transfer !== null) this.#continue(this.#transfer)
     else if (asksLeader) this.#ask(leaderId, 0, 0)
     else if (leaderId === state.id) {
       for (const id of votersOf(state.configuration)) if (id !== state.id) this.#ask(id, 0, 0)
     }
-    return this.#ignored > ignoredRequestsMax ? 'unsupported' : 'fetching'
+    return this.#unanswered > ignoredRequestsMax ? 'unsupported' : 'fetching'
   }
 
   received(
@@ -113,7 +114,7 @@ export class StateFetch {
   ): void {
     const { state } = this.#driver
     if (from === leaderIdOf(state)) this.#answeredTerm = state.currentTerm
-    // A server may have to lead without its state, because it has the most complete log.
+    // This server may lead without its state. It then hands over to a server that has one.
     if (hasState && state.role.kind === 'leader') this.#driver.transfer(0, from)
     if (part === null) return
     const { snapshot, offset, data, checksum } = part
@@ -150,7 +151,7 @@ export class StateFetch {
     else writer.finish(this.#afterWrite(transfer, () => this.#publish(transfer)))
   }
 
-  /** Waits until the durable log has the snapshot's last entry, so that all later entries stay. */
+  /** Publishes the snapshot once the durable log has its last entry, so that the log is kept. */
   #publish(transfer: Transfer): void {
     const { log, durableIndex } = this.#driver.state
     const { lastIndex, lastTerm } = transfer.snapshot

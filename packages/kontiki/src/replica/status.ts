@@ -84,11 +84,11 @@ export interface ServerStatus {
   readonly machine: MachineStats
   /** The release of Kontiki that the server runs, and the version of its protocol. */
   readonly versions: { readonly release: string; readonly protocol: number }
-  /** Null unless the state machine is the store, or was created with `defineMachine`. */
+  /** The state machine's features; null unless it is the store or uses `defineMachine`. */
   readonly features: FeatureStatus | null
-  /** Null if it is not measured. */
+  /** The delays of the event loop; null if they are not measured. */
   readonly eventLoop: EventLoopStatus | null
-  /** Null if servers are identified only by their addresses, as in the course project. */
+  /** The server's cluster; null if servers have only addresses, as in the course project. */
   readonly cluster: ClusterStatus | null
   /**
    * Time since the last contact with a leader of any term; null if there was none, or if this
@@ -97,7 +97,7 @@ export interface ServerStatus {
   readonly leaderContactMs: Milliseconds | null
   /** The range from which the election timeout is chosen. */
   readonly electionTimeoutMs: readonly [Milliseconds, Milliseconds]
-  /** The reason for this range, as a phrase. Absent on servers of earlier releases. */
+  /** Why the election timeout has its range, as a phrase. Absent on earlier releases. */
   readonly electionTimeoutReason?: string
   /** The configured range. Present only while delays have lengthened the timeout. */
   readonly configuredElectionTimeoutMs?: readonly [Milliseconds, Milliseconds]
@@ -126,7 +126,7 @@ export interface EventLoopStatus {
 
 /** The cluster to which a server belongs, and what prevents it from participating. */
 export interface ClusterStatus {
-  /** Null if not known yet. */
+  /** The id of the cluster; null if it is not known yet. */
   readonly clusterId: string | null
   /**
    * Identifies the server's data directory, in hex. Another value means that the server has lost
@@ -182,7 +182,7 @@ export interface PeerStatus {
   readonly nextIndex: LogIndex
   /** Number of entries that the leader does not know to be on this server. */
   readonly lag: number
-  /** Progress of the snapshot that is being sent to it; null if there is none. */
+  /** Progress of the snapshot that is being sent to the peer; null if there is none. */
   readonly install: { readonly bytes: number; readonly bytesTotal: number } | null
   /** Time since the latest request that this server answered was sent; null if there is none. */
   readonly contactMs: Milliseconds | null
@@ -304,10 +304,10 @@ export function digestText(digest: number): string {
  * election, is stored once, with a count.
  */
 
-/** As many lines as fit on a screen. The oldest event is removed first. */
+/** The most events that are kept: as many as fit on a screen. The oldest is removed first. */
 export const recentEventsMax = 32
 
-interface Happened {
+interface StoredEvent {
   readonly kind: Notice['kind']
   readonly text: string
   readonly at: Milliseconds
@@ -315,8 +315,8 @@ interface Happened {
 }
 
 export class RecentEvents {
-  /** By text, in the order in which they last happened. */
-  readonly #events = new Map<string, Happened>()
+  /** The events by their text, in the order in which they last happened. */
+  readonly #events = new Map<string, StoredEvent>()
 
   add(notice: Notice, now: Milliseconds): void {
     const text = describeNotice(notice)

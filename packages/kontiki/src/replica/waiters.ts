@@ -16,7 +16,7 @@ export class Waiter {
   readonly clientId: number
   readonly sequenceNum: number
   readonly callers: Caller[]
-  /** Length of the payload. */
+  /** The size of the proposed command in bytes. */
   readonly bytes: number
   /** Index of the entry; 0 until the core answers. */
   index: LogIndex = 0
@@ -38,8 +38,8 @@ export class Waiter {
 }
 
 /**
- * Number of rings above which those of idle sessions are removed. Most sessions soon send another
- * request, so their rings are kept below this number.
+ * Up to this many sessions, an idle session keeps its ring buffer of waiters, since most sessions
+ * soon send another request.
  */
 const idleRingsMax = 64
 
@@ -48,7 +48,7 @@ export class Waiters {
   readonly #proposed = new Fifo<Waiter>()
   /** Proposals whose entries are in this leader's log, in log order. */
   readonly #accepted = new Fifo<Waiter>()
-  /** By session, then by sequence number. */
+  /** The waiters by client id, then by sequence number. */
   readonly #sessions = new Map<number, NumberRing<Waiter>>()
   #bytes = 0
 

@@ -15,7 +15,7 @@ import { failure, type Reply, tooLong } from './responses.ts'
 interface Watcher {
   readonly request: RequestOf<'watch'>
   readonly reply: Reply
-  /** Null if the state machine has no such queries. */
+  /** The open watch; null if the state machine supports no watches. */
   readonly query: WaitingQuery | null
   isReady: boolean
 }
@@ -30,8 +30,8 @@ interface WatchingParts {
 /** Time for answers in one turn of the event loop, well below a heartbeat interval. */
 const turnMs: Milliseconds = 10
 
-/** A normal election has fewer changes of this server's role without a leader. */
-const leaderlessMax = 4
+/** Watches fail after this many role changes without a leader. A normal election needs fewer. */
+const leaderlessRoleChangesMax = 4
 
 const noLeader: Failure = failure('unavailable', 'this server finds no leader')
 
@@ -44,7 +44,7 @@ export class Watching {
   /** Total bytes of the waiting queries. */
   #bytes = 0
   /** Changes of this server's role since it last had a leader. */
-  #leaderless = 0
+  #leaderlessRoleChanges = 0
 
   constructor(parts: WatchingParts) {
     this.#parts = parts
@@ -53,7 +53,7 @@ export class Watching {
   ask(request: RequestOf<'watch'>, reply: Reply): void {
     const { machine, options } = this.#parts
     const { length } = request.query
-    if (this.#leaderless > leaderlessMax) {
+    if (this.#leaderlessRoleChanges > leaderlessRoleChangesMax) {
       reply(responseTo(request, noLeader))
     } else if (
       this.#count >= options.watchesMax ||
@@ -74,14 +74,14 @@ export class Watching {
   }
 
   notice(notice: Notice): void {
-    if (notice.kind === 'removed') this.#leaderless = leaderlessMax
+    if (notice.kind === 'removed') this.#leaderlessRoleChanges = leaderlessRoleChangesMax
     else if (notice.kind !== 'roleChanged') return
     else if (notice.leaderId !== null) {
-      this.#leaderless = 0
+      this.#leaderlessRoleChanges = 0
       return
     }
-    this.#leaderless += 1
-    if (this.#leaderless > leaderlessMax) this.end(noLeader)
+    this.#leaderlessRoleChanges += 1
+    if (this.#leaderlessRoleChanges > leaderlessRoleChangesMax) this.end(noLeader)
   }
 
   /** Removes all waiting requests. They fail with `why`, or get no reply if it is null. */
@@ -111,7 +111,7 @@ export class Watching {
     query?.close()
   }
 
-  /** Called while an entry is applied, so the answer has to wait for a later turn. */
+  /** Queues the answer of a watch for a later turn, because an entry is being applied now. */
   #changed(watcher: Watcher): void {
     if (watcher.isReady) return
     watcher.isReady = true

@@ -1,8 +1,8 @@
 /**
- * The file `committed` records the log's progress outside of the log. Its frame number
- * distinguishes damage at the end of the log from an unfinished write. Its entry lets a server
- * notice that it must drop committed entries. The file is not synced, so it may be behind, but it
- * is ahead only in a copy of a running server's directory. A damaged or missing file is ignored.
+ * The file `committed` records the log's progress outside of the log. The recorded frame number
+ * distinguishes damage at the end of the log from an unfinished write. The recorded commit index
+ * reveals a truncation of committed entries. The file is not synced, so it may be behind, but it is
+ * ahead only in a copy of a running server's directory. A damaged or missing file is ignored.
  */
 import { utf8Encode } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
@@ -32,17 +32,17 @@ interface Progress extends CommittedEntry, DurableFrames {
 
 export const committedName = 'committed'
 
-/** The file has four records. Each has two numbers, followed by their checksum. */
+/** The offsets of the file's four records. Each has two numbers, followed by their checksum. */
 const [entryAt, framesAt, writerAt, filesAt] = [0, 20, 40, 60]
 const checkedBytes = 16
 
-/** Returns the entry that the file records; null if it records none. */
+/** Returns the committed entry that the file records; null if it records none. */
 export function readCommitted(disk: ReadableDisk, checksum: Checksum): CommittedEntry | null {
   const numbers = readRecord(disk, entryAt, checksum)
   return numbers && { index: numbers[0], term: numbers[1] }
 }
 
-/** Returns the frames that the file records; null if it records none. */
+/** Returns how far the file records the log as durable; null if it has no such record. */
 export function readDurableFrames(disk: ReadableDisk, checksum: Checksum): DurableFrames | null {
   const numbers = readRecord(disk, framesAt, checksum)
   return numbers && { sequence: numbers[0], salt: numbers[1] }

@@ -241,12 +241,12 @@ export function incarnationOfLog(logId: string): number {
  * that run at once have different random numbers.
  *
  * The name has no extension, because nodemon restarts a program when a `.json` file changes.
- * Earlier releases count in `starts.json`. It gets a bound above the count, with the random number
- * 0, so that they continue with a higher count after a downgrade.
+ * Earlier releases count in `starts.json`. That file gets a count far above the real one, with the
+ * random number 0, so that those releases continue with a higher count after a downgrade.
  */
 
 export interface StartRecord {
-  /** Counts from 1. */
+  /** The number of this start, from 1. */
   readonly start: number
   /** A random number of 32 bits; never 0. */
   readonly startId: number
@@ -255,12 +255,12 @@ export interface StartRecord {
 export const startCountName = 'starts'
 export const startRecordName = 'starts.json'
 
-/** How far ahead the bound is written. */
+/** How far the count in `starts.json` is ahead of the real count. */
 const startMargin = 2 ** 20
 
 /**
- * Counts this opening, durably. The first count is 1, also in a directory from an earlier version,
- * which has no count. The count skips to `startMin`. Throws {@link StorageError}.
+ * Increases the count of starts, durably. The first count is 1, also in a directory from an earlier
+ * version, which has no count. The count skips to `startMin`. Throws {@link StorageError}.
  */
 export function countStart(
   disk: Disk,
@@ -298,7 +298,7 @@ export function countStart(
   return record
 }
 
-/** Reads the record of the last opening, or returns null if none was counted. */
+/** Reads the record of the last start, or returns null if none was counted. */
 export function readStartRecord(
   disk: ReadableDisk,
   logId: LogId,
@@ -310,7 +310,7 @@ export function readStartRecord(
   return other.startId !== 0 && other.start > own.start ? other : own
 }
 
-/** A running server calls this function, so it avoids `list`, which waits for the disk. */
+/** Reads a start count; null if its file is missing. Avoids `list`, which blocks on the disk. */
 function readStarts(
   disk: ReadableDisk,
   name: string,
@@ -337,12 +337,12 @@ function requireLog({ path }: ReadableDisk, name: string, content: Stored, logId
  * `terms.json`: a bound above all terms that the log has ever saved, raised before the log reaches
  * it. If the log is damaged, the bound still shows in which terms this server may have voted. If
  * the log was discarded for damage and is rebuilt by the other servers, the file also stores the
- * term from which on it counts again. The reasons are in
+ * term from which this server may vote again. The reasons are in
  * docs/decisions/0010-damaged-logs-are-rebuilt.md.
  */
 
 export interface TermBound {
-  /** No term from this one on has been saved. */
+  /** All saved terms are below this term. */
   readonly below: Term
   /**
    * The server votes again once its rebuilt log has an entry of this term or a later one. 0 if the
@@ -353,7 +353,7 @@ export interface TermBound {
   readonly isClearing: boolean
 }
 
-/** The file has its own name for `rebuildTerm`. */
+/** The content of `terms.json`, in which `rebuildTerm` is named `refillTerm`. */
 interface StoredTermBound extends Stored, Omit<TermBound, 'rebuildTerm'> {
   readonly refillTerm: Term
 }
@@ -391,7 +391,7 @@ export function writeTermBound(
   disk.create(termBoundName, bytes, bytes.length)
 }
 
-/** The bound of an open log. It is raised before the log saves a term that reaches it. */
+/** The upper bound on an open log's terms. It is raised before the log saves a term that high. */
 export class TermLimit {
   readonly #disk: Disk
   readonly #logId: LogId

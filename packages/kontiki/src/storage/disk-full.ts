@@ -58,12 +58,12 @@ export class LogSpace implements Space {
     this.#changed = changed
   }
 
-  /** Notes that the disk is full, when no save waits for space. */
+  /** Records that a background write has found the disk full. */
   lacking(): void {
     this.#setFull(true)
   }
 
-  /** Notes that the disk is full, and repeats the waiting save once there may be space. */
+  /** Records that the disk is full, and repeats the waiting save once there may be space. */
   wait(waiting: Waiting): void {
     assert(this.#waiting === null, 'one save waits at a time')
     this.#setFull(true)
@@ -100,7 +100,7 @@ export class LogSpace implements Space {
     if (this.#parts.isWanted()) return
     this.#isChecking = true
     this.#parts.makeNext((isThere) => {
-      // A closed log needs no reserve, and a waiting save comes first.
+      // Recreate the reserve, unless the log is closed or a waiting save needs the space.
       if (isThere && !this.#isClosed && this.#waiting === null) {
         this.#parts.reserve.make((isWhole) => this.#onSpaceChecked(isWhole))
       } else {
@@ -161,7 +161,7 @@ export class Reserve {
   /** The callbacks that wait for the removal. */
   #removalCallbacks: (() => void)[] = []
 
-  /** `isThere` is the result of {@link openReserve}. */
+  /** `isThere`: whether the reserve file exists, as {@link openReserve} returns. */
   constructor(disk: Disk, bytes: number, isThere: boolean) {
     this.#disk = disk
     this.#bytes = bytes

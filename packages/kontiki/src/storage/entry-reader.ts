@@ -8,8 +8,8 @@ import type { ReadableDisk } from '../ports/index.ts'
 import type { Entry, LogIndex, ReadEntries, TermRun } from '../raft/index.ts'
 import { corrupt, diskFailed, StorageError } from './errors.ts'
 import {
-  contentHolds,
   frameExtent,
+  isFrameIntact,
   type LogRecord,
   markBytes,
   RecordReader,
@@ -51,7 +51,7 @@ export class EntryReader {
     else this.#search(first, this.#segmentsFor(first), done)
   }
 
-  /** Reads all entries of these runs, synchronously. Throws StorageError. */
+  /** Reads the entries from `from` to the end of `runs`, synchronously. Throws StorageError. */
   readRuns(from: LogIndex, runs: readonly TermRun[]): Entry[] {
     const entries: Entry[] = []
     let page: readonly Entry[] = []
@@ -75,7 +75,7 @@ export class EntryReader {
     }
   }
 
-  /** Returns the segments at whose end the log had this index, oldest first. */
+  /** Returns the numbers of the segments that may contain the entry, oldest first. */
   #segmentsFor({ index }: ReadEntries): number[] {
     const { all } = this.#parts.kept
     return all.filter((_, i) => (all[i + 1]?.startIndex ?? index) >= index).map((one) => one.number)
@@ -126,8 +126,8 @@ export class EntryReader {
   }
 
   /**
-   * Returns the entries of a segment from `first` on. Returns none if one of the `segmentsLeft`
-   * must have that entry, because it has replaced another one. Otherwise the segment is damaged.
+   * Returns the entries of a segment from `first` on. Returns none if the entry was overwritten,
+   * and so must be in a later segment. Throws if the segment is damaged.
    */
   #entriesIn(segment: Segment, first: ReadEntries, segmentsLeft: number): Entry[] {
     const { disk, checksum } = this.#parts
@@ -159,7 +159,7 @@ function eachRecord(
 ): number {
   for (let position = sectorBytes; ; ) {
     const mark = readMark(bytes, view, position, salt, checksum)
-    if (mark?.kind !== 'frame' || !contentHolds(bytes, position, mark, salt, checksum)) {
+    if (mark?.kind !== 'frame' || !isFrameIntact(bytes, position, mark, salt, checksum)) {
       return position
     }
     const reader = new RecordReader(bytes, position + markBytes, position + markBytes + mark.length)

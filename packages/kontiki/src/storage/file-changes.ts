@@ -1,9 +1,9 @@
-/** Notices from their inodes and times that files of the log were replaced or written over. */
+/** Detects replaced or overwritten log files, by their inode numbers and timestamps. */
 import type { Disk } from '../ports/index.ts'
 
 interface Seen {
   readonly ino: number
-  /** Null while the server itself may write to the file. */
+  /** The file's ctime and mtime; null while the server itself may write to the file. */
   readonly times: string | null
   /** The salt of a segment that the log has open. A segment that is created again has a new one. */
   readonly salt: number | undefined
@@ -18,8 +18,8 @@ export class FileChanges {
   }
 
   /**
-   * Compares a file with the previous look at it. `detached` means that the name no longer leads
-   * to the segment that the log has open. A disk without `stat` shows no changes.
+   * Compares a file's metadata with that of the last call. `detached` means that the name no longer
+   * leads to the segment that the log has open. A disk without `stat` shows no changes.
    */
   look(name: string, isSettled: boolean, salt?: number): 'same' | 'changed' | 'detached' {
     const stat = this.#stat(name)

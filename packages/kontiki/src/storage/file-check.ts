@@ -13,20 +13,20 @@ import type { SegmentedLog } from './segmented-log.ts'
 import { encodeHeader, segmentName } from './segments.ts'
 import { snapshotName } from './snapshot-files.ts'
 
-/** One step reads this many pieces of this size. */
-const piecesInStep = 4
+/** One step of the check performs this many reads of `pieceBytes` each. */
+const piecesPerStep = 4
 const pieceBytes = 64 * 1024
 
-/** A file that another program has changed is read at once, with this many pieces in a step. */
-const urgentPiecesInStep = 256
+/** The reads per step for a file that another program has changed, which is checked at once. */
+const urgentPiecesPerStep = 256
 
-/** This many steps after a save, the log no longer writes to the current segment. */
-const settlingSteps = 2
+/** This many steps after the last save, the current segment's timestamps must stay unchanged. */
+const writeSettleSteps = 2
 
 /** One step checks the headers of this many older segments, in turn. */
-const headersInStep = 32
+const headersPerStep = 32
 
-/** The steps without reading before each pass over all files. Larger files get a longer rest. */
+/** The idle steps between two passes over all files. The pause grows with the files' size. */
 const idleSteps = { min: 4, perMiB: 30, max: 600 }
 
 /** A read that the check waits for. The check continues with its bytes, or with its error. */
@@ -47,14 +47,14 @@ export class FileCheck {
   readonly #checksum: Checksum
   readonly #found: (damage: StorageError) => void
   readonly #changes: FileChanges
-  /** The names of the changed files that wait for an urgent pass. */
+  /** The names of the files that another program has changed, and that must be read next. */
   readonly #changed = new Set<string>()
-  readonly #fullPass = new Pass(piecesInStep)
-  readonly #urgentPass = new Pass(urgentPiecesInStep)
+  readonly #fullPass = new Pass(piecesPerStep)
+  readonly #urgentPass = new Pass(urgentPiecesPerStep)
   /** The log's sequence number, and the step that first saw it. */
   #lastSave = { sequence: 0, step: 0 }
   /** The steps since the end of the last pass. */
-  #rested = idleSteps.min
+  #idleStepCount = idleSteps.min
   #steps = 0
 
   constructor(
@@ -69,7 +69,7 @@ export class FileCheck {
     this.#found = found
     this.#changes = new FileChanges(disk)
     const { kept, spare, active } = log.extent
-    for (const { number } of [...kept, spare ?? active]) this.#lookAtSegment(number)
+    for (const { number } of [...kept, spare ?? active]) this.#detectSegmentChange(number)
     if (log.snapshots.latest) this.#changes.look(snapshotName(log.snapshots.latest.lastIndex), true)
   }
 
@@ -87,7 +87,7 @@ export class FileCheck {
     this.#steps += 1
     const { kept, sequence } = this.#log.extent
     if (sequence !== this.#lastSave.sequence) this.#lastSave = { sequence, step: this.#steps }
-    this.checkHeaders(Math.ceil(kept.length / headersInStep))
+    this.checkHeaders(Math.ceil(kept.length / headersPerStep))
     const { snapshots } = this.#log
     // A snapshot with the same index replaces the file a moment before it becomes the latest.
     if (snapshots.latest !== null && !snapshots.isBusy) {
@@ -103,9 +103,9 @@ export class FileCheck {
       this.#urgentPass.begin(this.#readFiles((name) => names.has(name)))
     }
     if (this.#fullPass.isRunning) this.#fullPass.step()
-    else if (this.#rested < this.#restWanted) this.#rested += 1
+    else if (this.#idleStepCount < this.#idleStepsWanted) this.#idleStepCount += 1
     else {
-      this.#rested = 0
+      this.#idleStepCount = 0
       this.#fullPass.begin(this.#readFiles(() => true))
     }
   }
@@ -116,32 +116,32 @@ export class FileCheck {
     this.#urgentPass.close()
   }
 
-  get #restWanted(): number {
+  get #idleStepsWanted(): number {
     const { kept, active, lastFrame } = this.#log.extent
     const logBytes = (kept.length - 1) * active.size + (lastFrame?.position ?? 0)
     const sizeMiB = Math.floor((logBytes + (this.#log.snapshots.latest?.size ?? 0)) / 2 ** 20)
     return Math.min(idleSteps.min + idleSteps.perMiB * sizeMiB, idleSteps.max)
   }
 
-  /** Notes a changed segment. Returns the salt of an open one whose name has another inode. */
-  #lookAtSegment(number: number): number | undefined {
+  /** Queues a changed segment for reading. Returns its salt if it is open, but was replaced. */
+  #detectSegmentChange(number: number): number | undefined {
     const { active, spare, sequence } = this.#log.extent
     const salt = [active, spare].find((header) => header?.number === number)?.salt
     const { sequence: seen, step } = this.#lastSave
-    const isIdle = sequence === seen && this.#steps >= step + settlingSteps
+    const isIdle = sequence === seen && this.#steps >= step + writeSettleSteps
     const change = this.#changes.look(segmentName(number), number < active.number || isIdle, salt)
     // Only the next segment shows that the last frames of this one are missing.
     if (change === 'changed') this.#changed.add(segmentName(number)).add(segmentName(number + 1))
     return change === 'detached' ? salt : undefined
   }
 
-  /** If a copy has replaced the open segment, the file with its name lacks the last frame. */
+  /** Throws if a segment's header or last frame is damaged, or the open file was replaced. */
   #checkSegment(number: number): void {
     const { lastFrame, sequence } = this.#log.extent
-    const detachedSalt = this.#lookAtSegment(number)
+    const detachedSalt = this.#detectSegmentChange(number)
     const { file, salt } = this.#open(number)
     try {
-      // With another salt, the log is just creating the segment again.
+      // A different salt is no damage: the log itself is recreating the segment.
       if (salt === detachedSalt) {
         throw corrupt(this.#disk.path, segmentName(number), 0, 'a copy has replaced the open file')
       }
@@ -272,13 +272,13 @@ export class FileCheck {
 
 /** Performs the reads of a pass over files, a limited number in each step. */
 class Pass {
-  readonly #piecesInStep: number
+  readonly #piecesPerStep: number
   #reading: Reading<void> | null = null
   /** The read with which the next step begins; null while a read is in progress. */
   #due: Read | null = null
 
   constructor(pieces: number) {
-    this.#piecesInStep = pieces
+    this.#piecesPerStep = pieces
   }
 
   get isRunning(): boolean {
@@ -287,10 +287,10 @@ class Pass {
 
   begin(reading: Reading<void>): void {
     this.#reading = reading
-    this.#continue(reading.next(), this.#piecesInStep)
+    this.#continue(reading.next(), this.#piecesPerStep)
   }
 
-  step(pieces: number = this.#piecesInStep): void {
+  step(pieces: number = this.#piecesPerStep): void {
     const [reading, read] = [this.#reading, this.#due]
     this.#due = null
     read?.((error, bytes) => {
@@ -313,7 +313,7 @@ class Pass {
   }
 }
 
-/** The piece of a file that was read last. The positions that are requested only increase. */
+/** A read buffer for a file that is read at increasing positions. */
 class ReadWindow {
   readonly #file: ReadFile
   #position = 0

@@ -16,9 +16,9 @@ import { snapshotIndexes } from './snapshot-files.ts'
 
 /** What a repair needs from the server. */
 export interface RepairNeeds {
-  /** A save, which begins the new segment. */
+  /** Whether a save is needed, to begin the new segment. */
   readonly save: boolean
-  /** A snapshot that reaches this index; 0 if none is needed. */
+  /** The index through which a snapshot is needed; 0 if none is needed. */
   readonly snapshotThrough: LogIndex
 }
 
@@ -54,7 +54,7 @@ export class FileRepair {
     this.#check.step()
     this.#rewriteSmallFiles()
     space.checkReserve()
-    // The files that a repair has quarantined must not keep the server from working.
+    // When the disk becomes full, delete the quarantined files to free space.
     if (space.isFull && !this.#wasFull) removeQuarantined(this.#disk)
     this.#wasFull = space.isFull
     return { problems: this.#problems.splice(0), needs: this.#advance() }

@@ -21,7 +21,7 @@ import {
  */
 export const sectorBytes = 512
 
-/** Bytes of the mark in front of a frame's records. */
+/** The size of a mark: the header in front of a frame's records. */
 export const markBytes = 32
 
 /**
@@ -56,7 +56,7 @@ export function frameExtent(length: number): number {
 
 /**
  * Encodes a frame as pieces to be written one after the other: the records of `first`, if there is
- * one, then those of `body`. Both buffers have room for the mark in front. The pieces are views of
+ * one, then those of `body`. Both buffers begin with space for the header. The pieces are views of
  * the buffers, so the buffers may be reused only after the write.
  */
 export function encodeFrame(
@@ -120,7 +120,7 @@ function putMark(
 
 const kindCodes: readonly MarkKind[] = ['frame', 'seal', 'continued']
 
-/** Returns the mark of this segment at `position`, or null if there is no intact one. */
+/** Returns the frame header or seal at `position`, or null if there is no intact one. */
 export function readMark(
   bytes: Uint8Array,
   view: DataView,
@@ -154,8 +154,8 @@ export function saltOfMark(mark: Uint8Array): number | null {
   return ~sum >>> 0
 }
 
-/** Returns true if the content that belongs to the mark at `position` is complete and undamaged. */
-export function contentHolds(
+/** Returns true if the content of the frame at `position` is complete and undamaged. */
+export function isFrameIntact(
   bytes: Uint8Array,
   position: number,
   mark: Mark,
@@ -197,7 +197,7 @@ const serverIdBytesMax = 65_535
 /** A buffer up to this size is kept for the next save. A larger one is dropped. */
 const keptBytesMax = 4 * 1024 * 1024
 
-/** Encodes records one after the other, behind room for the mark of their frame. */
+/** Encodes records one after the other, after space for their frame's header. */
 export class RecordBuffer {
   readonly reserved: number
   bytes: Uint8Array

@@ -107,7 +107,7 @@ export function inspectDirectory(disk: ReadableDisk, checksum: Checksum): Inspec
 
 const nothing = { value: null, problem: null }
 
-/** Returns the content of a snapshot that was found there, piece by piece, each checked. */
+/** Returns the content of the directory's snapshot in chunks, and verifies each checksum. */
 export function* snapshotContent(
   disk: ReadableDisk,
   snapshot: Snapshot,
@@ -122,7 +122,7 @@ export function* snapshotContent(
   }
 }
 
-/** Stands in for `soon`. It is never needed, because everything here is read synchronously. */
+/** A placeholder for `soon`, which is never called because all reads here are synchronous. */
 function unusedSoon(): void {}
 
 function readPart<T>(disk: ReadableDisk, read: () => T | null): Part<T> {

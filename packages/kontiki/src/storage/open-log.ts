@@ -36,6 +36,7 @@ import {
 import { type Reconciled, reconcile, recoverLog } from './recovery.ts'
 import { SegmentedLog } from './segmented-log.ts'
 import {
+  coveredSegmentNames,
   encodeHeader,
   firstNonZero,
   hex32,
@@ -46,7 +47,6 @@ import {
   type SegmentHeader,
   segmentName,
   segmentNumbers,
-  superfluous,
 } from './segments.ts'
 import {
   isTemporarySnapshot,
@@ -57,7 +57,7 @@ import {
 
 export interface SegmentedLogOptions {
   readonly identity: Identity
-  /** `zlib.crc32` in production. */
+  /** Computes a CRC-32; `zlib.crc32` in production. */
   readonly checksum: Checksum
   /** Generates the ids of logs and the salts of segments. Use a seed that never recurs. */
   readonly random: Random
@@ -93,7 +93,7 @@ export interface SegmentedLogOptions {
    * they are needed. Default: all entries stay in memory.
    */
   readonly tailBytes?: number | undefined
-  /** Keeps `terms.json`. Without this file, a damaged log cannot be rebuilt. */
+  /** Whether to maintain `terms.json`. Without this file, a damaged log cannot be rebuilt. */
   readonly boundsTerms?: boolean
   /**
    * Replaces a damaged log by an empty one, which the other servers rebuild. `rebuilt` receives the
@@ -162,7 +162,7 @@ function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): S
     return openIntact(disk, options, segmentBytes, known)
   } catch (error) {
     if (!isLogDamage(error)) throw error
-    if (options.rebuild !== true) throw withRemedy(error)
+    if (options.rebuild !== true) throw withRebuildAdvice(error)
     options.rebuilt?.(error)
     const given = boundOfRebuild(known, 0)
     markLogDiscarded(disk, logId, given, checksum)
@@ -208,7 +208,7 @@ function openIntact(
   // Written last, so that an interrupted first start can be continued (see requireUnused).
   if (!names.includes(identityName)) createIdentity(disk, options, logId)
   const covered = snapshot?.lastIndex ?? 0
-  const gone = superfluous(log.kept, covered)
+  const gone = coveredSegmentNames(log.kept, covered)
   for (const name of [...superseded, ...gone]) disk.remove(name)
   const reserveBytes = options.reserveBytes ?? 0
   const hasReserve = openReserve(disk, disk.list(), reserveBytes)
@@ -243,8 +243,8 @@ function withRebuildTerm(log: Reconciled, bound: TermBound | null): Reconciled {
 }
 
 /**
- * Raises the bound at the start if half of its margin is used up, so that a running server hardly
- * ever has to.
+ * Opens the bound on terms. Raises it if half of its margin is used up, so that a running server
+ * rarely needs to raise it.
  */
 function openTermLimit(
   disk: Disk,
@@ -343,7 +343,7 @@ function requireSegmentBytes(bytes: number): void {
 }
 
 /** Returns the same error, with rebuilding as a remedy in its message. */
-function withRemedy(error: StorageError): StorageError {
+function withRebuildAdvice(error: StorageError): StorageError {
   const remedy =
     'or start it with the option rebuild, which is the default: it quarantines its log, copies ' +
     'that of the other servers, and does not vote until then'

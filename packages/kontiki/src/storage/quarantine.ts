@@ -53,7 +53,7 @@ export function removeQuarantined(disk: Disk): void {
 function quarantine(disk: Disk, names: readonly string[]): void {
   const existing = disk.list()
   for (const name of names) {
-    // After a crash during the repair, the name belongs to the empty segment of the new log.
+    // If the file is already quarantined, this is the empty segment of an interrupted repair.
     if (existing.includes(quarantinePrefix + name)) disk.remove(name)
     else disk.rename(name, quarantinePrefix + name)
   }
@@ -99,8 +99,8 @@ export function quarantineRedundant(disk: Disk, logId: LogId, checksum: Checksum
 }
 
 /**
- * Whether the log ends in these segments. After the first frame of a later segment, the mark
- * `continued` would have replaced their seal.
+ * Whether the log ends in these segments, with a seal. If the log had continued in a later segment,
+ * a `continued` mark would have replaced that seal.
  */
 function logEndsIn(
   disk: ReadableDisk,

@@ -12,9 +12,9 @@ import type { Entry, LogIndex, Snapshot, Term } from '../raft/index.ts'
 import { readDurableFrames } from './committed.ts'
 import { corrupt, StorageError } from './errors.ts'
 import {
-  contentHolds,
   encodeSeal,
   frameExtent,
+  isFrameIntact,
   type LogRecord,
   type Mark,
   markBytes,
@@ -36,7 +36,7 @@ import {
 } from './segments.ts'
 
 export interface RecoveredLog {
-  /** The last entries, without a gap. Without a limit, all entries after the state's base. */
+  /** The newest entries that fit into `tailBytes`, without a gap. */
   readonly entries: readonly Entry[]
   /** All entries after the state's base that hold a configuration. */
   readonly configurations: readonly Entry[]
@@ -75,7 +75,7 @@ export function recoverLog(
     const number = numbers[at]
     return number === undefined ? null : readSegment(disk, number, logId, checksum)
   }
-  // Read first, so that the record is not ahead of the segments of a running server.
+  // Read `committed` before the segments, so that it is not ahead of them while a server runs.
   const durable = readDurableFrames(disk, checksum)
   const replay = new Replay(disk.path, checksum, tailBytes)
   let at = 0
@@ -91,7 +91,7 @@ export function recoverLog(
   requireOneSpare(disk, numbers, replay.hasFrames ? at + 1 : at, replay.sequence)
   const { position, sequence, lastFrameAt } = replay
   const tail = examineTail(disk.path, segment, position, sequence, next, checksum)
-  // The record may be from a log that a rebuild has replaced. It then has a different salt.
+  // `committed` may describe a log that a rebuild has replaced. It then has a different salt.
   const isOfThisLog = [segment, next].some((one) => one?.header.salt === durable?.salt)
   if (durable !== null && isOfThisLog && sequence < durable.sequence) {
     throw lostLastWrites({ path: disk.path, segment, position, sequence, checksum })
@@ -141,9 +141,7 @@ class Replay {
   sequence = 1
   hasFrames = false
   removedThrough: LogIndex = 0
-  /**
-   * In the last segment: the end of the last intact frame, and its beginning (0 if there is none).
-   */
+  /** The end of the last intact frame in the last segment. `lastFrameAt` is its start, or 0. */
   position: number = sectorBytes
   lastFrameAt = 0
 
@@ -158,7 +156,7 @@ class Replay {
     const { bytes, view, header } = segment
     const mark = readMark(bytes, view, sectorBytes, header.salt, this.#checksum)
     const isIntact =
-      mark?.kind === 'frame' && contentHolds(bytes, sectorBytes, mark, header.salt, this.#checksum)
+      mark?.kind === 'frame' && isFrameIntact(bytes, sectorBytes, mark, header.salt, this.#checksum)
     if (!isIntact) {
       const what = 'the first frame is damaged, yet earlier segments were removed for it'
       throw corrupt(this.#path, segment.name, sectorBytes, what)
@@ -193,7 +191,7 @@ class Replay {
   #frameAt({ bytes, view, header }: Segment, position: number): number | null {
     const mark = readMark(bytes, view, position, header.salt, this.#checksum)
     if (mark === null || mark.kind !== 'frame' || mark.sequence !== this.sequence) return null
-    return contentHolds(bytes, position, mark, header.salt, this.#checksum) ? mark.length : null
+    return isFrameIntact(bytes, position, mark, header.salt, this.#checksum) ? mark.length : null
   }
 
   #frame(segment: Segment, position: number, length: number): void {
@@ -282,7 +280,7 @@ class Replay {
 interface Tail {
   /** An intact seal follows the last frame. */
   readonly sealed: boolean
-  /** The end of the bytes to erase after the last frame, or else the end of that frame. */
+  /** The end of the unfinished write to erase; the end of the last frame if there is none. */
   readonly cutTo: number
   /** Like `cutTo`, for the next segment. */
   readonly nextCutTo: number
@@ -307,7 +305,7 @@ function examineTail(
   checksum: Checksum,
 ): Tail {
   const end: FrameGap = { path, segment, position, sequence, checksum }
-  const here = examineHere(end)
+  const here = examineLastSegment(end)
   const nextCutTo = next === null ? sectorBytes : examineNext(end, next)
   if (here.cutTo > position && nextCutTo > sectorBytes) {
     const at = next?.name ?? ''
@@ -316,10 +314,10 @@ function examineTail(
   return { sealed: here.sealed, cutTo: here.cutTo, nextCutTo }
 }
 
-function examineHere(end: FrameGap): { sealed: boolean; cutTo: number } {
+function examineLastSegment(end: FrameGap): { sealed: boolean; cutTo: number } {
   const { path, segment, position, sequence } = end
   const mark = markAt(end, segment, position)
-  refuseLaterMarks(end, segment, mark === null ? position : position + sectorBytes)
+  requireNoLaterMarks(end, segment, mark === null ? position : position + sectorBytes)
   const cutTo = endOfNonZero(segment.bytes, position)
   if (mark === null) return { sealed: false, cutTo: isPartOfSeal(end, cutTo) ? position : cutTo }
   if (mark.sequence !== sequence) {
@@ -337,7 +335,7 @@ function examineHere(end: FrameGap): { sealed: boolean; cutTo: number } {
 function examineNext(end: FrameGap, next: Segment): number {
   const mark = markAt(end, next, sectorBytes)
   const isDue = mark !== null && mark.kind === 'frame' && mark.sequence === end.sequence
-  refuseLaterMarks(end, next, isDue ? 2 * sectorBytes : sectorBytes)
+  requireNoLaterMarks(end, next, isDue ? 2 * sectorBytes : sectorBytes)
   if (isDue) requireZeros(end.path, next, sectorBytes, mark)
   return endOfNonZero(next.bytes, sectorBytes)
 }
@@ -346,7 +344,7 @@ function markAt({ checksum }: FrameGap, { bytes, view, header }: Segment, at: nu
   return readMark(bytes, view, at, header.salt, checksum)
 }
 
-function refuseLaterMarks(end: FrameGap, segment: Segment, from: number): void {
+function requireNoLaterMarks(end: FrameGap, segment: Segment, from: number): void {
   for (let at = from; at < segment.bytes.length; at += sectorBytes) {
     const mark = markAt(end, segment, at)
     if (mark === null) continue
@@ -433,11 +431,11 @@ function planRepairs(
   const repairs: Repair[] = []
   const notes: string[] = []
   repairs.push(...repairEnd(segment, end, checksum))
-  if (tail.cutTo > position) notes.push(cutNote(path, segment.name, position, tail.cutTo))
+  if (tail.cutTo > position) notes.push(truncationWarning(path, segment.name, position, tail.cutTo))
   if (next !== null && tail.nextCutTo > sectorBytes) {
     const bytes = new Uint8Array(tail.nextCutTo - sectorBytes)
     repairs.push({ name: next.name, position: sectorBytes, bytes })
-    notes.push(cutNote(path, next.name, sectorBytes, tail.nextCutTo))
+    notes.push(truncationWarning(path, next.name, sectorBytes, tail.nextCutTo))
   }
   return { repairs, notes }
 }
@@ -461,7 +459,7 @@ function repairEnd(segment: Segment, end: LogEnd, checksum: Checksum): Repair[] 
   ]
 }
 
-function cutNote(path: string, name: string, from: number, to: number): string {
+function truncationWarning(path: string, name: string, from: number, to: number): string {
   return (
     `${path}/${name} at offset ${from}: an unfinished last write of ${to - from} bytes is ` +
     'truncated at the start of the server; there is no sign that it was acknowledged'

@@ -43,7 +43,7 @@ export class ReplayState {
 
   /** Returns the terms of the entries after `after` and through `through`. */
   termsBetween(after: LogIndex, through: LogIndex): TermRun[] {
-    // The first entries have no run of their own if they have the term of the base.
+    // Entries with the base's term are not in `#runStarts`, so add a run for them.
     const starts = [this.#baseIndex + 1, ...this.#runStarts]
     return [this.#baseTerm, ...this.#runTerms].flatMap((term, run) => {
       const lastIndex = Math.min((starts[run + 1] ?? Infinity) - 1, through)

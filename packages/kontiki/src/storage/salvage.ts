@@ -8,8 +8,8 @@ import type { Entry, LogIndex, Term } from '../raft/index.ts'
 import { readCommitted, readDurableFrames } from './committed.ts'
 import { isUnreadable } from './errors.ts'
 import {
-  contentHolds,
   frameExtent,
+  isFrameIntact,
   type Mark,
   markBytes,
   RecordReader,
@@ -27,7 +27,7 @@ export interface SalvagedEntry {
 }
 
 export interface SalvagedLog {
-  /** In the order of their writing, including those that were truncated later. */
+  /** The entries in the order in which they were written, including those truncated later. */
   readonly entries: readonly SalvagedEntry[]
   readonly currentTerm: Term
   /** An index that is known to be committed. */
@@ -38,7 +38,7 @@ export interface SalvagedLog {
 
 export function salvageLog(disk: ReadableDisk, logId: LogId, checksum: Checksum): SalvagedLog {
   const entries: SalvagedEntry[] = []
-  /** The terms by index, since the last lost frame. */
+  /** The term of each entry that was read since the last lost frame. */
   const terms = new Map<LogIndex, Term>()
   let [currentTerm, sequence, isSealed] = [0, 0, false]
   for (const number of segmentNumbers(disk.list())) {
@@ -86,14 +86,14 @@ function* intactFrames(
   const salt = header?.salt ?? commonSalt(bytes)
   for (let at = sectorBytes; at < bytes.length; ) {
     const mark = readMark(bytes, view, at, salt, checksum)
-    if (mark !== null && contentHolds(bytes, at, mark, salt, checksum)) {
+    if (mark !== null && isFrameIntact(bytes, at, mark, salt, checksum)) {
       yield [mark, new RecordReader(bytes, at + markBytes, at + markBytes + mark.length)]
     }
     at += frameExtent(mark?.length ?? 0)
   }
 }
 
-/** Returns the salt that most marks of a segment have, in place of that of its damaged header. */
+/** Returns the most frequent salt among a segment's frames, for a segment with a damaged header. */
 function commonSalt(bytes: Uint8Array): number {
   const counts = new Map<number, number>()
   for (let at = sectorBytes; at + sectorBytes <= bytes.length; at += sectorBytes) {

@@ -37,7 +37,7 @@ import type { SnapshotFiles } from './snapshot-files.ts'
 type Done = (error: Error | null) => void
 
 export class SegmentedLog implements Storage {
-  /** Findings of the opening that an operator should see, one line each. */
+  /** Warnings for the operator from opening the log, one line each. */
   readonly notes: readonly string[]
   readonly #path: string
   readonly #options: LogOptions
@@ -55,12 +55,12 @@ export class SegmentedLog implements Storage {
   /** The sequence number of the next frame. */
   #sequence: number
   /** The sequence number in the last seal. It equals `#sequence` until a frame follows the seal. */
-  #sealed: number
+  #sealedSequence: number
   #lastFrame: LogExtent['lastFrame'] = null
   #isSealPlanned = false
   #failure: StorageError | null = null
   #isSaving = false
-  #isLeaving = false
+  #mustSwitchSegment = false
   #closed: Done | null = null
   #isReleased = false
 
@@ -109,7 +109,7 @@ export class SegmentedLog implements Storage {
         : withStoredLog(recovered, replacedBy === null ? log : null, tailBytes, reader)
     this.#sequence = log.sequence
     // Opening has sealed the existing frames.
-    this.#sealed = log.sequence
+    this.#sealedSequence = log.sequence
   }
 
   /** The random number that identifies this log, drawn when the log was made. */
@@ -133,7 +133,7 @@ export class SegmentedLog implements Storage {
 
   /** Makes the next frame begin a new segment, because the current or the next one is damaged. */
   leaveSegment(): void {
-    this.#isLeaving = true
+    this.#mustSwitchSegment = true
   }
 
   recover(): Recovered {
@@ -197,19 +197,19 @@ export class SegmentedLog implements Storage {
     this.#releaseWhenQuiet()
   }
 
-  /** Finds the place of the frame: after the last one, or at the beginning of the next segment. */
+  /** Writes the frame after the last one if it fits, otherwise at the start of a new segment. */
   #placeFrame(save: EncodedSave, done: Done): void {
     if (this.#failure !== null) {
       this.#fail(this.#failure, done)
       return
     }
-    const isLeaving = this.#isLeaving
-    this.#isLeaving = false
+    const isLeaving = this.#mustSwitchSegment
+    this.#mustSwitchSegment = false
     if (isLeaving) this.#supply.dropSpare()
     const active = this.#active
     const extent = frameExtent(this.#encoder.body.length - markBytes)
     const isFirst = active.position === sectorBytes
-    // One sector stays free for the mark that says that the log continues in the next segment.
+    // One sector stays free for the `continued` mark, which points to the next segment.
     if (!isLeaving && !isFirst && active.position + extent + sectorBytes <= active.header.size) {
       this.#write(save, null, active, null, done)
       return
@@ -327,8 +327,8 @@ export class SegmentedLog implements Storage {
   }
 
   /**
-   * Seals the log after a while without a new frame. A next frame would prove the same, and a save
-   * has to wait for a seal. There is only one timer, because each timer wakes the process.
+   * Writes a seal once the log is idle. Under load, each frame proves the previous one durable, and
+   * a seal would delay saves. There is only one timer, because each timer wakes the process.
    */
   #sealLater(): void {
     if (this.#isSealPlanned) return
@@ -344,8 +344,8 @@ export class SegmentedLog implements Storage {
   #sealIfIdle(sequence: number): void {
     const isBusy = this.#isSaving || this.#marks.isSealing
     const isOver = this.#failure !== null || this.#closed !== null
-    if (isBusy || isOver || this.#sealed === sequence) return
-    this.#sealed = sequence
+    if (isBusy || isOver || this.#sealedSequence === sequence) return
+    this.#sealedSequence = sequence
     this.#marks.seal(this.#active, sequence)
   }
 
@@ -359,7 +359,7 @@ export class SegmentedLog implements Storage {
       this.#options.soon(() => this.#release(this.#failure))
       return
     }
-    this.#marks.sealForGood(this.#active, this.#sequence, (error) => this.#release(error))
+    this.#marks.writeFinalSeal(this.#active, this.#sequence, (error) => this.#release(error))
   }
 
   #release(error: Error | null): void {
@@ -375,7 +375,7 @@ interface LogOptions extends SegmentSupplyOptions {
   readonly soon: (callback: () => void) => void
   readonly later: (callback: () => void) => void
   readonly failed?: (error: StorageError) => void
-  /** Left out or null if the log has no `terms.json`. */
+  /** The upper bound on the log's terms; omitted or null if the log has no `terms.json`. */
   readonly limit?: TermLimit | null
   readonly tailBytes?: number | undefined
 }
@@ -512,8 +512,7 @@ function tooLarge(path: string, batches: readonly SaveBatch[]): StorageError | n
 /*
  * Writes the marks that no save waits for. A seal is placed where the next frame will go, so a
  * crash or a frame may overwrite it. In a full segment, a `continued` mark records that the log
- * continues in the next one. Marks are evidence, not state: if there is no room for one, it is left
- * out.
+ * continues in the next one. Marks only help to detect damage, so a mark is skipped on a full disk.
  */
 
 interface MarkWriterParts {
@@ -532,7 +531,7 @@ class MarkWriter {
   #isSealing = false
   /** The number of segments in which a `continued` mark is being written. */
   #marksInProgress = 0
-  /** The write that waits for the seal, because its frame goes to the same place. */
+  /** The frame write that waits until the seal is written, since both have the same offset. */
   #afterSeal: (() => void) | null = null
 
   constructor(parts: MarkWriterParts) {
@@ -579,7 +578,7 @@ class MarkWriter {
   }
 
   /** Writes the last seal before the log is closed, durably. */
-  sealForGood(
+  writeFinalSeal(
     segment: OpenSegment,
     sequence: number,
     done: (error: StorageError | null) => void,

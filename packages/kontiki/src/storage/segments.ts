@@ -21,7 +21,7 @@ export const formatVersion = 1
 export type LogId = string
 
 export interface SegmentHeader {
-  /** Counts from 1, without a gap. */
+  /** The segment's number. Segments are numbered from 1, without a gap. */
   readonly number: number
   readonly logId: LogId
   /** The seed of all checksums in the segment, so that bytes of another segment are rejected. */
@@ -203,13 +203,13 @@ export interface SegmentSupplyOptions {
 const termReserveShare = 1 / 4
 
 /**
- * Zeros make a small save faster, because the file system need not allocate blocks for it. For
- * frames of this size or more, that gain is less than the cost of writing each byte twice.
+ * If frames average this size, new segments are not filled with zeros. Zeros speed up small saves,
+ * which then allocate no blocks, but make the disk write each byte twice.
  */
 const largeFrameBytes = 32 * 1024
 
 /** The callbacks for a full disk: see disk-full.ts. */
-interface SupplySpace {
+interface DiskFullCallbacks {
   lacking(): void
   wait(waiting: { again(): void; giveUp(): void }): void
 }
@@ -224,14 +224,12 @@ type SegmentCallback = (
 export class SegmentSupply {
   readonly #disk: Disk
   readonly #options: SegmentSupplyOptions
-  readonly #space: SupplySpace
+  readonly #space: DiskFullCallbacks
   #spare: NewSegment | null
   #isMaking = false
-  /**
-   * The last attempt in the background failed. `prepare` does not repeat it for the same segment.
-   */
+  /** Whether creating the next segment in the background has failed. `prepare` does not retry. */
   #hasFailed = false
-  #whenMade: (() => void) | null = null
+  #onCreated: (() => void) | null = null
   /** The average size of the latest frames. */
   #frameBytes = 0
 
@@ -239,7 +237,7 @@ export class SegmentSupply {
     disk: Disk,
     options: SegmentSupplyOptions,
     spare: NewSegment | null,
-    space: SupplySpace,
+    space: DiskFullCallbacks,
   ) {
     this.#space = space
     this.#disk = disk
@@ -299,21 +297,21 @@ export class SegmentSupply {
    */
   take(number: number, bytes: number, taken: SegmentCallback): void {
     if (this.#isMaking) {
-      assert(this.#whenMade === null, 'one segment is taken at a time')
-      this.#whenMade = () => this.take(number, bytes, taken)
+      assert(this.#onCreated === null, 'one segment is taken at a time')
+      this.#onCreated = () => this.take(number, bytes, taken)
       return
     }
     const spare = this.#spare
     if (spare !== null && spare.header.size >= bytes) {
       assert(spare.header.number === number, 'the segment that was made is the next one')
-      this.#handOut(taken)
+      this.#takeSpare(taken)
       return
     }
-    // Too small for this save: a larger file of the same name replaces it.
+    // The spare segment is missing or too small for this save, so create a large enough one.
     this.dropSpare()
     this.#make(number, Math.max(this.#options.segmentBytes, bytes), (error) => {
       if (error === null) {
-        this.#handOut(taken)
+        this.#takeSpare(taken)
       } else if (error.code === 'FULL') {
         const again = (): void => this.take(number, bytes, taken)
         this.#space.wait({ again, giveUp: () => taken(error, null) })
@@ -328,7 +326,7 @@ export class SegmentSupply {
     this.dropSpare()
   }
 
-  #handOut(taken: SegmentCallback): void {
+  #takeSpare(taken: SegmentCallback): void {
     const spare = this.#spare
     assert(spare !== null, 'there is a segment to return')
     this.#spare = null
@@ -345,8 +343,8 @@ export class SegmentSupply {
       this.#isMaking = false
       if (file !== null) this.#spare = { name, header, file }
       made(cause === null ? null : diskFailed(this.#disk.path, 'make', name, null, cause))
-      const whenMade = this.#whenMade
-      this.#whenMade = null
+      const whenMade = this.#onCreated
+      this.#onCreated = null
       whenMade?.()
     }
     const mayBeSparse = this.#frameBytes >= largeFrameBytes
@@ -362,15 +360,15 @@ export class SegmentSupply {
 export interface KeptSegment {
   readonly number: number
   /**
-   * The log's last entry before this segment. The earlier segments hold no later entry of the
-   * current log. 0 if a snapshot has replaced the log since: then they hold nothing of it.
+   * The index of the log's last entry before this segment; earlier segments hold no current entry
+   * above it. 0 if a snapshot has replaced the log since.
    */
   startIndex: LogIndex
 }
 
 export class KeptSegments {
   readonly #disk: Disk
-  /** The oldest first. The log writes to the last one. */
+  /** The segments, oldest first. The log writes to the last one. */
   readonly #segments: KeptSegment[]
   #isRemoving = false
   #covered: LogIndex = 0
@@ -396,12 +394,12 @@ export class KeptSegments {
     return this.#covered
   }
 
-  /** Notes a durable frame in segment `number`, and adds the segment if the frame is its first. */
+  /** Records a durable frame in segment `number`, and adds the segment if it is new. */
   wrote(number: number, startIndex: LogIndex): void {
     if (this.#segments.at(-1)?.number !== number) this.#segments.push({ number, startIndex })
   }
 
-  /** Notes that a snapshot has replaced the log, so that no earlier segment is needed any more. */
+  /** Records that a snapshot has replaced the log, so that no earlier segment is needed. */
   replaced(): void {
     for (const segment of this.#segments) segment.startIndex = 0
   }
@@ -437,7 +435,7 @@ export class KeptSegments {
  * Returns the names of the segments that a snapshot through `covered` makes unnecessary, in the
  * order in which the start has to remove them.
  */
-export function superfluous(segments: readonly KeptSegment[], covered: LogIndex): string[] {
+export function coveredSegmentNames(segments: readonly KeptSegment[], covered: LogIndex): string[] {
   const names: string[] = []
   // Without a snapshot, every segment is needed.
   if (covered === 0) return names

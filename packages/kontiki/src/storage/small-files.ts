@@ -18,13 +18,13 @@ import {
 import { isDamage, isFull, isMissing, isUnreadable } from './errors.ts'
 import { segmentNumbers } from './segments.ts'
 
-/** An empty marker file: the server has met its cluster, and never bootstraps another one. */
+/** An empty marker file: a cluster exists, so this server must never bootstrap one. */
 export const metClusterName = 'met-cluster'
 
 /** An empty file: another server has reported that the directory is stale. */
 export const staleMarkerName = 'older-copy'
 
-/** When state machines that had diverged were last replaced, in milliseconds; or `pending`. */
+/** The file with the time at which diverged state machines were last replaced, or `pending`. */
 export const divergedName = 'diverged'
 
 export const clusterCopyName = 'cluster.copy'
@@ -100,7 +100,7 @@ export class SmallFiles implements Disk {
     this.#disk.createLater(name, head, size, created, mayBeSparse)
   }
 
-  /** A small file is always overwritten as a whole. */
+  /** Overwrites a file. For a small file, `bytes` must be its whole content. */
   overwrite(name: string, bytes: Uint8Array, position: number): void {
     this.#disk.overwrite(name, bytes, position)
     this.#wrote(name, bytes)
@@ -166,7 +166,7 @@ export class SmallFiles implements Disk {
     }
   }
 
-  /** A read that fails for another reason, such as a lack of descriptors, shows no damage. */
+  /** Whether a file is changed, missing or unreadable. A lack of descriptors does not count. */
   #differs(name: string, bytes: Uint8Array): boolean {
     try {
       return !bytesEqual(this.read(name), bytes)
@@ -204,7 +204,7 @@ export function repairSmallFiles(disk: Disk, checksum: Checksum): string[] {
   }
   // The start fails without an identity, and then changes nothing.
   if (lines.length === 0 && !isIntact(identityName)) return lines
-  // Either file can supply the count. If the count decreases, the other servers report that.
+  // Remove a damaged start count; the other file has one too. Peers detect a count that went back.
   for (const name of [startCountName, startRecordName]) {
     if (!names.includes(name) || isIntact(name)) continue
     disk.remove(name)

@@ -33,7 +33,7 @@ interface SnapshotFilesOptions {
   readonly soon: (callback: () => void) => void
 }
 
-/** The prefix of a temporary name, which the snapshot's purpose follows. */
+/** The prefix of a snapshot's temporary file name. `own` or `received` follows. */
 const purposePrefix = 'snapshot-'
 
 function temporaryName(purpose: 'own' | 'received'): string {
@@ -61,7 +61,7 @@ export class SnapshotFiles implements SnapshotStore {
   lacking: () => void = () => {}
   /** Called when a snapshot was found damaged; null if nothing repairs it. */
   onDamage: ((damage: StorageError) => void) | null = null
-  /** Set by the repair of the files, and cleared by the next snapshot. */
+  /** Whether the latest snapshot is damaged. Set by `FileRepair`, cleared by the next snapshot. */
   isLatestDamaged = false
   /** The number of disk calls that have not ended. */
   #callsInProgress = 0
@@ -148,10 +148,7 @@ export class SnapshotFiles implements SnapshotStore {
     })
   }
 
-  /**
-   * True while a snapshot is being taken or a piece of one stored. A received one may pause between
-   * pieces.
-   */
+  /** True while this server takes a snapshot, or while a chunk of a received one is written. */
   get isWriting(): boolean {
     return this.isBusy || this.#own?.isOver === false
   }
@@ -179,7 +176,7 @@ export class SnapshotFiles implements SnapshotStore {
       checksum,
       soon,
       published: (snapshot) => this.#published(snapshot),
-      // A received snapshot reports the full disk. The server's own snapshot is only retried later.
+      // Only a received snapshot marks the disk as full. The server's own one is retried later.
       lacking: () => {
         if (purpose === 'received') this.lacking()
       },
@@ -194,7 +191,7 @@ export class SnapshotFiles implements SnapshotStore {
 
   #ended(): void {
     this.#callsInProgress--
-    // Later, since the callbacks of this disk call may start another one at once.
+    // Report in a later turn, since the callbacks of this disk call may start another call.
     if (this.#callsInProgress === 0) this.#options.soon(() => this.whenQuiet())
   }
 

@@ -108,7 +108,7 @@ export class SnapshotFileReader implements SnapshotReader {
   }
 }
 
-/** The blocks of one read. Fewer and larger pieces are faster to allocate and to decode. */
+/** The number of blocks in one read. Fewer, larger buffers are faster to allocate and decode. */
 const blocksPerRead = 8
 
 /**

@@ -45,7 +45,7 @@ export interface SnapshotWriterOwner {
 }
 
 export class SnapshotFileWriter implements SnapshotWriter {
-  readonly #shelf: SnapshotWriterOwner
+  readonly #owner: SnapshotWriterOwner
   readonly #point: SnapshotPoint
   readonly #file: TemporaryFile
   readonly #name: string
@@ -60,12 +60,12 @@ export class SnapshotFileWriter implements SnapshotWriter {
   /** The position up to which the file was synced while it grew. */
   #syncedTo = 0
   #isBeingRead = false
-  /** Whether the file is closed when it has been read. */
+  /** Whether to close the file once `read` has ended. */
   #isCloseDue = false
   #stage: 'open' | 'finished' | 'published' | 'abandoned' = 'open'
 
-  constructor(shelf: SnapshotWriterOwner, point: SnapshotPoint, file: TemporaryFile) {
-    this.#shelf = shelf
+  constructor(owner: SnapshotWriterOwner, point: SnapshotPoint, file: TemporaryFile) {
+    this.#owner = owner
     this.#point = point
     this.#file = file
     this.#name = snapshotName(point.lastIndex)
@@ -84,7 +84,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
 
   checksumWith(bytes: Uint8Array): number {
     // Without any bytes, zlib.crc32 returns 0 in some versions of Node, whatever the start value.
-    return bytes.length === 0 ? this.checksum : this.#shelf.checksum(bytes, this.checksum)
+    return bytes.length === 0 ? this.checksum : this.#owner.checksum(bytes, this.checksum)
   }
 
   append(bytes: Uint8Array, done: Done): void {
@@ -98,14 +98,14 @@ export class SnapshotFileWriter implements SnapshotWriter {
       this.#filled += part.length
       at += part.length
       this.size += part.length
-      this.checksum = this.#shelf.checksum(part, this.checksum)
+      this.checksum = this.#owner.checksum(part, this.checksum)
       if (this.#filled === blockBytes) pieces.push(this.#sealBlock())
     }
     const written: Done = (error) => {
       this.#spareBlocks.push(...pieces)
-      this.#syncSome(error, done)
+      this.#syncIfDue(error, done)
     }
-    if (pieces.length === 0) this.#shelf.soon(() => this.#end(null, done))
+    if (pieces.length === 0) this.#owner.soon(() => this.#end(null, done))
     else this.#write(pieces, position, written)
   }
 
@@ -114,7 +114,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
     this.#stage = 'finished'
     const position = this.#position
     const last = this.#filled > 0 ? [this.#sealBlock()] : []
-    const { logId, checksum } = this.#shelf
+    const { logId, checksum } = this.#owner
     const header = encodeSnapshotHeader(this.snapshot, logId, checksum)
     const { configuration } = this.#point
     this.#write([header, configuration], 0, (error) => {
@@ -124,15 +124,15 @@ export class SnapshotFileWriter implements SnapshotWriter {
     })
   }
 
-  /** Syncs the file. A full disk is detected here, while the snapshot is still dispensable. */
+  /** Syncs the file. This detects a full disk before anything depends on the snapshot. */
   #sync(error: Error | null, done: Done): void {
     if (error !== null || this.#stage === 'abandoned') {
       this.#end(error, done)
       return
     }
-    this.#shelf.began()
+    this.#owner.began()
     this.#file.sync((failure) => {
-      this.#shelf.ended()
+      this.#owner.ended()
       this.#end(failure, done)
     })
   }
@@ -143,7 +143,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
    */
   *read(): Generator<Uint8Array> {
     assert(this.#stage === 'finished', 'only a finished snapshot is read')
-    const { path, temporary, checksum } = this.#shelf
+    const { path, temporary, checksum } = this.#owner
     const read = (position: number, length: number) => this.#file.read(position, length)
     this.#isBeingRead = true
     try {
@@ -160,9 +160,9 @@ export class SnapshotFileWriter implements SnapshotWriter {
   publish(done: (error: Error | null, snapshot: Snapshot | null) => void): void {
     assert(this.#stage === 'finished', 'only a finished snapshot is published')
     this.#stage = 'published'
-    this.#shelf.began()
+    this.#owner.began()
     this.#file.publish(this.#name, (error) => {
-      this.#shelf.ended()
+      this.#owner.ended()
       if (error !== null && isFull(error)) {
         // The file still has its temporary name, and can be published later.
         this.#stage = 'finished'
@@ -175,7 +175,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
         done(this.#failure(error), null)
         return
       }
-      this.#shelf.published(this.snapshot)
+      this.#owner.published(this.snapshot)
       done(null, this.snapshot)
     })
   }
@@ -186,25 +186,25 @@ export class SnapshotFileWriter implements SnapshotWriter {
     this.#file.close()
   }
 
-  #syncSome(error: Error | null, done: Done): void {
+  #syncIfDue(error: Error | null, done: Done): void {
     const isDue = this.#position >= this.#syncedTo + syncBytes
     if (error !== null || !isDue || this.#stage === 'abandoned') {
       this.#end(error, done)
       return
     }
     const position = this.#position
-    this.#shelf.began()
+    this.#owner.began()
     this.#file.sync((failure) => {
-      this.#shelf.ended()
+      this.#owner.ended()
       this.#syncedTo = position
       this.#end(failure, done)
     })
   }
 
   #write(pieces: readonly Uint8Array[], position: number, done: Done): void {
-    this.#shelf.began()
+    this.#owner.began()
     this.#file.write(pieces, position, (error) => {
-      this.#shelf.ended()
+      this.#owner.ended()
       done(error)
     })
   }
@@ -232,7 +232,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   }
 
   #failure(error: Error): Error {
-    if (isFull(error)) this.#shelf.lacking()
-    return diskFailed(this.#shelf.path, 'write', this.#name, sectorBytes, error)
+    if (isFull(error)) this.#owner.lacking()
+    return diskFailed(this.#owner.path, 'write', this.#name, sectorBytes, error)
   }
 }
