@@ -1,4 +1,4 @@
-/** The answers of a call that wait for its client, and their division into DATA frames. */
+/** Queues the response messages of a call, and splits them into DATA frames. */
 import { FrameType, type FrameWriter } from './frames.ts'
 import { prefixBytes } from './message-reader.ts'
 
@@ -9,7 +9,7 @@ import { prefixBytes } from './message-reader.ts'
 export interface MessageInParts {
   /** The length of all parts together. */
   readonly length: number
-  /** The bytes of the message, in order. Making one should take about a millisecond at most. */
+  /** The bytes of the message, in order. Producing a part should take at most about 1 ms. */
   readonly parts: Iterable<Uint8Array>
   /** The memory that the message keeps until it is sent. It counts toward `waitingBytesMax`. */
   readonly heldBytes?: number
@@ -18,7 +18,7 @@ export interface MessageInParts {
 /** A message from the server. */
 export type Answer = Uint8Array | MessageInParts
 
-/** The prefix of a message has 32 bits for its length. */
+/** The longest message: its length prefix has 32 bits. */
 const lengthMax = 0xffff_ffff
 
 /** The overhead that is counted for each waiting answer, since empty ones take memory too. */
@@ -34,21 +34,21 @@ export function isAnswer(value: unknown): value is Answer {
 }
 
 export class AnswerQueue {
-  /** The length of the answers, of which the first may be partly sent. */
+  /** The total length of the queued responses, including a partly sent first one. */
   waitingBytes = 0
-  /** The memory that the answers keep. */
+  /** The memory that the queued responses occupy. */
   heldBytes = 0
-  /** An answer is removed when it has been sent. */
+  /** The queued responses. A slot becomes null once its response is sent. */
   readonly #answers: (Answer | null)[] = []
   readonly #prefixBytes: number
   #first = 0
   /** How much of the first answer, with its prefix, was sent. */
   #sentBytes = 0
   #parts: Iterator<Uint8Array> | null = null
-  /** What is left of the last part that was taken. */
+  /** The unsent bytes of the current part of the first response. */
   #rest = noBytes
 
-  /** The body of a page is sent without a prefix. */
+  /** `hasPrefixes` is false for the body of a plain HTTP response, which has no gRPC prefix. */
   constructor(hasPrefixes: boolean = true) {
     this.#prefixBytes = hasPrefixes ? prefixBytes : 0
   }

@@ -9,7 +9,7 @@ import { MessageReader, messageLength, prefixBytes } from './message-reader.ts'
 import type { Page } from './pages.ts'
 import { GrpcError, percentEncode, Status } from './status.ts'
 
-/** What every handler can use. */
+/** The details and methods of a call that every kind of handler can use. */
 export interface Call {
   /** The method, as in `/greeter.Greeter/SayHello`. */
   readonly path: string
@@ -68,16 +68,16 @@ export type Method =
     }
   | { readonly bidirectional: (call: BidirectionalCall) => Promise<void> }
 
-/** The window of a stream before any update, as the RFC sets it. */
+/** The initial flow-control window of a stream (RFC 9113). */
 export const streamWindowBytes = 65_535
-/** Above this, `write` asks the handler to wait. */
+/** If this many response bytes are queued, `write` returns false, so that the handler waits. */
 const outputBytesMax = 65_536
-/** If more than this many bytes wait, the client must keep reading them. */
+/** With more queued response bytes than this, a call ends if its client stops reading. */
 const unreadBytesMax = 16 * 1024 * 1024
 
 const unsupportedContent: Page = { fields: [{ name: ':status', value: '415' }], body: Buffer.of() }
 
-/** A promise that rejects if the call ends first. */
+/** A promise with its `resolve` and `reject`, for a pending `read` or `drained` of a call. */
 class Waiting<T> {
   readonly promise: Promise<T>
   resolve: (value: T | Promise<T>) => void = () => undefined
@@ -88,7 +88,7 @@ class Waiting<T> {
       this.resolve = resolve
       this.reject = reject
     })
-    // A handler may forget it. That must not end the process.
+    // Prevent an unhandled rejection if the handler never awaits the promise.
     this.promise.catch(() => undefined)
   }
 }
@@ -122,29 +122,29 @@ export class ServerCall implements BidirectionalCall {
   isOpen = true
   /** When the call must end, on the clock of `performance`. */
   deadline: number = Number.POSITIVE_INFINITY
-  /** The bytes that the client accepts on this stream. */
+  /** The stream's flow-control window: the bytes that the server may still send. */
   sendWindow: number
-  /** What the connection has reserved for a request that is larger than a window. */
+  /** The memory that the connection has reserved for a request larger than the stream's window. */
   reservedBytes = 0
-  /** Whether this is a plain HTTP request for a page, and not a gRPC call. */
+  /** Whether this is a plain HTTP request, such as a health check, and not a gRPC call. */
   isPage = false
   readonly #connection: Connection
   #method: Method | null = null
   #counts: CallCounts | null = null
   #startMs = 0
-  /** The bytes that the client may send before it receives an update. */
+  /** The bytes that the client may still send before the next WINDOW_UPDATE. */
   #receiveWindow = streamWindowBytes
   #requests: MessageReader | null = null
-  /** What is missing of the length that the request has announced; null if it has none. */
+  /** The request bytes still expected according to `content-length`; null without that header. */
   #missingBytes: number | null = null
   #clientIsDone = false
   #hasSentHeaders = false
   #isRunning = false
-  /** Answers that wait for a window or for the socket. */
+  /** Responses that wait for flow control or for the socket; null if there are none. */
   #answers: AnswerQueue | null = null
   /** How long the client has read nothing of a large answer. */
   #stalledMs = 0
-  /** The status to send after the answers that wait: null for OK, undefined while there is none. */
+  /** The status to send after the queued responses: null for OK, undefined while the call runs. */
   #status: GrpcError | null | undefined = undefined
   #addedHeaders: HeaderField[] | null = null
   #addedTrailers: HeaderField[] | null = null
@@ -196,7 +196,7 @@ export class ServerCall implements BidirectionalCall {
     this.#addedTrailers.push(metadata(name, value))
   }
 
-  /** Starts the call after its headers. `isLast` says that the client sends nothing else. */
+  /** Starts the call after its headers. `isLast` is true if the client has ended the stream. */
   open(isLast: boolean): void {
     this.#clientIsDone = isLast
     let isGrpc = false
@@ -243,7 +243,7 @@ export class ServerCall implements BidirectionalCall {
     const method = this.#method as Method
     const hasOneRequest = !('bidirectional' in method)
     if (hasOneRequest && isLast && this.#requests === null && this.#isMessage(bytes, start, end)) {
-      // Nearly all requests are one frame. They need no copy.
+      // Fast path without a copy: nearly all requests fit into one frame.
       this.#run(bytes.subarray(start + prefixBytes, end))
       return
     }
@@ -257,7 +257,7 @@ export class ServerCall implements BidirectionalCall {
     else if (this.#isAcceptable()) this.extendWindow()
   }
 
-  /** Lets the client send more, if it needs that for its first message or has little left. */
+  /** Sends a WINDOW_UPDATE if the window is half used, or too small for the next request. */
   extendWindow(): void {
     const held = this.#requests?.length ?? 0
     const first = this.#requests?.firstBytes ?? 0
@@ -316,14 +316,14 @@ export class ServerCall implements BidirectionalCall {
     return (this.#answers?.heldBytes ?? 0) + (this.#requests?.length ?? 0)
   }
 
-  /** Ends the call because the server lacks memory. Clients open a stream again after that. */
+  /** Ends the call for lack of memory. Streams get UNAVAILABLE, so that clients reopen them. */
   evict(): void {
     const isUnary = this.#method !== null && 'unary' in this.#method
     const code = isUnary ? Status.RESOURCE_EXHAUSTED : Status.UNAVAILABLE
     this.stop(new GrpcError(code, 'the server is out of memory'))
   }
 
-  /** Sends a frame of the first answer that waits, with a payload of at most `bytesMax`. */
+  /** Sends one DATA frame of the first queued response, with a payload of at most `bytesMax`. */
   sendFrame(bytesMax: number): void {
     const answers = this.#answers as AnswerQueue
     const { waitingBytes, heldBytes } = answers
@@ -363,7 +363,7 @@ export class ServerCall implements BidirectionalCall {
     this.close(error)
   }
 
-  /** Forgets the call. `reason` is null if it ended without an error. */
+  /** Releases the call's resources. `reason` is null if the call ended without an error. */
   close(reason: GrpcError | null): void {
     if (!this.isOpen) return
     this.isOpen = false
@@ -483,7 +483,7 @@ export class ServerCall implements BidirectionalCall {
     return new GrpcError(Status.UNKNOWN, error instanceof Error ? error.message : String(error))
   }
 
-  /** Ends the call with its handler's status, after the answers that wait. */
+  /** Ends the call with the handler's status, once all queued responses are sent. */
   #end(error: GrpcError | null): void {
     if (!this.isOpen || this.#status !== undefined) return
     this.#status = error
@@ -508,13 +508,13 @@ export class ServerCall implements BidirectionalCall {
     const { writer } = this.#connection
     if (!this.isPage) this.#sendTrailers(error)
     else if (error === null) writer.begin(0, FrameType.data, Flag.endStream, this.id)
-    // A page has no trailers for an error. After any end, the client need not send the rest.
+    // Plain HTTP has no trailers, so an error resets the stream. A reset also stops the request.
     const code = this.isPage && error !== null ? ErrorCode.cancel : ErrorCode.noError
     if (!this.#clientIsDone || code !== ErrorCode.noError)
       this.#connection.resetStream(this.id, code)
   }
 
-  /** If nothing was sent before, an error is one block with the headers. */
+  /** Sends the status. An error before any response shares one block with the headers. */
   #sendTrailers(error: GrpcError | null): void {
     const { encoder, writer } = this.#connection
     const blocks: Buffer[] = []
@@ -556,7 +556,7 @@ export class ServerCall implements BidirectionalCall {
     this.#end(null)
   }
 
-  /** Gives a request, or the end of all, to the handler that waits for it. */
+  /** Passes the next request, or the end of the stream, to a pending `read` of the handler. */
   #continueReading(): void {
     const reader = this.#reader
     if (reader === null) {
@@ -567,11 +567,11 @@ export class ServerCall implements BidirectionalCall {
     if (!this.isOpen || (request === null && !this.#clientIsDone)) return
     this.#reader = null
     if (request !== null) reader.resolve(request)
-    // Node's clients end a call before they cancel it, which must not look like a complete request.
+    // Wait a turn: Node's clients end the stream just before they cancel the call.
     else setImmediate(() => this.read().then(reader.resolve, reader.reject))
   }
 
-  /** Returns a promise for a compressed request. If that rejects, the call has ended. */
+  /** Takes the next complete request, or null. A compressed request is returned as a promise. */
   #takeRequest(): Uint8Array | Promise<Uint8Array> | null {
     const requests = this.#requests
     if (requests === null || !this.#isAcceptable()) return null
@@ -588,7 +588,7 @@ export class ServerCall implements BidirectionalCall {
     return whole
   }
 
-  /** Checks the prefix of the first request, and ends the call if it is refused. */
+  /** Checks the size and compression of the next request, and ends the call if it is refused. */
   #isAcceptable(): boolean {
     const requests = this.#requests
     if (requests === null) return true
@@ -626,7 +626,7 @@ function unimplemented(path: string, methods: ReadonlyMap<string, Method>): Grpc
   return new GrpcError(Status.UNIMPLEMENTED, text)
 }
 
-/** Checks metadata of a handler, so that it cannot imitate other headers. */
+/** Validates metadata that a handler adds, so that it cannot forge other headers. */
 function metadata(name: string, value: string): HeaderField {
   if (!/^[a-z0-9_.-]+$/.test(name) || name.startsWith('grpc-status') || name === 'grpc-message') {
     throw new TypeError(`'${name}' is not a name for metadata: use a-z, 0-9, '-', '_' and '.'`)

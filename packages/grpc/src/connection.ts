@@ -23,20 +23,17 @@ import type { Page, Pages } from './pages.ts'
 import { GrpcError, Status } from './status.ts'
 import { inTurns, type Step } from './turns.ts'
 
-/** What clients may demand from a server. */
+/** The server's limits on clients. The defaults are in parentheses. */
 export interface Limits {
-  /** The size of a request message (4 MiB). */
+  /** The maximum size of a request message (4 MiB). */
   readonly messageBytesMax: number
-  /**
-   * Calls at the same time on one connection (1024). Cancelled ones count until their handlers
-   * settle.
-   */
+  /** Concurrent calls per connection (1024). Cancelled calls count until their handlers settle. */
   readonly callsMax: number
-  /** The headers of a call, with 32 bytes for each in addition to its text (16 KiB). */
+  /** The size of a call's headers, counting 32 bytes of overhead for each header (16 KiB). */
   readonly headerBytesMax: number
   /**
-   * Requests and answers that wait in memory, of all connections together (256 MiB). Above it, the
-   * connection that holds most is closed, or only one of its calls if that holds most of it.
+   * The memory for buffered requests and responses of all connections (256 MiB). Above it, the
+   * server closes the connection that uses most, or only a call that uses over half of that.
    */
   readonly waitingBytesMax: number
   /** Connections at the same time (10,000). */
@@ -61,7 +58,7 @@ export interface Service {
   readonly counts?: ReadonlyMap<string, CallCounts> | undefined
   readonly limits: Limits
   readonly pages?: Pages
-  /** Counts bytes that begin to wait in memory, or no longer wait if negative. */
+  /** Adds to the total of buffered bytes. A negative number releases bytes. */
   hold(bytes: number): void
   /** Stops a call when its deadline passes. */
   watchDeadline(call: ServerCall): void
@@ -73,20 +70,20 @@ export interface Service {
 
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
 const windowMax = 0x7fffffff
-/** The streams' windows limit what a client sends, so the connection's window is just large. */
+/** The connection's receive window. It is large, because the streams' windows limit the client. */
 const connectionWindowBytes = 16 * 1024 * 1024
-/** Above this, answers wait in their calls, and the client's frames in its socket. */
+/** With more unsent bytes than this in the socket, the connection stops sending and reading. */
 const socketBytesMax = 256 * 1024
 const cancelledCallFrames = 5
-/** Each DATA frame with an answer allows the client this many others, such as pings. */
+/** Each DATA frame of a response allows the client this many control frames, such as pings. */
 const framesPerAnswer = 4
-/** Smaller parts of answers earn no extra frames, since the client's own window caused them. */
+/** A smaller DATA frame earns no control frames, because the client's small window caused it. */
 const usefulPartBytes = 1024
-/** Requests for pages at a time, as over HTTP/1.1, and the frames that each counts as. */
+/** The limit on concurrent plain HTTP requests, and the cost of each toward `idleFramesMax`. */
 const pagesMax = 4
 const pageFrames = 50
 const pingTimeoutMs = 20_000
-/** The time in which a client must read what a connection sends at its end. */
+/** How long a closing connection waits for the client to read its last bytes. */
 const closeGraceMs = 1000
 export const tickMs = 1000
 
@@ -120,7 +117,7 @@ export class Connection implements FrameReceiver {
   readonly service: Service
   readonly remoteAddress: string
   readonly certifiedName: string
-  /** The window of new streams for answers. */
+  /** The initial flow-control window of a stream for responses, as the client has set it. */
   initialSendWindow: number = streamWindowBytes
   /** The bytes of requests and answers that wait in memory. */
   heldBytes = 0
@@ -128,24 +125,24 @@ export class Connection implements FrameReceiver {
   readonly #reader: FrameReader
   readonly #decoder: HeaderDecoder
   #prefaceBytes = 0
-  /** Headers whose CONTINUATION frames are missing. */
+  /** The header block that still waits for CONTINUATION frames; otherwise null. */
   #block: HeaderBlock | null = null
   #lastId = 0
   #isClosed = false
   #sendWindow = streamWindowBytes
   #receivedBytes = 0
-  /** Calls with answers that can be sent once socket and connection allow it, in turn. */
+  /** Calls with queued responses, served round-robin as the socket and the windows allow. */
   readonly #sending: Set<ServerCall> = new Set()
-  /** Calls whose large requests wait until others are complete. */
+  /** Calls whose large requests wait until other calls release their reserved memory. */
   readonly #uploads: Set<ServerCall> = new Set()
   #reservedBytes = 0
   readonly #pages: Set<ServerCall> = new Set()
-  /** The last headers that were checked. The decoder returns the same list for the same block. */
+  /** The last validated headers. The decoder returns the same array for a repeated block. */
   #wellFormed: readonly HeaderField[] | null = null
   /** Handlers that still run although their calls have ended. */
   #lateHandlers = 0
   #idleFrames = 0
-  /** Whether the client knows that the connection ends: calls above the last id do not count. */
+  /** The graceful shutdown: `announced` after the first GOAWAY, `final` after the second. */
   #drain: 'no' | 'announced' | 'final' = 'no'
   #silentMs = 0
   #stalledMs = 0
@@ -182,7 +179,7 @@ export class Connection implements FrameReceiver {
       }
     }
     this.#reader.push(start === 0 ? chunk : chunk.subarray(start))
-    // A client that reads no answers is not read either.
+    // Apply backpressure: stop reading from a client that does not read its responses.
     if (this.#isBlocked) this.#socket.pause()
   }
 
@@ -213,7 +210,7 @@ export class Connection implements FrameReceiver {
     return true
   }
 
-  /** Counts a DATA frame. `isLast` says that it completes an answer. */
+  /** Accounts for a sent DATA frame. `isLast` is true if the frame completes a response. */
   sent(call: ServerCall, length: number, isLast: boolean): void {
     call.sendWindow -= length
     this.#sendWindow -= length
@@ -222,9 +219,9 @@ export class Connection implements FrameReceiver {
     }
   }
 
-  /** Returns the page that a request asks for; null if the client has too many such requests. */
+  /** Answers a plain HTTP request. Returns null if the client has too many such requests. */
   pageFor(call: ServerCall): Promise<Page> | null {
-    // A page takes longer than a call, so it counts as several idle frames.
+    // A plain HTTP request costs more than a call, so it counts as several idle frames.
     this.#countIdleFrames(pageFrames)
     const { pages } = this.service
     if (pages === undefined || this.#pages.size >= pagesMax) return null
@@ -249,8 +246,8 @@ export class Connection implements FrameReceiver {
   }
 
   /**
-   * Reserves memory for a request that is larger than a window. Returns false if others have taken
-   * all of it. Then `extendWindow` of the call runs again later.
+   * Reserves memory for a request that is larger than a window. Returns false if other calls have
+   * reserved too much. The call's `extendWindow` then runs again when they release memory.
    */
   reserve(call: ServerCall, bytes: number): boolean {
     const more = bytes - call.reservedBytes
@@ -282,7 +279,7 @@ export class Connection implements FrameReceiver {
     this.service.hold(bytes)
   }
 
-  /** Frees memory: ends the call that holds most of it, or else the whole connection. */
+  /** Frees memory: ends a call that uses over half of this connection's, or else the connection. */
   evict(): void {
     const calls = [...this.calls.values()]
     const largest = calls.find((call) => 2 * call.heldBytes > this.heldBytes)
@@ -306,11 +303,11 @@ export class Connection implements FrameReceiver {
     this.#lateHandlers -= 1
   }
 
-  /** Lets the calls end, accepts no others, and closes the connection. */
+  /** Shuts down gracefully: accepts no new calls, and closes once the open calls have ended. */
   drain(): void {
     if (this.#drain !== 'no' || this.#isClosed) return
     this.#drain = 'announced'
-    // Calls that are on their way count until the client has confirmed the ping.
+    // Accept new calls until the client answers the ping, because some may already be in flight.
     this.#goAway(windowMax, ErrorCode.noError, 'the server shuts down')
     this.#sendPing(0)
   }
@@ -321,7 +318,7 @@ export class Connection implements FrameReceiver {
     this.close()
   }
 
-  /** Closes the connection after what was written. Open calls count as cancelled. */
+  /** Flushes the written frames and closes the connection. Open calls count as cancelled. */
   close(): void {
     if (this.#isClosed) return
     this.#isClosed = true
@@ -358,7 +355,7 @@ export class Connection implements FrameReceiver {
     return this.#socket.writableLength > socketBytesMax
   }
 
-  /** No input may stop the process, not even by a mistake in this package. */
+  /** Runs `work`, and turns any exception into the end of this connection, not of the process. */
   #guard(work: () => void): void {
     try {
       work()
@@ -432,10 +429,10 @@ export class Connection implements FrameReceiver {
   }
 
   #request(id: number, isLast: boolean, bytes: Buffer, start: number, end: number): void {
-    // Later blocks depend on this one, whatever happens to the call.
+    // Decode even if the call is refused, because later header blocks depend on the HPACK table.
     const fields = this.#decoder.decode(bytes, start, end)
     if (id <= this.#lastId) {
-      // The trailers of a request, which gRPC does not use.
+      // A known stream id: these must be the request's trailers, which gRPC does not use.
       if (!isLast || fields?.some(({ name }) => name.startsWith(':'))) {
         throw protocolError(`the id ${id} is not new`)
       }
@@ -496,7 +493,7 @@ export class Connection implements FrameReceiver {
       case FrameType.pushPromise:
         throw protocolError('a client cannot push')
       case FrameType.goAway:
-        // It needs no action.
+        // A client's GOAWAY needs no action. Only its length is checked.
         requireLength(payload.subarray(0, 8), 8)
         break
       default:
@@ -539,7 +536,7 @@ export class Connection implements FrameReceiver {
     const more = window - this.initialSendWindow
     if (more === 0) return
     this.initialSendWindow = window
-    // This frame takes more time than others.
+    // Charge more for this frame, because it updates the window of every call.
     this.#countIdleFrames(this.calls.size >>> 4)
     for (const call of this.calls.values()) {
       call.sendWindow += more
@@ -567,7 +564,7 @@ export class Connection implements FrameReceiver {
     call.close(new GrpcError(Status.CANCELLED, 'the client has cancelled the call'))
   }
 
-  /** Sends parts of the answers that wait, in turn, as far as windows and socket allow. */
+  /** Sends queued responses, round-robin, as far as the windows and the socket allow. */
   #pump(): void {
     if (this.#sending.size > 0) inTurns(this.#sendFrame)
   }
@@ -584,7 +581,7 @@ export class Connection implements FrameReceiver {
     return true
   }
 
-  /** Runs when the socket has sent everything. A long answer refills it, so reading comes first. */
+  /** Resumes reading and then sending, once the socket has drained. */
   #continue(): void {
     this.#socket.resume()
     this.#pump()
@@ -597,7 +594,7 @@ export class Connection implements FrameReceiver {
     }
   }
 
-  /** Returns a call, or undefined if it has ended, perhaps before its client knew. */
+  /** Returns the call of a stream, or undefined if it has ended. Throws for an unopened stream. */
   #knownCall(id: number): ServerCall | undefined {
     const call = this.calls.get(id)
     if (call === undefined && (id === 0 || (id > this.#lastId && this.#drain !== 'final'))) {

@@ -12,7 +12,7 @@ export interface Durations {
 /** The default buckets of Prometheus, which gRPC servers in Go use. */
 const boundsSeconds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, Infinity]
 
-/** What the calls of one method have done so far. */
+/** The metrics of one method's calls: their number, statuses, bytes and durations. */
 export class CallCounts {
   readonly kind: 'unary' | 'serverStreaming' | 'bidirectional'
   started = 0
@@ -33,7 +33,7 @@ export class CallCounts {
     return { buckets: this.#buckets, seconds: this.#seconds }
   }
 
-  /** Counts a new call. Returns the time for `end`. */
+  /** Counts a new call. Returns its start time, to be passed to `end`. */
   start(): number {
     this.started += 1
     return performance.now()

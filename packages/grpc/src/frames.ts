@@ -53,7 +53,7 @@ export interface FrameReceiver {
 /** Divides chunks into frames. Copies only frames that span several chunks. */
 export class FrameReader {
   readonly #receiver: FrameReceiver
-  /** A buffer for the whole frame whose end is missing, or for its header if that is incomplete. */
+  /** A buffer for an incomplete frame, or only for its header if that is incomplete too. */
   #partial: Buffer | null = null
   #filledBytes = 0
 
@@ -120,7 +120,7 @@ export interface FrameSocket {
 
 const bufferBytes = 65_536
 const noBuffer = Buffer.alloc(0)
-/** Buffers for all connections. Each needs one only until the end of a turn. */
+/** A pool of write buffers for all connections. A connection needs one only until it flushes. */
 const spareBuffers: Buffer[] = []
 const spareBuffersMax = 16
 

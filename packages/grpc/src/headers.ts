@@ -1,7 +1,7 @@
 /** The rules for the headers of a request (RFC 9113, sections 8.2 and 8.3). */
 import type { HeaderField } from './hpack.ts'
 
-/** Each pseudo-header has a bit. */
+/** A bit for each pseudo-header, to detect missing and repeated ones. */
 const pseudoHeaders: ReadonlyMap<string, number> = new Map([
   [':method', 1],
   [':scheme', 2],

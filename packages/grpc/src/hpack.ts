@@ -77,35 +77,35 @@ www-authenticate`
     return { name, value: value.join(' ') }
   })
 
-/** The size of the table of added fields unless a side asks for less. */
+/** The default size of the HPACK dynamic table. A peer can ask for less. */
 export const tableBytesMax = 4096
 /** The overhead that each field counts in addition to its characters. */
 const fieldOverheadBytes = 32
-/** The table is a ring. No more entries fit into its size. */
+/** The slots in the dynamic table's ring: the most entries that fit into `tableBytesMax`. */
 const tableSlots = tableBytesMax / fieldOverheadBytes
 
 function compressionError(problem: string): ConnectionError {
   return new ConnectionError(ErrorCode.compressionError, `malformed headers: ${problem}`)
 }
 
-/** Longer blocks are decoded each time. */
+/** Header blocks up to this length are cached, so that a repeated block is not decoded again. */
 const repeatedBytesMax = 256
 
 /** Decodes the header blocks of one connection, in the order in which they arrive. */
 export class HeaderDecoder {
   readonly #listBytesMax: number
   readonly #table: HeaderField[] = new Array<HeaderField>(tableSlots)
-  /** The number of fields that were ever added. The newest one is in the slot before this. */
+  /** The number of fields ever added to the table. It gives the ring's next free slot. */
   #added = 0
   #entries = 0
-  /** Counts everything that may have changed the table. */
+  /** Incremented whenever the dynamic table may have changed. */
   #changes = 0
   #tableBytes = 0
   #tableBytesMax = tableBytesMax
   #bytes: Buffer = Buffer.alloc(0)
   #at = 0
   #end = 0
-  /** The last block and its fields; null if it has changed the table. Most calls repeat it. */
+  /** Caches the last block, which most calls repeat. Null if that block has changed the table. */
   #lastFields: readonly HeaderField[] | null = null
   readonly #lastBlock = new Uint8Array(repeatedBytesMax)
   #lastBytes = 0
@@ -116,8 +116,8 @@ export class HeaderDecoder {
   }
 
   /**
-   * Returns the fields of a block, or null if there are too many. Then the block still counts for
-   * those that follow. Throws a {@link ConnectionError} if the block is malformed.
+   * Returns the fields of a header block, or null if they exceed the size limit. Such a block still
+   * updates the dynamic table. Throws a {@link ConnectionError} if the block is malformed.
    */
   decode(bytes: Buffer, start: number, end: number): readonly HeaderField[] | null {
     if (this.#repeatsLastBlock(bytes, start, end)) return this.#lastFields
@@ -247,15 +247,15 @@ export const codeLengths: readonly number[] = [
 ]
 
 const endOfText = 256
-/** Marks a step that completes a symbol, which is in the bits from 8 to 15. */
+/** Flags an entry of `steps` that completes a symbol. The symbol is in bits 8 to 15. */
 const hasSymbol = 1 << 16
 const isEndOfText = 1 << 17
-/** For each inner node of the code's tree and half a byte: the next node, and the symbol. */
+/** The Huffman decoding table: the next node and any symbol, for each node and four input bits. */
 const steps = new Int32Array(256 * 16)
 /** The nodes where a text may end: after up to 7 bits of padding, which are ones. */
 const endsHere = new Uint8Array(256)
 
-/** Returns the inner nodes as pairs: another node, or the complement of a symbol. */
+/** Builds the Huffman tree. Each node has two children: a node's index, or `~symbol` for a leaf. */
 function codeTree(): Int16Array {
   const nodes = new Int16Array(256 * 2)
   const symbols = codeLengths.map((_, symbol) => symbol)
@@ -301,7 +301,7 @@ fillTables()
 let decoded = Buffer.allocUnsafeSlow(1024)
 
 function decodeHuffman(bytes: Buffer, start: number, end: number): string {
-  // The shortest code has 5 bits.
+  // The shortest code has 5 bits, so the output is less than twice as long as the input.
   if (decoded.length < (end - start) * 2) decoded = Buffer.allocUnsafeSlow((end - start) * 2)
   let length = 0
   let node = 0
@@ -318,7 +318,7 @@ function decodeHuffman(bytes: Buffer, start: number, end: number): string {
   return decoded.toString('latin1', 0, length)
 }
 
-/** Returns a field that the client does not add to its table. */
+/** Encodes a header field as a literal that the client does not add to its dynamic table. */
 export function literalField(name: string, value: string): Buffer {
   return Buffer.from([0x00, ...text(name), ...text(value)])
 }
@@ -350,11 +350,11 @@ const youngestStatusOk = Buffer.from([indexed | youngest])
 const emptyTable = Buffer.from([0x20])
 
 /**
- * Encodes the headers and trailers of answers. The client's table receives the two fields that
- * nearly all answers have, and nothing else. So these blocks have two bytes and one.
+ * Encodes response headers and trailers. Only `content-type` and `grpc-status: 0` enter the
+ * client's dynamic table. After that, the usual headers take two bytes, and the trailers one.
  */
 export class HeaderEncoder {
-  /** How many of the two fields the client's table has: first the content type, then the status. */
+  /** How many fields the client's dynamic table has: first `content-type`, then `grpc-status`. */
   #fieldsAdded = 0
   #usesTable = true
   #mustEmptyTable = false
@@ -375,7 +375,7 @@ export class HeaderEncoder {
     return addedContentType
   }
 
-  /** Returns the trailers of a successful answer. Its headers must be encoded before. */
+  /** Returns the trailers of a successful response. Call `opening` first. */
   statusOk(): Buffer {
     if (!this.#usesTable) return this.#withoutTable(statusOk)
     if (this.#fieldsAdded === 2) return youngestStatusOk
@@ -383,7 +383,7 @@ export class HeaderEncoder {
     return addedStatusOk
   }
 
-  /** Returns a block with any fields. */
+  /** Encodes arbitrary fields as literals, without the dynamic table. */
   fields(fields: readonly HeaderField[]): Buffer {
     const block = Buffer.concat(fields.map(({ name, value }) => literalField(name, value)))
     return this.#usesTable ? block : this.#withoutTable(block)

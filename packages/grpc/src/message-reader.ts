@@ -31,7 +31,7 @@ export class MessageReader {
     return this.length > 0 && this.#bytes[this.#start] !== 0
   }
 
-  /** Copies a payload: a view would keep the whole chunk in memory. */
+  /** Appends a copy of the payload, because a view would keep its whole chunk in memory. */
   add(payload: Buffer): void {
     if (this.#bytes.length - this.#end < payload.length) this.#grow(this.length + payload.length)
     payload.copy(this.#bytes, this.#end)
@@ -48,8 +48,8 @@ export class MessageReader {
   }
 
   /**
-   * Continues in a new buffer. It doubles, so that many small payloads are not copied each time. It
-   * ends with the first message if that is incomplete, but a prefix alone cannot reserve memory.
+   * Moves the unread bytes to a larger buffer. It has at most twice the received size, and ends
+   * with an incomplete first message, so a length prefix alone cannot allocate much memory.
    */
   #grow(neededBytes: number): void {
     const first = this.firstBytes

@@ -24,7 +24,7 @@ export class Pages {
     this.#server = createServer({ requireHostHeader: false }, listener)
   }
 
-  /** Rejects if HTTP/1.1 cannot express the request, or the response breaks off or is too long. */
+  /** Runs a request through the HTTP/1.1 listener. Rejects on failure or an oversized body. */
   async get(fields: readonly HeaderField[], socket: Socket, signal: AbortSignal): Promise<Page> {
     const [near, far] = duplexPair()
     const origin = {

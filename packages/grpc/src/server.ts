@@ -15,7 +15,7 @@ export interface GrpcServerOptions {
   readonly methods: Readonly<Record<string, Method>>
   /** The port; 0 selects a free one. */
   readonly port: number
-  /** The address to listen on (all). */
+  /** The address to listen on. Default: all addresses. */
   readonly host?: string
   /** A Unix socket to listen on, in place of the port. */
   readonly path?: string
@@ -41,7 +41,7 @@ export interface GrpcServerOptions {
    */
   readonly ready?: Promise<void>
   readonly limits?: Partial<Limits>
-  /** Limits the connections in place of `connectionsMax`, for example with those of other ports. */
+  /** Replaces `connectionsMax` with the caller's own limit, which other ports can share. */
   readonly places?: ConnectionPlaces
   /** A map in which the server counts the calls of each of its methods. Servers can share one. */
   readonly counts?: Map<string, CallCounts>
@@ -85,7 +85,7 @@ const defaultLimits: Limits = {
 /** The time in which a client must send its first bytes. */
 const firstBytesMs = 10_000
 const deadlineTickMs = 20
-/** No request of HTTP/1.1 begins like this. */
+/** The start of the HTTP/2 connection preface. No HTTP/1.1 request begins with it. */
 const http2Start = 'PRI'
 
 /**
@@ -116,13 +116,13 @@ class NodeGrpcServer implements GrpcServer, Service {
   readonly #places: ConnectionPlaces | undefined
   readonly #connections: Set<Connection> = new Set()
   readonly #httpConnections: Map<Socket, HttpConnection> = new Map()
-  /** Sockets whose protocol is unknown. */
+  /** New sockets whose protocol, HTTP/1.1 or HTTP/2, is not known yet. */
   readonly #newSockets: Set<Socket> = new Set()
   readonly #ticks: NodeJS.Timeout
   readonly #timedCalls: Set<ServerCall> = new Set()
-  /** Runs only while calls have deadlines. */
+  /** The timer that checks deadlines. It runs only while some call has a deadline. */
   #deadlineTimer: NodeJS.Timeout | null = null
-  /** Sockets with HTTP/2 that wait for `ready`, with their first bytes; null after that. */
+  /** HTTP/2 sockets that wait for `ready`, with their first bytes; null once it has resolved. */
   #early: Map<Socket, Buffer> | null = null
   #heldBytes = 0
   #isReleasing = false
@@ -148,9 +148,9 @@ class NodeGrpcServer implements GrpcServer, Service {
       if (this.#httpConnections.get(request.socket)?.accepts(response)) listener(request, response)
     }
     this.pages = new Pages(listener)
-    // Node's servers for HTTP/1.1 listen themselves, so that their own time limits apply.
+    // Node's HTTP/1.1 server owns the port, because its timeouts apply only if it listens itself.
     this.#server = tls === undefined ? createServer(answer) : encryptedServer(tls, answer)
-    // A client can send a request just when an idle connection is closed, and would lose it.
+    // Keep idle connections open: a request that is sent just as one closes would be lost.
     this.#server.keepAliveTimeout = 0
     if (tls === undefined) this.#receiveSockets('connection')
     else this.#receiveSockets('secureConnection', admits)
@@ -204,14 +204,14 @@ class NodeGrpcServer implements GrpcServer, Service {
     this.#heldBytes += bytes
     if (this.#heldBytes <= this.limits.waitingBytesMax || this.#isReleasing) return
     this.#isReleasing = true
-    // Runs before the next connection is read, which could allocate as much again.
+    // Free memory before the next connection is read, because that could allocate as much again.
     process.nextTick(() => {
       this.#isReleasing = false
       this.#releaseMemory()
     })
   }
 
-  /** One timer for all calls: a timer for each would cost more than most calls. */
+  /** Enforces a call's deadline. All calls share one timer, which is cheaper than one each. */
   watchDeadline(call: ServerCall): void {
     this.#timedCalls.add(call)
     this.#deadlineTimer ??= setInterval(() => this.#checkDeadlines(), deadlineTickMs).unref()
@@ -268,7 +268,7 @@ class NodeGrpcServer implements GrpcServer, Service {
       }
     }
     this.#newSockets.add(socket)
-    // A broken connection closes by itself.
+    // Ignore errors: a broken socket also emits `close`.
     socket.on('error', () => undefined)
     socket.on('data', read).on('end', destroy).on('timeout', destroy).on('close', forget)
     socket.setTimeout(firstBytesMs)
@@ -299,7 +299,7 @@ class NodeGrpcServer implements GrpcServer, Service {
     connection.receive(first)
   }
 
-  /** Ends the calls or connections that hold most, until the others have enough memory. */
+  /** Ends the calls or connections that use the most memory, until the total fits the limit. */
   #releaseMemory(): void {
     while (this.#heldBytes > this.limits.waitingBytesMax) {
       const [first, ...others] = this.#connections

@@ -34,7 +34,7 @@ export class GrpcError extends Error {
   }
 }
 
-/** Clients limit the size of headers, and a character can take nine bytes. */
+/** The longest `grpc-message`. Clients limit header sizes, and a character can take nine bytes. */
 const messageCharactersMax = 1000
 
 /** Encodes a text for the header `grpc-message`: printable ASCII, and the rest as `%XX`. */

@@ -14,7 +14,7 @@ let leftMs = turnMs
 let isRunning = false
 let isScheduled = false
 
-/** Repeats a step while it has work: now as far as this turn allows, the rest in later ones. */
+/** Repeats a step while it has work: now within this turn's time budget, then in later turns. */
 export function inTurns(step: Step): void {
   steps.add(step)
   if (!isRunning) run()

@@ -45,7 +45,7 @@ export class AlpoSubject implements Subject {
     return { asRaft, text, term, isRequest: isRequest(message), isLoaded }
   }
 
-  // Saves are complete at once.
+  // Always false: ALPO's simulated disk saves at once.
 
   isSaving(): boolean {
     return false
@@ -82,7 +82,7 @@ function running(
   }
 }
 
-/** Only the log is on disk. The term of a server that starts is that of its last entry. */
+/** Describes a stopped server. ALPO stores only its log, so its term is that of its last entry. */
 function stopped(id: string, entries: readonly Entry[]): OwnState {
   return stoppedView(id, { currentTerm: entries.at(-1)?.term ?? 0, votedFor: null, entries })
 }
@@ -91,7 +91,7 @@ function keptLog(known: readonly EntryView[], log: readonly EntryView[]): readon
   return known.length === log.length && known.every((one, i) => one === log[i]) ? known : log
 }
 
-/** The message of Raft that has the same purpose. */
+/** Translates a message of ALPO to the Raft message with the same purpose. */
 function messageOfRaft(message: Message, request: Message | null): StoryMessage {
   const { from, to, senderTerm: term } = message
   const route = { from, to, term }

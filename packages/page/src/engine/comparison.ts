@@ -15,7 +15,7 @@ interface Side {
   readonly session: ClusterRun
 }
 
-/** Starts the run of a plan. A script for both protocols compares them. */
+/** Starts the run of a plan. If its script names both ALPO and Raft, they run side by side. */
 export function openRun(plan: Plan): ClusterRun | ComparedRun {
   return /^protocol alpo raft$/m.test(plan.script) ? new ComparedRun(plan) : new ClusterRun(plan)
 }
@@ -25,10 +25,10 @@ export class ComparedRun extends RecordedRun {
   readonly #sides: readonly Side[]
   /** The line of the script that both clusters have reached. */
   #line = 0
-  /** No event of that line happens before this time. */
+  /** The earliest time for an event of the current script line. */
   #earliest = 0
   #chapter = ''
-  /** ALPO goes on after it has broken a guarantee. Each one is reported once. */
+  /** Checks ALPO, which keeps running after a violation. Each broken guarantee is reported once. */
   readonly #guarantees = new Guarantees(false)
   readonly #broken = new Set<string>()
 
@@ -43,7 +43,7 @@ export class ComparedRun extends RecordedRun {
     this.moments.push({ ...begin, ...this.#state() })
   }
 
-  /** Expectations of the script that did not hold. */
+  /** The script's expectations that failed. */
   get disappointed(): string[] {
     return this.#sides.flatMap(({ session }) => session.disappointed)
   }
@@ -77,7 +77,7 @@ export class ComparedRun extends RecordedRun {
     })
   }
 
-  /** The earliest event of the line that both clusters have reached. */
+  /** Returns the next event of the current script line, from either cluster. */
   #next(): { readonly side: Side; readonly time: number } | null {
     const events = this.#sides.flatMap((side) => {
       const event = side.session.peek()
@@ -114,7 +114,7 @@ export class ComparedRun extends RecordedRun {
     })
   }
 
-  /** Whether news is no duplicate. Both clusters report each comment of the script. */
+  /** Whether a story line is no duplicate. Both clusters report each comment of the script. */
   #isNew({ weight, text }: News): boolean {
     if (weight !== 'chapter') return true
     const isNew = text !== this.#chapter
@@ -122,7 +122,7 @@ export class ComparedRun extends RecordedRun {
     return isNew
   }
 
-  /** The guarantees that ALPO has just broken. */
+  /** Returns story lines for the guarantees that ALPO has just broken. */
   #judge(session: ClusterRun, before: Moment['servers'], after: Moment['servers']): News[] {
     const own = (servers: Moment['servers']) => servers.slice(0, servers.length / 2)
     const found = this.#guarantees.check(own(before), own(after))
@@ -160,12 +160,12 @@ function newsOf({ guarantee, text, servers, index }: Breach): News {
   return news(`${guarantee} is broken: ${text}`, { servers, index, ...kind })
 }
 
-/** The id of a message in the common recording. */
+/** Maps a message's id in one cluster to a unique id in the combined recording. */
 function idOf(id: number, side: number): number {
   return 2 * id + side
 }
 
-/** Labels news with its protocol. The rules of ALPO get the prefix `alpo-`. */
+/** Labels a story line with its protocol. The rules of ALPO get the prefix `alpo-`. */
 function labelled(news: News, protocol: Protocol): News {
   if (news.weight === 'chapter') return news
   const rule = protocol === 'alpo' && news.rule !== null ? `alpo-${news.rule}` : news.rule

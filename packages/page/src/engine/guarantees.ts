@@ -12,7 +12,7 @@ import {
   type ServerView,
 } from './recording.ts'
 
-/** Elections in a row without a winner, after which votes count as split for ever. */
+/** After this many elections in a row without a winner, the votes count as permanently split. */
 const splitVotesMax = 8
 
 type Servers = Moment['servers']
@@ -63,7 +63,7 @@ export class Guarantees {
     return null
   }
 
-  /** State Machine Safety, and the record of what is committed. */
+  /** Checks State Machine Safety for a server's newly applied entries, and records them. */
   #applied(old: ServerView | undefined, server: ServerView): Breach | null {
     const { id, lastApplied, baseIndex } = server
     const from = old === undefined ? 0 : Math.min(old.lastApplied, lastApplied)
@@ -80,7 +80,7 @@ export class Guarantees {
     return null
   }
 
-  /** Raft promises no progress, but with random timeouts votes do not stay split. */
+  /** Reports endless split votes, which random election timeouts should prevent. */
   #progress(after: Servers): Breach | null {
     const term = Math.max(...after.map((server) => server.currentTerm))
     if (!this.#expectsProgress || term - this.#lastTermWithLeader < splitVotesMax) return null

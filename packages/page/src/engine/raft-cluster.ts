@@ -23,10 +23,10 @@ import type { Described, Subject } from './subject.ts'
 export class RaftSubject implements Subject {
   readonly cluster: ScenarioCluster
   readonly #watches: ReadonlyMap<string, ServerWatch>
-  /** Servers whose disk writes have a delay. A disk that a script holds is not among them. */
+  /** Servers whose disk writes are delayed. It excludes disks that the script itself has paused. */
   readonly #slow = new Set<string>()
 
-  /** `isVerified`: whether the core checks itself, which ends a run before any harm is visible. */
+  /** `isVerified` turns on the core's own checks, which end a run before any harm is visible. */
   constructor(setup: readonly SetupCommand[], isVerified: boolean) {
     const { options, ...given } = setupOf(setup, () => unobserved)
     this.cluster = new ScenarioCluster({ ...given, options: { verify: isVerified, ...options } })
@@ -73,7 +73,7 @@ export class RaftSubject implements Subject {
   }
 }
 
-/** Describes entries. The same entry always gives the same object. */
+/** Caches the view of each entry, so that the same entry always gives the same object. */
 const described = new WeakMap<Entry, EntryView>()
 
 export function entryView(entry: Entry): EntryView {
@@ -90,7 +90,7 @@ export function entryView(entry: Entry): EntryView {
   return view
 }
 
-/** The command. Entries that a scenario describes only by their terms have no text. */
+/** Returns an entry's text for display; '' if a scenario has specified only its term. */
 function textOf(entry: Entry): string {
   const { index, term, kind, command } = entry
   if (kind === 'noop') return ''
@@ -99,7 +99,7 @@ function textOf(entry: Entry): string {
   return text === `${index}@${term}` ? '' : text
 }
 
-/** The log that a view shows, and where it came from. */
+/** Identifies the version of the log that a view shows, to detect changes. */
 interface Source {
   readonly state: RaftState
   readonly epoch: number
@@ -162,7 +162,7 @@ class ServerWatch {
     return log.slice(log.firstIndex, lastIndex + 1).map(entryView)
   }
 
-  /** What is on the disk of a server that is down. */
+  /** Describes a stopped server from the contents of its disk. */
   #stopped(): ServerView {
     if (this.#view?.status === 'stopped') {
       const isWiped = this.#view.log.length > 0 && this.#server.durable().entries.length === 0

@@ -7,14 +7,14 @@ export const momentsMax = 50_000
 
 export abstract class RecordedRun {
   abstract plan: Plan
-  /** When the script has ended; null while it goes on. */
+  /** The time at which the script ended; null while it runs. */
   scriptEnd: number | null = null
   readonly moments: Moment[] = []
   #acted = 0
 
   /** Runs the next event. Returns false if there is none. */
   abstract advance(): boolean
-  /** Carries out an action now, whatever was planned. */
+  /** Carries out a user's action at once, before the next scheduled event. */
   abstract interrupt(action: Action): void
   /** Returns the messages that were sent or ended since the last call. */
   abstract takeFlights(): Flight[]
@@ -28,7 +28,7 @@ export abstract class RecordedRun {
     return this.last.breach !== null || this.moments.length >= momentsMax
   }
 
-  /** Adds an action. It must not be earlier than the last event. */
+  /** Adds a user's action to the plan, and runs up to it. It must not precede the last event. */
   act(action: Action): void {
     this.plan = { ...this.plan, actions: [...this.plan.actions, action] }
     this.runWhile(() => this.#acted < this.plan.actions.length)

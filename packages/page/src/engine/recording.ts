@@ -17,7 +17,7 @@ export interface Moment {
   readonly inFlight: readonly number[]
   /** Links that lose all messages, as `1→2`, one direction each. */
   readonly cut: readonly string[]
-  /** What this event adds to the story. */
+  /** The sentences that this event adds to the story. */
   readonly news: readonly News[]
   /** The guarantee that this event broke, which ends the run; null if there is none. */
   readonly breach: Breach | null
@@ -26,7 +26,7 @@ export interface Moment {
 /** A server, with the names of Figure 3.1. */
 export interface ServerView {
   readonly id: string
-  /** A real server that belongs to no cluster yet is `waiting` for one. */
+  /** `waiting` means that a real server belongs to no cluster yet. */
   readonly status: 'running' | 'waiting' | 'paused' | 'stopped' | 'unreachable'
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader'
   readonly currentTerm: number
@@ -34,13 +34,13 @@ export interface ServerView {
   readonly leaderId: string | null
   readonly commitIndex: number
   readonly lastApplied: number
-  /** Entries through this index are on its disk. */
+  /** The index of the last entry that is durable on the server's disk. */
   readonly durableIndex: number
   /** Entries through this index are only in a snapshot. */
   readonly baseIndex: number
   /** The entries after `baseIndex`. */
   readonly log: readonly EntryView[]
-  /** The servers that have voted for it, if it is a candidate or leader. */
+  /** The servers that have voted for this candidate or leader. */
   readonly votes: readonly string[]
   /** On a leader: its replication state for each other server. */
   readonly peers: readonly PeerView[]
@@ -75,15 +75,15 @@ export interface Flight {
   readonly from: string
   readonly to: string
   readonly kind: 'request' | 'answer'
-  /** Whether it carries entries or a snapshot. */
+  /** Whether the message carries entries or a snapshot. */
   readonly isLoaded: boolean
   readonly term: number
   /** The whole message: "AppendEntriesRequest term=1 …". */
   readonly text: string
   readonly sentAt: number
-  /** When it should arrive. */
+  /** The time at which the message is due to arrive. */
   readonly dueAt: number
-  /** When it arrived or was lost; null while it is in flight. */
+  /** When the message arrived or was lost; null while it is in flight. */
   readonly endedAt: number | null
   readonly isLost: boolean
 }
@@ -91,27 +91,27 @@ export interface Flight {
 /** A sentence of the story. */
 export interface News {
   readonly text: string
-  /** The text without its subject, for several servers: "vote for s3 in term 2." */
+  /** The text in the plural, without a subject, to merge equal lines: "vote for s3 in term 2." */
   readonly ofMany: string | null
-  /** Why it happened, with the values of this case; empty if the rule is enough. */
+  /** The reason for the event, with its actual values; empty if the rule explains enough. */
   readonly why: string
   /** The rule that applied: see lessons/rules.ts. */
   readonly rule: string | null
-  /** The servers and the entry that it is about, which the page highlights. */
+  /** The servers and the entry that the sentence is about, which the page highlights. */
   readonly servers: readonly string[]
   readonly index: number | null
   readonly weight: 'chapter' | 'headline' | 'normal' | 'minor'
-  /** A mark on the timeline. */
+  /** The label of the event's marker on the timeline; null for no marker. */
   readonly label: string | null
   readonly term: number | null
-  /** The protocol that did this, if two are compared; null if there is one, or both did it. */
+  /** The protocol that the sentence is about in a comparison; otherwise, or for both, null. */
   readonly protocol: Protocol | null
 }
 
 export type Protocol = 'alpo' | 'raft'
 
 export interface Breach {
-  /** A guarantee of Figure 3.2, or what else must hold. */
+  /** The name of the violated property: a guarantee of Figure 3.2, or another such as Progress. */
   readonly guarantee: string
   readonly text: string
   readonly servers: readonly string[]
@@ -139,7 +139,7 @@ export function clustersOf<T extends { readonly id: string }>(servers: readonly 
   return [...protocols].map((one) => servers.filter(({ id }) => protocolOf(id) === one))
 }
 
-/** The command that drops one of the messages in flight, which are listed oldest first. */
+/** Returns the script command that drops this message. `inFlight` must be oldest first. */
 export function dropOf(flight: Flight, inFlight: readonly Flight[]): string {
   const { from, to } = flight
   const place = inFlight.filter((one) => one.from === from && one.to === to).indexOf(flight) + 1
@@ -147,7 +147,7 @@ export function dropOf(flight: Flight, inFlight: readonly Flight[]): string {
   return `${protocol === null ? '' : `on ${protocol} `}drop ${ownId(from)}→${ownId(to)} #${place}`
 }
 
-/** The name of a server in texts: scenarios call them 1, 2, 3. */
+/** Returns a server's display name. The ids 1, 2, 3 of scenarios become s1, s2, s3. */
 export function nameOf(id: string): string {
   const own = ownId(id)
   return /^\d/.test(own) ? `s${own}` : own
@@ -160,7 +160,7 @@ export function namesOf(ids: readonly string[]): string {
   return names.length === 0 ? last : `${names.join(', ')} and ${last}`
 }
 
-/** Whether more than half of the servers are in the list. */
+/** Whether `count` is more than half of `servers`. */
 export function isMajority(count: number, servers: number): boolean {
   return count > servers / 2
 }

@@ -1,6 +1,6 @@
 /**
  * Makes a recording of real servers from what they report. Reports arrive in the order of their
- * times. A message is one flight, which its sender and its receiver have reported.
+ * times. The sender's and the receiver's reports of a message are merged into one `Flight`.
  */
 import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
 import type { Observation, ObservedMessage } from 'kontiki/internal/replica'
@@ -14,23 +14,23 @@ import {
 } from './recording.ts'
 import { type Cause, news, tell } from './story.ts'
 
-/** What a server did in one turn, and which server it was; or that it has left the cluster. */
+/** A server's report of one event-loop turn, or the notice that it has left the cluster. */
 export type Report = Observation & { readonly server: string; readonly isRemoved?: boolean }
 
-/** A message that has not arrived after this time was lost. */
+/** A message that has not arrived after this time counts as lost. */
 const lostAfterMs = 100
 
 /** The clocks of two servers may differ by this much. */
 const clocksMs = 5
 
-/** The log of a server has at most this many entries in the recording: the last ones. */
+/** The recording keeps only this many of the last entries of each server's log. */
 const entriesMax = 60
 
 export class Reports {
   #servers: readonly ServerView[]
   /** Servers whose whole state was reported. */
   readonly #known = new Set<string>()
-  /** Servers that were seen running. Others may start for the first time. */
+  /** The servers that were seen running, to distinguish a restart from a first start. */
   readonly #seenRunning = new Set<string>()
   #startedAt: number | null = null
   #time = 0
@@ -98,7 +98,7 @@ export class Reports {
     })
   }
 
-  /** Tells of a server that starts without a known past; null for all other events. */
+  /** Returns the story line for a server's first start; null for all other events. */
   #tellFirstStart(old: ServerView, { id, status }: ServerView): News[] | null {
     if (old.status !== 'stopped' || status === 'stopped') return null
     const hasRun = this.#seenRunning.has(id) || old.currentTerm > 0
@@ -178,7 +178,7 @@ export class Reports {
   }
 }
 
-/** Tells of a server that stops answering, or answers after that; null for all other events. */
+/** Returns the story line for a server that becomes unreachable or reachable; otherwise null. */
 function tellContact(old: ServerView, { id, status }: ServerView): News[] | null {
   if ((old.status === 'stopped') === (status === 'stopped')) return null
   if (status !== 'stopped') return [news(`${nameOf(id)} answers.`, { servers: [id] })]
@@ -215,7 +215,7 @@ function viewAfter(old: ServerView, report: Report, time: number): ServerView {
   const left = report.timeLeft
   const timer = left === null ? null : { at: time, left, length, isRunning: true }
   const view = { ...old, ...changed, ...logAfter(old, report), timer }
-  // What is not on its disk is lost.
+  // A stopped server has lost its volatile state, such as its role.
   if (view.status !== 'stopped') return view
   return { ...view, role: 'follower', leaderId: null, votes: [], peers: [] }
 }

@@ -25,17 +25,17 @@ import { type Breach, type Flight, type News, nameOf, type Protocol } from './re
 import { type Cause, news, type StoryMessage, tell } from './story.ts'
 import type { Subject } from './subject.ts'
 
-/** What a run depends on. */
+/** All inputs of a simulated run. The same plan always gives the same run. */
 export interface Plan {
   readonly script: string
   readonly seed: number
-  /** The name of a mistake that is put into the code; null for Raft as it is. */
+  /** The name of the deliberate bug (mutant) that the code runs with; null for correct Raft. */
   readonly mistake: string | null
   /** What the user did, in order. */
   readonly actions: readonly Action[]
 }
 
-/** Commands of a scenario, such as `crash 1`, at a time. */
+/** A user's action: scenario commands, such as `crash 1`, and the time at which they run. */
 export interface Action {
   readonly time: number
   readonly text: string
@@ -44,7 +44,7 @@ export interface Action {
 /** An event that happens next, unless the user acts before it. */
 interface Planned {
   readonly time: number
-  /** The line of the script that it belongs to; infinite once the cluster runs by itself. */
+  /** The script line that the event belongs to; Infinity once the script has ended. */
   readonly line: number
   readonly what: string
   readonly cause: Cause
@@ -53,7 +53,7 @@ interface Planned {
   readonly run: () => void
 }
 
-/** Times are whole microseconds, so that a link repeats them exactly. */
+/** Rounds a time to whole microseconds, so that a shared URL reproduces it exactly. */
 function round(time: number): number {
   return Math.round(time * 1000) / 1000
 }
@@ -62,7 +62,7 @@ function round(time: number): number {
 const [networkMinMs, networkMaxMs] = [8, 13]
 const [diskMinMs, diskMaxMs] = [1, 3]
 
-/** Time between two commands of a script, unless the cluster has run by itself before. */
+/** The pause between two commands of a script, except directly after a `run` command. */
 export const pauseMs = 8
 
 /** A message in flight. */
@@ -76,11 +76,11 @@ export class ClusterRun extends RecordedRun {
   readonly #protocol: Protocol
   readonly #subject: Subject
   readonly #cluster: Subject['cluster']
-  /** Null for ALPO, whose run continues after it has broken a guarantee. */
+  /** The checker of Figure 3.2; null for ALPO, whose run continues after a violation. */
   readonly #guarantees: Guarantees | null
   readonly #random: Random
   #now = 0
-  /** Whether the cluster runs by itself, and its clocks with it. */
+  /** Whether clocks and messages advance on their own, instead of under the script's control. */
   #isFree = false
   #events: Iterator<Planned, void>
   #next: Planned | null = null
@@ -100,7 +100,7 @@ export class ClusterRun extends RecordedRun {
     const script = readScript(plan.script, protocol)
     const seed = { kind: 'seed', seed: String(plan.seed) } as const
     const setup: SetupCommand[] = [seed, ...script.beginning.filter(isSetup)]
-    // With a mistake in the code, its own assertions would end the run before any harm is visible.
+    // With a deliberate bug, the core's assertions would end the run before any harm is visible.
     const isVerified = plan.mistake === null
     this.#subject =
       protocol === 'raft' ? new RaftSubject(setup, isVerified) : new AlpoSubject(setup)
@@ -153,7 +153,7 @@ export class ClusterRun extends RecordedRun {
     const at = this.#after(time)
     if (this.#isFree) this.#passTime(at)
     this.#runFreely()
-    // The script ends here, and so does what it had planned.
+    // A user's action ends the script, and discards the script's next event.
     this.scriptEnd ??= this.#now
     this.#next = null
     this.#events = this.#byItself()
@@ -167,16 +167,16 @@ export class ClusterRun extends RecordedRun {
     })
   }
 
-  /** The time of an event that should happen at `time`, but after the last one. */
+  /** Returns `time`, or just after the last event if that is later. */
   #after(time: number): number {
     return round(Math.max(time, this.#now + 0.001))
   }
 
-  // The script.
+  // Playing the script.
 
   *#play(parts: readonly Part[]): Generator<Planned, void> {
     for (const { commands, chapter, isFirst, line } of parts) {
-      // Expectations count the messages of their paragraph.
+      // Reset the message counts, because expectations count only within their paragraph.
       if (isFirst) this.#cluster.network.countAnew()
       let comment = chapter
       for (const event of this.#part(commands)) {
@@ -218,7 +218,7 @@ export class ClusterRun extends RecordedRun {
 
   *#deliver({ which, rounds }: Extract<Command, { kind: 'deliver' }>): Generator<Planned, void> {
     const { network } = this.#cluster
-    // A script that shows a mistake may expect messages that are not sent without it.
+    // A script for a deliberate bug may name messages that the correct code never sends.
     if (network.matching(which).length === 0) return
     const deliveries = network.oneByOne(which, rounds)
     let next = deliveries.next()
@@ -253,7 +253,7 @@ export class ClusterRun extends RecordedRun {
     }
   }
 
-  // The cluster by itself.
+  // Running without a script.
 
   /** Starts the servers' clocks, and gives disk writes a delay. */
   #runFreely(): void {
@@ -265,7 +265,7 @@ export class ClusterRun extends RecordedRun {
     for (let event = this.#soonest(); event !== null; event = this.#soonest()) yield event
   }
 
-  /** The next message, save or timer. */
+  /** Returns the earliest pending event: a message's arrival, a disk write or a timer. */
   #soonest(): Planned | null {
     const { network, ids } = this.#cluster
     let time = Number.POSITIVE_INFINITY
@@ -333,7 +333,7 @@ export class ClusterRun extends RecordedRun {
   #timer(id: string, time: number): Planned {
     const run = (): void => {
       const { clock } = this.#cluster.server(id)
-      // Rounded times may be a little too early.
+      // Advance the clock to the deadline, because the rounded time may be slightly too early.
       this.#cluster.setClock(id, Math.max(clock.now(), clock.deadline ?? 0))
       this.#cluster.wake(id)
     }
@@ -384,7 +384,7 @@ export class ClusterRun extends RecordedRun {
     const news = causes.flatMap((cause) => tell({ cause, before, after: servers, sent }))
     this.moments.push({
       time,
-      // The sentence about a command is clearer than its name.
+      // For a command, show the story's sentence, which is clearer than the command's name.
       what: causes[0]?.kind === 'commands' ? (news[0]?.text ?? what) : what,
       servers,
       arrived,
@@ -411,7 +411,7 @@ export class ClusterRun extends RecordedRun {
     )
   }
 
-  /** Finds the messages that were sent or have ended. Returns those that were sent. */
+  /** Updates the records of the messages in flight. Returns the newly sent messages. */
   #track(): StoryMessage[] {
     const { network } = this.#cluster
     const present = new Set(network.datagrams)
@@ -419,7 +419,7 @@ export class ClusterRun extends RecordedRun {
     const sent: StoryMessage[] = []
     for (const datagram of network.datagrams) {
       if (this.#ids.has(datagram)) continue
-      // A message that is held or released is another object, with the same message in it.
+      // Holding or releasing a message creates a new datagram object, which keeps the old id.
       const at = gone.findIndex(([one]) => {
         return one.message === datagram.message && !network.delivered.includes(one)
       })
@@ -461,8 +461,8 @@ export class ClusterRun extends RecordedRun {
 }
 
 /**
- * Selects the mistake that the code makes from now on. The build puts both versions of the rule
- * into the code, and the wrong one runs if its name is set here: see vite/repository.ts.
+ * Selects the deliberate bug that the code has from now on. The build includes both versions of
+ * each rule, and the wrong version runs if its name is set here: see vite/repository.ts.
  */
 function makeMistake(name: string | null): void {
   Object.assign(globalThis, { kontikiMistake: name })
@@ -480,7 +480,7 @@ function breachOf(error: unknown): Breach | null {
 
 // Scripts.
 
-/** The commands of one turn, and the comment above them. */
+/** The commands of one step of a script, and the comment above them. */
 interface Part {
   readonly commands: readonly ActionCommand[]
   readonly chapter: string | null
@@ -490,7 +490,7 @@ interface Part {
 }
 
 interface Script {
-  /** What describes the cluster before its servers start, and the leader that it begins with. */
+  /** The commands that set up the cluster, including its initial leader. */
   readonly beginning: readonly Command[]
   readonly parts: readonly Part[]
 }

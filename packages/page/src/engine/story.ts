@@ -1,7 +1,7 @@
 /**
- * Tells what an event means: compares the servers before and after it, and returns sentences with
- * the rule that each of them follows from. Events without a meaning of their own, such as
- * heartbeats, add nothing.
+ * Explains an event: compares the servers before and after it, and returns sentences with the rule
+ * that each of them follows from. Events without a meaning of their own, such as heartbeats, add
+ * nothing.
  */
 import type { ActionCommand } from '@kontiki/testing/internal/sim/portable'
 
@@ -124,7 +124,7 @@ function tellVictory(old: ServerView, server: ServerView, { cause, after }: Stor
   })
 }
 
-/** A leader or candidate becomes a follower. */
+/** Returns the sentence for a leader or candidate that steps down. */
 function tellRetreat(old: ServerView, server: ServerView, { cause }: StoryEvent): News {
   const { id, currentTerm } = server
   // A server of ALPO does not remember its leader.
@@ -169,7 +169,7 @@ function tellVote(old: ServerView, server: ServerView, { cause }: StoryEvent): N
   ]
 }
 
-/** Votes and entries that were refused, as the answers show. */
+/** Returns the sentences for a refused vote or a rejected AppendEntries. */
 function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
   if (cause.kind !== 'message') return []
   const { message } = cause
@@ -235,7 +235,7 @@ function tellLog(old: ServerView, server: ServerView): News[] {
   }
   const [first] = added
   if (first === undefined) return sentences
-  // The sentence about the election or the client's command already names a leader's entries.
+  // A leader's new entries are already described by the sentence about its election or command.
   if (server.role === 'leader') return sentences
   const what = added.length === 1 ? `entry ${first.index}` : `${added.length} entries`
   const stored = { ...details, rule: 'store', index: first.index, weight: 'minor' } as const
@@ -317,7 +317,7 @@ function tellCommands(commands: readonly ActionCommand[], change: StoryEvent): N
 
 type Proposal = Extract<ActionCommand, { kind: 'propose' }>
 
-/** A client's command, and whether the server has taken it. */
+/** Returns the sentence for a client's command: whether the server appended or refused it. */
 function tellProposal({ id, commands }: Proposal, { before, after }: StoryEvent): News {
   const lengthIn = (servers: readonly ServerView[]): number => {
     const server = servers.find((one) => one.id === id)
@@ -331,7 +331,7 @@ function tellProposal({ id, commands }: Proposal, { before, after }: StoryEvent)
   return news(text, { servers: [id], rule: 'append', index: to < from ? null : from })
 }
 
-/** Commands without a sentence here: their effects have sentences of their own, or need none. */
+/** Returns the sentences for a script command; none if only the command's effects are described. */
 function tellCommand(command: ActionCommand): News[] {
   const act = (text: string, details: Details): News[] => [
     news(text, { weight: 'headline', ...details }),

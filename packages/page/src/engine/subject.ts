@@ -29,7 +29,7 @@ export interface Subject {
   readonly cluster: AnyCluster
   /** Describes a server. If nothing has changed, the result is the same object as before. */
   look(id: string, now: number, isRunning: boolean): ServerView
-  /** Describes a message. `request` is the one that it may answer. */
+  /** Describes a message. `request` is the message whose delivery caused it, if any. */
   describe(message: Carried, request: Carried | null): Described
   /** Whether the server waits for its disk. */
   isSaving(id: string): boolean
@@ -47,6 +47,6 @@ export interface Described {
   readonly text: string
   readonly term: number
   readonly isRequest: boolean
-  /** Whether it carries entries or a snapshot. */
+  /** Whether the message carries entries or a snapshot. */
   readonly isLoaded: boolean
 }

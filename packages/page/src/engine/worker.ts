@@ -19,7 +19,7 @@ export interface Progress {
   readonly flights: readonly Flight[]
   readonly scriptEnd: number
   readonly isOver: boolean
-  /** The request that this answers. */
+  /** The kind of the request that this responds to. */
   readonly to: Request['kind']
 }
 
@@ -29,7 +29,7 @@ export interface Problem {
   readonly problem: string
 }
 
-/** How much is sent at once, so that a long run begins to play before it is complete. */
+/** The most events in one response, so that a long run begins to play before it is complete. */
 const extendedMax = 2000
 
 let session: RecordedRun | null = null
@@ -61,7 +61,7 @@ function act(current: RecordedRun, action: Action): Progress {
   const actions = plan.actions.filter(({ time }) => time <= action.time)
   const from = moments.findIndex(({ time }) => time > action.time)
   const branch = openRun({ ...plan, actions })
-  // The run is the same up to here.
+  // Replay the run up to the time of the action.
   branch.runWhile(() => branch.moments.length < from)
   branch.act(action)
   session = branch
@@ -91,7 +91,7 @@ scope.onmessage = ({ data }) => {
   try {
     scope.postMessage(answer(data))
   } catch (error) {
-    // A link may have been changed by hand.
+    // The plan comes from the page's URL, which a user may have edited.
     const problem = error instanceof Error ? error.message : String(error)
     scope.postMessage({ to: data.kind, problem })
   }

@@ -76,7 +76,7 @@ on raft expect leader 2
 `,
 }
 
-/** Also the answer to a question of the lecture. */
+/** The script in which ALPO loses a committed entry. Question L8 of the lecture uses it too. */
 export const oldEntryScript = `protocol alpo raft
 servers 1 2 3
 on raft options appendEntriesBytesMax=1

@@ -4,7 +4,7 @@
  */
 import type { Situation } from './situations.ts'
 
-/** In the texts, `*stars*` mark a term where it is explained. */
+/** One step of the first lesson. In its texts, `*stars*` mark a term that is being defined. */
 export interface Step {
   readonly title: string
   /** Explains a rule. It does not describe the state, because it is shown at any time. */
@@ -16,7 +16,7 @@ export interface Step {
   readonly script: string
 }
 
-/** With this seed, the timer of s1 ends first, and that of s2 after the crash. */
+/** With this seed, s1 times out first, and s2 times out first after the crash. */
 const beginning = 'servers 1 2 3\nseed "76"\n'
 
 export const steps: readonly Step[] = [

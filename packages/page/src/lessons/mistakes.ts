@@ -8,7 +8,7 @@ export interface Mistake {
   /** The name of the mutant. */
   readonly id: string
   readonly title: string
-  /** The right rule, and where the dissertation has it. */
+  /** The correct rule, and its section of the dissertation. */
   readonly rule: string
   readonly section: string
   readonly script: string

@@ -6,10 +6,10 @@
 export interface Rule {
   readonly title: string
   readonly text: string
-  /** Of the dissertation; for ALPO, the number of the rule in course/rules.md. */
+  /** The section of the dissertation; for ALPO, the number of the rule in course/rules.md. */
   readonly section: string
   readonly file: string
-  /** The name of the function. */
+  /** The name of the function that implements the rule. */
   readonly name: string
 }
 
@@ -149,7 +149,7 @@ export const rules: Readonly<Record<string, Rule>> = {
     name: 'advanceTransfer',
   },
 
-  // The rules of ALPO, where it does the same in its own way.
+  // ALPO's versions of these rules.
 
   'alpo-campaign': {
     title: 'ALPO: starting an election',

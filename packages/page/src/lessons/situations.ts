@@ -9,17 +9,17 @@ import { lectureSituations } from './lecture.ts'
 export interface Situation {
   readonly id: string
   readonly title: string
-  /** One sentence for the list. */
+  /** A one-sentence description, for the list of situations. */
   readonly about: string
   readonly question: string
   readonly answer: string
-  /** The mistake in mistakes.ts that does harm here; absent if there is none. */
+  /** The id of a deliberate bug (mistakes.ts) that causes harm in this situation, if any. */
   readonly mistake?: string
-  /** Shows the same in the terminal. */
+  /** A shell command that shows the same situation in the terminal. */
   readonly command?: string
-  /** Whether other random numbers give another story. */
+  /** Whether another seed gives a different run. */
   readonly isRandom?: boolean
-  /** Its index among the steps of the first lesson, if it is one of them. */
+  /** The index of this step in the first lesson; absent for all other situations. */
   readonly step?: number
   readonly script: string
 }
@@ -382,5 +382,5 @@ export const groups: readonly Group[] = [
 
 export const situations: readonly Situation[] = groups.flatMap((group) => group.situations)
 
-/** What the page opens with. */
+/** The situation that the page shows at first. */
 export const firstSituation: Situation = firstLesson[0] as Situation

@@ -17,7 +17,7 @@ interface Action {
   /** A likely mistake, which the dialog shows before the effect. */
   readonly warning?: string | false
   readonly isDestructive: boolean
-  /** Resolves with the report of its success. */
+  /** Performs the action, and resolves with a success message. */
   readonly run: () => Promise<string>
 }
 
@@ -27,7 +27,7 @@ const reportMs = 6000
 let reportTimer: ReturnType<typeof setTimeout> | undefined
 
 interface ButtonProps {
-  /** Called at the click. The action keeps the revision that the page shows at that time. */
+  /** Creates the action at the click, so that it uses the revision that is shown at that time. */
   readonly action: () => Action
   readonly label?: string
   readonly isPossible?: boolean
@@ -68,7 +68,7 @@ function Confirmation({ action }: { readonly action: Action }): JSX.Element {
       show(await action.run())
       close()
     } catch (error) {
-      // The dialog may have been closed meanwhile.
+      // Show the error in the dialog, or in the status line if the dialog was closed meanwhile.
       if (asked.value === action) setState(error as Error)
       else show(`${action.title} has failed: ${(error as Error).message}.`)
     }

@@ -19,7 +19,7 @@ import './style.css'
 
 const views = { Overview, Keys, Tasks, Queues, Locks, Leases, 'SQL and machines': Machines }
 
-/** Returns the name of a view in the address: the last word of its title. */
+/** Returns a view's id for the URL: the last word of its title, in lowercase. */
 function idOf(title: string): string {
   return title.replace(/.* /, '').toLowerCase()
 }
@@ -34,7 +34,7 @@ export function start(page: HTMLElement): void {
   }
   effect(setTitle)
   document.addEventListener('visibilitychange', setTitle)
-  // A new token, after a restart of the server, changes only the hash.
+  // Reload after a refusal, because opening a URL with a new token changes only the hash.
   addEventListener('hashchange', () => refusal.value !== null && location.reload())
 }
 

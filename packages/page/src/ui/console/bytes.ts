@@ -8,7 +8,7 @@ export function base64Of(bytes: Uint8Array): string {
   return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))
 }
 
-/** Returns null if the bytes are not UTF-8. */
+/** Decodes UTF-8. Returns null if the bytes are not valid UTF-8. */
 export function textOf(bytes: Uint8Array): string | null {
   try {
     return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
@@ -17,7 +17,7 @@ export function textOf(bytes: Uint8Array): string | null {
   }
 }
 
-/** Sixteen bytes in each line. */
+/** Formats bytes as hexadecimal, sixteen in each line. */
 export function hexOf(bytes: Uint8Array): string {
   const pairs = Array.from(bytes, (byte, at) => {
     return `${at % 16 === 0 ? '\n' : ' '}${byte.toString(16).padStart(2, '0')}`
@@ -25,7 +25,7 @@ export function hexOf(bytes: Uint8Array): string {
   return pairs.join('').slice(1)
 }
 
-/** Returns null unless the text is pairs of hexadecimal digits. */
+/** Parses hexadecimal. Returns null unless the text consists of pairs of hexadecimal digits. */
 export function bytesOfHex(text: string): Uint8Array | null {
   const digits = text.replace(/\s/g, '')
   if (digits.length % 2 !== 0 || /[^0-9a-f]/i.test(digits)) return null
@@ -67,12 +67,12 @@ export function indentedJson(text: string): string | null {
   })
 }
 
-/** Characters that are invisible or reorder text. Joiners are part of scripts and of emoji. */
+/** Matches invisible and reordering characters, except the joiners that scripts and emoji need. */
 const hidden = /((?:(?![ \u200c\u200d])[\p{Cc}\p{Cf}\p{Z}])+)/u
 
 /**
- * Splits bytes into text and escapes, in turn. Bytes that are not UTF-8 are shown as ASCII with
- * `\xNN`. With `hasLines`, line feeds and tabs are text.
+ * Splits bytes into alternating parts: plain text, then escapes. Input that is not UTF-8 is shown
+ * as ASCII with `\xNN`. With `hasLines`, line feeds and tabs are not escaped.
  */
 export function partsOf(given: Uint8Array | string, hasLines: boolean): string[] {
   const text = typeof given === 'string' ? given : textOf(given)

@@ -11,10 +11,10 @@ import { token } from '../shared/server.ts'
 
 export const health: Signal<Health | null> = signal(null)
 
-/** Since when the server does not answer; null while it does. */
+/** The time since which the server has not answered; null while it answers. */
 export const lostSince: Signal<number | null> = signal(null)
 
-/** Why the server refuses this page. No request follows, since wrong passwords block a user. */
+/** Why the server denies access. No further request is sent, since wrong passwords block a user. */
 export const refusal: Signal<string | null> = signal(null)
 
 /** Whether the keys on the page are up to date. */
@@ -27,10 +27,10 @@ export const hasPort: ReadonlySignal<boolean> = computed(() => {
   return health.value?.members[0]?.address !== null
 })
 
-/** Counts the actions. After each, the page reads its data again. */
+/** Counts the user's actions. Each increment makes the page reload its data. */
 export const actions: Signal<number> = signal(0)
 
-/** The server measures twice a second, and waits a second for a member. */
+/** The timeout of a health request. The server can need 1.5 s if a member does not answer. */
 const healthTimeoutMs = 2500
 
 const noAnswer = 'the server of this console does not answer'
@@ -40,7 +40,7 @@ const refreshMs = 1000
 /** The pause after a slow request is this many times as long as that request. */
 const pauseFactor = 5
 
-/** Rejects with the server's reason. */
+/** Sends a request to the console's server. Rejects with the server's error text. */
 export async function post(name: string, request: object, signal?: AbortSignal): Promise<Response> {
   const settings = { method: 'POST', body: JSON.stringify(request), signal: signal ?? null }
   const response = await fetch(`console/${name}?token=${token()}`, settings).catch(() => {
@@ -93,7 +93,7 @@ export async function followHealth(): Promise<void> {
 }
 
 export interface Live<Answer> {
-  /** Null until the first answer. */
+  /** The latest response; null until the first one arrives, and after an error. */
   readonly answer: Answer | null
   readonly problem: string | null
 }

@@ -66,7 +66,7 @@ function Candidate({ of }: { readonly of: LockCandidate }): JSX.Element {
   )
 }
 
-/** The first of many items. */
+/** Shows the first items of a list, and how many more there are. */
 function Some({ total, items }: { readonly total: number; readonly items: JSX.Element[] }) {
   return (
     <div class="some">

@@ -15,7 +15,7 @@ export function milliseconds(ms: number): string {
   return `${ms < 10 ? ms.toFixed(1) : count(ms)} ms`
 }
 
-/** Rounds down, in the largest unit that fits twice. */
+/** Formats a duration, rounded down, in the largest unit that fits at least twice. */
 export function duration(ms: number): string {
   const seconds = Math.max(0, ms / 1000)
   const units = [
@@ -27,7 +27,7 @@ export function duration(ms: number): string {
   return `${count(Math.floor(seconds / length))} ${unit}`
 }
 
-/** In the browser's time zone. */
+/** Formats a date in the browser's time zone. */
 export function date(at: number): string {
   return new Date(at).toLocaleDateString('en-GB', { dateStyle: 'medium' })
 }
@@ -38,7 +38,7 @@ export function time(at: number): string {
   return date(at) === date(Date.now()) ? clock : `${date(at)}, ${clock}`
 }
 
-/** Makes a sentence of a message. */
+/** Capitalizes a message, and ends it with a full stop. */
 export function sentence(text: string): string {
   return `${text.replace(/^./, (letter) => letter.toUpperCase()).replace(/\.$/, '')}.`
 }

@@ -49,7 +49,7 @@ export function HealthLine(): JSX.Element {
   )
 }
 
-/** Faults come first. The notes on timeouts and refused votes are folded. */
+/** Lists the findings, faults first. Routine notes, such as on timeouts, are collapsed. */
 function Findings({ of: { findings } }: { readonly of: Health }): JSX.Element {
   const faults = findings.filter(({ weight }) => weight === 'fault')
   const notes = findings.filter(({ weight }) => weight === 'note')

@@ -9,7 +9,7 @@ import { size } from './format.ts'
 import { Missing, Name, startOf, Text, ValueStart } from './parts.tsx'
 import { linkTo, place } from './place.ts'
 
-/** A longer value is cut, except in the editor. */
+/** A value longer than this is truncated for display, except in the editor. */
 const shownBytesMax = 64 * 1024
 
 export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
@@ -116,7 +116,7 @@ interface EditorProps {
   readonly onEnd: () => void
 }
 
-/** Values with control characters are edited as bytes, which a text field would not preserve. */
+/** Edits a value. A value with control characters is edited in hexadecimal, to preserve them. */
 function Editor({ name, old, now, onEnd }: EditorProps): JSX.Element {
   const { isText, first } = useMemo(() => {
     const bytes = bytesOf(old.value)

@@ -73,7 +73,7 @@ function Prompt({ database }: { readonly database: string }): JSX.Element {
   const [outcome, setOutcome] = useState<SqlResult | Error | 'running' | null>(null)
   const queries = useRef(0)
   useEffect(() => {
-    // A user without the permission gets the reason with the first query.
+    // Ignore errors here: a user without permission sees the error at the first query.
     call('sql', { database, sql: tablesQuery }).then(
       ({ rows }) => setTables(rows.map(([name]) => name?.text ?? '')),
       () => {},
@@ -137,7 +137,7 @@ function summarize(outcome: SqlResult | Error | 'running' | null): string {
   return `${rows.length < rowCount ? some : counted(rowCount, 'row')} · ${milliseconds(tookMs)}`
 }
 
-/** Columns can have equal names. This table keeps its form on a narrow screen, and scrolls. */
+/** Shows a query's rows. Unlike `Table`, it allows equal column names, and scrolls if narrow. */
 function Rows({ of: { columns, rows } }: { readonly of: SqlResult }): JSX.Element {
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must scroll the rows.

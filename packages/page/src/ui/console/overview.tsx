@@ -67,7 +67,7 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
 
 const diskTexts = { well: 'ok', full: 'full', silent: 'hangs' } as const
 
-/** A certificate from a shared secret has the last date that X.509 allows. */
+/** Formats a certificate's expiry. The year 9999 means that it never expires. */
 function validity(expiresAt: number): string {
   return new Date(expiresAt).getUTCFullYear() === 9999 ? 'no expiry' : `until ${date(expiresAt)}`
 }

@@ -1,4 +1,4 @@
-/** Small parts that several views use. Keys and values are always text nodes. */
+/** Small components that several views use. Keys and values are rendered only as text nodes. */
 import type { Instance, Preview } from '@kontiki/server/internal/console/messages.js'
 import type { ComponentChildren, JSX } from 'preact'
 import { bytesOf, partsOf } from './bytes.ts'
@@ -13,7 +13,7 @@ interface TextProps {
   readonly hasLines?: boolean
 }
 
-/** Escapes have a colour, so they differ from a backslash in the text. */
+/** Shows text with invisible characters escaped. Escapes are coloured, unlike real backslashes. */
 export function Text({ of, hasLines = false }: TextProps): JSX.Element {
   return (
     <bdi class="text" dir="ltr">
@@ -22,7 +22,7 @@ export function Text({ of, hasLines = false }: TextProps): JSX.Element {
   )
 }
 
-/** A key in base64. */
+/** Shows a key, which is passed in base64. */
 export function Name({ of }: { readonly of: string }): JSX.Element {
   const bytes = bytesOf(of)
   const start = startOf(bytes, nameBytesMax)
@@ -34,7 +34,7 @@ export function Name({ of }: { readonly of: string }): JSX.Element {
   )
 }
 
-/** Cuts bytes, but not within a character. */
+/** Truncates bytes to at most `length`, without splitting a UTF-8 character. */
 export function startOf(bytes: Uint8Array, length: number): Uint8Array {
   let end = length
   while (end > length - 3 && (bytes[end] ?? 0) >> 6 === 2) end -= 1
@@ -73,7 +73,7 @@ interface TableProps {
   }[]
 }
 
-/** On a narrow screen, each row becomes a card with the titles beside its cells. */
+/** A table. On a narrow screen, each row becomes a card with the titles beside its cells. */
 export function Table({ name, rows }: TableProps): JSX.Element {
   return (
     <table class="box cards" aria-label={name}>

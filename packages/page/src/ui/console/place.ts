@@ -1,10 +1,10 @@
-/** What the console shows is in its address, so that links and the browser's history work. */
+/** The console's navigation state is in the URL, so that links and the browser's history work. */
 import { type Signal, signal } from '@preact/signals'
 import { clusterHash } from '../shared/server.ts'
 
 export interface Place {
   readonly view: string
-  /** In base64: the prefix of the listed keys, the first of them, and the selected one. */
+  /** In base64: the prefix of the listed keys, the first key of the page, and the selected key. */
   readonly prefix: string
   readonly from: string
   readonly key: string
@@ -31,7 +31,7 @@ export function linkTo(target: Partial<Place>): string {
   return `${clusterHash()}&${new URLSearchParams(fields)}`
 }
 
-/** Returns the link to a key, beside the other keys up to its last `/`. */
+/** Returns the URL that selects a key, and lists the keys with its prefix up to the last `/`. */
 export function linkToKey(key: string): string {
   const text = atob(key)
   return linkTo({ view: 'keys', prefix: btoa(text.slice(0, text.lastIndexOf('/') + 1)), key })

@@ -9,9 +9,9 @@ interface PlotProps {
   readonly field: Exclude<keyof PlotPoint, 'at'>
   readonly title: string
   readonly format: (value: number) => string
-  /** Stands for a missing figure. */
+  /** The text to show if the latest value is missing. */
   readonly none?: string
-  /** The plot is marked when its figure comes near this limit. */
+  /** The plot is highlighted when its latest value reaches 90 % of this limit. */
   readonly limit?: number
   readonly children: ComponentChildren
 }

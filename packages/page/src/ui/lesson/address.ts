@@ -21,7 +21,7 @@ import {
 /** Scenarios of the tests are loaded only when they are needed. */
 const scenarioPrefix = 'test/'
 
-/** The address of the real servers of a demo begins with this. */
+/** The URL hash that selects the real servers of a demo begins with this. */
 const clusterPrefix = '#cluster'
 
 function textOf(run: Run, at: number | null): string {
@@ -36,7 +36,7 @@ function textOf(run: Run, at: number | null): string {
   return rest === '' ? situation : `${situation}&${rest}`
 }
 
-/** Reads an address. There may be no situation of that name. */
+/** Parses the URL hash. It does not check that the situation exists. */
 function parse(hash: string): { readonly run: Run; readonly at: number | null } {
   const [situation = '', ...rest] = hash.replace(/^#/, '').split('&')
   const fields = new URLSearchParams(rest.join('&'))
@@ -61,7 +61,7 @@ function numberOf(text: string | null): number | null {
   return text !== null && Number.isFinite(Number(text)) ? Number(text) : null
 }
 
-/** The link to what is on the screen. */
+/** Returns a URL that reproduces the run and the time that are shown. */
 export function link(): string {
   const { origin, pathname } = location
   return `${origin}${pathname}#${textOf(run.value, player.time.value)}`
@@ -71,17 +71,17 @@ function isOfCluster(hash: string): boolean {
   return hasCluster && (hash === '' || hash.startsWith(clusterPrefix))
 }
 
-/** Leads the first visit of a demo to the lesson. A cookie outlasts the demo's random port. */
+/** Redirects a demo's first visit to the lesson. Unlike localStorage, a cookie ignores the port. */
 function welcome(): void {
   if (!hasCluster || hasConsole || document.cookie.includes('kontiki-visited')) return
   // biome-ignore lint/suspicious/noDocumentCookie: not all browsers have the Cookie Store API
   document.cookie = 'kontiki-visited=1; max-age=31536000; samesite=strict'
-  // The tab keeps the token, which the lesson's address does not have.
+  // Save the token in the tab's storage first, because the lesson's URL does not contain it.
   token()
   if (isOfCluster(location.hash)) history.replaceState(null, '', `#${firstSituation.id}`)
 }
 
-/** Opens what the address describes, and keeps the address up to date. */
+/** Opens the run that the URL describes, and keeps the URL up to date. */
 export function followAddress(): void {
   welcome()
   const show = async (): Promise<void> => {
@@ -111,9 +111,9 @@ export function followAddress(): void {
       isFirst = false
       return
     }
-    // The time changes with every frame, so it is part of a copied link only.
+    // Omit the time, which changes with every frame. Only a copied link contains it.
     const text = `#${textOf(run.value, null)}`
-    // The link that opened the page stays as it is until something changes.
+    // Keep the URL that opened the page until the run changes.
     const isOpened = isFirst && location.hash !== ''
     isFirst = false
     if (isOpened) return

@@ -19,7 +19,7 @@ import { Code, Story } from './story.tsx'
 import { Timeline } from './timeline.tsx'
 import './style.css'
 
-/** The part that a narrow screen shows. */
+/** The tabs of a narrow screen, which shows one part of the page at a time. */
 const parts = ['Cluster', 'Logs', 'Story'] as const
 const part: Signal<(typeof parts)[number]> = signal('Cluster')
 
@@ -182,7 +182,7 @@ function Now(): JSX.Element {
   )
 }
 
-/** The name of the situation, which opens the list of all. */
+/** A button with the situation's name. It opens the list of all situations. */
 function Pick(): JSX.Element {
   const [servers = []] = clustersOf(player.moment.value.servers)
   const title = mistake.value?.title ?? situation.value?.title ?? ''
@@ -215,7 +215,7 @@ function CopyLink(): JSX.Element {
         isCopied.value = false
       }, 1500)
     } catch {
-      // The browser does not allow it. The address bar has the link.
+      // The browser denies access to the clipboard. The link is still in the address bar.
     }
   }
   return (

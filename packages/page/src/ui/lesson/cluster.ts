@@ -10,11 +10,11 @@ import * as player from './player.ts'
 /** Why the last action was rejected; null if it was not. */
 export const refusal: Signal<string | null> = signal(null)
 
-/** Whether the stream of the servers arrives. */
+/** Whether the event stream from the servers is connected. */
 export const isConnected: Signal<boolean> = signal(true)
 
 /**
- * When the recording has this many moments, those without news are dropped from its older half.
+ * Beyond this many moments, those without story lines are dropped from the recording's older half.
  */
 const momentsMax = 20_000
 
@@ -36,7 +36,7 @@ export function openCluster(): void {
   player.playFrom(source)
   stream = new EventSource(`events?token=${token()}`)
   let reports = new Reports([])
-  // A new page first receives minutes of history at once.
+  // Reports are recorded in batches, because a new page receives minutes of history at once.
   let waiting: Report[] = []
   const record = (): void => {
     const all = waiting
@@ -67,15 +67,15 @@ export function openCluster(): void {
   }
 }
 
-/** The servers' words for the commands of scenarios. */
+/** Maps scenario commands to the names that the real servers use for them. */
 const words: Readonly<Record<string, string>> = { crash: 'kill', restart: 'start', propose: 'send' }
 
-/** Whether a command of scenarios, such as `crash`, is possible with these servers. */
+/** Whether the real servers support a scenario command, such as `crash`. */
 export function canDo(command: string): boolean {
   return possible.includes(words[command] ?? command)
 }
 
-/** Sends a command to the servers. It applies to the servers as they are now. */
+/** Sends a command to the real servers, and switches the page to the live view. */
 async function act(text: string, onRejected?: () => void): Promise<void> {
   const [, word = '', server = '', command] = /^(\w+) (\S+)(?: "(.*)")?$/.exec(text) ?? []
   player.follow()

@@ -115,7 +115,7 @@ function Messages(): JSX.Element {
                 type="button"
                 class="choice"
                 onClick={({ currentTarget }) => {
-                  // Closed in this way, the dialog returns the focus.
+                  // The native `close` returns the focus to the element that opened the dialog.
                   currentTarget.closest('dialog')?.close()
                   drop(id)
                 }}

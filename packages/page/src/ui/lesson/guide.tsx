@@ -8,7 +8,7 @@ import { openDialog } from './dialogs.tsx'
 import * as player from './player.ts'
 import { firstSeed, isStill, openSituation, run, stepStart } from './simulation.ts'
 
-/** `away`: the reader has changed the run, or moved to a time outside of the step. */
+/** Where playback is within a step. `away`: the reader has changed the run, or left the step. */
 type Phase = 'before' | 'during' | 'after' | 'away'
 
 const phase: ReadonlySignal<Phase> = computed(() => {
@@ -24,7 +24,7 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
   const { title, text, result } = steps[step] as Step
   const [label, onClick] = nextMove(step)
   useEffect(() => {
-    // A beginner needs more time to follow a message.
+    // Slow playback down during the lesson: a beginner needs more time to follow a message.
     const before = player.speed.peek()
     player.speed.value = 1 / 100
     return () => {
@@ -67,7 +67,7 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
   )
 }
 
-/** The label and the effect of the main button. It stays one element, and so keeps the focus. */
+/** Returns the main button's label and action. Reusing one button keeps the keyboard focus. */
 function nextMove(step: number): [label: string, move: () => void] {
   const finish = (): void => {
     player.pause()

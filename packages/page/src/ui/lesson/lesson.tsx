@@ -16,7 +16,7 @@ import {
   vary,
 } from './simulation.ts'
 
-/** The question of a situation, or the rule that is broken. */
+/** Shows the situation's question, or the rule that the run deliberately breaks. */
 export function Introduction(): JSX.Element | null {
   const wrong = mistake.value
   if (wrong !== null) {
@@ -62,7 +62,7 @@ export function Introduction(): JSX.Element | null {
   )
 }
 
-/** Election timeouts to choose from: T to 2T, less and less random, and shorter than an answer. */
+/** The election timeouts on offer: the usual range, narrower ranges, and very short timeouts. */
 const timeouts: readonly (readonly [bounds: string, name: string])[] = [
   ['150-300', '150 to 300 ms'],
   ['150-200', '150 to 200 ms'],
@@ -142,7 +142,7 @@ function End(): JSX.Element {
   )
 }
 
-/** The history that an action in the past has replaced. */
+/** A button that restores the run as it was before the user acted in the past. */
 export function Branch(): JSX.Element | null {
   if (branch.value === null || isReal.value) return null
   return (

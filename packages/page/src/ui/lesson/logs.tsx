@@ -15,16 +15,16 @@ import { moment, selected } from './player.ts'
 import { highlighted } from './story.tsx'
 import { protocolNames, termColor } from './terms.ts'
 
-/** Columns that are shown even if all logs are shorter. */
+/** The minimum number of columns, even if all logs are shorter. */
 const columnsMin = 8
-/** Only the newest entries of long logs are shown. */
+/** The maximum number of entries shown for a log. Older entries are hidden. */
 const columnsMax = 60
 
 const lastIndex: ReadonlySignal<number> = computed(() => {
   return Math.max(0, ...moment.value.servers.map(({ baseIndex, log }) => baseIndex + log.length))
 })
 
-/** The columns. They change only when the longest log does, which keeps most rows as they are. */
+/** The log indexes shown as columns. They change only with the longest log, to avoid redraws. */
 const shownIndexes: ReadonlySignal<readonly number[]> = computed(() => {
   const last = lastIndex.value
   const first = Math.max(1, last - columnsMax + 1)
@@ -36,7 +36,7 @@ export function Logs(): JSX.Element {
   const box = useRef<HTMLDivElement>(null)
   const last = lastIndex.value
   useEffect(() => {
-    // The last entry and the place after it are visible, not the empty columns behind them.
+    // Scroll to the column after the last entry, not to the empty columns beyond it.
     const next = box.current?.querySelector<HTMLElement>(`[data-index="${last + 1}"]`)
     if (box.current === null || next == null) return
     box.current.scrollTo({ left: next.offsetLeft + next.offsetWidth - box.current.clientWidth })
@@ -97,13 +97,13 @@ function Table({ servers }: Pick<Moment, 'servers'>): JSX.Element {
 interface RowProps {
   readonly server: ServerView
   readonly indexes: readonly number[]
-  /** The entry that is highlighted. */
+  /** The index of the highlighted entry; null if there is none. */
   readonly meant: number | null
   /** The selected leader's nextIndex for this server. */
   readonly next: number | null
 }
 
-/** A component that reads a signal is drawn again only if that signal or its properties change. */
+/** One server's log. It reads a signal, so Preact redraws it only if that or its props change. */
 function Row({ server, indexes, meant, next }: RowProps): JSX.Element {
   const { id, status, log, baseIndex, commitIndex, durableIndex } = server
   return (

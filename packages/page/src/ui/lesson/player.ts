@@ -1,6 +1,6 @@
 /**
- * The position in a recording, and the way it moves: play, steps, and jumps. It does not know where
- * the recording comes from; a source adds to it while it plays.
+ * The player: the position in a recording, with play, step and jump. A `Source` supplies the
+ * recording, and extends it during playback.
  */
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import { dropOf, type Flight, type Moment } from '../../engine/recording.ts'
@@ -42,10 +42,10 @@ export const speeds: readonly (readonly [name: string, factor: number])[] = [
 /** How much faster time passes while no message is in flight. */
 const quietFactor = 6
 
-/** Real time for which the recording is kept ahead. */
+/** How far the recording is computed ahead of playback, in real time. */
 const aheadMs = 400
 
-/** How far the page may be behind real servers. Their events arrive in groups. */
+/** How far the live view may lag behind real servers, whose events arrive in batches. */
 const behindMs = 200
 
 /** How long a message of real servers is shown in the live view. Its real transit is shorter. */
@@ -60,12 +60,12 @@ export const isPlaying: Signal<boolean> = signal(false)
 /** The id of the selected server. */
 export const selected: Signal<string | null> = signal(null)
 export const speed: Signal<number> = signal(1 / 50)
-/** Playing stops here, where a script ends. */
+/** The time at which playback stops, because the script ends there. */
 export const stopAt: Signal<number> = signal(0)
 export const isOver: Signal<boolean> = signal(false)
 /** True while the source computes the effects of an action. Playback waits for that. */
 export const isHeld: Signal<boolean> = signal(false)
-/** Whether the page shows what real servers do now. */
+/** Whether the page is in the live view of real servers. */
 export const isFollowing: Signal<boolean> = signal(false)
 
 export const moment: ReadonlySignal<Moment> = computed(() => {
@@ -76,7 +76,7 @@ export const end: ReadonlySignal<number> = computed(() => (moments.value.at(-1) 
 /** The messages to draw. */
 export const shownFlights: ReadonlySignal<readonly number[]> = computed(() => {
   if (!isFollowing.value) return moment.value.inFlight
-  // Without reports, time stands still, and so would the last messages.
+  // If no server runs, no reports advance the time, and the last messages would stay frozen.
   if (moment.value.servers.every(({ status }) => status !== 'running')) return []
   const shown = new Set<number>()
   const last = moment.value.time
@@ -127,7 +127,7 @@ export function drop(id: number): void {
   if (flight !== undefined && !isHeld.value) act(dropOf(flight, inFlight()))
 }
 
-/** Replaces the moments from `from` on. */
+/** Replaces the moments from the index `from` on, and updates the changed messages. */
 export function record(from: number, added: readonly Moment[], changed: readonly Flight[]): void {
   hasAsked = false
   for (const flight of changed) flights.set(flight.id, flight)
@@ -135,7 +135,7 @@ export function record(from: number, added: readonly Moment[], changed: readonly
   moments.value = [...moments.value.slice(0, from), ...added]
 }
 
-/** The last moment at or before a time. */
+/** Returns the index of the last moment at or before a time. */
 export function indexAt(at: number): number {
   const all = moments.value
   let [low, high] = [0, all.length]
@@ -155,7 +155,7 @@ export function goTo(at: number): void {
   })
 }
 
-/** Goes some events forward or back. */
+/** Moves forward by this number of events, or back if it is negative. */
 export function step(events: number): void {
   pause()
   const wanted = Math.max(0, index.value + events)
@@ -185,13 +185,13 @@ export function skip(direction: 1 | -1): void {
 
 export function play(): void {
   if (isPlaying.value) return
-  // A run that is over begins again.
+  // At the end of a finished run, start again from the beginning.
   if (isOver.value && index.value === moments.value.length - 1) goTo(0)
   isPlaying.value = true
   let before = performance.now()
   const frame = (at: number): void => {
     if (!isPlaying.value) return
-    // After a pause of the browser, such as in a hidden tab, time continues where it was.
+    // Limit the step, so that playback does not jump after the browser has paused a hidden tab.
     if (!isHeld.value) advance(Math.min(100, Math.max(0, at - before)))
     before = at
     requestAnimationFrame(frame)
@@ -206,7 +206,7 @@ export function pause(): void {
   })
 }
 
-/** Shows what real servers do now, and continues with that. */
+/** Switches to the live view of the real servers. */
 export function follow(): void {
   isFollowing.value = true
   goTo(end.value)

@@ -1,4 +1,4 @@
-/** The state of the selected server in the names of Figure 3.1, and what can be done to it. */
+/** Shows the selected server's state, named as in Figure 3.1, and buttons that act on it. */
 import type { ComponentChildren, JSX } from 'preact'
 import { nameOf, ownId, protocolOf, type ServerView } from '../../engine/recording.ts'
 import { canDo } from './cluster.ts'
@@ -16,7 +16,7 @@ function shownServer(): ServerView | undefined {
   return servers.find(({ id }) => id === selected.value) ?? first ?? servers[0]
 }
 
-/** What the page about ALPO calls the fields of Figure 3.1. */
+/** ALPO's names for the fields of Figure 3.1. */
 const alpoNames: Readonly<Record<string, string>> = {
   commitIndex: 'fullyReplicated',
   votedFor: 'vote',
@@ -32,7 +32,7 @@ export function ServerPanel(): JSX.Element | null {
   const nameOfField = (name: string): string => {
     return protocol === 'alpo' ? (alpoNames[name] ?? name) : name
   }
-  // The page does not know what the commands of a store mean.
+  // Hide the state of a real store, whose commands the page cannot interpret.
   const hasState = !isReal.value || canDo('propose')
   const peersBy = (field: 'nextIndex' | 'matchIndex'): string =>
     peers.map((peer) => `${nameOf(peer.id)} ${peer[field]}`).join(' · ')
@@ -78,7 +78,7 @@ function Field({ name, value, isWide = false }: FieldProps): JSX.Element {
   )
 }
 
-/** What the state machine holds: commands such as `x=4` set a variable. */
+/** Formats the state machine's variables, which applied commands such as `x=4` have set. */
 function stateOf({ log, lastApplied }: ServerView): string {
   const values = new Map<string, string>()
   for (const { index, kind, text } of log) {
@@ -139,7 +139,7 @@ function plainLink(link: string): string {
   return link.split('→').map(ownId).join('→')
 }
 
-/** What can be done to a real server. */
+/** The buttons that act on a real server. */
 function RealActions({ server }: { readonly server: ServerView }): JSX.Element {
   const { id, status } = server
   const isPaused = status === 'paused'
@@ -175,7 +175,7 @@ interface ActProps {
 
 function Act({ text, isBad = false, children }: ActProps): JSX.Element {
   const actHere = (): void => {
-    // The panel stays with its server: a second click must not stop the next leader.
+    // Select the shown server, so that a second click does not stop the next leader.
     selected.value = shownServer()?.id ?? null
     act(text)
   }

@@ -10,14 +10,14 @@ import * as player from './player.ts'
 export interface Run {
   readonly situation: string
   readonly seed: number
-  /** False to play a mistake's situation with the right rule. */
+  /** False to run the script of a deliberate bug with the correct code. */
   readonly isMistaken: boolean
   /** The bounds of the election timeouts, such as `150-300`; null for those of the script. */
   readonly timeouts: string | null
   readonly actions: readonly Action[]
 }
 
-/** A history that the user has left by acting in the past. */
+/** A run that the user has abandoned by acting in the past, kept so that it can be restored. */
 interface Branch {
   readonly run: Run
   readonly time: number
@@ -25,7 +25,7 @@ interface Branch {
 
 export const firstSeed = 42
 
-/** Simulating more time than this would take too long. */
+/** The latest time that a URL may ask for. Simulating more would take too long. */
 export const atMaxMs = 600_000
 
 export const run: Signal<Run> = signal({
@@ -66,13 +66,13 @@ export const mistake: ReadonlySignal<Mistake | null> = computed(
 export const step: ReadonlySignal<number | null> = computed(() => {
   return player.isReal.value ? null : (situation.value?.step ?? null)
 })
-/** The time at which that step begins; null until its run has arrived. */
+/** The time at which the lesson's current step begins; null until the worker has sent its run. */
 export const stepStart: Signal<number | null> = signal(null)
 
 const worker = new Worker(new URL('../../engine/worker.ts', import.meta.url), { type: 'module' })
-/** Where to go when the run that was asked for has arrived. */
+/** The time to jump to once the worker has sent the requested run. */
 let beginAt: number | null = null
-/** The number of runs that were asked for and have not arrived. */
+/** The number of `open` requests that the worker has not answered yet. */
 let opening = 0
 
 function send(request: Request): void {
@@ -81,7 +81,7 @@ function send(request: Request): void {
 
 worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
   if (data.to === 'open') opening -= 1
-  // What belongs to an earlier run is no longer needed.
+  // Ignore responses for a run that has been replaced since.
   if (opening > 0 || player.isReal.value) return
   if (data.to !== 'extend') player.isHeld.value = false
   if ('problem' in data) {
@@ -102,7 +102,7 @@ worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
 }
 
 function arrive(scriptEnd: number): void {
-  // A step is the last chapter of its script, and waits for the reader.
+  // A lesson's step is the last chapter of its script. Playback waits at its start.
   const all = player.moments.value
   const chapter = all.findLastIndex(({ news }) => news[0]?.weight === 'chapter')
   stepStart.value = step.value === null ? null : (all[chapter - 1]?.time ?? 0)
@@ -152,7 +152,7 @@ export function openSituation(id: string): void {
   open({ situation: id, seed: firstSeed, isMistaken: true, timeouts: null, actions: [] })
 }
 
-/** Begins again, with other random numbers or election timeouts. */
+/** Restarts the run with another seed or other election timeouts. */
 export function vary(change: Partial<Pick<Run, 'seed' | 'timeouts'>>): void {
   open({ ...run.value, actions: [], ...change })
 }
@@ -182,7 +182,7 @@ function act(text: string): void {
   if (isOver.value && index.value >= moments.value.length - 1) return
   // While the cluster runs, the recording is a little ahead of what the page shows.
   const isLive = end.value - time.value < 1000 * speed.value && !isScripted()
-  // Later, the position of a message on its link would select another message.
+  // Never delay a drop: its `#n` counts messages in flight, and would select another one later.
   const canWait = isLive && index.value > repeatedMax && !text.includes(' #')
   const at = canWait ? end.value : time.value
   if (!isLive && isWorthKeeping(at)) branch.value = { run: run.value, time: at }
@@ -194,7 +194,7 @@ function isScripted(): boolean {
   return Number.isFinite(player.stopAt.value) && player.time.value < player.stopAt.value
 }
 
-/** Whether the events that an action would replace include notable news. */
+/** Whether the events that an action would replace include a headline of the story. */
 function isWorthKeeping(at: number): boolean {
   const next = player.indexAt(at) + 1
   return player.moments.value.slice(next).some(({ news }) => {
@@ -207,7 +207,7 @@ export function restoreBranch(): void {
   if (left !== null) open(left.run, left.time)
 }
 
-/** A switch to play a mistake's situation with the right rule, and back. */
+/** Restarts the run with the deliberate bug, or with the correct rule. */
 export function correct(isMistaken: boolean): void {
   open({ ...run.value, isMistaken, actions: [] })
 }

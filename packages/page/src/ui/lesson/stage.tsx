@@ -28,7 +28,7 @@ import { protocolNames, termColor } from './terms.ts'
 const width = 480
 const center = { x: width / 2, y: 250 }
 const ringRadius = 172
-/** Above and below a ring, for the servers and their captions. */
+/** The space above and below a ring, for the servers and their captions. */
 const marginY = 78
 
 interface Point {
@@ -36,16 +36,16 @@ interface Point {
   readonly y: number
 }
 
-/** Two clusters stand one above the other. */
+/** The height of the stage and the radius of each ring when two clusters are stacked. */
 const pairHeight = 640
 const pairRadius = 104
 
 interface Place extends Point {
-  /** Whether its caption is above it. */
+  /** Whether the server's caption is drawn above the server. */
   readonly isUp: boolean
 }
 
-/** Where the servers stand. */
+/** The layout of the servers on the stage. */
 interface Ring {
   readonly places: ReadonlyMap<string, Place>
   /** The radius of a server. */
@@ -65,7 +65,7 @@ const ids: ReadonlySignal<string> = computed(() => {
   return moment.value.servers.map(({ id }) => id).join(' ')
 })
 
-/** It changes only with the servers, so that events redraw no more than they change. */
+/** The layout. It depends only on the server ids and the screen, so events do not recompute it. */
 const ring: ReadonlySignal<Ring> = computed(() => {
   const all = ids.value.split(' ').map((id) => ({ id }))
   const clusters = clustersOf(all).map((cluster) => cluster.map(({ id }) => id))
@@ -192,7 +192,7 @@ function wayOf(id: number): JSX.Element | null {
   return <line key={id} class="way" stroke={termColor(flight.term)} {...ends} />
 }
 
-/** The messages in flight, each with its element. */
+/** The SVG element of each message in flight, by the message's id. */
 const elements = new Map<number, SVGGElement>()
 
 /**
@@ -212,7 +212,7 @@ function Messages(): JSX.Element {
 
 const drawings = new WeakMap<Flight, JSX.Element>()
 
-/** The same message always gives the same object, which Preact does not compare again. */
+/** Returns a message's element. It is cached, so that Preact does not diff it again. */
 function drawingOf(id: number): JSX.Element | null {
   const flight = flights.get(id)
   if (flight === undefined) return null
@@ -236,7 +236,7 @@ function placeOf({ from, to, sentAt, dueAt, endedAt, isLost }: Flight, now: numb
   const distance = Math.hypot(q.x - p.x, q.y - p.y)
   const [dx, dy] = [(q.x - p.x) / distance, (q.y - p.y) / distance]
   const along = radius + 15 + (distance - 2 * radius - 30) * share
-  // The two directions of a link do not cover each other.
+  // Shift sideways, so that messages in opposite directions do not overlap.
   const [x, y] = [p.x + dx * along - dy * 5, p.y + dy * along + dx * 5]
   return `translate(${Math.round(x * 10) / 10} ${Math.round(y * 10) / 10})`
 }
@@ -407,7 +407,7 @@ function pointOf({ currentTarget, clientX, clientY }: Pointer): Point {
 const dividing: SVGAttributes<SVGSVGElement> = {
   onPointerDown: (event: Pointer) => {
     if ((event.target as Element).closest('.server') !== null) return
-    // A message moves on, so it is dropped before the button is released.
+    // Drop a message on pointer-down, because it has moved away by the time of the release.
     const message = (event.target as Element).closest('[data-id]')
     if (message !== null) {
       player.drop(Number(message.getAttribute('data-id')))
@@ -430,7 +430,7 @@ const dividing: SVGAttributes<SVGSVGElement> = {
       if (command !== null) act(command)
       return
     }
-    // Of two clusters, the line divides the one in which it was drawn, and the other alike.
+    // With two clusters, use the one in which the line was drawn. Both get the same partition.
     const { places, clusters } = ring.value
     const isLower = (line.from.y + line.to.y) / 2 > pairHeight / 2
     const cluster = clusters[isLower ? clusters.length - 1 : 0] ?? []

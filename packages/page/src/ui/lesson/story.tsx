@@ -7,15 +7,15 @@ import { rules } from '../../lessons/rules.ts'
 import { goTo, index, isPlaying, moment, moments, pause } from './player.ts'
 import { clock, protocolNames, termColor } from './terms.ts'
 
-/** A sentence, which may stand for the same news of several servers. */
+/** A sentence of the story. It can merge the same event of several servers. */
 interface Item {
   readonly news: News
-  /** The index of the moment at which it was complete. */
+  /** The index of the last moment that contributed to the sentence. */
   readonly at: number
   readonly servers: readonly string[]
 }
 
-/** How many sentences are shown, and how far apart the same news may be to become one. */
+/** The number of sentences shown, and the largest distance at which equal ones are merged. */
 const itemsMax = 40
 const mergedMax = 5
 
@@ -37,7 +37,7 @@ function storyTo(last: number): Item[] {
   return withoutRepetitions(items.reverse())
 }
 
-/** How far apart the same sentences of two protocols may be. */
+/** The largest distance, in sentences, at which equal sentences of ALPO and Raft are merged. */
 const repeatedMax = 12
 
 /** Combines the sentences about what ALPO and Raft do alike. */
@@ -87,7 +87,7 @@ export const highlighted: ReadonlySignal<Highlight> = computed(() => {
 })
 
 interface StoryProps {
-  /** What stands above and below the sentences. */
+  /** The content above and below the sentences. */
   readonly before: ComponentChildren
   readonly after: ComponentChildren
 }
@@ -175,7 +175,7 @@ function coloured(code: string): ComponentChildren {
 
 const comments = /(\/\*.*?\*\/|\/\/[^\n]*)/s
 
-/** The function that applied the rule. */
+/** Shows the source of the function that applied the rule. */
 export function Code(): JSX.Element | null {
   const id = explained.value?.news.rule ?? null
   const rule = id === null ? undefined : rules[id]

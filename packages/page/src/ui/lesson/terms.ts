@@ -6,7 +6,7 @@ export const protocolNames: Readonly<Record<Protocol, string>> = { alpo: 'ALPO',
 /** The number of colours in style.css. */
 const colors = 6
 
-/** The number of the term always stands beside its colour. */
+/** Returns the CSS colour of a term. Colours repeat, so always show the term's number too. */
 export function termColor(term: number): string {
   return term === 0 ? 'var(--faint)' : `var(--t${((term - 1) % colors) + 1})`
 }

@@ -9,7 +9,7 @@ import * as player from './player.ts'
 import { clock, termColor } from './terms.ts'
 
 interface TimelineProps {
-  /** What stands on the line, and beside it. */
+  /** The content drawn on the time axis, and the content after it. */
   readonly children: ComponentChildren
   readonly after: ComponentChildren
 }
@@ -52,9 +52,9 @@ function Buttons(): JSX.Element {
         value={String(isFollowing.value ? 1 : speed.value)}
         onChange={({ currentTarget }) => {
           speed.value = Number(currentTarget.value)
-          // Slow motion of real servers begins with this moment.
+          // Leave the live view, so that the new speed applies from this moment on.
           isFollowing.value = false
-          // After a choice with the mouse, keys belong to the page again.
+          // After a choice with the mouse, release the focus, so that the shortcuts work again.
           if (!currentTarget.matches(':focus-visible')) currentTarget.blur()
         }}
       >
@@ -68,7 +68,7 @@ function Buttons(): JSX.Element {
   )
 }
 
-/** The end of the line, which moves in steps, so that the marks stand still while time passes. */
+/** The end of the time axis. It grows in steps, so that the marks do not move in every frame. */
 const span: ReadonlySignal<number> = computed(() => {
   const needed = Math.max(100, player.end.value * 1.03)
   const unit = 10 ** Math.floor(Math.log10(needed))
@@ -205,7 +205,7 @@ function Head({ scale }: { readonly scale: number }): JSX.Element {
   )
 }
 
-/** The demo's servers accept only letters, digits, - and _. */
+/** The text in the command input. The demo's servers accept only letters, digits, - and _. */
 const command: Signal<string> = signal(hasCluster ? 'hello-1' : 'x=5')
 
 /** The latest leader of each cluster. */
@@ -233,7 +233,7 @@ function Send(): JSX.Element {
         const next = nextCommand(text)
         command.value = next
         player.act(commands.join('; '), () => {
-          // A rejected command returns to be corrected, unless the user has typed another one.
+          // Put a rejected command back into the input, unless the user has typed another one.
           if (command.value === next) command.value = text
         })
       }}

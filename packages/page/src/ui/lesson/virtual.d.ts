@@ -1,4 +1,4 @@
-/** Modules that only Vite knows. */
+/** Types of the virtual modules that exist only in the Vite build. */
 
 /** Written by vite/repository.ts. */
 declare module 'virtual:code' {

@@ -2,23 +2,23 @@
 
 const { cluster, console } = document.getElementById('page')?.dataset ?? {}
 
-/** Whether real servers stand behind this page. */
+/** Whether this page is served by real servers, and not only as static files. */
 export const hasCluster: boolean = cluster !== undefined
 
-/** Whether they are those of a store. */
+/** Whether those servers run a store, for which the page has a console. */
 export const hasConsole: boolean = console !== undefined
 
-/** What can be done to them: see `words` in packages/server/src/page/server.ts. */
+/** The commands that the servers accept: see `words` in packages/server/src/page/server.ts. */
 export const possible: readonly string[] = cluster?.split(' ') ?? []
 
-/** The address of a simulation does not have the token, so the browser's tab keeps it. */
+/** Returns the access token. The tab stores it, because a simulation's URL does not contain it. */
 export function token(): string {
   const given = /^#cluster=(\w+)/.exec(location.hash)?.[1]
   if (given !== undefined) sessionStorage.setItem('token', given)
   return given ?? sessionStorage.getItem('token') ?? ''
 }
 
-/** The part of the address that shows the cluster. */
+/** Returns the URL hash that selects the real cluster. */
 export function clusterHash(): string {
   return `#cluster=${token()}`
 }

@@ -10,7 +10,7 @@ export function ThemeButton(): JSX.Element {
   )
 }
 
-/** Follows the system until the viewer chooses. The choice is kept for the next visit. */
+/** Toggles the theme, and stores the choice for the next visit. The default is the system's. */
 function switchTheme(): void {
   const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light'
   theme.value = (theme.value ?? system) === 'dark' ? 'light' : 'dark'
