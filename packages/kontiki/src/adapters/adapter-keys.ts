@@ -1,4 +1,4 @@
-/** What the adapters share: their keys in the store, and lifetimes in milliseconds. */
+/** Code that all adapters share: their keyspace in the store, and the conversion of lifetimes. */
 import { OptionError } from '../base/options.ts'
 import type { Keyspace } from '../store-api/index.ts'
 
@@ -7,7 +7,7 @@ export interface AdapterStore {
   typed<Other>(prefix: string, values: (value: unknown) => Other): Keyspace<Other>
 }
 
-/** The limit of a key's `ttl`. A key with a longer lifetime never expires. */
+/** The longest `ttl` that the store accepts. A key with a longer lifetime never expires. */
 const ttlMsMax = 36_500 * 86_400_000
 
 /** Returns the keys of an adapter, with JSON values. */
@@ -22,7 +22,7 @@ export function adapterKeys(store: AdapterStore, prefix: string): Keyspace {
   return store.typed(prefix, (value) => value)
 }
 
-/** Returns the `ttl` of a put for a lifetime above 0. */
+/** Converts a positive lifetime to the `ttl` option of a put; undefined if it is too long. */
 export function ttlFor(ms: number): string | undefined {
   return ms > ttlMsMax ? undefined : `${Math.ceil(ms)}ms`
 }

@@ -26,7 +26,7 @@ export interface SessionStore {
   /** Extends a session that still exists, and changes only its cookie. */
   touch(id: string, session: object, callback?: Callback): void
   destroy(id: string, callback?: Callback): void
-  /** Reports an object with all sessions by their ids. */
+  /** Passes all sessions to the callback, in an object with their ids as keys. */
   all(callback: Callback): void
   length(callback: Callback): void
   clear(callback?: Callback): void
@@ -34,7 +34,7 @@ export interface SessionStore {
 
 /** A session store with the method that @fastify/session needs since its version 11.2. */
 export interface FastifySessionStore extends SessionStore {
-  /** Replaces a session of this generation. Reports the code `ENOENT` if there is none. */
+  /** Replaces the session if it still has this generation. Otherwise reports the code `ENOENT`. */
   compareAndSet(id: string, generation: string, session: object, callback?: Callback): void
 }
 
@@ -110,7 +110,7 @@ const sameLifeMs = 100
 /** The `maxAge` with which express-session has loaded each session. The request can change it. */
 const loadedAges = new WeakMap<object, number | null | undefined>()
 
-/** Ends an update without a write. */
+/** Thrown in the callback of `update` to cancel the update without a write. */
 const unchanged = new Error('the session stays as it is')
 
 class Sessions {
@@ -141,7 +141,7 @@ class Sessions {
     throw Object.assign(new Error('the session has ended, or was regenerated'), { code: 'ENOENT' })
   }
 
-  /** Another request may have changed or destroyed the session, and that must not be undone. */
+  /** Updates only the cookie, so that a concurrent request's change or deletion is not undone. */
   async touch(id: string, session: object): Promise<void> {
     const seen = toPlain(session)
     const leftMs = this.#leftMs(seen)
@@ -150,7 +150,7 @@ class Sessions {
       const storedAge = stored.cookie?.originalMaxAge
       const isSame = (age?: number | null) =>
         storedAge && age && Math.abs(storedAge - age) < sameLifeMs
-      // The timestamps are not compared then, because another instance may have a wrong clock.
+      // With an unchanged `maxAge`, skip comparing expiry times: an instance's clock may be wrong.
       if (isSame(loadedAges.get(session)) || isSame(seen.cookie?.originalMaxAge)) return value
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
       const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)
@@ -161,7 +161,7 @@ class Sessions {
     })
   }
 
-  /** Changes a session that exists, unless `change` returns null. Resolves with whether it has. */
+  /** Updates an existing session, unless `change` returns null. Resolves with true if it wrote. */
   async #replace(
     id: string,
     leftMs: number,
@@ -202,12 +202,12 @@ class Sessions {
   }
 }
 
-/** Sessions and cookies are instances of classes, which rely on the rules of `JSON.stringify`. */
+/** Converts a session and its cookie, which are class instances with `toJSON`, to plain data. */
 function toPlain(session: object): StoredSession {
   return JSON.parse(JSON.stringify(session))
 }
 
-/** The callback runs outside the promise, so an exception in it is not reported to it again. */
+/** Passes the result to the callback outside the promise chain, so that its exceptions escape. */
 function report(result: Promise<unknown>, callback: Callback = warnOfFailure): void {
   result.then(
     (value) => process.nextTick(callback, null, value),

@@ -29,7 +29,7 @@ const concurrency = 256
 export class KeyvKontiki extends EventEmitter {
   /** Keyv 5 offers `iterator` only for the dialects that it knows. */
   readonly opts: { dialect: string; url: string } = { dialect: 'etcd', url: '' }
-  /** Keyv sets this. */
+  /** The namespace of the keys. Keyv sets this property. */
   namespace?: string | undefined
   readonly #keys: Keyspace
   #servesKeyv6 = false
@@ -41,9 +41,9 @@ export class KeyvKontiki extends EventEmitter {
   }
 
   /**
-   * Only Keyv 6 reads this property, before it looks for the optional methods. Without those, it
-   * would wait for each key in turn. Keyv 5 must not find them: it would skip its hooks, and throw
-   * in an outage. With `has` as well, Keyv 6 would change the names of the stored keys.
+   * Adds the batch methods, such as `getMany`, for Keyv 6, the only version that reads this
+   * property. Without them, Keyv 6 waits for each key in turn. With them, Keyv 5 would skip its
+   * hooks and throw in an outage. There is no `has`: it would make Keyv 6 rename the stored keys.
    */
   get capabilities(): undefined {
     this.#servesKeyv6 = true

@@ -5,7 +5,7 @@
  * class moves its entries to a new Map now and then, so that they can die young.
  */
 
-/** The least number of deletions between two moves. */
+/** The minimum number of deletions before the entries move to a new Map. */
 const deletionsMin = 256
 
 export class BusyMap<Key, Value> {

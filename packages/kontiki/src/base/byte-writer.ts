@@ -16,7 +16,7 @@ const idleBytes = 4096
 
 const afterValueBytes = 256
 
-/** Up to this length a loop copies faster than `set`, which needs a view. */
+/** Up to this many bytes, a loop copies faster than `Uint8Array.set`, which needs a subarray. */
 const loopBytesMax = 64
 
 /** Strings of up to this many UTF-16 units have a UTF-8 length that fits into one byte. */
@@ -34,7 +34,7 @@ export class ByteWriter {
         : (idle.pop() ?? new Uint8Array(idleBytes))
   }
 
-  /** The bytes written so far. */
+  /** The number of bytes written so far. */
   get length(): number {
     return this.#length
   }
@@ -75,7 +75,7 @@ export class ByteWriter {
     return this.number(value.length).raw(value)
   }
 
-  /** Begins bytes whose length is not known yet. Pass the result to {@link endBytes}. */
+  /** Begins a field whose length is not known yet. Pass the returned offset to {@link endBytes}. */
   beginBytes(): number {
     return this.byte(0).#length
   }
@@ -100,7 +100,7 @@ export class ByteWriter {
     bytes[at++] = length
     for (let i = 0; i < length; i++) {
       const unit = value.charCodeAt(i)
-      // Start again: these bytes do not count yet, because the length has not changed.
+      // Not ASCII: encode the whole string. The bytes written so far are overwritten.
       if (unit >= 0x80) return this.bytes(utf8Encode(value))
       bytes[at++] = unit
     }
@@ -135,7 +135,7 @@ export class ByteWriter {
     return read(this.#reserve(0), length)
   }
 
-  /** Returns the memory itself if it is large and mostly used; null if it should be copied. */
+  /** Returns the buffer without a copy if it is large and mostly used; otherwise null. */
   #takeMemory(): Uint8Array | null {
     const bytes = this.#reserve(0)
     if (bytes.length === idleBytes || bytes.length > 2 * this.#length) return null
@@ -153,12 +153,12 @@ export class ByteWriter {
     return target
   }
 
-  /** Returns the memory, after making room for `count` more bytes. */
+  /** Makes room for `count` more bytes, and returns the buffer. */
   #reserve(count: number): Uint8Array {
     const bytes = this.#bytes ?? broken('nothing is written after finish')
     const needed = this.#length + count
     if (needed <= bytes.length) return bytes
-    // A few more bytes usually follow a long value, and must not cause another copy of it.
+    // Add spare room, so that a few more bytes after a long value do not cause another copy.
     const grown = new Uint8Array(Math.max(needed + afterValueBytes, 2 * bytes.length))
     grown.set(bytes)
     giveBack(bytes)

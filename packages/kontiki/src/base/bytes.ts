@@ -112,7 +112,7 @@ function isSurrogate(codePoint: number): boolean {
   return codePoint >= 0xd800 && codePoint <= 0xdfff
 }
 
-/** Up to this length a loop copies faster than `set`. */
+/** Up to this many bytes, a loop copies faster than `Uint8Array.set`. */
 const loopBytesMax = 64
 
 /** Copies all bytes of `from` to the position `start` of `to`. */
@@ -137,13 +137,13 @@ export function commonLength(a: Uint8Array, b: Uint8Array, known: number = 0): n
   return at
 }
 
-/** Compares like a sort function, by unsigned bytes. A prefix of the other comes first. */
+/** Compares two arrays by their unsigned bytes, for sorting. A prefix sorts first. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const at = commonLength(a, b)
   return (a[at] ?? -1) - (b[at] ?? -1)
 }
 
-/** Number of arguments for one call. The stack size limits it. */
+/** The most arguments for one call of `String.fromCharCode`. The stack size limits them. */
 const unitsPerCall = 4096
 
 /**
@@ -153,7 +153,7 @@ const unitsPerCall = 4096
 export function latin1Decode(bytes: Uint8Array): string {
   let text = ''
   for (let at = 0; at < bytes.length; at += unitsPerCall) {
-    // A view of a short array would make V8 move its bytes out of the heap.
+    // Short arrays are passed whole, because `subarray` makes V8 move their bytes off the heap.
     const units = bytes.length > unitsPerCall ? bytes.subarray(at, at + unitsPerCall) : bytes
     text += String.fromCharCode.apply(null, units as unknown as number[])
   }
@@ -167,7 +167,7 @@ export function latin1Encode(text: string): Uint8Array {
   return bytes
 }
 
-/** Returns the content of all pieces, in their order, in an array of its own. */
+/** Concatenates byte arrays into a new array. */
 export function concatBytes(pieces: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0))
   let at = 0

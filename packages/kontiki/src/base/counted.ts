@@ -1,4 +1,4 @@
-/** Counts in messages. */
+/** Formats a count with its noun, for messages. */
 
 /** Returns a count with its noun: `1 key`, `2 keys`. */
 export function counted(count: number, noun: string, plural: string = `${noun}s`): string {

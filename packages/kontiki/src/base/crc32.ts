@@ -14,7 +14,7 @@ for (let at = 0; at < table.length; at++) {
   table[at] = value
 }
 
-/** From this length on, reading words saves more time than a DataView costs. */
+/** From this length on, reading four bytes at a time is worth the cost of a DataView. */
 const wordsFromBytes = 256
 
 /**

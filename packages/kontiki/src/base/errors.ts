@@ -15,7 +15,7 @@ export type KontikiErrorCode =
   | 'TIMEOUT'
   /** The caller aborted the operation. */
   | 'ABORTED'
-  /** The client was closed, or the server whose object was used. */
+  /** The client was closed, or the server on which the method was called. */
   | 'CLOSED'
   /** This client has too many pending operations. */
   | 'OVERLOADED'
@@ -51,9 +51,9 @@ export type KontikiErrorCode =
    */
   | 'COMMAND_FAILED'
   /**
-   * The disk of the leader is full, or those of so many servers that no majority can store the
-   * command. Send it again when there is space. The outcome is `notApplied`, unless the response to
-   * an earlier attempt was lost.
+   * The leader's disk is full, or too many disks are full for a majority to store the command. Send
+   * it again when there is space. The outcome is `notApplied`, unless the response to an earlier
+   * attempt was lost.
    */
   | 'DISK_FULL'
   /** The response cannot be decoded. */
@@ -102,10 +102,10 @@ export class KontikiError<Code extends string = KontikiErrorCode> extends Error 
   }
 }
 
-/** Implements `instanceof` for a class of errors: by its prototype, and then by its brand. */
+/** Implements `instanceof` for error classes. Checks the prototype first, and then `brand`. */
 function isInstance(this: typeof KontikiError, value: unknown): boolean {
   if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
-  // A program's own subclass inherits a brand, which does not identify that subclass.
+  // A program's own subclass only inherits `brand`, so the brand cannot identify it.
   if (!Object.hasOwn(this, 'brand') || typeof value !== 'object' || value === null) return false
   let type: unknown = value.constructor
   for (; typeof type === 'function'; type = Object.getPrototypeOf(type)) {

@@ -1,6 +1,6 @@
 /** A queue whose operations take the same time however long it is. */
 
-/** How many free slots may be at the head before the items are moved. Moving them is then rare. */
+/** The array is compacted only when it starts with at least this many free slots. */
 const freeMax = 1024
 
 export class Fifo<Item> {

@@ -1,24 +1,24 @@
 /**
- * Decides whether a server still has the data with which it made its promises. Each data directory
- * has an incarnation, a positive number, and the configuration lists which server must have which.
- * If two servers disagree, the one with the newer committed configuration is right
- * (docs/decisions/0007-the-newer-configuration-decides.md). Connections and the simulator both use
- * these rules.
+ * Decides whether a server still has the data with which it voted and acknowledged entries. Each
+ * data directory has an incarnation, a positive number, and the configuration lists the incarnation
+ * that each server must have. If two servers disagree, the one with the newer committed
+ * configuration is right (docs/decisions/0007-the-newer-configuration-decides.md). Connections and
+ * the simulator both use these rules.
  */
 
 /** What a server reports about itself. */
 export interface IncarnationClaim {
   /** The incarnation of its data directory; 0 if it has none. */
   readonly incarnation: number
-  /** The index of the newest configuration that it knows to be committed. */
+  /** The index of the newest configuration that the server knows to be committed. */
   readonly committedConfigurationIndex: number
-  /** Whether the newest configuration in its log contains it with its own incarnation. */
+  /** Whether the newest configuration in the server's log lists it with its own incarnation. */
   readonly isCurrentMember: boolean
 }
 
 /**
- * Whether `one` accepts the incarnation of `other`, although it expects `expected` (0 means any).
- * Two servers communicate only if both accept each other.
+ * Whether `one` accepts the incarnation of `other`. `expected` is the incarnation that `one` has
+ * recorded for `other`, or 0 for any. Two servers communicate only if they accept each other.
  */
 export function isAccepted(
   one: IncarnationClaim,
@@ -34,10 +34,9 @@ function isUnexpected({ incarnation }: IncarnationClaim, expected: number): bool
 }
 
 /**
- * Whether the report of `one` overrides what `other` expects. This is so if the configuration of
- * `one` contains its data directory, and follows a committed configuration that `other` has not
- * heard of. The server that `other` expects has then left the cluster, and its vote no longer
- * counts.
+ * Whether `one` is a member in a newer committed configuration than `other` has. Its incarnation
+ * then overrides the incarnation that `other` expects, whose server has left the cluster and no
+ * longer has a vote.
  */
 export function hasNewerView(one: IncarnationClaim, other: IncarnationClaim): boolean {
   return one.isCurrentMember && one.committedConfigurationIndex > other.committedConfigurationIndex

@@ -5,7 +5,7 @@
  * (docs/decisions/0020-a-join-token-is-exchanged-for-an-incarnation.md).
  */
 
-/** Incarnations have 52 bits. The numbers from here on are invitations. */
+/** Incarnations are below 2^52. Numbers from 2^52 up are invitations (hashes of join tokens). */
 const firstInvitation = 2 ** 52
 
 /** The number of random bytes in a token, which is written in hexadecimal. */
@@ -25,8 +25,8 @@ export function invitationFor(token: string, hash: (text: string) => string): nu
 }
 
 /**
- * Returns the part of an invitation that a hello contains. It is enough to detect a wrong token,
- * and too little to search for a matching one.
+ * Returns 16 bits of an invitation, for the handshake. They are enough to detect a wrong join
+ * token, and too few to search for a matching token.
  */
 export function hintOf(invitation: number): number {
   return firstInvitation + (invitation % 2 ** 16)

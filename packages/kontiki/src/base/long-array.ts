@@ -1,4 +1,4 @@
-/** An array in parts. A plain one is copied when it grows, which is slow for millions of items. */
+/** An array stored in chunks, because a plain array of millions of items is slow to grow. */
 
 const partBits = 12
 const partMask = (1 << partBits) - 1

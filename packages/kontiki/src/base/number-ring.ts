@@ -9,7 +9,7 @@ import { broken } from './assert.ts'
 /** Sizes are powers of two, so a mask finds the slot. `%` is slow for keys above 2^31. */
 const sizeFirst = 8
 
-/** The largest ring. Callers that respect their limits use keys less than a few thousand apart. */
+/** The maximum size of the ring. In normal use, the keys are less than a few thousand apart. */
 const sizeMax = 4096
 
 export class NumberRing<Value> {
@@ -76,7 +76,7 @@ export class NumberRing<Value> {
     return entries
   }
 
-  /** Changes the size, unless two keys would then collide. In a larger ring they never do. */
+  /** Resizes the ring, unless two keys would then share a slot. Only shrinking can cause that. */
   #resize(size: number): void {
     const numbers = new Array<number>(size).fill(-1)
     const values = new Array<Value | null>(size).fill(null)

@@ -1,4 +1,4 @@
-/** Checks of options and settings, and their error. */
+/** Functions that validate options and settings, and the error that they throw. */
 import { KontikiError } from './errors.ts'
 
 /** An invalid option. The message names the option and the values that it accepts. */
@@ -57,12 +57,12 @@ export function checkCount(option: string, value: unknown): void {
   throw new OptionError(option, `must be a whole number from 1 up; it is ${shown(value)}`)
 }
 
-/** Returns a value for a message. A string has quotes, so that it does not look like a number. */
+/** Formats a value for an error message. Strings are quoted, to distinguish them from numbers. */
 export function shown(value: unknown): string {
   return typeof value === 'string' ? `'${value}'` : plainText(value)
 }
 
-/** Like `String`, which throws for an object without a prototype, such as a parsed query string. */
+/** Like `String`, but also accepts an object without a prototype, such as a parsed query string. */
 export function plainText(value: unknown): string {
   try {
     return String(value)

@@ -15,7 +15,7 @@ const timeUnits: readonly (readonly [RegExp, number])[] = [
   [/^[uµμ]s$/i, 1e-3],
   [/^(ms|msecs?|millis|milliseconds?)$/i, 1],
   [/^(s|secs?|seconds?)$/i, 1000],
-  // A capital M means months in other programs.
+  // Only a lowercase `m` means minutes, because `M` means months in other programs.
   [/^m$/, 60_000],
   [/^(mins?|minutes?)$/i, 60_000],
   [/^(h|hrs?|hours?)$/i, 3_600_000],
@@ -28,7 +28,7 @@ const bareNumber = new RegExp(`^(?:${decimal})$`)
 const timePart = new RegExp(String.raw`(${decimal})\s*(\p{L}+)\s*`, 'guy')
 const size = new RegExp(String.raw`^(${decimal})\s*(?:([kmgt])(i?)b?)$`, 'i')
 
-/** A program usually passes the same `ttl` to many calls. */
+/** Caches the last parsed duration, because programs pass the same `ttl` to many calls. */
 let lastDuration: { text: string; bareUnitMs: number; ms: number | null } | null = null
 
 /**
@@ -54,7 +54,7 @@ function readDuration(text: string, bareUnitMs: number): number | null {
   return length > 0 && length === given.length ? rounded(ms) : null
 }
 
-/** Removes the error of binary fractions: 1.1 * 1000 is not 1100. */
+/** Rounds off floating-point error, so that 1.1 * 1000 gives 1100. Returns null if not finite. */
 function rounded(value: number): number | null {
   return Number.isFinite(value) ? Number(value.toPrecision(15)) : null
 }

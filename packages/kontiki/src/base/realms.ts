@@ -3,7 +3,7 @@
  * false. Jest runs tests in a context of their own, and Node's own objects come from outside of it.
  */
 
-/** Whether a prototype is that of the built-in class with this name, in any context. */
+/** Whether `prototype` belongs to the built-in class with this name, in any `vm` context. */
 export function isBuiltInPrototype(prototype: object, name: string): boolean {
   const maker: unknown = Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
   if (typeof maker !== 'function' || maker.name !== name) return false
@@ -25,13 +25,13 @@ export function inheritsNothing(value: object): boolean {
   return Object.getPrototypeOf(prototype) === null && Reflect.ownKeys(prototype).length === 0
 }
 
-/** Like `value instanceof Uint8Array`. */
+/** Like `value instanceof Uint8Array`, but also true for arrays from another `vm` context. */
 export function isBytes(value: unknown): value is Uint8Array {
   if (value instanceof Uint8Array) return true
   return ArrayBuffer.isView(value) && (value as Uint8Array)[Symbol.toStringTag] === 'Uint8Array'
 }
 
-/** Like `value instanceof Error`. */
+/** Like `value instanceof Error`, but also true for errors from another `vm` context. */
 export function isError(value: unknown): value is Error {
   return value instanceof Error || Object.prototype.toString.call(value) === '[object Error]'
 }

@@ -11,7 +11,7 @@ import { unquoted } from './quantities.ts'
 /** The length of the longest name or address, in bytes of UTF-8. */
 export const nameBytesMax = 255
 
-/** Whether `name` fits into a message. */
+/** Whether `name` is short enough for the wire format. */
 export function isName(name: string): boolean {
   return utf8Length(name) <= nameBytesMax
 }
@@ -60,7 +60,7 @@ export function linesWithoutComments(text: string): string[] {
   return text.split('\n').map((line) => line.replace(/#.*/s, ''))
 }
 
-/** Quotes and shortens a text from outside, so that it fits into one line of a message. */
+/** Quotes, escapes and shortens untrusted text, so that it fits into one line of a message. */
 export function quoted(text: string): string {
   const shown = text.length > 60 ? `${text.slice(0, 60)}…` : text
   return `'${printable(JSON.stringify(shown).slice(1, -1))}'`
@@ -70,12 +70,12 @@ export function quoted(text: string): string {
 export interface ServerAddress {
   /** The complete name, `host:port`. */
   readonly id: string
-  /** Without the brackets around an IPv6 address. */
+  /** The host, without the brackets around an IPv6 address. */
   readonly host: string
   readonly port: number
 }
 
-/** In a larger cluster the leader would be busy with heartbeats, and agreement would be slow. */
+/** The maximum cluster size. With more servers, heartbeats would keep the leader busy. */
 export const serversMax = 100
 
 /** The longest name that DNS allows. */
@@ -99,14 +99,14 @@ export function parseAddress(text: string): ServerAddress {
   return { id: text, ...(hostAndPort(text) as HostAndPort) }
 }
 
-/** Returns what is wrong with an address, after the address itself; null if it is valid. */
+/** Returns an error message that begins with the address; null if the address is valid. */
 export function addressProblem(text: string): string | null {
   const isLong = !isName(text)
   const problem = problemWith(text) ?? (isLong ? `it has more than ${nameBytesMax} bytes` : null)
   return problem === null ? null : `${nameShown(text)}: ${problem}`
 }
 
-/** Returns a name for a message. The result always fits into one line. */
+/** Formats an address for an error message. The result always fits into one line. */
 function nameShown(text: string): string {
   if (text === '') return 'an empty address'
   return text.length > hostCharactersMax || /\p{Cc}/u.test(text) ? quoted(text) : text
@@ -139,14 +139,14 @@ function portProblem(port: string): string | null {
 
 /** One server of a list. */
 export interface ListedServer {
-  /** Null if the list has no name for the server. */
+  /** The server's name; null if the entry has only an address. */
   readonly id: string | null
   readonly address: string
-  /** The line of the list, from 1. */
+  /** The number of the line that contains the entry, from 1. */
   readonly line: number
 }
 
-/** The kinds of lists. Each `problem` is null or an error message. */
+/** The rules for one kind of server list. Each function returns an error message, or null. */
 export interface ServerListRules {
   /** The file that contains the list, for error messages; null if it is not in a file. */
   readonly file: string | null
@@ -199,5 +199,5 @@ function repetition(server: ListedServer, others: readonly ListedServer[]): stri
   return `${name} is already listed in line ${other.line}`
 }
 
-/** The address of a server without a port. The domain is reserved, and never has records. */
+/** The placeholder address of a server that listens on no port. `.invalid` never resolves. */
 export const noAddress = 'alone.invalid:1'

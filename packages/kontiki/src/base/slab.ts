@@ -6,13 +6,13 @@
  */
 import { copyBytes } from './bytes.ts'
 
-/** The size of a block: room for some fifty commands of 256 bytes. */
+/** The size of a block of memory. It holds about sixty commands of 256 bytes. */
 const slabBytes = 16 * 1024
 
-/** Longer pieces are allocated separately. */
+/** Arrays longer than this are allocated separately, not from a block. */
 const pieceBytesMax = 2048
 
-/** Up to this length V8 stores the bytes inside the object, which costs even less. */
+/** Arrays up to this length need no block, because V8 stores their bytes inside the object. */
 const insideBytesMax = 64
 
 export class Slab {
@@ -39,7 +39,7 @@ export class Slab {
   }
 }
 
-/** Copies bytes that may be a piece, so that keeping them does not keep a whole block in memory. */
+/** Copies bytes that may lie in a slab's block, so that they do not keep the block in memory. */
 export function ownCopy(bytes: Uint8Array): Uint8Array {
   return isPiece(bytes.length) ? new Uint8Array(bytes) : bytes
 }

@@ -1,6 +1,6 @@
 /** Recognizes and describes a disk that is too small for a copy of the state. */
 
-/** Whether an error, or its cause, is that of a full disk or an exceeded quota. */
+/** Whether an error, or its cause, reports a full disk or an exceeded quota. */
 export function isOutOfSpace(error: unknown): boolean {
   const { code, cause } = (error ?? {}) as { code?: unknown; cause?: { code?: unknown } | null }
   return [code, cause?.code].some((one) => one === 'ENOSPC' || one === 'EDQUOT')

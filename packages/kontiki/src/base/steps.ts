@@ -7,7 +7,7 @@
 /** Work that yields after each step, and returns its result. */
 export type Steps<Result> = Generator<void, Result, void>
 
-/** The work of one step: a millisecond or two. Reading one key is one unit. */
+/** The units of work in one step, which takes a millisecond or two. Reading one key is one unit. */
 export const defaultStepWork = 4096
 
 /** Counts the work of one request: `if (pace.spend(1)) yield`. */
@@ -17,7 +17,7 @@ export class Pace {
 
   constructor(stepWork: number = defaultStepWork) {
     this.#stepWork = stepWork
-    // The first step is shorter, because the first steps of many requests can be in one turn.
+    // The first step is shorter, because many requests can start in one turn of the event loop.
     this.#left = stepWork / 4
   }
 
@@ -35,7 +35,7 @@ export class Pace {
   }
 }
 
-/** Returns the work of copying or comparing bytes. */
+/** Returns the units of work for copying or comparing this many bytes. */
 export function workOfBytes(length: number): number {
   return length >>> 7
 }
@@ -60,7 +60,7 @@ export function* sorted<Item>(
     for (let start = 0; start < length; start += 2 * width) {
       const middle = Math.min(start + width, length)
       const end = Math.min(middle + width, length)
-      // Keys often arrive in their order.
+      // Skip the comparisons if the two runs are already in order, as they often are.
       const isInOrder =
         middle === end || compare(from[middle - 1] as Item, from[middle] as Item) <= 0
       for (let at = start, left = start, right = middle; at < end; at++) {
@@ -82,7 +82,7 @@ interface Job {
   readonly failed: (error: unknown) => void
 }
 
-/** This many jobs advance in rotation. The others wait, so that they need no memory yet. */
+/** Only this many jobs run, round-robin. Later jobs do not start, so they use no memory yet. */
 const rotatingMax = 8
 
 /** Runs one step in each turn of the event loop, however many jobs there are. */
@@ -92,7 +92,7 @@ export class StepQueue {
   #turns = 0
   #isDue = false
 
-  /** `soon` calls its argument in a later turn. */
+  /** `soon` schedules a callback for a later turn of the event loop. */
   constructor(soon: (callback: () => void) => void) {
     this.#soon = soon
   }
@@ -110,7 +110,7 @@ export class StepQueue {
     this.#schedule()
   }
 
-  /** Ends all jobs without a call of their callbacks. */
+  /** Cancels all jobs without calling their callbacks. */
   clear(): void {
     for (const { steps } of this.#jobs.splice(0)) steps.return(undefined)
   }

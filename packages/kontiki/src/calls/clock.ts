@@ -10,7 +10,7 @@ export interface CallClock {
    * keep the process alive.
    */
   after(ms: number, action: () => void, isBackground?: boolean): () => void
-  /** Returns a promise for the next turn of the event loop if this turn is long; otherwise null. */
+  /** Returns a promise for the event loop's next turn if this turn has run long; otherwise null. */
   readonly pace?: () => Promise<void> | null
 }
 

@@ -6,7 +6,7 @@ import { checkSignal, type OperationSettings } from './operations.ts'
 import { onAbort } from './signals.ts'
 
 export class Deadline {
-  /** The whole time of the call. Infinity: no limit. */
+  /** The total timeout of the call; Infinity for no limit. */
   readonly timeoutMs: number
   readonly signal: AbortSignal | undefined
   readonly clock: CallClock
@@ -24,7 +24,7 @@ export class Deadline {
     return new Deadline(timeoutMs, signal, clock)
   }
 
-  /** Like `start`, for the calls that accept null for their default, and 0 for one short try. */
+  /** Like `start`, but a `timeoutMs` of null means the default, and 0 means one short attempt. */
   static startLeniently(given: OperationSettings, clock: CallClock, defaultMs: number): Deadline {
     const timeoutMs = given.timeoutMs === 0 ? 1 : (given.timeoutMs ?? defaultMs)
     return Deadline.start({ timeoutMs, signal: given.signal }, clock)
@@ -52,13 +52,13 @@ export class Deadline {
     return { timeoutMs: Math.max(1, this.leftMs), signal: this.signal }
   }
 
-  /** Returns the error of a call that is over: `ABORTED` after the signal, otherwise `TIMEOUT`. */
+  /** Returns the error for an expired call: `ABORTED` if the signal has aborted, else `TIMEOUT`. */
   error(problem: string, outcome: Outcome = 'notApplied'): KontikiError {
     const code = this.signal?.aborted ? 'ABORTED' : 'TIMEOUT'
     return new KontikiError(code, outcome, problem, this.signal?.reason)
   }
 
-  /** Throws the error of a request. A timeout then reports the call's whole timeout. */
+  /** Rethrows a request's error. The message of a timeout then shows the call's total timeout. */
   rethrow(error: unknown): never {
     if (!(error instanceof KontikiError) || error.code !== 'TIMEOUT') throw error
     throw copyError(error, error.message.replace(/(?<=answered within )\d+/, `${this.timeoutMs}`))

@@ -25,14 +25,11 @@ export const raftDefaults: Partial<RaftOptions> = {
   preVote: true,
   announceCommits: true,
   tolerateSlowDisks: true,
-  // An estimate is enough, because messages over TCP have room. The exact size takes more time.
+  // Estimate the size of entries: the exact size is slower, and TCP has no tight size limit.
   sizeOfEntry: defaultOptions.sizeOfEntry,
 }
 
-/**
- * Limit for unanswered requests of the server's own object, and for the responses that a session
- * stores.
- */
+/** The limit on pending requests of a server's own client, and on stored responses per session. */
 const windowMax = 16 * 1024
 
 interface ReplicaOptions {
@@ -43,7 +40,7 @@ interface ReplicaOptions {
 
 /**
  * Checks the options that servers and simulated clusters have in common, and fills in the defaults
- * of the library. `defaults` take precedence over those.
+ * of the library. `defaults` override the library's defaults.
  */
 export function replicaOptions(
   { raft, service, snapshots }: ReplicaOptions,
@@ -62,13 +59,13 @@ export function replicaOptions(
     },
     snapshots: snapshotOptions({ ...defaults.snapshots, ...withoutUndefined(snapshots) }),
   }
-  // Only checked here. They are built from the same values where they are used.
+  // These calls only validate. The complete options are built later, where they are used.
   raftOptions(options.raft)
   serviceOptions(options.service)
   return options
 }
 
-/** Returns the options of a client that belongs to a server, which answers it at once. */
+/** Returns the options of a server's own client, which calls that server without a connection. */
 export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOptions {
   return clientOptions(
     { inFlightMax: windowMax, sequenceSpanMax: windowMax, ...given },

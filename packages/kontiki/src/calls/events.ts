@@ -6,7 +6,7 @@ import type { ServerEvents } from '../host/index.ts'
 
 export type Listener<Name extends keyof ServerEvents> = (event: ServerEvents[Name]) => void
 
-/** These warnings describe a temporary state, or give advice. */
+/** Warnings about a temporary state, or with advice. They never become process warnings. */
 const minorWarnings: ReadonlySet<string> = new Set([
   'CONNECTION_LOST',
   'DATA_READABLE',
@@ -22,7 +22,7 @@ const minorWarnings: ReadonlySet<string> = new Set([
 ])
 
 export class PortableEmitter {
-  /** The codes that have become warnings of the process. */
+  /** The codes that were already passed to `process.emitWarning`. */
   readonly #warned = new Set<string>()
   /** Each listener is mapped to a function that calls it. */
   readonly #listeners = new Map<keyof ServerEvents, Map<unknown, (event: never) => void>>()
@@ -40,7 +40,7 @@ export class PortableEmitter {
     this.#listeners.get(name)?.delete(listener)
   }
 
-  /** Returns the function that calls a new listener. */
+  /** Wraps a new listener. The default is the listener itself; a subclass can bind a context. */
   protected bound<Event>(listener: (event: Event) => void): (event: Event) => void {
     return listener
   }
@@ -51,7 +51,7 @@ export class PortableEmitter {
 
   /**
    * Calls the listeners. An exception in a listener becomes an uncaught exception of the process.
-   * So does an `error` event without a listener, as with Node's EventEmitter.
+   * An `error` event without a listener is thrown too, as with Node's EventEmitter.
    */
   protected emit<Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void {
     if (name === 'error' && !this.has(name)) raise(event)
@@ -69,7 +69,7 @@ export class PortableEmitter {
     if (minorWarnings.has(code) || this.#warned.has(code)) return
     this.#warned.add(code)
     const details = { type: 'KontikiWarning', code: `KONTIKI_${code}` }
-    // A browser has no process.
+    // `process` is undefined in a browser.
     globalThis.process?.emitWarning?.(printable(text), details)
   }
 }

@@ -108,7 +108,7 @@ export function codecsOf<Command, Query, Result, Answer>(
   return codecs
 }
 
-/** The codecs that may run a program's code. */
+/** The codecs that the program has supplied. Decoding with them may run the program's code. */
 export const givenCodecs: WeakSet<object> = new WeakSet()
 
 /**
@@ -143,7 +143,7 @@ export type OperationsCore = Pick<ClientCore, 'request' | 'query'>
 export class PortableOperations<Command, Query, Result, Answer> {
   readonly #core: OperationsCore
   readonly #codecs: MachineCodecs<Command, Query, Result, Answer>
-  /** Options of a command without settings of its own. */
+  /** The options for a command that is proposed without settings. */
   readonly #plain: { readonly session: boolean }
 
   constructor(

@@ -12,13 +12,13 @@ const waiting = new WeakMap<AbortSignal, BusyMap<() => void, null>>()
 function notify(this: AbortSignal): void {
   const actions = waiting.get(this) ?? new BusyMap()
   waiting.delete(this)
-  // An action can cancel a later one.
+  // Check each action again, because an earlier action may have cancelled it.
   for (const [action] of actions.entries()) if (actions.has(action)) action()
 }
 
 /**
- * Calls `action` when the signal aborts, or at once if it has. Returns the function that cancels
- * this. Each call needs a function of its own.
+ * Calls `action` when the signal aborts, or at once if it has already aborted. Returns a function
+ * that unsubscribes. Do not register the same `action` twice for one signal.
  */
 export function onAbort(signal: AbortSignal | undefined, action: () => void): () => void {
   if (signal?.aborted === true) action()
@@ -34,7 +34,7 @@ export function onAbort(signal: AbortSignal | undefined, action: () => void): ()
   }
 }
 
-/** Runs an action with a signal that aborts with the first of these, until the action has ended. */
+/** Runs `action` with a signal that aborts as soon as any of `signals` aborts. */
 export async function withFirstOf<Result>(
   signals: Signals,
   action: (signal: AbortSignal) => Promise<Result> | Result,

@@ -36,10 +36,7 @@ interface AnswersParts {
    */
   readonly waitForRoom: (operation: ClientOperation) => void
   readonly succeed: (operation: ClientOperation, result: ResultOf<ClientMethod>) => void
-  /**
-   * Fails the operation. `outcome` is set if it is known more precisely than from counting
-   * attempts.
-   */
+  /** Fails the operation. `outcome` overrides the outcome that follows from its attempts. */
   readonly fail: (
     operation: ClientOperation,
     code: KontikiErrorCode,
@@ -69,7 +66,7 @@ export class Answers {
     } else this.#onRefusal(operation, link, message)
   }
 
-  /** Completes the operation. The response is valid whichever attempt it answers. */
+  /** Completes the operation. A success counts even if it answers an earlier attempt. */
   #onSuccess(operation: ClientOperation, link: ServerLink, message: ClientResponseMessage): void {
     if (!operation.isAddressed) this.#parts.search.answered(link)
     if (operation.session !== null) operation.session.touchedAt = link.heardAt
@@ -137,7 +134,7 @@ export class Answers {
         else delay(operation)
         break
       case 'sessionExpired':
-        // Routing the operation again decides whether it continues in a new session.
+        // The command continues in a new session if no attempt had an effect; otherwise it fails.
         again(operation)
         break
       case 'tooLarge':
@@ -190,7 +187,7 @@ export class Answers {
   }
 
   #resolve(link: ServerLink, hint: LeaderHint | null): ServerLink | null {
-    // The hint is as recent as the message that contained it.
+    // Use the arrival time of the message as the current time.
     return this.#parts.servers.resolve(hint, link.heardAt)
   }
 }

@@ -25,7 +25,7 @@ export interface Channel {
 export interface ChannelEvents {
   opened(): void
   message(message: ClientResponseMessage): void
-  /** A part of a slow message has arrived, here or at the server. */
+  /** Reports progress of a large message: more bytes have reached this client or the server. */
   arriving?(where: ArrivalPlace): void
   /** The server sent something that is not a response. `what` describes it. */
   nonsense(what: string): void

@@ -68,7 +68,7 @@ export interface CallOptions extends OperationOptions {
 /** Aborts an operation. */
 export type Cancel = Pick<ClientOperation, 'cancel'>
 
-/** Failures that a server reported in its response. */
+/** The error codes that come from a server's response, not from the client itself. */
 const serverReportedCodes: readonly KontikiErrorCode[] = ['REFUSED', 'COMMAND_FAILED', 'TOO_LARGE']
 
 export class ClientCore implements OperationOwner {
@@ -80,7 +80,7 @@ export class ClientCore implements OperationOwner {
   /** Why the client is closing; null while it accepts operations. */
   #ending: { readonly code: KontikiErrorCode; readonly problem: string } | null = null
   #lastNumber = 0
-  /** The number and total size of the callers' pending operations. */
+  /** The number and total size of pending operations, without the client's internal ones. */
   #outstanding = 0
   #outstandingBytes = 0
   #whenShut: (() => void)[] | null = []
@@ -97,7 +97,7 @@ export class ClientCore implements OperationOwner {
       wheel: this.#wheel,
       submit: this.#submit,
       succeed: (operation, result) => {
-        // The servers' earlier refusals do not explain a later failure.
+        // After a success, clear the servers' old errors, so that later messages do not list them.
         if (operation.onlyServer === null) {
           for (const server of this.#sending.servers) server.lastProblem = null
         }
@@ -108,7 +108,7 @@ export class ClientCore implements OperationOwner {
     })
   }
 
-  /** The number of the callers' pending operations. */
+  /** The number of pending operations, without the client's internal ones. */
   get outstanding(): number {
     return this.#outstanding
   }
@@ -119,8 +119,8 @@ export class ClientCore implements OperationOwner {
   }
 
   /**
-   * Sends further operations to a new leader. The former one may be about to stop, and a command
-   * that it does not answer has an unknown outcome.
+   * Sends further operations to a new leader. The former leader may be about to stop, which would
+   * leave commands with an unknown outcome.
    */
   follow(leader: LeaderHint): void {
     if (this.#ending === null) this.#sending.follow(leader)
@@ -221,7 +221,7 @@ export class ClientCore implements OperationOwner {
     timeoutMs: Milliseconds,
     done: Done<never>,
   ): ClientOperation {
-    // The timer wheel would fail later, outside of the call. A timeout of 0 expires at once.
+    // Validate now: the timer wheel would throw only later. A timeout of 0 expires at once.
     if (timeoutMs !== 0) checkTime('timeoutMs', timeoutMs)
     const now = this.#clock.now()
     const number = ++this.#lastNumber
@@ -268,7 +268,7 @@ export class ClientCore implements OperationOwner {
   #refuse(operation: ClientOperation, code: KontikiErrorCode, problem: string): ClientOperation {
     this.#clock.soon(() => {
       if (operation.isSettled) return
-      // The message omits the servers' refusals: they concern other operations.
+      // The message omits the servers' refusals, because this operation was never sent.
       this.#finish(operation, { error: new KontikiError(code, 'notApplied', problem) })
     })
     return operation
@@ -289,7 +289,7 @@ export class ClientCore implements OperationOwner {
     outcome: Outcome = operation.outcome,
     reason?: string,
   ): void {
-    // If a server has reported the failure, earlier refusals of other servers explain nothing.
+    // If a server has reported the failure, the message omits earlier refusals of other servers.
     const servers = serverReportedCodes.includes(code) ? [] : this.#sending.servers
     const text = failureText(problem, operation, outcome, servers)
     const error = new KontikiError(code, outcome, text)

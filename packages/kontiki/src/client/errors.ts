@@ -8,7 +8,7 @@ import { type ClientResponseMessage, clientMethods } from '../wire/index.ts'
 import type { ClientOperation } from './operation.ts'
 import type { ServerLink } from './server-link.ts'
 
-/** The number of servers that a message lists. */
+/** The maximum number of servers that an error message lists. */
 const serversMax = 8
 
 /**

@@ -27,9 +27,8 @@ interface SearchParts {
 }
 
 /**
- * The first rounds, for about a second, have short pauses. An election takes some tenths of a
- * second. With pauses that keep doubling, the client would find the new leader too late, by as much
- * as the election took.
+ * The first rounds of the leader search, about a second in all, have short pauses. An election
+ * takes some tenths of a second, and exponential backoff would double the client's delay.
  */
 const quickRounds = 40
 const closeMostMs = 60
@@ -43,7 +42,7 @@ export class LeaderSearch {
   readonly #asked = new Set<ServerLink>()
   /** Consecutive rounds that found no leader. */
   #rounds = 0
-  /** The last hint. The next round begins with this server. */
+  /** The server that the last leader hint named. The next round of the search begins with it. */
   #lastHint: ServerLink | null = null
   readonly #pause: Alarm
 
@@ -62,12 +61,12 @@ export class LeaderSearch {
     return this.#pause.isSet
   }
 
-  /** True if nothing indicates that the target is the leader. Then a single request tests it. */
+  /** True if nothing indicates that the target is the leader, so it gets one request at a time. */
   get isGuess(): boolean {
     return !this.#isConfirmed && !this.#isHinted
   }
 
-  /** The server has completed an operation. */
+  /** Records that the server has completed an operation, which confirms it as the leader. */
   answered(server: ServerLink): void {
     if (server !== this.#target || this.#isConfirmed) return
     this.#isConfirmed = true
@@ -77,7 +76,7 @@ export class LeaderSearch {
     this.#parts.wheel.unset(this.#pause)
   }
 
-  /** The server is not the leader. `hint` is the server that it considers leader. */
+  /** Handles a refusal from a server that is not the leader. `hint` is the leader that it names. */
   refused(server: ServerLink, hint: ServerLink | null): void {
     if (hint !== null && hint !== server) this.#lastHint = hint
     if (server !== this.#target || this.isPaused) return
@@ -86,7 +85,7 @@ export class LeaderSearch {
     else this.#advance()
   }
 
-  /** Called when the client's own server has learned that this server leads. */
+  /** Switches to a leader that the client's own server has reported. */
   told(leader: ServerLink): void {
     if (leader === this.#target && !this.isPaused) return
     this.#asked.clear()
@@ -94,7 +93,7 @@ export class LeaderSearch {
     this.#setTarget(leader, true)
   }
 
-  /** The server cannot be reached, or does not respond. */
+  /** Handles a server that is unreachable or does not respond, usually by trying the next. */
   failed(server: ServerLink): void {
     if (server !== this.#target || this.isPaused) return
     this.#isConfirmed = false
@@ -111,7 +110,7 @@ export class LeaderSearch {
   }
 
   #setTarget(server: ServerLink, isHinted: boolean): void {
-    // A hint may be older than the removal of its server from the list.
+    // Look the address up again, because the hinted server may have been dropped from the list.
     this.#target = this.#parts.servers.at(server.address)
     this.#isHinted = isHinted
     this.#isConfirmed = false
@@ -173,8 +172,8 @@ export class LeaderSearch {
 export interface GivenServer {
   readonly address: string
   /**
-   * The server's name. A hint that contains it leads to this address, even if the server itself
-   * reports another one.
+   * The server's name. If a leader hint has this name, the client uses the configured address
+   * instead of the address in the hint.
    */
   readonly id?: ServerId | null
 }
@@ -182,7 +181,7 @@ export interface GivenServer {
 export class Servers {
   readonly #parts: LinkParts
   readonly #given: readonly ServerLink[]
-  /** In the order in which they were learned. */
+  /** The servers that were not configured, such as those from leader hints, oldest first. */
   #learned: ServerLink[] = []
 
   constructor(parts: LinkParts, given: readonly GivenServer[]) {
@@ -199,7 +198,7 @@ export class Servers {
     return this.all.find((link) => link.address === address) ?? null
   }
 
-  /** Returns the server at an address. An unknown one is added. */
+  /** Returns the link to the server at an address, and creates it if the address is new. */
   at(address: string): ServerLink {
     return this.byAddress(address) ?? this.#learn(address)
   }
@@ -216,7 +215,7 @@ export class Servers {
     return hint.address === '' ? null : this.at(hint.address)
   }
 
-  /** Learns these servers, and forgets other learned ones that are not in use. */
+  /** Adds these addresses, and drops other learned servers that are not in use. */
   use(addresses: readonly string[], target: ServerLink): void {
     this.#learned = this.#learned.filter((link) => {
       return link === target || !link.isUnused || addresses.includes(link.address)
@@ -227,7 +226,7 @@ export class Servers {
   #learn(address: string): ServerLink {
     if (this.#learned.length >= learnedServersMax) {
       const unused = this.#learned.find((link) => link.inFlight.size + link.waiting.size === 0)
-      // If all are in use, the limit is exceeded for now.
+      // If every learned server is in use, the list temporarily exceeds its limit.
       if (unused !== undefined) {
         unused.close()
         this.#learned = this.#learned.filter((link) => link !== unused)

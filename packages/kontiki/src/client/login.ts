@@ -2,11 +2,11 @@
 import { type RequestFields, requestOf } from '../wire/index.ts'
 import type { OpenChannel } from './channel.ts'
 
-/** The responses to logins are recognized by their kind. */
+/** All logins share this request id, because their responses are recognized by `kind`. */
 const requestId = 1
 
 /**
- * Opens channels that log in with a password. They also open if it is wrong: the server then
+ * Opens channels that log in with a password. They also open with a wrong password: the server then
  * refuses each request with that reason, unless it has no access control.
  */
 export function withPassword(open: OpenChannel, login: RequestFields<'login'>): OpenChannel {
@@ -24,15 +24,15 @@ export function withPassword(open: OpenChannel, login: RequestFields<'login'>): 
 }
 
 /**
- * Opens the channels of a member. Its proof follows from the replicated state, and is sent whenever
- * it has changed. A denied request is repeated, because one of the two servers is behind.
+ * Opens channels that log in as a cluster member. The password, `proof`, follows from the
+ * replicated state. A denied request is retried, because one of the two servers is then behind.
  */
 export function withMemberProof(
   open: OpenChannel,
   proof: (address: string) => string,
 ): OpenChannel {
   return (address, events) => {
-    // Even an empty proof is sent once. The name in the certificate would count as a user.
+    // Log in even with an empty proof, or the server would take the certificate's name as a user.
     let sent: string | null = null
     const channel = open(address, {
       ...events,

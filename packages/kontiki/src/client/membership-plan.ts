@@ -44,8 +44,8 @@ interface WaitStep {
   readonly why: string
   readonly hint: string
   /**
-   * The progress of a stage. Only a new highest amount counts, because a copy can begin again.
-   * Without this field, each change of `why` is progress.
+   * Progress within a stage. Only a new maximum of `amount` counts, because a transfer can restart.
+   * Without this field, each change of `why` counts as progress.
    */
   readonly progress?: { readonly stage: string; readonly amount: number }
   /** Whether `why` describes a disk that is too small for the snapshot. */
@@ -201,7 +201,7 @@ class Plan {
     const { preparedBytes, lastLogIndex, term } = this.#view
     const again = `run this command again to continue; until then ${id} stays a learner`
     const wait = (stage: string, amount: number, why: string, hint: string): WaitStep => {
-      // A new leader begins with its own snapshot.
+      // The stage includes the term, because a new leader restarts the snapshot transfer.
       return { kind: 'wait', why, hint, progress: { stage: `${stage} in term ${term}`, amount } }
     }
     if (silentMs === null) {

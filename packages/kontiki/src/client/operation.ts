@@ -93,9 +93,9 @@ export class ClientOperation extends Timer {
   session: ClientSession | null = null
   /** The sequence number in the session; 0 if none is assigned. */
   sequenceNum = 0
-  /** True if the servers refused the command because its session had too many responses. */
+  /** True if the servers refused the command because its session stores too many responses. */
   isOutOfRoom = false
-  /** True if the last attempt had the lowest incomplete sequence number of its session. */
+  /** True if the last attempt was sent with the lowest pending sequence number of its session. */
   wasLowest = false
   list: OperationList | null = null
   previous: ClientOperation | null = null
@@ -139,7 +139,7 @@ export class ClientOperation extends Timer {
     return clientMethods[this.kind].title
   }
 
-  /** The length of the payload, and of all texts and bytes in the fields. */
+  /** The size of the payload, or else the total size of the strings and byte arrays in `fields`. */
   get length(): number {
     const { payload, fields } = this
     if (fields === null) return payload.length
@@ -168,12 +168,12 @@ export class ClientOperation extends Timer {
     return this.needsSession || clientMethods[this.kind].isRepeatable
   }
 
-  /** True if its response has no time limit. The client then only relies on the connection. */
+  /** True if the response has no time limit, so that only a lost connection ends the attempt. */
   get isEndless(): boolean {
     return this.kind === 'watch'
   }
 
-  /** True if no lower sequence number of its session is incomplete. */
+  /** True if this command has the lowest pending sequence number of its session. */
   get isLowest(): boolean {
     return this.session !== null && this.sequenceNum === this.session.numbers.lowestUnsettled
   }

@@ -18,7 +18,7 @@ export interface ClientOptions {
    * After each such timeout of an operation, its next attempt waits twice as long, up to eight
    * times this value. So a cluster that is merely slow does not receive ever more copies of the
    * same request. After its first timeout, a query waits twenty times as long as another request,
-   * if the server shows signs of life.
+   * if the server still responds to probes.
    */
   readonly attemptTimeoutMs: Milliseconds
   /** Timeout for opening a connection. Default: 1000. */
@@ -28,11 +28,11 @@ export interface ClientOptions {
    * wait is between zero and a bound that doubles from `backoffFirstMs` (default: 25) to
    * `backoffMostMs` (default: 500).
    *
-   * The first bound is far shorter than an election. At the last one, a thousand clients without a
-   * cluster send 4,000 requests a second in total.
+   * The first bound is far shorter than an election. At the largest bound, a thousand clients that
+   * reach no leader send 4,000 requests a second in total.
    */
   readonly backoffFirstMs: Milliseconds
-  /** The largest bound of these waits, see `backoffFirstMs`. */
+  /** The largest bound of the random wait before a retry. See `backoffFirstMs`. */
   readonly backoffMostMs: Milliseconds
   /**
    * Number of operations that are sent and not yet answered; further ones wait. Default: 1024,
@@ -55,7 +55,7 @@ export interface ClientOptions {
    */
   readonly requestBytesMax: number
   /**
-   * How many commands of a session may be sent after one that is not yet answered; further ones
+   * How many commands a session may send beyond its oldest unanswered command; further commands
    * wait. Default: 1024, the number of responses that the servers store for a session by default.
    * At most 1,000,000, since servers reject sequence numbers that are further ahead.
    */
@@ -86,12 +86,12 @@ export const defaultClientOptions: ClientOptions = {
 }
 
 /**
- * The number of servers that a client learns from hints, in addition to the configured ones. The
- * one that was learned first is dropped first.
+ * The maximum number of servers that a client learns from leader hints, in addition to the
+ * configured servers. The oldest is dropped first.
  */
 export const learnedServersMax = 16
 
-/** Options that are integers. The others are times. */
+/** The options that must be integers. All other options are durations. */
 const integerOptions: ReadonlySet<string> = new Set([
   'inFlightMax',
   'outstandingMax',
@@ -137,8 +137,8 @@ export function clientOptions(
 }
 
 /**
- * The `sequenceWindowMax` of the servers. They reject a sequence number beyond it, and such a
- * refusal does not tell whether another attempt was applied.
+ * The servers' `sequenceWindowMax`. They reject sequence numbers that are further ahead, and that
+ * rejection does not show whether an earlier attempt was applied.
  */
 const sequenceSpanLimit = 1_000_000
 

@@ -1,6 +1,6 @@
 /**
- * Keeps the requests of a server's own client inside its cluster. The list of a server can contain
- * a cluster that has rejected it, and another cluster can take over the address of a member.
+ * Keeps the requests of a server's own client inside its cluster. The server's address list can
+ * lead to a cluster that has rejected it, and another cluster can take over a member's address.
  */
 import {
   type ClientRequestMessage,
@@ -13,17 +13,17 @@ import type { OpenChannel } from './channel.ts'
 /** The server to which the client belongs. */
 interface OwnServer {
   readonly id: string
-  /** Null while the server belongs to no cluster. */
+  /** The id of the server's cluster; null while it belongs to no cluster. */
   readonly clusterId: string | null
 }
 
-/** No other request is in progress on the connection, so any id will do. */
+/** The request id is arbitrary, because no other request is pending on the connection. */
 const statusRequest = requestOf('status', 1, { isBrief: true })
 
 /**
- * Opens channels that hold their requests until the other server's status has shown the cluster of
- * `own`. Servers of all releases answer that request. After any other answer, the requests are
- * refused as `unavailable`, so the client repeats them, and the next one asks again.
+ * Opens channels that hold back requests until the remote server's status shows that it is in the
+ * cluster of `own`. Servers of all releases answer a status request. If the check fails, the
+ * requests are refused as `unavailable`, so the client retries them, and the check runs again.
  */
 export function withinCluster(open: OpenChannel, own: OwnServer): OpenChannel {
   return (address, events) => {

@@ -38,10 +38,7 @@ interface SendingParts {
   readonly wheel: TimerWheel
   readonly submit: Submit
   readonly succeed: (operation: ClientOperation, result: ResultOf<ClientMethod>) => void
-  /**
-   * Fails the operation. `outcome` is set if it is known more precisely than from counting
-   * attempts.
-   */
+  /** Fails the operation. `outcome` overrides the outcome that follows from its attempts. */
   readonly fail: (
     operation: ClientOperation,
     code: KontikiErrorCode,
@@ -54,7 +51,7 @@ interface SendingParts {
 /** The timeout of an attempt grows to at most `attemptTimeoutMs` times two to this power. */
 const timeoutDoublingsMax = 3
 
-/** A long query is sent again after this many timeouts, in case its response is lost. */
+/** A long-running query is resent after this many attempt timeouts: its response may be lost. */
 const longQueryTimeouts = 20
 
 /**
@@ -148,7 +145,7 @@ export class Sending {
     return this.#servers.all
   }
 
-  /** True if the presumed leader is connected, and no pause is active. */
+  /** True if the presumed leader is connected, and the leader search is not backing off. */
   get isConnected(): boolean {
     return this.#search.target.isOpen && !this.#search.isPaused
   }
@@ -210,8 +207,8 @@ export class Sending {
   }
 
   /**
-   * Lets an attempt continue while its delay is explained, and the server shows signs of life. A
-   * second copy of the request would only occupy the link or the server for longer.
+   * Extends the attempt's timeout for a long query or a slow link, if the server still responds.
+   * Sending the request again would only add load. Returns false if the attempt has timed out.
    */
   #keepsWaiting(operation: ClientOperation, link: ServerLink): boolean {
     const { clock, options } = this.#parts
@@ -233,7 +230,7 @@ export class Sending {
     return true
   }
 
-  /** How long a working server may need for the attempt, and for the bytes on a slow link. */
+  /** The longest time that a healthy server may need for the attempt, including a slow transfer. */
   #longestWorkMs(operation: ClientOperation, link: ServerLink): Milliseconds {
     const timeouts = isLongQuery(operation) ? longQueryTimeouts : 0
     return timeouts * this.#attemptTimeoutMs(operation) + link.inFlightBytes / slowestBytesPerMs
@@ -258,7 +255,7 @@ export class Sending {
     if (!operation.isRepeatable) this.#requests.isLate(operation)
   }
 
-  /** Removes a completed operation from all lists. Others may take its place. */
+  /** Removes a completed operation from all lists, and sends operations that waited for it. */
   forget(operation: ClientOperation): void {
     this.#requests.forget(operation)
     operation.list?.remove(operation)
@@ -304,7 +301,7 @@ export class Sending {
     if (!this.#requests.send(operation, link, now)) return false
     if (operation.onlyServer === null && !operation.isEndless) {
       const timeoutMs = this.#attemptTimeoutMs(operation)
-      // The early check probes the server, so that a dead server is noticed as soon as usual.
+      // Probe halfway through a slow attempt, so that a dead server is noticed without delay.
       const mayBeSlow = this.#longestWorkMs(operation, link) > timeoutMs
       operation.nextCheckAt = now + (mayBeSlow ? timeoutMs / 2 : timeoutMs)
       this.setTimer(operation)
@@ -367,7 +364,7 @@ interface AddressedParts {
   readonly servers: Servers
   readonly preferred: ServerLink | null
   readonly clock: Clock
-  /** Returns false if the server does not accept it now. */
+  /** Sends the operation. Returns false if the connection's buffer is full. */
   readonly send: (operation: ClientOperation, link: ServerLink) => boolean
   readonly delay: (operation: ClientOperation) => void
   readonly fail: (operation: ClientOperation, code: KontikiErrorCode, problem: string) => void
@@ -464,8 +461,8 @@ class Delayed {
 
   /**
    * Handles a command that was refused because its session stores too many responses. The servers
-   * always accept the command with the lowest incomplete number, and its completion makes room. So
-   * that command is sent again at once.
+   * always accept the command with the lowest pending sequence number, and its completion makes
+   * room. So that command is sent again at once.
    */
   waitForRoom(operation: ClientOperation): void {
     operation.isOutOfRoom = true
@@ -473,7 +470,7 @@ class Delayed {
     else this.delay(operation)
   }
 
-  /** After an operation has completed, sends the command with the lowest incomplete number. */
+  /** Resends the delayed command that now has the lowest pending sequence number, if any. */
   releaseLowest(): void {
     const { setTimer, route } = this.#parts
     for (let next = this.list.first; next !== null; next = next.next) {
@@ -495,14 +492,14 @@ interface LeaderQueueParts {
   readonly search: LeaderSearch
   readonly requests: Requests
   readonly options: ClientOptions
-  /** Returns false if the server does not accept it now. */
+  /** Sends the operation. Returns false if the connection's buffer is full. */
   readonly send: (operation: ClientOperation, link: ServerLink) => boolean
   /** Routes an operation whose session has expired. The operation is in no list. */
   readonly leaveSession: (operation: ClientOperation) => void
 }
 
 class LeaderQueue {
-  /** Operations that were sent before. They precede those in `ready`. */
+  /** Retries and session registrations. They are sent before the operations in `ready`. */
   readonly again: OperationList = new OperationList()
   readonly ready: OperationList = new OperationList()
   readonly #parts: LeaderQueueParts
@@ -520,8 +517,8 @@ class LeaderQueue {
   }
 
   /**
-   * Sends as many operations as possible. If sending leads to another call of this method, that
-   * call returns at once, and the loop of the first one continues.
+   * Sends as many operations as possible. A nested call returns at once, and the outer call
+   * continues its loop.
    */
   pump(): void {
     if (this.#isPumping) return
@@ -602,7 +599,7 @@ export class Requests {
     return true
   }
 
-  /** Sends a request that every server answers at once. Its response is only a sign of life. */
+  /** Sends a status request, only to check that the server is alive. */
   probe(link: ServerLink): void {
     this.#lastRequestId += 1
     link.send(requestOf('status', this.#lastRequestId, { isBrief: true }))
@@ -628,8 +625,8 @@ export class Requests {
   }
 
   /**
-   * Marks the attempt as overdue, or as one without a time limit. It still waits for its response,
-   * but no longer counts as in flight.
+   * Marks the attempt as overdue or unlimited in time. It still waits for its response, but no
+   * longer counts towards `inFlightMax`.
    */
   isLate(operation: ClientOperation): void {
     if (!this.isInFlight(operation) || operation.isOverdue) return

@@ -1,7 +1,4 @@
-/**
- * The client's connection to one server, with the operations in progress there and the wait after a
- * failure.
- */
+/** The client's connection to one server, with its pending operations and its reconnect backoff. */
 import { assert } from '../base/assert.ts'
 import type { Random } from '../base/random.ts'
 import type { ArrivalPlace, Clock } from '../ports/index.ts'
@@ -13,7 +10,7 @@ import { backoff, type ClientOptions } from './options.ts'
 import { Alarm, type TimerWheel } from './timer-wheel.ts'
 import type { Trace } from './trace.ts'
 
-/** The parts that all links of a client share. */
+/** The dependencies and callbacks that all server connections of a client share. */
 export interface LinkParts {
   readonly openChannel: OpenChannel
   readonly clock: Clock
@@ -28,7 +25,7 @@ export interface LinkParts {
    * sent.
    */
   readonly lost: (link: ServerLink) => void
-  /** The link was full, and may accept messages again. */
+  /** Called when a connection whose buffers were full may accept messages again. */
   readonly drained: (link: ServerLink) => void
 }
 
@@ -42,9 +39,9 @@ export class ServerLink {
   /** Describes the server's last refusal or failure, with its address, for error messages. */
   lastProblem: string | null = null
   heardAt: Milliseconds = 0
-  /** When a part of a slow message last arrived here, and at the server. */
+  /** When bytes of a large message last reached this client (`here`) and the server (`there`). */
   readonly arrivingAt: Record<ArrivalPlace, Milliseconds> = { here: -Infinity, there: -Infinity }
-  /** When the server was last asked for a sign of life. */
+  /** When the client last sent a status request to check that the server is alive. */
   probedAt: Milliseconds = Number.NEGATIVE_INFINITY
   /** The size of the commands and queries in `inFlight`. */
   inFlightBytes = 0
@@ -76,7 +73,7 @@ export class ServerLink {
     return this.#isOpen
   }
 
-  /** True without a connection, or an attempt to make one. */
+  /** True if there is no connection, no attempt to connect, and no waiting operation. */
   get isUnused(): boolean {
     return this.#channel === null && this.waiting.size === 0
   }
@@ -86,7 +83,7 @@ export class ServerLink {
     return this.#fullAlarm.isSet
   }
 
-  /** When the server may be tried again after a failure. In the past if it did not fail. */
+  /** The earliest time to try the server again after a failure; 0 if it has not failed. */
   get retryAt(): Milliseconds {
     return this.#retryAt
   }

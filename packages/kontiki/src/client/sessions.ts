@@ -18,9 +18,9 @@ interface SessionParts {
   readonly options: ClientOptions
   readonly trace: Trace | null
   readonly submit: Submit
-  /** The operation has its sequence number, and can be sent. */
+  /** Called when the operation has its sequence number, and can be sent. */
   readonly ready: (operation: ClientOperation) => void
-  /** No session could be opened. */
+  /** Fails an operation for which no session could be opened. */
   readonly fail: (operation: ClientOperation, error: KontikiError) => void
 }
 
@@ -67,7 +67,7 @@ export class SessionKeeper {
       session.numbers.settle(sequenceNum)
       if (session === this.#current) this.#giveNumbers()
     }
-    // No command needs a session any more: cancel opening one, unless the request was already sent.
+    // If no command waits for a session any more, cancel a registration that is not yet sent.
     const registering = this.#registering
     if (this.#waiting.first === null && registering !== null && registering.attempts === 0) {
       registering.cancel()
@@ -143,8 +143,7 @@ export class SessionKeeper {
     }
     this.#keepingAlive = submit('keepAlive', session, keepAliveIntervalMs, ({ error }) => {
       this.#keepingAlive = null
-      // After a failure, try again at the next interval. If the session has expired, there is no
-      // next time.
+      // After a failed keep-alive, try again at the next interval, unless the session has expired.
       if (error !== null) session.touchedAt = clock.now()
       if (session === this.#current) this.#setAlarm(session)
     })
@@ -178,20 +177,17 @@ const firstCapacity = 256
 
 export class SequenceWindow {
   readonly #spanMax: number
-  /**
-   * For each number from the lowest incomplete one on, 1 if it is complete. Stored at `number %
-   * size`.
-   */
+  /** A ring with a flag for each sequence number from `#lowest` on: 1 if it is complete. */
   #settled = new Uint8Array(firstCapacity)
   #lowest = 1
   #next = 1
 
-  /** `spanMax` limits the distance between the lowest incomplete number and the newest one. */
+  /** `spanMax` limits the distance between the lowest pending sequence number and the newest. */
   constructor(spanMax: number) {
     this.#spanMax = spanMax
   }
 
-  /** The lowest incomplete number, or the next number to assign if all are complete. */
+  /** The lowest pending sequence number, or the next number to assign if none is pending. */
   get lowestUnsettled(): number {
     return this.#lowest
   }

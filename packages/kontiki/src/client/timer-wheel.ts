@@ -21,7 +21,7 @@ export const notSet = -1
 export abstract class Timer {
   /** The absolute number of the time slot in which the timer fires; -1 if it is not set. */
   tick: number = notSet
-  /** The index of the list that contains it. */
+  /** The index of the wheel's list that contains this timer. */
   slot = 0
   earlier: Timer | null = null
   later: Timer | null = null
@@ -69,7 +69,7 @@ export class TimerWheel {
 
   /** Sets the timer to `due`, replacing its earlier time. With Infinity it never fires. */
   set(timer: Timer, due: Milliseconds): void {
-    // The current time slot may have been processed already.
+    // Use at least the next time slot, because the current slot may have fired already.
     const tick = Math.max(Math.ceil(due / slotMs), this.#tick + 1)
     if (tick === timer.tick) return
     this.unset(timer)

@@ -1,7 +1,7 @@
 /**
- * Carries out the requests of a `KeyValueStore` on servers of the key-value machine, or on those of
- * the store. The same bytes can be a request of both, so a query first finds out which one runs.
- * The servers can be migrated to the store at any time, also while a request is sent again.
+ * Carries out the requests of a `KeyValueStore`, whether the servers run the key-value state
+ * machine or the store. The same bytes can be a valid request for either, so a query first finds
+ * out which runs. The servers can be migrated to the store at any time, even during a retry.
  */
 import type { ByteClient, ProposeSettings, QuerySettings } from '../library/operations.ts'
 import { decodeStoreCommand, decodeStoreResult } from '../store/index.ts'
@@ -11,7 +11,7 @@ import { OnStore, unlessAborted } from './on-store.ts'
 export class EitherMachine implements ByteClient {
   readonly #client: ByteClient
   readonly #onStore: OnStore
-  /** Whether the servers run the store; null if that must be asked. */
+  /** Whether the servers run the store; null until a query has been sent to find out. */
   #found: Promise<boolean> | null = null
   #lastCommand: Promise<unknown> | null = null
 
@@ -28,14 +28,14 @@ export class EitherMachine implements ByteClient {
 
   async #propose(command: Uint8Array, settings: ProposeSettings): Promise<Uint8Array> {
     const calledAt = performance.now()
-    // The store would carry out these rare bytes as something else. So they are sent right after
-    // the leader has shown its machine, and without a session, which would send them again.
+    // A few commands are also valid store commands, with another meaning. For those, check the
+    // leader's state machine first, and use no session, so that they are never retried.
     const isAmbiguous = decodeStoreCommand(command) !== null
     if (isAmbiguous) this.#found = this.#ask(settings, 'linearizable')
     if (!(await this.#isStore(settings))) {
       const sending = isAmbiguous ? { ...settings, session: false } : settings
       const result = await this.#client.propose(command, sending)
-      // No result of the key-value machine looks like this, and the command had no effect.
+      // A store error means that the servers were migrated, and the command had no effect.
       if (decodeStoreResult(result)?.kind !== 'error') return result
       this.#found = Promise.resolve(true)
     }
@@ -47,7 +47,7 @@ export class EitherMachine implements ByteClient {
     if (!(await this.#isStore(settings))) {
       const answer = await this.#client.query(query, settings)
       if (decodeStoreResult(answer) === null) return answer
-      // The answer may be valid for both machines.
+      // The answer may come from either state machine, so check again which one runs.
       this.#found = this.#ask(settings, 'stale')
       if (!(await this.#isStore(settings))) return answer
     }
@@ -60,8 +60,8 @@ export class EitherMachine implements ByteClient {
   }
 
   /**
-   * The query is shared by all waiting operations, so it has no signal of a single one. Before a
-   * command it waits for the previous one, which a command without a session could overtake.
+   * Asks whether the servers run the store. All waiting operations share the query, so it has no
+   * abort signal. A linearizable query waits for the previous command, to keep commands in order.
    */
   async #ask(
     { timeoutMs }: QuerySettings,

@@ -30,7 +30,7 @@ export function keyValueMachine(): ByteMachine {
 }
 
 class KeyValueMachine implements ByteMachine {
-  /** A server records this in its directory, so that `openStore` can migrate the data. */
+  /** A server records this flag in its data directory, so that `openStore` can migrate the data. */
   readonly isKeyValueMachine = true
   #entries = new Entries()
 
@@ -96,7 +96,7 @@ export function sizeOf(entry: KvEntry | undefined): number {
 /** Size after which a page ends. One entry always fits. */
 export const pageBytesMax: number = 512 * 1024
 
-/** Returns the first page of the entries that a list asks for. `sorted` begins at its start. */
+/** Returns the first page for a list query. `sorted` must begin at the first key of the list. */
 export function pageOf(
   { prefix, after, limit, keysOnly }: KvList,
   sorted: Iterable<KvEntry>,

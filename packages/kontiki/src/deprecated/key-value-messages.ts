@@ -37,7 +37,7 @@ export class KeyValueError extends KontikiError<KvErrorCode> {
 export interface KvList {
   readonly kind: 'list'
   readonly prefix: string
-  /** Only keys above this one. */
+  /** The list contains only keys that sort after this key. */
   readonly after: string
   readonly limit: number
   readonly keysOnly: boolean

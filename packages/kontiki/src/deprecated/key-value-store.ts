@@ -23,10 +23,10 @@ export type {
 } from '../key-value/index.ts'
 export { KeyValueError, type KvStats as KeyValueStats } from './key-value-messages.ts'
 
-/** A value. Text is stored as UTF-8. */
+/** A value to store. A string is stored as UTF-8. */
 export type KeyValueInput = Uint8Array | string
 
-/** A change that was made. */
+/** The result of a successful change. */
 export interface KeyValueChange {
   readonly kind: 'changed'
   readonly revision: KvRevision
@@ -41,11 +41,11 @@ export interface KeyValueDeletion {
 /** The condition of a change does not hold, and nothing was changed. */
 export interface KeyValueConflict {
   readonly kind: 'conflict'
-  /** Null if the key does not exist. */
+  /** The key's current revision; null if the key does not exist. */
   readonly current: KvRevision | null
 }
 
-/** A change may have one condition. 0 means that the key must not exist. */
+/** At most one condition for a change. 0 means that the key must not exist. */
 export interface KeyValueChangeSettings extends ProposeSettings {
   readonly expectedVersion?: number
   readonly expectedModificationIndex?: number
@@ -55,14 +55,14 @@ export interface KeyValueChangeSettings extends ProposeSettings {
 export interface KeyValueListSettings extends QuerySettings {
   readonly prefix?: string
   readonly after?: string
-  /** From 1 to 1000, which is the default. */
+  /** The maximum number of keys on a page, from 1 to 1000. Default: 1000. */
   readonly limit?: number
-  /** The values are left out: each is empty. */
+  /** Returns only the keys, with empty values. */
   readonly keysOnly?: boolean
 }
 
 export interface KeyValueList {
-  /** In ascending order of the keys. */
+  /** The entries, in ascending order of their keys. */
   readonly entries: readonly KvEntry[]
   /** The `after` of the next page; null on the last one. */
   readonly next: string | null
@@ -147,7 +147,7 @@ export class KeyValueStore {
     return unexpected(result, 'unknown')
   }
 
-  /** Returns one page. Different pages may show different moments. */
+  /** Returns one page of keys. Keys may change between the reads of two pages. */
   async list(settings: KeyValueListSettings = {}): Promise<KeyValueList> {
     const { prefix = '', after = '', limit = listEntriesMax, keysOnly = false } = settings
     const query: KvQuery = {
@@ -162,7 +162,7 @@ export class KeyValueStore {
     return { entries: answer.entries, next: answer.next }
   }
 
-  /** Every key from `after` on, a page at a time: `limit` is the size of the pages. */
+  /** Iterates over all keys after `after`, page by page. `limit` is the page size. */
   async *entries(settings: KeyValueListSettings = {}): AsyncGenerator<KvEntry, void, void> {
     let after: string | null = settings.after ?? ''
     while (after !== null) {
@@ -245,7 +245,7 @@ function expectation(settings: KeyValueChangeSettings = {}): KvExpectation | nul
   )
 }
 
-/** UTF-8 replaces it by U+FFFD, so that different keys would become the same. */
+/** UTF-8 replaces a lone surrogate by U+FFFD, so different keys would become equal. */
 const loneSurrogate = /\p{Surrogate}/u
 
 function text(value: string): string {

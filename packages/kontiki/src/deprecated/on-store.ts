@@ -38,13 +38,13 @@ import {
   listEntriesMax,
 } from './key-value-messages.ts'
 
-/** The clients of `openClient` and `openServer` tell their default timeout. */
+/** A client that may expose its default timeout, as those of `openClient` and `openServer` do. */
 type TimedClient = ByteClient & { readonly timeoutMs?: number }
 
-/** Node.js runs a longer timer at once. */
+/** The longest delay of `setTimeout`. Node.js runs a timer with a longer delay at once. */
 const timerMaxMs = 2 ** 31 - 1
 
-/** The store's revisions take the place of log indexes. */
+/** Runs key-value requests on the store, whose revisions take the place of log indexes. */
 export class OnStore {
   readonly #client: TimedClient
   /** The last unfinished change of each key. Changes of one key keep their order. */
@@ -109,7 +109,7 @@ export class OnStore {
       const request = encodeStoreRequest({
         kind: 'transaction',
         conditions: [{ keys, target: 'modRevision', comparison: 'equal', operand }],
-        // A new key has no lease to keep.
+        // A new key gets no lease (0). An existing key keeps its lease (null).
         success: [write.kind === 'put' && !before ? { ...write, leaseId: 0n } : write],
         failure: [],
       })
@@ -174,7 +174,7 @@ export class OnStore {
     }
   }
 
-  /** Reads fewer keys if the answer does not fit into a message. */
+  /** Reads a range of keys, and retries with a lower limit if the answer is too large. */
   async #range(range: RangeRequest, settings: QuerySettings): Promise<RangeResult> {
     try {
       return resultOf('range', await this.#client.query(encodeStoreRequest(range), settings))
@@ -185,7 +185,7 @@ export class OnStore {
   }
 }
 
-/** Resolves with undefined on an abort. The client then rejects the request without sending it. */
+/** Waits for the promise, or resolves with undefined as soon as the signal aborts. */
 export function unlessAborted<Value>(
   promise: Promise<Value>,
   signal: AbortSignal | undefined,

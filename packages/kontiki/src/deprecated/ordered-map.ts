@@ -5,10 +5,10 @@
  */
 import { assert } from '../base/assert.ts'
 
-/** Keys in a leaf, and children of a branch. */
+/** The maximum number of keys in a leaf, and of children in a branch. */
 const nodeSizeMax = 64
 
-/** A token. Only the map with the same token may change a node in place. */
+/** Identifies a map. Only the map that owns a node may change it in place; other maps copy it. */
 type Owner = object
 
 interface Leaf<Value> {
@@ -32,7 +32,7 @@ export class OrderedMap<Value> {
   #root: Node<Value>
   #size = 0
   #owner: Owner = {}
-  /** What the last insertion has split off, and its least key. */
+  /** The smallest key of the node that the last insertion has split off, and that node. */
   #splitKey = ''
   #splitOff: Node<Value> | null = null
   /** The position of the last key that was read, which is often set next. */
@@ -95,7 +95,7 @@ export class OrderedMap<Value> {
     return copy
   }
 
-  /** In ascending order, from `start` on. The map must not be changed meanwhile. */
+  /** Yields the entries in ascending order, from `start` on. The map must not change meanwhile. */
   *from(start: string): Generator<readonly [string, Value]> {
     for (const { keys, values } of leavesFrom(this.#root, start)) {
       for (let at = lowerBound(keys, start); at < keys.length; at++) {
@@ -151,7 +151,7 @@ export class OrderedMap<Value> {
     const middle = splitPoint(branch.children.length, insertedAt)
     const children = branch.children.splice(middle)
     const keys = branch.keys.splice(middle)
-    // The key between the two halves goes up.
+    // The separator between the two halves moves up to the parent.
     this.#splitKey = branch.keys.pop() as string
     this.#splitOff = { owner: this.#owner, keys, values: null, children }
   }
@@ -172,7 +172,7 @@ export class OrderedMap<Value> {
       own.children[at] = child
     } else {
       own.children.splice(at, 1)
-      // The key before the child goes with it; for the first child, the one behind it.
+      // Also remove the separator before the child; for the first child, the separator after it.
       own.keys.splice(Math.max(0, at - 1), 1)
     }
     return own
@@ -192,7 +192,7 @@ function splitPoint(length: number, insertedAt: number): number {
   return insertedAt === length - 1 ? length - 1 : length >> 1
 }
 
-/** The first place whose key is not below `key`. */
+/** Returns the index of the first key that is not below `key`. */
 function lowerBound(keys: readonly string[], key: string): number {
   let low = 0
   let high = keys.length
@@ -204,7 +204,7 @@ function lowerBound(keys: readonly string[], key: string): number {
   return low
 }
 
-/** The child that holds `key`, or would. */
+/** Returns the index of the child whose range contains `key`. */
 function childOf<Value>({ keys }: Branch<Value>, key: string): number {
   const at = lowerBound(keys, key)
   return keys[at] === key ? at + 1 : at

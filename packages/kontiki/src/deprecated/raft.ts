@@ -96,11 +96,11 @@ export interface Promised {
   readonly incarnation: number | null
   readonly term: Term
   readonly matchIndex: LogIndex
-  /** The last committed entry that it has acknowledged. */
+  /** The index of the last committed entry that the server has acknowledged. */
   readonly committedIndex: LogIndex
 }
 
-/** @deprecated The state that a server reports from its start. */
+/** @deprecated The state that a server reports to have found on its disk at startup. */
 export interface Kept {
   readonly term: Term
   readonly lastIndex: LogIndex
@@ -115,7 +115,7 @@ export function promisedBy(raft: CoreState, id: ServerId): Promised | null {
   return { ...rest, committedIndex: committed.at(-1)?.index ?? 0 }
 }
 
-/** @deprecated Describes what the server has lost of what it had acknowledged; null if nothing. */
+/** @deprecated Describes the acknowledged data that the server has lost; null if there is none. */
 export function missingOf(promised: Promised, kept: Kept): string | null {
   const committed = [{ term: promised.term, index: promised.committedIndex }]
   return missingAcknowledgements(

@@ -12,17 +12,17 @@ import type { InstanceInfo, Readiness } from './messages.ts'
 interface AutopilotRunnerParts {
   readonly now: () => Milliseconds
   readonly instances: () => Pick<AutopilotInput, 'size' | 'replaceAfterMs' | 'running' | 'closed'>
-  /** Probes an instance. Returns whether a probe that was sent since that time has ended. */
+  /** Probes an instance. Returns true once a probe that was sent after `since` has ended. */
   readonly hasAsked: (address: string, since: Milliseconds) => boolean
   readonly decided: (text: string) => void
-  /** Reports a step that stays impossible, with its reason. */
+  /** Reports that a membership change remains blocked, with the reason. */
   readonly blocked: (text: string) => void
 }
 
-/** A step is reported when it has been impossible for this time. */
+/** A membership change is reported as blocked after this time. */
 const blockedMaxMs: Milliseconds = 10_000
 
-/** Like `blockedMaxMs`, for the replacement of a voter that has closed. */
+/** Like `blockedMaxMs`, but longer, for a voter that has shut down cleanly and may restart. */
 const restartMs: Milliseconds = 60_000
 
 export class AutopilotRunner {
@@ -30,19 +30,19 @@ export class AutopilotRunner {
   /** For each member without an answer in this term: when its silence was first noticed. */
   #silentSince = new Map<ServerId, Milliseconds>()
   #term = 0
-  /** The next step, and the time at which it was first chosen. */
+  /** The next membership change, and the time at which it was first chosen. */
   #next: { readonly text: string | undefined; readonly since: Milliseconds } | null = null
   #isAsking = false
-  /** Why the last attempt at the next step has failed; null if it has not. */
+  /** Why the last attempt at the next membership change failed; null if none has failed. */
   #refusal: string | null = null
-  /** The impossible steps, and when to report each. Infinity after the report. */
+  /** The blocked changes, each with the time at which to report it; Infinity once reported. */
   #blocked = new Map<string, Milliseconds>()
 
   constructor(parts: AutopilotRunnerParts) {
     this.#parts = parts
   }
 
-  /** Takes the next step, if there is one. Returns whether more is likely to follow soon. */
+  /** Starts the next membership change, if there is one. Returns whether another is likely soon. */
   runStep(leader: Replica): boolean {
     const input = this.#isAsking ? null : this.#inputFor(leader)
     if (input === null) return true
@@ -73,7 +73,7 @@ export class AutopilotRunner {
     return input && readinessFor(info, input)
   }
 
-  /** Whether a learner has answered since that time, so that it has neither crashed nor closed. */
+  /** Whether the learner has answered after `since`, which shows that it is still running. */
   #isConfirmed({ runsAt, silentMs }: MemberHealth, since: Milliseconds): boolean {
     const { hasAsked, now } = this.#parts
     return hasAsked(runsAt, since) && now() - (silentMs ?? Infinity) >= since
@@ -98,7 +98,7 @@ export class AutopilotRunner {
 
   #inputFor(leader: Replica): AutopilotInput | null {
     const answers: (AdminAnswer | null)[] = []
-    // A replica answers this request at once.
+    // A replica answers `members` synchronously.
     ask(leader, { kind: 'members' }, (answer) => answers.push(answer))
     const [view] = answers
     if (view?.kind !== 'members') return null

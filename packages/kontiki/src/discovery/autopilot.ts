@@ -1,7 +1,7 @@
 /**
- * The decisions of a leader about its members, one step at a time. Each depends only on the current
- * members and on the reports of the instances, so the next leader continues where this one ends. A
- * voter loses its vote only if it is gone, so no step reduces the failures that a cluster survives.
+ * A leader's automatic membership changes, one step at a time. Each step depends only on the
+ * current members and the instances' reports, so a new leader can continue the work. A voter is
+ * removed only if it is gone, so no step reduces the cluster's fault tolerance.
  */
 import { type MembershipGoal, nextMembershipStep } from '../client/index.ts'
 import { majorityOf, type ServerId } from '../raft/index.ts'
@@ -22,11 +22,11 @@ export interface Decision {
   readonly question: AdminQuestion
   /** The step and its reason, for the log. */
   readonly text: string
-  /** A learner that becomes a voter. It may have just crashed, or be closing with the voter. */
+  /** The learner that this step promotes. The runner first checks that it is still running. */
   readonly successor?: MemberHealth
 }
 
-/** Returns the next step; null if there is nothing to do now. */
+/** Returns the next membership change; null if there is nothing to do now. */
 export function nextDecision(input: AutopilotInput): Decision | null {
   const { view } = input
   if (!view.isSettled) return null
@@ -50,7 +50,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
     const promotion = step(view, { kind: 'promote', id: successor.id }, why)
     return promotion && { ...promotion, successor }
   }
-  // Otherwise a voter keeps its vote until it has a successor: it may still return.
+  // A lost voter may return, so it is removed without a successor only if in the way or surplus.
   const useless = [
     ...learners.filter(({ gone }) => gone !== null),
     ...lost.filter(({ isInTheWay }) => isInTheWay || voters.length > size),
@@ -63,7 +63,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
   return removal ?? handOver(view, voters) ?? moves(view, assessment) ?? addition
 }
 
-/** Returns the steps that are needed but not possible now, each with its reason. */
+/** Describes the membership changes that are needed but not possible now, with the reasons. */
 export function blockedSteps(input: AutopilotInput, expectsRestarts = false): string[] {
   const { size, members, voters, learners, newcomers } = assess(input)
   const additions = newcomers.flatMap((info) => {
@@ -87,7 +87,7 @@ export function blockedSteps(input: AutopilotInput, expectsRestarts = false): st
   return [...additions, ...changes, ...replacements, ...promotions]
 }
 
-/** Returns what the leader reports to an instance of its cluster, for that instance's `size`. */
+/** Returns the leader's report on whether an instance is ready to serve, or may shut down. */
 export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readiness {
   const { view } = input
   const unsafe = { safeIndex: 0, mayLeave: false, progress: 0 }
@@ -97,7 +97,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
   if (member === undefined) return { ...unsafe, mayLeave: true }
   if (member.gone !== null) {
     const candidates = learners.filter(({ gone, isSilent }) => gone === null && !isSilent)
-    // A voter that the cluster no longer needs is removed, and the removal may need its vote.
+    // A surplus voter waits for its removal, because committing that change may need its vote.
     const isSurplus = voters.length > target && voters.some(isReliable)
     const steps = newcomers.length + Number(isSurplus)
     const progress = candidates.reduce((sum, one) => sum + progressOf(one, view), steps)
@@ -106,7 +106,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
   }
   const size = info.size || input.size
   const stored = voters.filter(isReliable).map(({ matchIndex }) => matchIndex)
-  // One or two voters survive no failure, so there it is enough that all are present.
+  // One or two voters tolerate no failure anyway, so it is enough that all of them have the entry.
   const needed = Math.max(Math.min(size, 3), Math.min(voters.length, majorityOf(voters.length) + 1))
   const hasVacancy = voters.length < size || voters.some(({ gone }) => gone !== null)
   const isInPlace = member.part === 'voter' || (!hasVacancy && member.catchUp?.isCaughtUp === true)
@@ -114,7 +114,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
   return { ...unsafe, safeIndex: isInPlace ? safeIndex : 0 }
 }
 
-/** Returns a positive number that changes while a learner catches up, and not afterwards. */
+/** Returns a positive number that keeps changing until a learner has caught up. */
 function progressOf({ catchUp, matchIndex }: MemberHealth, view: MembersAnswer): number {
   if (catchUp?.isCaughtUp === true) return 1
   return 2 + matchIndex + (catchUp?.snapshot?.sentBytes ?? 0) + (view.preparedBytes ?? 0)
@@ -124,7 +124,7 @@ function mostAdvanced(members: readonly MemberHealth[]): MemberHealth | undefine
   return members.filter(isReliable).sort((one, other) => other.matchIndex - one.matchIndex)[0]
 }
 
-/** A closing leader transfers its leadership to a voter that stays, which then replaces it. */
+/** Transfers the leadership away from a leader that is closing, so that it can be replaced. */
 function handOver({ leaderId }: MembersAnswer, voters: readonly MemberHealth[]): Decision | null {
   const target = mostAdvanced(voters)
   if (target === undefined || voters.some(({ id, gone }) => id === leaderId && !gone)) return null
@@ -132,7 +132,7 @@ function handOver({ leaderId }: MembersAnswer, voters: readonly MemberHealth[]):
   return { question: { kind: 'transfer', to: target.id }, text }
 }
 
-/** Records all new addresses that are free in one step, because members can have exchanged them. */
+/** Updates the addresses of all moved members in one change, since they may have swapped them. */
 function moves(view: MembersAnswer, { members, voters, learners }: Assessment): Decision | null {
   const moved = members.filter(({ address, runsAt }) => {
     return runsAt !== address && holderOf(runsAt, members) === undefined
@@ -154,7 +154,7 @@ function moves(view: MembersAnswer, { members, voters, learners }: Assessment): 
   }
 }
 
-/** Returns the step that an operator would take; null if it is not possible now. */
+/** Returns the next configuration change towards the goal; null if none is possible now. */
 function step(view: MembersAnswer, goal: MembershipGoal, why: string | null): Decision | null {
   const next = nextMembershipStep(goal, view, false)
   return next.kind === 'change' ? { question: next.question, text: `${next.what}: ${why}` } : null

@@ -9,16 +9,16 @@ import type { ClusterRecord, InitialMember } from '../storage/index.ts'
 import { compareWithCluster, shownName } from './cluster-names.ts'
 import type { InstanceInfo } from './messages.ts'
 
-/** A response is valid for this long after its probe was sent. */
+/** A response to a probe is valid for this long after the probe was sent. */
 export const probeValidMs: Milliseconds = 1000
 
 /**
- * An instance does not bootstrap in this time after its start. Its earlier process may have
- * answered an instance that it has now forgotten, and that response must have expired.
+ * An instance does not bootstrap this soon after its start. Responses of its previous process must
+ * expire first, because another instance may still act on them.
  */
 export const startupDelayMs: Milliseconds = 1.5 * probeValidMs
 
-/** An address at which no program has listened for this time is out of date, or not used yet. */
+/** An address that has refused connections for this long counts as having no instance. */
 const refusedMaxMs: Milliseconds = 5000
 
 export const noLeader: string =
@@ -28,11 +28,11 @@ export const noLeader: string =
 /** The latest result of probing one address. */
 export interface ProbeResult {
   readonly address: string
-  /** Null if there is no response that is still valid. */
+  /** The instance's description of itself; null if no response is recent enough to be valid. */
   readonly info: InstanceInfo | null
-  /** The number of members in the instance's directory; 0 without a response. */
+  /** The number of members in the instance's configuration; 0 without a response. */
   readonly members: number
-  /** Why the last probe has failed; null if it has not. */
+  /** Why the last probe failed; null if it did not fail. */
   readonly problem: string | null
   /** For how long the host has refused all connections; 0 if it does not. */
   readonly refusedMs: Milliseconds
@@ -40,19 +40,19 @@ export interface ProbeResult {
   readonly pendingMs: Milliseconds | null
   /** Whether this instance's look-up lists the address. */
   readonly isListed: boolean
-  /** See `Contacts.remembered`. */
+  /** Whether a recent look-up of either instance listed the other. See `Contacts.remembered`. */
   readonly isRemembered: boolean
 }
 
 export interface BootstrapInput {
   readonly own: InstanceInfo
   readonly size: number
-  /** For a restored instance: the prefix of the id of a cluster from its backup. */
+  /** For an instance restored from a backup: the prefix of cluster ids derived from that backup. */
   readonly idPrefix?: string
   readonly uptimeMs: Milliseconds
-  /** Why the last look-up gave no addresses; null if it gave some. */
+  /** Why the last address look-up found nothing; null if it found addresses. */
   readonly lookUpProblem: string | null
-  /** One for each address that is listed or remembered, or that another instance has reported. */
+  /** A result for each address that is listed, remembered, or reported by another instance. */
   readonly probes: readonly ProbeResult[]
 }
 
@@ -81,7 +81,7 @@ export function nextBootstrapStep(input: BootstrapInput): BootstrapStep {
         'only this directory',
     )
   }
-  // A follower that joined later cannot tell this instance that it is one of the initial members.
+  // Join only through a leader: a follower that joined later does not know the initial members.
   const leaders = infos.filter(({ isLeader }) => isLeader)
   const named = leaders.filter((info) => compareWithCluster(own, info, all) === 'same')
   const [leader, ...others] = named.length > 0 ? named : leaders
@@ -90,7 +90,7 @@ export function nextBootstrapStep(input: BootstrapInput): BootstrapStep {
   if (rival !== undefined) {
     return wait(`${leader.address} and ${rival.address} lead different clusters; stop one cluster`)
   }
-  // Without a name, only a second leader can show that the first one is at a stale address.
+  // Without a matching cluster name, wait for pending probes: they may find a second leader.
   const pending = probes.find(({ pendingMs }) => pendingMs !== null && pendingMs < probeValidMs)
   if (named.length === 0 && pending !== undefined) return wait(`${pending.address} is being probed`)
   return { kind: 'join', record: { clusterId: leader.clusterId, founders: null }, through: leader }
@@ -108,13 +108,13 @@ export function missingAnswer(
   return `${address} may belong to one, and has not answered${problem ? `: ${problem}` : ''}`
 }
 
-/** `infos` lacks the instances with another name for their cluster. */
+/** Decides the next step when no leader answers. `infos` omits instances of other cluster names. */
 function withoutLeader(input: BootstrapInput, infos: readonly InstanceInfo[]): BootstrapStep {
   const { own, probes, uptimeMs } = input
-  // The address may be stale. It may also be that of this cluster, before a change of its name.
+  // Wait if a listed instance has another cluster name: this cluster may have been renamed.
   const foreign = probes.find(({ info, isListed }) => isListed && info && !infos.includes(info))
   if (foreign?.info) {
-    // A member without a name belongs to the cluster that the other members have named.
+    // If that instance has no cluster name, show the name that another member of its cluster has.
     const fellows = probes.flatMap(({ info }) => info ?? [])
     const named = fellows.find((one) => one.clusterId === foreign.info?.clusterId && shownName(one))
     const [ours, theirs] = [shownName(own), shownName(named ?? foreign.info)]

@@ -26,10 +26,10 @@ type Instance = Pick<ProbeResponse, 'info' | 'directory'>
  */
 export type CloneSearch = 'complete' | 'once' | 'brief'
 
-/** A member of a larger cluster has peers that refuse a copy, so its restart must stay quick. */
+/** Limits the `brief` search, which can be short because a member's peers reject a clone anyway. */
 const briefSearchMs: Milliseconds = 1000
 
-/** Returns the search that an instance needs at its start; null if it needs none. */
+/** Returns the search for clones that an instance needs at its start; null if it needs none. */
 export function cloneSearchFor(
   { info, directory }: Instance,
   configuration: Configuration | null,
@@ -41,7 +41,7 @@ export function cloneSearchFor(
   return hasMoved && serversOf(configuration).length === 1 ? 'complete' : 'once'
 }
 
-/** Whether the instance could elect itself and serve without any other. */
+/** Whether the instance is the only voter, so that it could elect itself and serve alone. */
 export function isOnlyVoter({ id }: InstanceInfo, { voters, votersOld }: Configuration): boolean {
   return voters.join() === id && votersOld === null
 }
@@ -53,11 +53,11 @@ export interface CloneSearchInput extends Omit<BootstrapInput, 'size'> {
   readonly sinceFirstAnswerMs: Milliseconds
 }
 
-/** Returns why a held instance must keep looking; null if it may participate. */
+/** Returns why the search for clones must continue; null if the instance may participate. */
 export function whyHeld(input: CloneSearchInput): string | null {
   const { own, search, uptimeMs, hasLookedUp, sinceFirstAnswerMs, probes } = input
   const pending = probes.find(({ pendingMs }) => pendingMs !== null)
-  // A process that lacks CPU time can need more than a second to read any answer.
+  // Count from the first answer, since a starved process can need over a second to read one.
   const waitedMs = pending === undefined ? uptimeMs : sinceFirstAnswerMs
   if (search === 'brief' && waitedMs >= briefSearchMs) return null
   if (!hasLookedUp) return 'its first look-up has not ended'
@@ -71,17 +71,17 @@ export function whyHeld(input: CloneSearchInput): string | null {
     )
   }
   if (search === 'once') return null
-  // A learner may name the only voter's former address for ever.
+  // Ignore addresses that others report: a learner may report the voter's old address for ever.
   const required = probes.filter(({ isListed, isRemembered }) => isListed || isRemembered)
   const missing = missingAnswer({ ...input, probes: required })
   return missing ?? (uptimeMs < startupDelayMs ? 'it has just started' : null)
 }
 
-/** Whether an instance shows that the only voter of a directory would serve as a second cluster. */
+/** Whether the probed instance runs a cluster that this sole voter would split by serving too. */
 function isRival(own: InstanceInfo, { info, members }: ProbeResult, search: CloneSearch): boolean {
   if (info === null || info.clusterId === '') return false
   if (info.clusterId === own.clusterId) return info.isLeader && !info.isHeld
-  // A held instance may serve a moment later. Among those that only ran alone, one wins.
+  // A held instance counts as a rival too, unless it is closing, or is alone and loses the tie.
   const yields = info.isLeaving || (members === 1 && info.incarnation > own.incarnation)
   if (info.isHeld && yields) return false
   return search === 'complete' && compareNames(own, info) !== 'other'
@@ -96,8 +96,8 @@ export function isSameProcess(one: InstanceInfo, other: InstanceInfo): boolean {
 }
 
 /**
- * Returns why a response shows that this instance must not continue; null if it does not.
- * `isHeldVoter`: this instance is held, and is the only voter of its configuration.
+ * Returns why the other instance's response shows that this data directory is a clone or stale;
+ * null if it does not. `isHeldVoter`: this instance is a sole voter that still looks for clones.
  */
 export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): string | null {
   const { id, address, clusterId } = other.info
@@ -105,13 +105,13 @@ export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): s
     if (outranks(own, other)) return null
     return `the instance at ${address} also runs as ${id}, on a copy of the same data directory`
   }
-  // An only voter has stored every committed entry, unless its directory is stale.
+  // A sole voter has every committed entry, unless its data directory is stale.
   const isBehind = other.directory.committedIndex > own.directory.lastIndex
   if (!isHeldVoter || clusterId !== own.info.clusterId || !isBehind) return null
   return `its data directory is stale, and ${id} at ${address} has later entries`
 }
 
-/** Both clones compute the same order, so at most one of them continues. */
+/** Whether clone `one` has priority. Both compute the same order, so at most one continues. */
 function outranks(one: Instance, other: Instance): boolean {
   const theirs = rank(other)
   const differences = rank(one).map((value, at) => value - (theirs[at] as number))
@@ -121,7 +121,7 @@ function outranks(one: Instance, other: Instance): boolean {
 function rank({ info, directory }: Instance): number[] {
   const isServing = !info.isHeld && info.clusterId !== ''
   return [
-    // An earlier release does not look for clones, and never withdraws.
+    // An earlier release (`startId` 0) ranks first, because it never gives up for a clone.
     Number(info.startId === 0),
     Number(isServing),
     Number(!(info.isHeld && info.isLeaving)),

@@ -18,8 +18,8 @@ export function compareNames(one: ClusterNames, other: ClusterNames): 'same' | '
 }
 
 /**
- * Compares this instance's names with those of an instance's cluster. While a deploy renames a
- * cluster, the cluster has the names of all its members among `infos`.
+ * Compares this instance's cluster names with those of the cluster of `instance`. The names of all
+ * its members in `infos` count, because a deploy may be renaming the cluster.
  */
 export function compareWithCluster(
   own: ClusterNames,
@@ -31,7 +31,7 @@ export function compareWithCluster(
   return results.includes('same') ? 'same' : results.includes('other') ? 'other' : 'unknown'
 }
 
-/** Returns the name for messages. */
+/** Returns the cluster name to show in messages. */
 export function shownName({ clusterName, dnsName }: ClusterNames): string {
   return clusterName || dnsName
 }

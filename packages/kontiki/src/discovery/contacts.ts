@@ -17,13 +17,13 @@ import {
   type Reachability,
 } from './messages.ts'
 
-/** An address is remembered for this long after the last look-up that connected the instances. */
+/** An address is remembered for this long after a look-up of either instance listed the other. */
 const rememberedMs: Milliseconds = 30_000
 
-/** After this time a probe is given up, and a connection without probes is closed. */
+/** After this time, a probe fails and an idle connection is closed. */
 const probeTimeoutMs: Milliseconds = 3000
 
-/** Any client can name addresses, so there must be a limit. */
+/** Probes add no contacts beyond this number, because any client can send a probe. */
 const callersMax = 2 * addressesMax
 
 const never = Number.NEGATIVE_INFINITY
@@ -33,17 +33,17 @@ export class Contact {
   answer: ProbeResponse | null = null
   /** When the probe that got `answer` was sent. */
   answeredAt: Milliseconds = never
-  /** When the description in `answer` last arrived, in a response or in a probe. */
+  /** When the instance last sent the `info` in `answer`, in a response or in a probe of its own. */
   confirmedAt: Milliseconds = never
-  /** When a probe last reported this address as its sender's. */
+  /** When the instance at this address last sent a probe to this instance. */
   calledAt: Milliseconds = never
-  /** When a look-up last listed this address, or that instance's look-up listed this instance. */
+  /** When a look-up of either instance last listed the address of the other. */
   listedAt: Milliseconds = never
   askedAt: Milliseconds = never
   isAsked = false
-  /** A server that does not use discovery has answered. */
+  /** Whether the server at this address runs without discovery. */
   isPlain = false
-  /** Why the last probe has failed; null if it has not. */
+  /** Why the last probe failed; null if it did not fail. */
   problem: string | null = null
   refusedSince: Milliseconds | null = null
   channel: Channel | null = null
@@ -104,7 +104,7 @@ export class Contacts {
     }
   }
 
-  /** Handles a probe. Returns whether a response has described its sender in the same way. */
+  /** Handles an incoming probe. Returns whether its `info` matches the sender's last response. */
   called({ info, isListed }: Probe): boolean {
     if (this.#contacts.size >= callersMax && !this.#contacts.has(info.address)) return false
     const contact = this.#contactAt(info.address)
@@ -125,7 +125,7 @@ export class Contacts {
     return answer && { address, isReached: isSameProcess(answer.info, info) }
   }
 
-  /** Probes an address, unless that was done within `everyMs`. */
+  /** Probes an address, unless a probe is pending or was sent within the last `everyMs`. */
   ask(address: string, everyMs: Milliseconds): void {
     const contact = this.#contactAt(address)
     const now = this.#parts.now()
@@ -137,14 +137,14 @@ export class Contacts {
     contact.channel.send(requestOf('admin', 1, { json: encodeProbe(probe) }))
   }
 
-  /** Probes an address unless it was probed since that time. Returns whether that has ended. */
+  /** Probes an address unless it was probed after `since`. Returns whether that probe has ended. */
   hasAsked(address: string, since: Milliseconds): boolean {
     const contact = this.#contactAt(address)
     if (contact.askedAt < since) this.ask(address, 0)
     return !contact.isAsked
   }
 
-  /** Ends late probes and unused connections, and forgets addresses, except those to keep. */
+  /** Fails overdue probes, closes idle connections, and drops old contacts unless `isKept`. */
   sweep(isKept: (info: InstanceInfo) => boolean): void {
     const now = this.#parts.now()
     for (const contact of this.all) {
@@ -205,13 +205,13 @@ export class Contacts {
     this.#parts.answered(contact.address, answer)
   }
 
-  /** A member that has restarted at another address no longer counts as closed at its old one. */
+  /** Discards the last report of a closed member once that member runs again, at any address. */
   #forgetClosed(info: InstanceInfo): void {
     if (info.isLeaving) return
     for (const contact of this.all) {
       const last = contact.answer?.info
       if (last?.isLeaving !== true || last.isHeld) continue
-      // Earlier releases have no `startId`.
+      // Earlier releases send no `startId`, so their restart looks like the same process.
       if (isClone(last, info) || isSameProcess(last, info)) contact.answer = null
     }
   }

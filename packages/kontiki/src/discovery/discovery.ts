@@ -46,13 +46,13 @@ import { OwnAddress } from './own-address.ts'
 import { AddressSearch } from './search.ts'
 
 export interface DiscoveryPlan {
-  /** The number of voters. */
+  /** The target number of voters. */
   readonly size: number
   /** A member that is silent for this time is replaced. */
   readonly replaceAfterMs: Milliseconds
   /** The longest time that `leave` waits. */
   readonly handOverTimeoutMs?: Milliseconds
-  /** Calls `done` once and later, with the addresses of instances or with the problem. */
+  /** Looks up the addresses of instances. Calls `done` once, asynchronously. */
   readonly lookUp: (done: (found: readonly string[] | Error) => void) => void
   /** Returns the names of the cluster, which a look-up can change. Default: no names. */
   readonly names?: () => ClusterNames
@@ -63,7 +63,7 @@ export interface DiscoveryPlan {
   readonly ownAddresses?: (listed: readonly string[], current: string) => readonly string[]
 }
 
-/** All access to the environment goes through these ports and functions. */
+/** The settings and dependencies of discovery. All its I/O goes through these functions. */
 export interface DiscoveryParts extends DiscoveryPlan {
   /** A member that has not been started yet. */
   readonly member: ClusterMember
@@ -77,23 +77,23 @@ export interface DiscoveryParts extends DiscoveryPlan {
   readonly decided: (text: string) => void
 }
 
-/** The interval of the main loop: while work is in progress, and when idle. */
+/** The intervals of the main loop: while work is in progress, and when idle. */
 const [busyMs, idleMs] = [50, 250]
 
 /** After a caller begins to wait, the loop runs at the short interval for this long. */
 const busyWaitMs = 4000
 
-/** How often a member reports to its leader. One that misses three reports is not running. */
+/** How often a member reports to its leader. After three missed reports, it counts as stopped. */
 const reportMs = 1000
 export const runningMs: Milliseconds = 3 * reportMs
 
-/** How often the addresses are looked up: without a leader, and by the leader. */
+/** The intervals of address look-ups: while no leader is known, and on the leader. */
 const [searchMs, scanMs] = [1000, 5000]
 
-/** A reason to wait is logged when it has lasted for this time. */
+/** The reason why the instance is waiting is logged once it has lasted this long. */
 const logAfterMs = 2000
 
-/** As many decisions as fit on a screen. */
+/** The number of recent decisions that the status keeps: about one screen. */
 const decisionsMax = 32
 
 const never = Number.NEGATIVE_INFINITY
@@ -107,20 +107,20 @@ export class Discovery {
   readonly #autopilot: AutopilotRunner
   readonly #startedAt: Milliseconds
   readonly #startId: number
-  /** Not null while the member is held, to look for clones. */
+  /** The search for clones in progress, during which the member does not participate; else null. */
   #cloneSearch: CloneSearch | null = null
   #firstAnswerAt: Milliseconds | null = null
-  /** The instance has a copied directory. It only answers probes until it is closed. */
+  /** True if the data directory turned out to be a copy. The instance then only answers probes. */
   #hasWithdrawn = false
   #hasEntered = false
   #waiting = { line: '', since: 0, isLogged: true }
   /** The last report of the leader, and when it was requested. */
   #readiness: (Readiness & { readonly at: Milliseconds }) | null = null
   #leaving: Leaving | null = null
-  /** The conditions that callers wait for. Each returns true when it has ended its wait. */
+  /** The pending waits of callers. Each function returns true once its condition is met. */
   readonly #waits = new Set<() => boolean>()
   #waitBeganAt: Milliseconds = 0
-  /** The lines about other clusters that were logged, for the clusters that are still seen. */
+  /** The logged warning for each other cluster that is still seen, by cluster id. */
   #otherClusters = new Map<string, string>()
   readonly #decisions: { readonly at: Milliseconds; readonly text: string }[] = []
   #cancelTurn: (() => void) | null = null
@@ -166,7 +166,7 @@ export class Discovery {
     })
   }
 
-  /** Must be called after the member's `start`. */
+  /** Starts discovery. Call it after the member's `start`. */
   start(): void {
     const own = { info: this.#info, directory: this.#directory }
     this.#cloneSearch = cloneSearchFor(own, this.#state?.configuration ?? null)
@@ -196,12 +196,12 @@ export class Discovery {
   }
 
   /**
-   * Calls back with true when this member has applied an entry, and the cluster could lose any
-   * member and continue from there; with false if it is closed first. The result cancels the wait.
+   * Calls `done(true)` once this member has applied `index` and the cluster could lose any one
+   * member without losing that entry, or `done(false)` on close. Returns a cancel function.
    */
   whenSafe(index: LogIndex, done: (isSafe: boolean) => void): () => void {
     const isSafe = (): boolean => {
-      // During the change from fixed lists to discovery, the leader may not answer probes.
+      // A leader without discovery, as during a migration from fixed lists, reports no readiness.
       const isPlain = this.#contacts.at(this.#leaderAddress ?? '')?.isPlain === true
       const isStored = (this.#readiness?.safeIndex ?? 0) >= index && !this.#lacksVoters
       return (isPlain || isStored) && (this.#member.replica?.lastApplied ?? 0) >= index
@@ -213,8 +213,8 @@ export class Discovery {
   }
 
   /**
-   * Notifies the leader that this member closes. Calls back when the member has no reason to wait
-   * longer, when the hand-over of its vote has stalled, or after `handOverTimeoutMs`.
+   * Notifies the leader that this member is closing. Calls back when the member has no reason to
+   * wait longer, when the hand-over of its vote has stalled, or after `handOverTimeoutMs`.
    */
   leave(done: () => void): void {
     const { now, handOverTimeoutMs = defaultHandOverTimeoutMs } = this.#parts
@@ -260,7 +260,7 @@ export class Discovery {
     return this.#cloneSearch !== null || this.#hasWithdrawn
   }
 
-  /** A leader of an earlier release reports readiness for its own `size`, which may be smaller. */
+  /** Whether there are too few voters. A leader of an earlier release may use a smaller `size`. */
   get #lacksVoters(): boolean {
     return (this.#state?.configuration.voters.length ?? 0) < Math.min(this.#parts.size, 3)
   }
@@ -271,7 +271,7 @@ export class Discovery {
       ...presence,
       // Instances that have seen a restored directory must never bootstrap an empty cluster.
       hasMetCluster: presence.hasMetCluster || presence.backup !== undefined,
-      // Instances of earlier releases would otherwise take the copy for the member.
+      // A withdrawn clone hides its cluster, or earlier releases would take it for the member.
       ...(this.#hasWithdrawn && { clusterId: '', founders: null }),
       ...(this.#parts.names?.() ?? { clusterName: '', dnsName: '' }),
       startId: this.#startId,
@@ -291,7 +291,7 @@ export class Discovery {
     return { starts, members, lastIndex: log.lastIndex, committedIndex }
   }
 
-  /** The replica, if it leads. */
+  /** The replica while it is the leader; otherwise null. */
   get #leading(): Replica | null {
     return this.#state?.role.kind === 'leader' ? this.#member.replica : null
   }
@@ -354,7 +354,7 @@ export class Discovery {
     this.#member.resume()
   }
 
-  /** A member that has already participated cannot be held again, so it stops. */
+  /** Takes a clone out of the cluster. If it has already participated, it stops with an error. */
   #withdraw(why: string): void {
     const line =
       `server ${this.#member.id} does not participate: ${why}; start it with an empty ` +
@@ -395,7 +395,7 @@ export class Discovery {
     }
   }
 
-  /** Reports only the first call: a restored instance needs several to rewrite its snapshot. */
+  /** Logs entering a cluster only once, although a restored instance needs several attempts. */
   #entered(text: string): void {
     if (!this.#hasEntered) this.#recordDecision(text)
     this.#hasEntered = true
@@ -405,7 +405,7 @@ export class Discovery {
     return `server ${this.#member.id} looks for a cluster: ${why}`
   }
 
-  /** Logs a reason to wait once it has lasted. Null ends the wait. */
+  /** Logs why the instance is waiting, once the reason has lasted `logAfterMs`. Null clears it. */
   #waitFor(line: string | null): void {
     const now = this.#parts.now()
     if (line === null) this.#waiting = { line: '', since: now, isLogged: true }
@@ -421,13 +421,13 @@ export class Discovery {
     for (const address of [this.#leaderAddress, ...leaders.map((info) => info.address)]) {
       if (address === null) continue
       this.#contacts.ask(address, everyMs)
-      // The leader reports the clones of this instance.
+      // Also probe the addresses in the leader's response, which are clones of this instance.
       const { others = [], info } = this.#contacts.at(address)?.answer ?? {}
       if (info?.isLeader) for (const other of others) this.#contacts.ask(other, reportMs)
     }
     const heardAt = this.#readiness?.at ?? never
     if (this.#parts.now() - heardAt > runningMs) this.#probeAll(searchMs)
-    // The full name of the cluster is known only after a look-up.
+    // Repeat a failed look-up, because only a look-up gives the cluster's full DNS name.
     else if (this.#search.problem !== null) this.#search.lookUpEvery(scanMs)
     if (this.#leaving === null) this.#waitFor(this.#whyFollowerWaits(leaders[0]))
   }
@@ -528,7 +528,7 @@ export class Discovery {
     this.#locate(info)
   }
 
-  /** Lets the member use the address at which another member has answered. */
+  /** Passes the address at which another member has answered to this member's transport. */
   #locate({ id, incarnation, address, clusterId, isHeld }: InstanceInfo): void {
     const configuration = this.#state?.configuration
     if (isHeld || clusterId !== this.#member.clusterId || !configuration?.addresses.has(id)) return
@@ -536,7 +536,7 @@ export class Discovery {
     if (expected === incarnation) this.#member.foundAt(id, address)
   }
 
-  /** Returns the instances that were confirmed at their own addresses, the latest first. */
+  /** Returns the instances that recently answered at their own addresses, the latest first. */
   #confirmed(withinMs: Milliseconds): InstanceInfo[] {
     const now = this.#parts.now()
     return this.#contacts.all

@@ -2,13 +2,13 @@
 import { leaderIdOf, type Milliseconds, type RaftState, serversOf } from '../raft/index.ts'
 import type { Readiness } from './messages.ts'
 
-/** Kubernetes kills a pod 30 s after SIGTERM, and the program needs some of that time too. */
+/** The default wait of a closing voter. It is well below the 30 s that Kubernetes gives a pod. */
 export const defaultHandOverTimeoutMs: Milliseconds = 20_000
 
 /** A hand-over that has made no progress for this time is given up. */
 const stalledMs: Milliseconds = 4000
 
-/** Without a possible successor, a member waits this long to notify the leader. */
+/** If no learner can take its vote, a closing member waits only this long, to notify the leader. */
 const notifyMs: Milliseconds = 1000
 
 export class Leaving {
@@ -26,7 +26,7 @@ export class Leaving {
     this.#isUninformed = isUninformed
   }
 
-  /** `readiness` is the leader's latest report since the closing began. */
+  /** Whether the member may stop waiting. `readiness` is the leader's latest report, if new. */
   isOver(now: Milliseconds, state: RaftState, readiness: Readiness | null): boolean {
     if (readiness?.mayLeave === true || now - this.since >= this.#timeoutMs) return true
     const { configuration, configurations, commitIndex } = state

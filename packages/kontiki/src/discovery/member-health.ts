@@ -5,10 +5,10 @@ import type { InstanceInfo } from './messages.ts'
 
 export interface AutopilotInput {
   readonly view: MembersAnswer
-  /** The leader's own setting. */
+  /** The leader's own `size` setting: the target number of voters. */
   readonly size: number
   readonly replaceAfterMs: Milliseconds
-  /** The running instances of this cluster, with the leader. No two have the same directory. */
+  /** The running instances of this cluster, including the leader, one for each data directory. */
   readonly running: readonly InstanceInfo[]
   /** The last reports of instances that have closed. */
   readonly closed: readonly InstanceInfo[]
@@ -20,15 +20,15 @@ export interface AutopilotInput {
 
 export interface MemberHealth extends Member {
   readonly isLive: boolean
-  /** The member is not live, and the leader has waited long enough to know that. */
+  /** The member has not answered the leader for two election timeouts. */
   readonly isSilent: boolean
-  /** Where the member runs. If that is not known, it is the recorded address. */
+  /** The address at which the member runs now, or else its address in the configuration. */
   readonly runsAt: string
-  /** The member is silent, and a newcomer cannot be added until it is removed. */
+  /** The member is silent, and a new instance with its name or address waits for its removal. */
   readonly isInTheWay: boolean
-  /** The member closes or has closed, perhaps only for a restart. */
+  /** The member is closing or has closed, perhaps only for a restart. */
   readonly hasLeft: boolean
-  /** Why the member counts as gone; null if it does not. */
+  /** Why the member should be replaced; null if there is no reason. */
   readonly gone: string | null
 }
 
@@ -58,7 +58,7 @@ export function assess(input: AutopilotInput): Assessment {
     const hasClosed = input.closed.some((info) => isSameServer(info, member, input))
     return { ...member, isInTheWay: true, gone: hasClosed ? member.gone : taken }
   })
-  // The largest setting counts. Otherwise new instances with a larger one would never be ready.
+  // Use the largest `size` setting, or instances with a larger setting would never be ready.
   const sizes = staying.map(({ size }) => size || input.size)
   const voters = members.filter(({ part }) => part === 'voter')
   // A new leader must not treat a voter as surplus before all members have reported their settings.
@@ -102,8 +102,8 @@ export function obstacleFor(
 }
 
 /**
- * Returns the member that keeps an address from being recorded for another. A member that has moved
- * releases its recorded address as soon as its new one can be recorded, so the search follows it.
+ * Returns the member that occupies an address in the configuration. If that member has moved, it
+ * will release the address, so the search continues with its new address.
  */
 export function holderOf(
   address: string,

@@ -1,16 +1,16 @@
 /**
  * The probe that instances send to each other, as JSON inside AdminRequest and AdminResponse. Any
- * client could send a probe, so the description of its sender is only a reason to probe back.
- * Instances act on responses. Fields that earlier releases do not send get a default here.
+ * client could send a probe, so an instance only probes the sender back, and acts on the response.
+ * Fields that earlier releases do not send get a default here.
  */
 import { hostAndPort, isName, isServerName, serversMax } from '../base/server-address.ts'
 import type { LogIndex, ServerId } from '../raft/index.ts'
 import type { InitialMember } from '../storage/index.ts'
 
-/** Each server can have an address for IPv4 and one for IPv6. */
+/** The longest list of addresses. Each server can have one for IPv4 and one for IPv6. */
 export const addressesMax: number = 2 * serversMax
 
-/** The names that an instance has for its cluster. A name that it lacks is ''. */
+/** The names by which an instance identifies its cluster. A missing name is ''. */
 export interface ClusterNames {
   /** The setting `clusterName`. */
   readonly clusterName: string
@@ -25,11 +25,11 @@ export interface InstanceInfo extends ClusterNames {
   /** Distinguishes two processes with copies of one directory; 0 from an earlier release. */
   readonly startId: number
   readonly address: string
-  /** '' until the instance has bootstrapped or joined a cluster. */
+  /** The cluster's id; '' until the instance has bootstrapped or joined a cluster. */
   readonly clusterId: string
   /** The initial members of its cluster, if the instance is one of them. */
   readonly founders: readonly InitialMember[] | null
-  /** The backup in its restored directory, until the instance has bootstrapped a cluster. */
+  /** Identifies the backup that the directory was restored from, until a cluster exists. */
   readonly backup?: string
   /** The instance has a cluster, or has evidence that there is one. */
   readonly hasMetCluster: boolean
@@ -40,11 +40,11 @@ export interface InstanceInfo extends ClusterNames {
   readonly isLeaving: boolean
   /** The instance does not participate: it looks for clones, or has found one (clones.ts). */
   readonly isHeld: boolean
-  /** Its setting `size`; 0 from an earlier release. */
+  /** The instance's `size` setting; 0 if it runs an earlier release. */
   readonly size: number
 }
 
-/** The state of an instance's data directory. All numbers are 0 from an earlier release. */
+/** The state of an instance's data directory. An earlier release reports 0 for all numbers. */
 export interface DirectoryState {
   /** How often the directory was opened. */
   readonly starts: number
@@ -55,9 +55,9 @@ export interface DirectoryState {
   readonly committedIndex: LogIndex
 }
 
-/** What the leader reports to one instance. */
+/** The leader's report to one instance: whether that instance is ready, or may shut down. */
 export interface Readiness {
-  /** Up to this entry, the cluster can lose any member and continue; 0 if it cannot. */
+  /** The highest log index that survives the loss of any one member; 0 if there is none. */
   readonly safeIndex: LogIndex
   /** The instance is closing, and has no reason to wait. */
   readonly mayLeave: boolean
@@ -82,9 +82,9 @@ export interface ProbeResponse {
   readonly directory: DirectoryState
   /** The addresses of further instances. */
   readonly others: readonly string[]
-  /** Null unless the responder is the sender's leader. */
+  /** The leader's report; null unless the responder is the sender's leader. */
   readonly readiness: Readiness | null
-  /** Null while the responder has not tried the sender's address. */
+  /** Whether the responder reaches the sender's address; null if it has not tried yet. */
   readonly reachability: Reachability | null
 }
 
@@ -94,7 +94,7 @@ export function encodeProbe({ info, isListed }: Probe): string {
   return JSON.stringify({ kind: 'discover', card: info, isListed })
 }
 
-/** Returns null for any other request. */
+/** Parses a probe. Returns null if the JSON is another request. */
 export function parseProbe(json: string): Probe | null {
   const { card, isListed } = json.startsWith(probeStart) ? fieldsIn(json) : fieldsOf(null)
   const info = parseInfo(card)

@@ -6,7 +6,7 @@
 import type { Milliseconds } from '../raft/index.ts'
 import type { Reachability } from './messages.ts'
 
-/** An address is dropped if it has only failed for this long, which spans several probes. */
+/** An instance drops its own address after others have failed to reach it for this long. */
 const failingMaxMs: Milliseconds = 4000
 
 interface OwnAddressParts {
@@ -29,14 +29,14 @@ export class OwnAddress {
     this.#parts = parts
   }
 
-  /** Takes a better address if a look-up shows one, as it does when a name gets its records. */
+  /** Switches to a better own address after a look-up, for example once DNS lists this instance. */
   lookedUp(listed: readonly string[]): void {
     const [best] = this.#parts.candidates()
     if (best === undefined) return
     const isListed = listed.includes(best)
     this.#wasListed ||= listed.includes(this.#parts.current())
     const isBetter = !this.#wasListed && (isListed || !this.#wasReached)
-    // A dropped address must not be chosen again with each look-up.
+    // Switch only if the best address has changed, so that a dropped address is not chosen again.
     if (isBetter && best !== this.#best) {
       this.#move(best, isListed ? 'discover lists it' : 'it is nearest to the listed addresses')
       this.#wasListed = isListed
@@ -44,7 +44,7 @@ export class OwnAddress {
     this.#best = best
   }
 
-  /** Handles the report of another instance. */
+  /** Handles another instance's report on whether it reaches this instance's address. */
   reported({ address, isReached }: Reachability): void {
     if (address !== this.#parts.current()) return
     const now = this.#parts.now()

@@ -5,7 +5,7 @@ import { compareNames } from './cluster-names.ts'
 import type { Contacts } from './contacts.ts'
 import type { InstanceInfo } from './messages.ts'
 
-/** The addresses in a response are followed for this time. */
+/** Addresses that another instance has reported are probed for this long after its response. */
 const reportedMs: Milliseconds = 3000
 
 interface SearchParts {
@@ -18,7 +18,7 @@ interface SearchParts {
 export class AddressSearch {
   /** The result of the last look-up that has not failed. */
   listed: readonly string[] = []
-  /** Why the last look-up gave no addresses; null if it gave some. */
+  /** Why the last look-up found no addresses; null if it found some. */
   problem: string | null = 'its first look-up has not ended'
   hasLookedUp = false
   readonly #parts: SearchParts
@@ -40,7 +40,7 @@ export class AddressSearch {
         this.problem = found.message
         return
       }
-      // Name servers rotate their records. A reason to wait is logged only if its text is stable.
+      // Sort, because DNS rotates its records, and messages about waiting must stay the same.
       this.listed = [...found].sort()
       this.problem = found.length === 0 ? 'discover gives no address' : null
       if (found.length > 0) this.#parts.found()
@@ -48,8 +48,8 @@ export class AddressSearch {
   }
 
   /**
-   * Returns each address at which an instance may run. An address that another instance reports
-   * counts only while that instance counts itself, so an address that nothing lists is forgotten.
+   * Returns each address at which an instance may run: listed addresses, members, and the addresses
+   * that those instances have recently reported, transitively.
    */
   addresses(own: InstanceInfo, members: Iterable<string>, contacts: Contacts): string[] {
     const addresses = new Set([...this.listed, ...members, ...contacts.remembered])

@@ -20,13 +20,13 @@ function ignoringErrors(action: () => void): void {
   try {
     action()
   } catch {
-    // The files may belong to another user. The command itself does not need their removal.
+    // Cleanup is optional, and the files may belong to another user.
   }
 }
 
 function isOtherProcess(pid: number): boolean {
   try {
-    // In a container, each run has the same process id.
+    // A file with this process's own id is from an earlier run: in a container, ids repeat.
     return pid !== process.pid && process.kill(pid, 0)
   } catch (error) {
     return (error as NodeJS.ErrnoException).code === 'EPERM'

@@ -12,7 +12,7 @@ export class DirectoryError extends KontikiError<'LOCKED' | 'UNUSABLE'> {
   static override readonly brand: string = 'kontiki.DirectoryError'
   override readonly name = 'DirectoryError'
   declare readonly code: 'LOCKED' | 'UNUSABLE'
-  /** The id of the other process, as that process sees it; null if it is unknown. */
+  /** The process id of the lock's holder, in the holder's own PID namespace; null if unknown. */
   readonly pid: number | null
 
   constructor(code: DirectoryError['code'], message: string, pid: number | null, cause?: unknown) {

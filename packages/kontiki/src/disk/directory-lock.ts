@@ -19,28 +19,25 @@ import { inOwnNetwork, type Mount, mayHaveFullBacklog, mountOf, sharesSockets } 
 import { fenceRevoked, observeHolder, removeLock, revoke, type Waiting } from './takeover.ts'
 
 interface DirectoryLockOptions {
-  /** Where the socket is. Default: in the directory, if its file system can hold sockets. */
+  /** Where the lock's socket is. Default: in the directory, if the file system supports sockets. */
   readonly socket?: 'directory' | 'abstract'
-  /** Keeps the connections to the socket for `answerWith`, if other users cannot connect. */
+  /** Passes the socket's connections to `answerWith`, provided that other users cannot connect. */
   readonly isShared?: boolean
   /** Aborts the wait for a holder on another host. */
   readonly signal?: AbortSignal | undefined
-  /** Called with a description when that wait begins. */
+  /** Called with a message when the wait for a holder on another host begins. */
   readonly onWait?: (text: string) => void
   readonly times?: LockTimes
 }
 
-/**
- * Two processes that start at the same moment both give up. Each makes this many attempts before it
- * fails.
- */
+/** The attempts to take the lock. Two processes that try at the same moment both have to retry. */
 const attemptsMax = 4
 const retryAfterMsMax = 60
 
-/** A lock from Windows or from an archive is a plain file, for which macOS reports ENOTSOCK. */
+/** The errors of a socket without a listener. macOS reports ENOTSOCK if it is a plain file. */
 const noListener: readonly string[] = ['ECONNREFUSED', 'ENOENT', 'ENOTSOCK']
 
-/** What a process has published in the directory. */
+/** The socket and the record file with which this process holds the lock. */
 interface OwnLock {
   /** The path of the socket. An abstract socket has no file there. */
   readonly path: string
@@ -85,7 +82,7 @@ export class DirectoryLock {
     this.#waiting = { ...(options.times ?? lockTimes), signal: options.signal }
   }
 
-  /** Takes the lock for the first time. Only then does it replace a silent holder. */
+  /** Takes the lock for the first time. Unlike `renew`, this can revoke a silent holder's lock. */
   async take(): Promise<void> {
     const { path } = await this.#acquire()
     await fenceRevoked(path, () => this.#confirm(), this.#waiting)
@@ -94,13 +91,13 @@ export class DirectoryLock {
     lockedHere.add(this.#directory)
   }
 
-  /** Hands over the connections of a shared lock, also those that wait. Call it once. */
+  /** Passes the current and all later connections of a shared lock to `answer`. Call it once. */
   answerWith(answer: Accept): void {
     this.#answer = answer
     for (const socket of this.#connections) answer(socket)
   }
 
-  /** Returns an error if another host may have taken the directory. Usually reads only clocks. */
+  /** Returns an error if another host may have taken the directory. Rarely reads the disk. */
   problem(): Error | null {
     this.#problem ??= this.#own?.record.problem() ?? null
     return this.#problem
@@ -229,12 +226,12 @@ export async function lockDirectory(
   }
 }
 
-/** Names the process that holds the directory, or returns null. Changes no data. */
+/** Describes the process that holds the directory's lock; null if none does. Changes no data. */
 export async function directoryHolder(directory: string): Promise<string | null> {
   for (const { path, pid, host, state } of await otherLocks(directory, mountOf(directory))) {
     if (state === 'dead') continue
     if (state !== 'unreachable') return `process ${pid}`
-    // A read-only copy of a directory has no holder that could be asked.
+    // Probing fails in a read-only copy of a directory, which then counts as having no holder.
     const found = await observeHolder(path, lockTimes).catch(() => 'silent')
     if (found === 'running') return `process ${pid} on ${host}`
   }

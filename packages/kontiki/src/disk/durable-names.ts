@@ -10,7 +10,7 @@ import type { FileSystem } from './node-file.ts'
 import { spareDescriptors, withSpareDescriptors } from './spare-descriptors.ts'
 import { hasCode, isWindows } from './system.ts'
 
-/** All logs of the process share one reserve, since they share the limit of the process. */
+/** The file system with spare descriptors. All logs share it, as the limit is per process. */
 export const sharedSystem: FileSystem = withSpareDescriptors(fs, spareDescriptors)
 
 /** Makes the content of an open file durable. */
@@ -18,7 +18,7 @@ export function syncFile({ fd }: { readonly fd: number }): Promise<void> {
   return promisify(fs.fsync)(fd)
 }
 
-/** Makes the names in a directory durable. */
+/** Syncs a directory, so that created, renamed and removed files survive a crash. */
 export function syncDirectory(system: FileSystem, path: string): void {
   const descriptor = openToSync(system, path)
   if (descriptor === null) return
@@ -32,8 +32,8 @@ export function syncDirectory(system: FileSystem, path: string): void {
 }
 
 /**
- * Makes a file durable, or the names in a directory, after a change. The path is opened before the
- * change: if no descriptor is left, nothing has changed, and the whole call can be repeated.
+ * Runs `change`, and then syncs a file or directory. The path is opened first, so that a lack of
+ * descriptors fails before the change, and the whole call can be repeated.
  */
 export async function syncPath(
   path: string,
@@ -62,7 +62,7 @@ export function removeFileSync(path: string): void {
   changeName(() => fs.rmSync(path, { force: true }))
 }
 
-/** Windows syncs only what is open for writing, and other systems open directories only to read. */
+/** Opens a path for fsync. Windows needs write access; elsewhere directories are read-only. */
 function openToSync(system: FileSystem, path: string): number | null {
   try {
     return system.openSync(path, isWindows() ? 'r+' : 'r')
@@ -72,14 +72,14 @@ function openToSync(system: FileSystem, path: string): number | null {
   }
 }
 
-/** Windows cannot sync every directory, for example the root of a drive for a normal user. */
+/** Ignores the errors of directories that Windows cannot sync, such as the root of a drive. */
 function ignoreUnsupported(error: unknown): void {
   if (!isWindows() || !hasCode(error, 'EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP')) throw error
 }
 
 /**
- * Windows refuses to replace a file that is open, for example in a virus scanner. It can also
- * refuse to remove such a file, or one that another process is removing.
+ * The pauses between attempts to replace or remove a file on Windows. These calls fail while the
+ * file is open, for example in a virus scanner.
  */
 const busyPausesMs = [5, 20, 50, 100, 250, 500, 1000, 2000]
 

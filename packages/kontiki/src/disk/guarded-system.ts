@@ -1,4 +1,4 @@
-/** Keeps a process that has lost its lock from changing the directory, and from acknowledging. */
+/** Keeps a process that has lost its lock from changing the directory or acknowledging writes. */
 import type { FileSystem } from './node-file.ts'
 
 type Callback = (error: Error | null, result?: unknown) => void
@@ -35,6 +35,6 @@ export function guardedSystem(system: FileSystem, problem: () => Error | null): 
     }
     Object.assign(guarded, { [name]: call })
   }
-  // A change through `promises` directly follows the `openSync` of its directory.
+  // `promises` needs no guard: each of its changes follows a guarded `openSync` of the directory.
   return guarded
 }

@@ -9,7 +9,7 @@ import { StorageError, startRecordName } from '../storage/index.ts'
 
 export const incompleteName = 'incomplete'
 
-/** A directory in which a server has run is never incomplete: it may have acknowledged writes. */
+/** Whether the directory's creation was interrupted. False once a server has run in it. */
 export function isIncomplete(path: string): boolean {
   return existsSync(join(path, incompleteName)) && !existsSync(join(path, startRecordName))
 }

@@ -1,7 +1,7 @@
 /**
  * The lock's socket on Windows: a named pipe, whose name every user can see. A file in the data
- * directory has two secrets. The client sends the first, and the holder answers with the second,
- * which a process that has taken the name of a dead holder's pipe cannot do.
+ * directory has two secrets. The client sends the first, and the holder answers with the second.
+ * That exposes a process that has only taken the name of a dead holder's pipe.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import type { Socket } from 'node:net'
@@ -10,7 +10,7 @@ import { inodeOf } from './system.ts'
 const secretBytes = 16
 const patienceMs = 30_000
 
-/** A copy of the directory has the same lock, which must not lead to the original's holder. */
+/** Returns the pipe's name. It contains the inode, so that a copied directory gets another pipe. */
 export function pipeAddress(directory: string, lockName: string): string {
   return `\\\\.\\pipe\\kontiki-${inodeOf(directory)}-${lockName}`
 }
@@ -29,7 +29,7 @@ export function admitClient(socket: Socket, secrets: Buffer, admitted: () => voi
 
 /** The client's side. Calls `verified` if the holder has the secrets, and closes otherwise. */
 export function verifyHolder(socket: Socket, secrets: Buffer, verified: () => void): void {
-  // The holder may still be writing the file. It would wait for the rest of the secret.
+  // The holder may still be writing the file. Give up, or it would wait for the missing bytes.
   if (secrets.length !== 2 * secretBytes) return void socket.destroy()
   socket.write(secrets.subarray(0, secretBytes))
   expectSecret(socket, secrets.subarray(secretBytes), verified)

@@ -12,11 +12,11 @@ import { fileMode } from './node-file.ts'
 import { lacksDescriptors } from './spare-descriptors.ts'
 import { hasCode, type Mount, textIn } from './system.ts'
 
-/** The times of the protocol. All hosts need the same ones, so only tests change them. */
+/** The timing of the lock protocol. It must be equal on all hosts, so only tests change it. */
 export interface LockTimes {
-  /** The holder reads its record this often. */
+  /** The lock's holder reads its record file this often. */
   readonly pollMs: number
-  /** The holder trusts one reading for this time. */
+  /** After reading its record file, the holder may assume for this long that it has the lock. */
   readonly leaseMs: number
   /** Another host revokes the lock after this time without an answer. */
   readonly silenceMs: number
@@ -27,15 +27,15 @@ export const lockTimes: LockTimes = { pollMs: 500, leaseMs: 1000, silenceMs: 10_
 /** The suffixes that the files of a lock add to the name of its socket. */
 export const suffixes = {
   record: '.host',
-  /** Another host has revoked the lock. The file has the name of that host. */
+  /** A file that shows that another host has revoked the lock. It contains that host's name. */
   revoked: '.revoked',
-  /** The same file, when the former holder can no longer reach the data. */
+  /** Replaces `.revoked` once the former holder can no longer change the data. */
   fenced: '.fenced',
-  /** A copy that the holder is making during its takeover. */
+  /** The temporary copy of a data file that the new holder makes during a takeover. */
   copy: '.copy',
 } as const
 
-/** A record begins with the holder's latest answer. A probe replaces the first character. */
+/** A record file begins with the holder's random answer. A probe writes `?` over its first byte. */
 const answerBytes = 8
 const question = '?'
 const newAnswer = (): string => randomBytes(answerBytes / 2).toString('hex')
@@ -68,9 +68,9 @@ export class LockRecord {
     return this.#wasWritten && !fs.existsSync(this.#lock + suffixes.record)
   }
 
-  /** Returns null only if no other host can have begun to use the directory. */
+  /** Returns an error if another host may have taken over the directory; otherwise null. */
   problem(): Error | null {
-    // The monotonic clock stops while the host is suspended.
+    // Check the wall clock too, because the monotonic clock stops while the host is suspended.
     const { monotonicMs, wallMs } = this.#readAt
     const ageMs = Math.max(performance.now() - monotonicMs, Date.now() - wallMs)
     return ageMs < this.#leaseMs ? this.#revocation : this.read()
@@ -123,7 +123,7 @@ export function askHolder(lock: string): string | null {
   }
 }
 
-/** Returns how the holder reaches the directory; null without a readable record. */
+/** Returns the host and mount in the lock's record file; null if the file is unreadable. */
 export function mountOfHolder(lock: string): Mount | null {
   try {
     const mount = JSON.parse(textIn(lock + suffixes.record).slice(answerBytes))
@@ -133,7 +133,7 @@ export function mountOfHolder(lock: string): Mount | null {
   }
 }
 
-/** Opens the record each time, because only then does NFS check its cache. */
+/** Opens the record file anew for each use, because NFS revalidates its cache only on open. */
 function withRecord<Result>(
   lock: string,
   flags: 'r' | 'r+',

@@ -20,7 +20,7 @@ const noSocketsHere: readonly string[] = ['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'ENO
 /** The name of a listening socket, with the process id of its holder. */
 const lockName = /^lock\.(\d+)\.[0-9a-f]{8}$/
 
-/** The rights of the group and of all users, without which they cannot connect to a socket. */
+/** The write and search bits for group and others. Other users need both to connect to a socket. */
 const [othersWrite, othersEnter] = [0o022, 0o011]
 
 /**
@@ -29,7 +29,7 @@ const [othersWrite, othersEnter] = [0o022, 0o011]
  */
 const ownerWrites = 0o200
 
-/** On Windows, a connection to a paused holder waits. */
+/** The timeout of a probe on Windows, where connecting to a paused holder would hang. */
 const probeMs = 1000
 
 export type Accept = (socket: net.Socket) => void
@@ -46,7 +46,7 @@ export async function listenIn(
   if (isWindows()) return listenOnPipe(path, name, accept)
   const directory = new SocketDirectory(path)
   let isPrivate = false
-  // The socket gets its final name only once it listens, or it would look like a dead one.
+  // The socket is renamed only once it listens. Before that, others would take it for a stale lock.
   const answer: Accept = (socket) => (isPrivate ? accept : sendPid)(socket)
   let server: net.Server
   try {
@@ -84,7 +84,7 @@ async function listenOnPipe(path: string, name: string, accept: Accept): Promise
   return server
 }
 
-/** Listens on a socket of Linux that is named after the inode, within one network namespace. */
+/** Listens on an abstract Linux socket that is named after the directory's inode. */
 export async function listenOnAbstractSocket(path: string): Promise<net.Server> {
   const { dev, ino } = fs.statSync(path, { bigint: true })
   const address = `\0kontiki:${dev}:${ino}`
@@ -96,7 +96,7 @@ export async function listenOnAbstractSocket(path: string): Promise<net.Server> 
   }
 }
 
-/** Returns the sockets of locks in a directory. Their holders may be gone. */
+/** Lists the lock sockets in a directory. The processes that created them may have ended. */
 export function lockSockets(path: string): { readonly name: string; readonly pid: number }[] {
   return fs.readdirSync(path).flatMap((name) => {
     const match = lockName.exec(name)
@@ -122,7 +122,7 @@ export function connectToLock(path: string, name: string, usable: Accept): net.S
   return socket
 }
 
-/** Returns the code of the error of a connection to a lock, or '' if a process listens there. */
+/** Connects to a lock's socket. Resolves with the error code, or with '' if a process listens. */
 export function probe(path: string, name: string): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect(path, name)
@@ -139,7 +139,7 @@ function connect(path: string, name: string): net.Socket {
   const directory = new SocketDirectory(path)
   const socket = new net.Socket().on('error', () => {})
   try {
-    // The system has resolved the address when this returns.
+    // `connect` resolves the path synchronously, so the directory can be closed right afterwards.
     return socket.connect({ path: isWindows() ? pipeAddress(path, name) : directory.address(name) })
   } catch (error) {
     return socket.destroy(error as Error)
@@ -149,13 +149,13 @@ function connect(path: string, name: string): net.Socket {
 }
 
 /**
- * Returns the addresses of sockets. Their length is limited, so a long path goes through the open
- * directory on Linux, and through a temporary link elsewhere.
+ * Builds socket paths within the length limit. A long path goes through /proc/self/fd on Linux, and
+ * through a temporary symbolic link elsewhere.
  */
 class SocketDirectory {
   readonly #path: string
   #descriptor: number | null = null
-  /** A private folder with the link. */
+  /** The private temporary folder that contains the symbolic link; null until it is needed. */
   #folder: string | null = null
 
   constructor(path: string) {

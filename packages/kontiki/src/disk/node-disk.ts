@@ -35,7 +35,7 @@ export interface NodeDiskOptions {
   /**
    * How writes become durable. Default on Linux: `dsync`, which saves a trip through the thread
    * pool, a fifth of a small save on a fast disk. Elsewhere: `fdatasync`, which means the same on
-   * all systems. On macOS, only the call that Node uses for it reaches the medium.
+   * all systems. On macOS, only Node's `fdatasync` flushes the drive's cache.
    */
   readonly durability?: Durability
   readonly system?: FileSystem
@@ -67,7 +67,7 @@ export class NodeDisk implements Disk {
     this.#createdPaths = makeDirectory(this.#system, this.#directory, directoryMode)
   }
 
-  /** Lets all changes fail once the lock is revoked. Call it before a file is opened. */
+  /** Makes all changes fail once the lock is revoked. Call it before a file is opened. */
   guardWith(lock: { problem(): Error | null }): void {
     this.#system = guardedSystem(this.#system, () => lock.problem())
   }
@@ -79,13 +79,13 @@ export class NodeDisk implements Disk {
     syncDirectory(this.#system, dirname(this.#directory))
   }
 
-  /** Removes the directories that the constructor has created, as far as they are empty. */
+  /** Removes the directories that the constructor has created, if they are still empty. */
   unmake(): void {
     for (const path of [...this.#createdPaths].reverse()) {
       try {
         this.#system.rmdirSync(path)
       } catch {
-        // Another process has put something there since.
+        // The directory is not empty: another process has created a file in it.
         return
       }
     }
@@ -245,7 +245,7 @@ function promised<Value = void>(
   })
 }
 
-/** With this much free space, a new file need not reserve its own. */
+/** With this much free disk space, a new file may be sparse instead of being filled with zeros. */
 const sparseFreeBytesMin = 2 * 1024 ** 3
 
 async function freeBytesOf(directory: string): Promise<number> {
@@ -268,8 +268,8 @@ function* pieces(
 
 /**
  * Creates the missing directories of the path, from the top, each durably, and returns them. They
- * are created one by one, because Node's recursive mkdir never returns if the system denies even an
- * existing parent (/proc). The directories above the last one have the usual mode.
+ * are created one by one, because Node's recursive mkdir never returns if mkdir reports ENOENT
+ * below an existing parent, as in /proc. The directories above the last one have the usual mode.
  */
 function makeDirectory(system: FileSystem, path: string, mode?: number): string[] {
   if (isDirectory(system, path)) return []
@@ -316,12 +316,12 @@ export class ReadOnlyDisk implements ReadableDisk {
 }
 
 /**
- * How long the log waits for the next save before it writes a seal instead. The timer does not keep
- * the process alive, since closing the log writes the seal in any case.
+ * How long the log waits for another save before it writes a seal, the record that marks earlier
+ * writes as durable. The timer does not keep the process alive: closing the log writes a seal too.
  */
 const laterMs = 25
 
-/** Calls `callback` after `laterMs`. The log uses it to write its seals. */
+/** Calls `callback` after a short delay. The log uses it to schedule its seal records. */
 export function later(callback: () => void): void {
   setTimeout(callback, laterMs).unref()
 }

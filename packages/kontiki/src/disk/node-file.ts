@@ -56,7 +56,7 @@ type Done = (error: Error | null) => void
 /** The mode of every new file: only this user may read it. */
 export const fileMode = 0o600
 
-/** The last close of a deleted file frees its space, which takes about half a second for a GiB. */
+/** Files from this size on are closed asynchronously: closing a deleted GiB takes half a second. */
 const largeFileBytes = 32 * 1024 * 1024
 
 function closeFile(system: FileSystem, descriptor: number, size: number): void {
@@ -110,7 +110,7 @@ export class NodeFile implements DiskFile {
     writeAll(this.#system, this.#descriptor, bytes, position, this.#begin(done))
   }
 
-  /** A file with a large `size` is closed in the thread pool. */
+  /** Closes the file after pending writes. With a large `size`, it closes in the thread pool. */
   close(size: number = 0): void {
     assert(!this.#isClosing, 'a file is closed once')
     this.#isClosing = true
@@ -245,8 +245,7 @@ export class NodeTemporaryFile implements TemporaryFile {
   }
 
   sync(done: Done): void {
-    // The file has grown, so its length has to be durable too. fdatasync includes what is needed to
-    // read the content back. Without buffers, nothing is written.
+    // A durable write of no buffers is just an fdatasync, which also syncs the file's length.
     this.#file.writeDurably([], 0, done)
   }
 

@@ -11,9 +11,8 @@ import type { FileSystem } from './node-file.ts'
 import { hasCode } from './system.ts'
 
 /**
- * A log has about this many files open at the same time: two for each of a few segments, two
- * snapshots that are being written, one snapshot for each follower that receives one, and the
- * directory.
+ * The number of reserved file descriptors, about as many as a log uses at once: two for each of a
+ * few segments, two for snapshots being written, one per snapshot transfer, and the directory.
  */
 export const spareDescriptors = 16
 
@@ -29,7 +28,7 @@ export function withSpareDescriptors(system: FileSystem, count: number): FileSys
       // No descriptor is free now. The next call tries again.
     }
   }
-  // Synchronously, or a socket takes the descriptor that has just become free.
+  // Closes a spare and opens the file synchronously, so that no socket takes the free descriptor.
   const openSync: FileSystem['openSync'] = (path, flags, mode) => {
     refill()
     for (;;) {
@@ -70,7 +69,7 @@ export function lacksDescriptors(error: unknown): boolean {
   return hasCode(error, 'EMFILE', 'ENFILE')
 }
 
-/** SQLite opens three files for one database, and does not report why that has failed. */
+/** The free descriptors to wait for. SQLite opens three files, and hides why an open fails. */
 const neededDescriptors = 4
 const shortageMsMax = 300_000
 const retryMs = 100

@@ -14,16 +14,16 @@ export function hasCode(error: unknown, ...codes: string[]): boolean {
   return isError(error) && 'code' in error && codes.includes(String(error.code))
 }
 
-/** How a process reaches a directory. */
+/** The host and the mounted file system through which a process accesses a directory. */
 export interface Mount {
   readonly host: string
-  /** Identifies the mounted file system, with the kernel on Linux and the directory on Windows. */
+  /** The device number, with the boot id on Linux, or the directory's inode on Windows. */
   readonly id: string
   /** Whether the file system is known to be mounted by one kernel at a time. */
   readonly isLocal: boolean
 }
 
-/** The types that statfs(2) of Linux reports. */
+/** The magic numbers of local file systems, as Linux's statfs(2) reports them. */
 const localFileSystems = {
   ext4: 0xef53,
   xfs: 0x58465342,
@@ -44,7 +44,7 @@ export function mountOf(directory: string): Mount {
   const isLinux = process.platform === 'linux'
   const type = isLinux ? fs.statfsSync(directory).type >>> 0 : 0
   const boot = isLinux ? textIn('/proc/sys/kernel/random/boot_id').trim() : ''
-  // Two processes compute the same address of a pipe only if they see the same inode.
+  // On Windows the inode is part of the id, because the name of the lock's pipe depends on it.
   const scope = isWindows() ? inodeOf(directory) : boot
   return {
     host: hostname(),
@@ -62,9 +62,9 @@ export function inOwnNetwork(mount: Mount): Mount {
   return { host: mount.host, id: `${mount.id}:${namespace}`, isLocal: false }
 }
 
-/** Whether a living process with the mount `theirs`, which may be unknown, could be reached. */
+/** Whether this process could reach the lock socket of a running process with mount `theirs`. */
 export function sharesSockets(own: Mount, theirs: Mount | null): boolean {
-  // Only Linux shows which file systems are local. Elsewhere, nearly all are.
+  // Without a record, assume a local file system, unless Linux shows that it is not local.
   if (theirs === null) return own.isLocal || process.platform !== 'linux'
   return (own.isLocal && theirs.isLocal) || (own.host === theirs.host && own.id === theirs.id)
 }
@@ -81,7 +81,7 @@ export async function mayHaveFullBacklog(pid: number, socket: string): Promise<b
   const line = await new Promise<string>((resolve) => {
     execFile('/bin/ps', args, { env: { TZ: 'UTC' } }, (_, output) => resolve(output))
   })
-  // A zombie has ended, and a process that is younger than the socket only has the same id.
+  // Ignore a zombie, and a process that started after the socket was created (a reused id).
   const [, startedAt] = /^\s*[^Z\s]\S*\s+(.+)/.exec(line) ?? []
   return Date.parse(`${startedAt} UTC`) <= stats.mtimeMs
 }

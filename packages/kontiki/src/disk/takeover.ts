@@ -15,10 +15,10 @@ export interface Waiting extends LockTimes {
   readonly signal?: AbortSignal | undefined
 }
 
-/** A holder that is paused for longer does not learn from the lock that it was replaced. */
+/** How long `.fenced` files are kept, which show a paused holder that it was replaced. */
 const fencedKeptMs = 30 * 24 * 3600 * 1000
 
-/** The log writes to its current segment, to the one before, and to the prepared next one. */
+/** The segments that a log may have open: the current, the previous, and the preallocated next. */
 const openSegments = 3
 
 /** Waits until the holder of a lock answers, releases the lock, or is silent for too long. */
@@ -29,7 +29,7 @@ export async function observeHolder(
   const look = canAsk(lock) ? askHolder : latestWrite
   const first = look(lock)
   const stepMs = pollMs / 5
-  // Steps are counted, so that a pause of this process does not count as silence.
+  // Count steps, not clock time, so that a pause of this process is not taken for silence.
   for (let waitedMs = 0; waitedMs < silenceMs; waitedMs += stepMs) {
     await delay(stepMs, null, { signal })
     const sign = look(lock)
@@ -48,7 +48,7 @@ function canAsk(lock: string): boolean {
   }
 }
 
-/** If a holder cannot be asked, only its writes show that it runs. */
+/** Returns a text that changes with the holder's writes, for a holder that cannot be probed. */
 function latestWrite(lock: string): string | null {
   if (!fs.existsSync(lock) && !fs.existsSync(lock + suffixes.record)) return null
   return [lock + suffixes.record, ...lastSegments(dirname(lock))].map(versionOf).join()
@@ -83,12 +83,12 @@ export async function fenceRevoked(
   const locks = pathsIn(directory, /^lock\.\d+\./)
   const revoked = locks.filter((path) => path.endsWith(suffixes.revoked))
   if (revoked.length === 0) return
-  // After its lease, a former holder acknowledges nothing. Twice that allows for unequal clocks.
+  // Wait until the former holder's lease has expired. Twice the lease allows for clock drift.
   await delay(2 * leaseMs, null, { signal })
   const kept: string[] = []
   for (const path of [...lastSegments(directory), ...filesBelow(join(directory, 'machines'))]) {
     signal?.throwIfAborted()
-    // The former holder must not have a write-ahead log of its own for a shared database.
+    // If a database file could not be replaced by a copy, its write-ahead log must stay shared too.
     if (kept.some((one) => path.startsWith(`${one}-`))) continue
     if (!(await replaceByCopy(path, own + suffixes.copy, confirm))) kept.push(path)
   }
@@ -101,10 +101,10 @@ export async function fenceRevoked(
   }
 }
 
-/** A write that a paused process has begun then goes to a file that no longer has a name. */
+/** Replaces a file by a copy, so that late writes of the former holder go to an unlinked file. */
 async function replaceByCopy(path: string, copy: string, confirm: () => void): Promise<boolean> {
   try {
-    // The former holder may wake up and close its database meanwhile.
+    // Copy again if the file has changed: the former holder may wake up and close its database.
     for (let copied: string | null = null; copied !== versionOf(path); ) {
       copied = versionOf(path)
       await fs.promises.copyFile(path, copy, fs.constants.COPYFILE_FICLONE)

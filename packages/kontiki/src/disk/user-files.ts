@@ -7,7 +7,7 @@ import { unquoted } from '../base/quantities.ts'
 
 const home = /^(~|\$HOME|\$\{HOME\})(?=$|[/\\])/
 
-/** What only a shell can expand: another variable, or the home directory of another user. */
+/** Matches a prefix that only a shell expands: a variable, or another user's home directory. */
 const shellExpansion = /^(\$\{?\w+\}?|~\w[\w.-]*)(?=[/\\])/
 
 /**
@@ -27,8 +27,8 @@ export function userPath(text: string): string {
 }
 
 /**
- * What becomes of bytes that are not UTF-8: `replace` turns them into U+FFFD, `latin1` keeps
- * different bytes different, and `refuse` throws an error with the line.
+ * How bytes that are not UTF-8 are decoded: `replace` turns them into U+FFFD, `latin1` decodes the
+ * whole text as Latin-1, and `refuse` throws an error with the line number.
  */
 export type InvalidBytes = 'replace' | 'latin1' | 'refuse'
 

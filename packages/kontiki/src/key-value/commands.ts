@@ -20,7 +20,7 @@ export const keyBytesMax = 1024
 /** The longest value, in bytes. */
 export const valueBytesMax: number = 500 * 1024
 
-/** The changes that have led to the value of a key. */
+/** The version of a key, and the log indexes of its creation and its last change. */
 export interface KvRevision {
   /** How often the key was changed, including its creation. */
   readonly version: number
@@ -56,9 +56,9 @@ export type KvCommand =
       readonly expected: Uint8Array | null
       readonly value: Uint8Array
     }
-  /** The value is an integer in decimal digits. A missing key counts as 0. */
+  /** Adds `by` to the value, a decimal integer. A missing key counts as 0. */
   | { readonly kind: 'increment'; readonly key: string; readonly by: number }
-  /** A missing key counts as empty. */
+  /** Appends to the value. A missing key counts as empty. */
   | { readonly kind: 'append'; readonly key: string; readonly value: Uint8Array }
 
 export type KvResult =
@@ -76,7 +76,7 @@ export interface KvError {
   readonly message: string
 }
 
-/** In a result, a code is its position in this list. */
+/** The error codes. An encoded result contains a code as its index in this list. */
 export const kvErrorCodes = [
   'malformed',
   'keyEmpty',
@@ -156,7 +156,7 @@ function isAsExpected(command: KvCommand, current: KvEntry | undefined): boolean
     : expected.modificationIndex === (current?.modificationIndex ?? 0)
 }
 
-/** Returns the number in a value, if it is written as an increment writes it. Otherwise null. */
+/** Parses a value as a decimal integer in canonical form. Returns null for anything else. */
 function wholeNumberOf(value: Uint8Array): number | null {
   if (value.length === 0 || value.length > 17) return null
   const text = utf8Decode(value)

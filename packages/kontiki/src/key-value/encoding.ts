@@ -31,7 +31,7 @@ export const kvResultCodes = {
   conflict: 4,
 } as const
 
-/** Decodes a command. Returns null if the bytes are invalid. Values are views of them. */
+/** Decodes a command; null if the bytes are invalid. Its values share memory with `bytes`. */
 export function decodeKvCommand(bytes: Uint8Array): KvCommand | null {
   const reader = new ByteReader(bytes)
   const command = readCommand(reader)
@@ -117,7 +117,7 @@ export function writeKvEntry(writer: ByteWriter, entry: KvEntry): void {
   writeRevision(writer.text(entry.key).bytes(entry.value), entry)
 }
 
-/** Reads a key. Its value is a view. */
+/** Reads a key with its value and revision. The value shares memory with the input. */
 export function readKvEntry(reader: ByteReader): KvEntry {
   return { key: reader.text(), value: reader.bytes(), ...readKvRevision(reader) }
 }

@@ -20,7 +20,7 @@ import {
   writeKvSnapshot,
 } from './encoding.ts'
 
-/** The command that converts the keys. It is invalid for both machines, so a repeat is harmless. */
+/** The command that converts the keys to the store's format. Applying it again has no effect. */
 export const migrationCommand: Uint8Array = utf8Encode('migrate to the store')
 
 type Context = Pick<ApplyContext, 'term' | 'index'>
@@ -47,7 +47,7 @@ export class MigratingStore extends StoreMachine {
     return this.#entries !== null
   }
 
-  /** The format of the store's snapshots depends only on the active features. */
+  /** True after the conversion, when the snapshot format depends only on the active features. */
   hasStableSnapshots(): boolean {
     return !this.isMigrating
   }
@@ -88,8 +88,8 @@ export class MigratingStore extends StoreMachine {
   }
 
   /**
-   * The indexes of a key become its revisions, and the store continues at the index of the
-   * conversion. So every later revision is above all earlier fencing tokens, also of deleted keys.
+   * Converts the keys. Their log indexes become revisions, and the store continues at the index of
+   * the conversion. So new revisions exceed all earlier fencing tokens, even of deleted keys.
    */
   #convert(entries: KvEntry[], revision: LogIndex): void {
     const header = this.snapshotHeader()

@@ -1,4 +1,4 @@
-/** The worker's side of a link: follows the holders of a directory, and takes over from them. */
+/** A worker attaches to the process that runs the member (the holder), and takes over from it. */
 import { assert } from '../base/assert.ts'
 import type { FeatureStatus, Features } from '../state-machine/index.ts'
 import { encodeFrame, type WorkerReport } from './frames.ts'
@@ -10,7 +10,7 @@ export interface AttachmentParts {
   readonly startedAt: number
   /** The features of the worker's program. */
   readonly features: FeatureStatus | null
-  /** The limit of {@link Attachment.leave}; null if the member has no vote to hand over. */
+  /** The timeout of {@link Attachment.leave}; null if the member has no vote to hand over. */
   readonly handOverTimeoutMs: number | null
   readonly later: Later
   /** Returns the links to all processes that may hold the directory. Throws if it is unusable. */
@@ -18,18 +18,18 @@ export interface AttachmentParts {
   /** Returns an error if the holder has other settings than this worker. */
   refusal(report: WorkerReport, holder: HostLink): Error | null
   /**
-   * Starts the member in this process, with `expected` for its `Workers`. The error `LOCKED` means
-   * that another process was first.
+   * Starts the member in this process. `expected` has the features of the previous holder's
+   * workers. The error `LOCKED` means that another process has locked the directory first.
    */
   start(expected: Features | null, done: (error: Error | null) => void): void
-  /** Called with each report of a holder. */
+  /** Called with each status report from the process that runs the member. */
   reported(report: WorkerReport, holder: HostLink): void
-  /** The worker can neither attach nor take over. */
+  /** Called when the worker can neither attach to a running member nor start the member itself. */
   failed(error: Error): void
 }
 
 /**
- * - `takingOver`: the worker looks for a holder, or tries to become the holder. It begins so.
+ * - `takingOver`: the worker looks for a holder, or tries to become the holder. The initial state.
  * - `attached`: another process or call runs the member.
  * - `holding`: this worker runs the member.
  */
@@ -42,10 +42,10 @@ const nextStates: Readonly<Record<State, readonly State[]>> = {
   closed: [],
 }
 
-/** Processes that try to lock a directory at the same moment can all give up. */
+/** The attempts to lock the directory. Processes that try at the same moment can all fail. */
 const attemptsMax = 10
 
-/** The newest process takes over first, because a reload ends the older ones next. */
+/** The delay of a takeover per rank. The newest worker is first: a reload ends the older ones. */
 const rankMs = 100
 
 export class Attachment {
@@ -53,11 +53,11 @@ export class Attachment {
   #state: State = 'takingOver'
   /** Cancels the timer or closes the connection for which the worker waits. */
   #cancel = (): void => {}
-  /** Asks the current holder to stop relying on this worker. */
+  /** Asks the process that runs the member not to count on this worker as its successor. */
   #askToLeave = (): void => {}
-  /** Ends `leave`; null unless the worker is leaving. */
+  /** Completes the pending call of `leave`; null unless the worker is leaving. */
   #left: (() => void) | null = null
-  /** The latest report of a holder. */
+  /** The latest status report from the process that runs the member. */
   #report: WorkerReport | null = null
 
   constructor(parts: AttachmentParts) {
@@ -74,9 +74,9 @@ export class Attachment {
   }
 
   /**
-   * Like `close`, but never leaves a member with a vote behind. The holder may have kept the vote
-   * for this worker. So the worker waits until a holder lets it go, or until it runs the member
-   * itself. Then the caller closes that member, which hands the vote over.
+   * Closes the worker without abandoning a voter. The holder may have kept the member's vote,
+   * expecting this worker to take over. So this waits until a holder releases the worker, or until
+   * the worker runs the member. The caller then closes that member, which hands the vote over.
    */
   leave(done: () => void): void {
     assert(this.#left === null, 'a worker leaves once')
@@ -91,7 +91,7 @@ export class Attachment {
     else if (this.#state !== 'takingOver') this.close()
   }
 
-  /** Stops following. The caller closes a member that this worker runs or is starting. */
+  /** Detaches the worker. The caller must close a member that this worker runs or is starting. */
   close(): void {
     if (this.#state !== 'closed') this.#become('closed')
     this.#cancel()
@@ -148,13 +148,13 @@ export class Attachment {
     const { later } = this.#parts
     this.#become('takingOver')
     this.#cancel = later(rank * rankMs, () => {
-      // A worker that keeps running goes first, so that the member can keep its vote.
+      // A leaving worker waits longer, so that a worker that keeps running takes over first.
       if (this.#left === null) this.#search(1)
       else this.#cancel = later(successors * rankMs, () => this.#search(1))
     })
   }
 
-  /** The features of the previous holder's workers, which limit the next holder for a while. */
+  /** The features of the previous holder's workers. The next holder briefly activates no others. */
   get #expected(): Features | null {
     return this.#report && featuresIn(this.#report)
   }

@@ -6,20 +6,20 @@ import { utf8Decode, utf8Encode } from '../base/bytes.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { FeatureStatus, Features } from '../state-machine/index.ts'
 
-/** The first frame of a connection. Each answer begins with a frame of JSON too. */
+/** The first frame of a worker's connection. The response also begins with a JSON frame. */
 export type WorkerRequest =
   | AttachRequest
-  /** Answered when the server is ready. */
+  /** Waits for readiness. The response is sent once the server is ready. */
   | { readonly kind: 'ready' }
-  /** See state-copies.ts. `machine` names an additional state machine, or is ''. */
+  /** Requests a state machine's snapshot. `machine` is its name, or '' for the main one. */
   | { readonly kind: 'state'; readonly machine: string }
-  /** Client messages follow: for the server at an address, or for the holder's own server. */
+  /** Opens a channel for client messages to the server at `address`; null for the holder's own. */
   | { readonly kind: 'channel'; readonly address: string | null }
 
-/** Answered with a {@link WorkerReport}, at once and then regularly. */
+/** Attaches a worker. The holder responds with a {@link WorkerReport}, at once and regularly. */
 export interface AttachRequest {
   readonly kind: 'attach'
-  /** Milliseconds since 1970, or 0 for a process that will not take over. */
+  /** The worker's start time, in milliseconds since 1970; 0 if it will not take over. */
   readonly startedAt: number
   /** The features of the worker's program. Workers of earlier releases omit them. */
   readonly features?: FeatureStatus | null
@@ -32,20 +32,20 @@ export interface LeaveRequest {
   readonly kind: 'leave'
 }
 
-/** Holders of earlier releases omit the optional fields. */
+/** The holder's regular status report to a worker. Earlier releases omit the optional fields. */
 export interface WorkerReport {
   readonly identity: SharedIdentity
   /** The number of attached processes that take over before this one. */
   readonly rank: number
   readonly address: string
   readonly status: ServerStatus
-  /** Whether the holder relies on this worker to take over. */
+  /** Whether the holder counts on this worker to take over the member. */
   readonly isSuccessor?: boolean
   /** Whether the holder answers the request `state`. */
   readonly sendsStates?: boolean
-  /** The number of workers on which the holder relies. */
+  /** The number of workers that are able to take over the member. */
   readonly successors?: number
-  /** The features that all of these workers have; null if no worker limits the features. */
+  /** The features that all possible successors have; null if no worker limits the features. */
   readonly workerFeatures?: Features | null
 }
 
@@ -53,9 +53,9 @@ export interface WorkerReport {
 export interface SharedIdentity {
   /** The JSON of each setting, as the program has spelled it. */
   readonly settings: Readonly<Record<string, string>>
-  /** Hashes. Two calls must have one in common, so that a reload can change the secret. */
+  /** Hashes of the secrets. Workers need only one in common, so a reload can rotate a secret. */
   readonly secrets: readonly string[]
-  /** Names the process. Its id is not enough, because containers can have equal ids. */
+  /** Identifies the process. A process id is not enough, because containers can have equal ids. */
   readonly process: string
 }
 

@@ -13,7 +13,7 @@ import {
 export interface HostLink {
   /** The id of the holder's process, for messages. */
   readonly pid: number
-  /** If the holder shares its member with no process, `closed` gets an error `LOCKED`. */
+  /** Opens a connection. If the holder does not share its member, it closes with `LOCKED`. */
   connect(events: ConnectionEvents): Connection
 }
 
@@ -23,7 +23,7 @@ export type Later = (delayMs: number, callback: () => void) => () => void
 /** The address at which a client reaches the holder's own server. */
 export const ownMember = 'the local member'
 
-/** The time in which a holder must answer. It answers only after its server has started. */
+/** The timeout for a holder's first report. It is long, since the holder's server starts first. */
 const answerMs = 30_000
 
 /** Opens a connection for a request. The connection counts as opened when the holder answers. */
@@ -61,7 +61,7 @@ interface AttachEvents {
   ended(isExclusive: boolean): void
 }
 
-/** Receives the reports of a holder. No event follows a call of the result's `close`. */
+/** Attaches to a holder, and receives its reports. No event follows the result's `close`. */
 export function attach(
   link: HostLink,
   request: AttachRequest,

@@ -1,4 +1,4 @@
-/** The port `Connection` between two parts of one thread. */
+/** Implements the port `Connection` within one thread, without a socket. */
 import type { Connection, ConnectionEvents, ConnectionHandlers, Listener } from '../ports/index.ts'
 
 /** Connects to a listener. `defer` must run its callbacks later, and in their order. */

@@ -10,10 +10,10 @@ import { type HostLink, sendRequest } from './host-link.ts'
 
 const frameBytes = 64 * 1024
 
-/** The first byte of each frame. */
+/** The first byte of each frame shows whether more frames follow. */
 const [last, more] = [Uint8Array.of(0), Uint8Array.of(1)]
 
-/** The holder's side. It closes the connection if it has no such state to send. */
+/** Sends a state machine's snapshot to a worker, or closes the connection if there is none. */
 export function sendState(connection: Connection, machine?: Runner): ConnectionHandlers {
   const frames = framesOf(machine)
   connection.send(encodeFrame(true))
@@ -42,11 +42,11 @@ function* framesOf(machine: Runner | undefined): Generator<Uint8Array, void> {
     }
     yield concatBytes([last, ...pieces])
   } catch {
-    // The next snapshot for the disk reports why the state is not supported.
+    // Ignore the error here: the next regular snapshot fails in the same way, and reports it.
   }
 }
 
-/** The worker's side. `done` gets the chunks of a snapshot, or null if the holder sent none. */
+/** Fetches a state machine's snapshot from the holder. `done` gets its chunks, or null. */
 export function fetchState(
   link: HostLink,
   machine: string,

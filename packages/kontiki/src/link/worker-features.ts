@@ -9,14 +9,14 @@ import type { WorkerReport } from './frames.ts'
 const firstStoreFeatures = ['access', 'etcdRules', 'leaseCheckpoints']
 
 /**
- * Returns the features that a worker of an earlier release is assumed to have, because that worker
- * reports none. Null before the first activation, without which no command would ever run.
+ * Returns the features assumed for a worker of an earlier release, which reports none. Returns
+ * null, for no limit, before the first activation: otherwise no command would ever run.
  */
 export function assumedFeatures(active: Features | null): Features | null {
   return active && { ...active, names: [...new Set([...active.names, ...firstStoreFeatures])] }
 }
 
-/** Returns the features that the workers in a report have; null if they limit nothing. */
+/** Returns the features that all workers in a report have; null if they impose no limit. */
 export function featuresIn({ workerFeatures, status }: WorkerReport): Features | null {
   if (workerFeatures !== undefined) return workerFeatures
   return assumedFeatures(status.features?.active ?? null)

@@ -48,14 +48,14 @@ interface WorkersParts extends Sharing {
 
 const reportEveryMs = 1000
 
-/** How long after a takeover the workers of the previous holder still count without attaching. */
+/** How long after a takeover the previous holder's workers count as attached, for the features. */
 const reattachMs = 5000
 
 export class Workers {
   readonly #host: SharedHost
   readonly #parts: WorkersParts
   readonly #attached = new Map<Connection, AttachRequest>()
-  /** The features of workers that are about to attach, each with the cancellation of its timer. */
+  /** The features of workers that are expected to attach, each with its timer's cancel function. */
   readonly #expected = new Map<Features, () => void>()
   readonly #connections = new Set<Connection>()
   #cancelReport = (): void => {}
@@ -119,8 +119,8 @@ export class Workers {
   }
 
   /**
-   * Called when the member closes. The member may have kept its vote for a successor, so from now
-   * on no report lets a worker leave. A worker that closes too takes over, and hands the vote over.
+   * Stops the reports when the member closes. The member may have kept its vote for a successor, so
+   * no worker is released from now on. A closing worker takes over first, and hands the vote over.
    */
   close(): void {
     assert(this.#state === 'open', 'the member of the workers closes once')
@@ -171,7 +171,7 @@ export class Workers {
     if (request.kind === 'ready') {
       const waiting = this.#host.ready(Infinity, ({ error }) => {
         if (error !== null) return connection.close()
-        // The health of a worker that is ready must not depend on an earlier status.
+        // Send a new status first, so that the worker does not derive its health from an old one.
         this.report()
         connection.send(encodeFrame(true))
       })
@@ -190,13 +190,13 @@ export class Workers {
     }
   }
 
-  /** The sessions belong to the worker, so they outlast the holder. */
+  /** Relays a worker's client messages. The worker owns its sessions, which survive a takeover. */
   #channel(connection: Connection, address: string | null): ConnectionHandlers {
     if (address === null || address === this.#host.address) {
       connection.send(encodeFrame(true))
       return clientListener(() => this.#host.member)(connection)
     }
-    // After a message that does not fit, the client connects again and repeats its requests.
+    // If a buffer is full, the connection is closed. The client then reconnects and retries.
     const channel = this.#host.elsewhere(address, {
       opened: () => connection.send(encodeFrame(true)),
       message: (message) => connection.send(encodeClientMessage(message)) || connection.close(),

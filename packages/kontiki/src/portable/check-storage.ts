@@ -34,7 +34,7 @@ export class StorageCheckError extends KontikiError<'STORAGE_CHECK'> {
   static override readonly brand: string = 'kontiki.StorageCheckError'
   override readonly name = 'StorageCheckError'
   declare readonly code: 'STORAGE_CHECK'
-  /** The name of the broken rule. */
+  /** The name of the rule that the storage has broken. */
   readonly rule: StorageRule
 
   constructor(rule: StorageRule, details: string, cause?: unknown) {
@@ -46,11 +46,11 @@ export class StorageCheckError extends KontikiError<'STORAGE_CHECK'> {
 
 /** The settings of `checkStorage`. */
 export interface CheckStorageSettings {
-  /** Determines the calls. Default: 1. */
+  /** The seed for the random calls. Default: 1. */
   readonly seed?: number | undefined
   /** The number of storages that are tested, each with 40 writes and reopenings. Default: 5. */
   readonly rounds?: number | undefined
-  /** The setting of your members, which limits the longest record. Default: 1,000,000. */
+  /** The `messageBytesMax` of your members, which limits a record's size. Default: 1,000,000. */
   readonly messageBytesMax?: number | undefined
 }
 
@@ -107,13 +107,13 @@ export async function checkStorage(open: Open, settings: CheckStorageSettings = 
 
 const keys = ['state', 'snapshot-0-0', 'snapshot-0-1', 'snapshot-0-10', 'snapshot-1-0']
 
-/** Indexes cross these values, where a text sorts differently or 32 bits no longer suffice. */
+/** Start indexes just below boundaries at which sorting as text, or a small integer type, fails. */
 const firstIndexes = [1, 90, 2 ** 31 - 20, 2 ** 32 - 20, 245]
 
 function randomSteps(random: Random, round: number, recordBytes: number): Step[] {
   const steps: Step[] = [{ rule: 'empty' }]
   const bytes = (length = random.integer(1, 300)) => {
-    // Zeros end the strings of C, and 0xff is invalid in UTF-8.
+    // Favour the bytes 0, which ends a C string, and 0xff, which is invalid in UTF-8.
     return new Uint8Array(length).map(() => Math.max(0, Math.min(0xff, random.integer(-50, 305))))
   }
   let indexes: number[] = []
@@ -151,7 +151,7 @@ async function run(open: Open, steps: Step[]): Promise<(Finding & { steps: Step[
   checkMethods('the result of open', storage, storageMethods)
   try {
     for (const [at, step] of steps.entries()) {
-      // Without an earlier step, an append can be one that no member would make.
+      // Shrinking the sequence can leave an append out of order, which no member would make.
       if (step.rule === 'append' && (await model.readLog(step.index)).length > 0) return null
       let finding: Finding | null
       try {
@@ -170,7 +170,7 @@ async function run(open: Open, steps: Step[]): Promise<(Finding & { steps: Step[
     }
     return null
   } finally {
-    // An error of `close` shows when the storage is reopened.
+    // Ignore errors of this last `close`. The `reopen` steps already test that method.
     await (async () => storage.close?.())().catch(() => {})
   }
 }
@@ -213,7 +213,7 @@ async function compareValues(
   return null
 }
 
-/** Whether a key without a former value returns these bytes. */
+/** Whether the storage returns these bytes unchanged when they are stored under a new key. */
 async function returnsSameBytes(storage: ReplicaStorage, bytes: Uint8Array): Promise<boolean> {
   await storage.set('snapshot-1-1', bytes.slice())
   return isSame(await storage.get('snapshot-1-1'), bytes)

@@ -9,15 +9,15 @@ import type { ByteMachine } from '../state-machine/index.ts'
 
 type Calls = Pick<ClientCore, 'request' | 'query'>
 
-/** Shared memory: a separate buffer for each copy would cost more than the copying. */
+/** The copies share blocks of memory, because allocating a buffer costs more than copying. */
 const slab = new Slab()
 
-/** Anything else is left to the checks of the receiver. */
+/** Copies bytes. Any other value is returned unchanged, so that the receiver can reject it. */
 function copied(bytes: Uint8Array): Uint8Array {
   return isBytes(bytes) && bytes.length > 0 ? slab.copy(bytes) : bytes
 }
 
-/** Without codecs, the program sees only the bytes of snapshots. `restore` gets an array. */
+/** Wraps a state machine so that it gets copies. Without codecs, only snapshots need copying. */
 export function copyingMachine(machine: ByteMachine, hasCodecs: boolean): ByteMachine {
   const restore: ByteMachine['restore'] = (chunks) => machine.restore(Array.from(chunks, copied))
   if (!hasCodecs) return { ...machine, restore }

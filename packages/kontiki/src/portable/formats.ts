@@ -15,7 +15,7 @@ const version = 1
 /** A shared writer, because a new one would grow and copy its bytes for each record. */
 const writer = new ByteWriter()
 
-/** An exception must not leave bytes behind for the next value. */
+/** Clears the shared writer, in which an earlier exception may have left bytes, and returns it. */
 function begin(): ByteWriter {
   return writer.useAndClear(() => writer)
 }
@@ -36,10 +36,10 @@ export interface StoredState {
   readonly votedFor: string | null
   /** The records from this index on are invalid, and are being deleted. 0 if there are none. */
   readonly deletingFrom: number
-  /** Which of two sets of keys has the snapshot: 0 or 1. The next snapshot goes to the other. */
+  /** Which of two key sets, 0 or 1, holds the snapshot. The next snapshot goes to the other set. */
   readonly slot: number
   readonly snapshot: Snapshot | null
-  /** Whether the log has a record. It reveals the loss of a separately stored log. */
+  /** Whether the log has a record. This detects the loss of a log that is stored separately. */
   readonly hasLog: boolean
 }
 
@@ -103,8 +103,8 @@ export function damaged(problem: string): StorageError {
 }
 
 /**
- * Returns what was written and a tail, in a buffer of just that size: IndexedDB and `postMessage`
- * copy the whole buffer of an array.
+ * Returns the writer's bytes and `tail` in a buffer of exactly that size, because IndexedDB and
+ * `postMessage` copy the whole buffer of an array.
  */
 function written(tail: Uint8Array): Uint8Array {
   return writer.useAndClear((memory, length) => concatBytes([memory.subarray(0, length), tail]))
@@ -129,9 +129,9 @@ function checkedReader(bytes: Uint8Array, what: string): ByteReader {
 /* Messages. Each has a complete header, because a transport need not have connections. */
 
 /**
- * `hello` asks for a `welcome`, which echoes its payload. A member of a cluster answers one that
- * has no cluster with the initial configuration instead. `superseded` reports that the receiver's
- * storage was opened again.
+ * The kinds of messages. `hello` asks for a `welcome`, which echoes its payload, or contains the
+ * initial configuration if only the responder has a cluster. `superseded` reports that the
+ * receiver's storage was opened again.
  */
 const kinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const
 
@@ -143,7 +143,7 @@ export interface Envelope
   readonly to: string
   /** The receiver's incarnation in the sender's configuration; 0 if there is none. */
   readonly expected: number
-  /** The run of the receiver for which the message is meant; 0 for any. See {@link runOf}. */
+  /** The start of the receiver ({@link runOf}) that the message is meant for; 0 for any. */
   readonly run: number
   readonly payload: Uint8Array
 }
@@ -153,7 +153,7 @@ export function runOf(member: Pick<StoredState, 'incarnation' | 'starts'>): numb
   return member.incarnation + member.starts
 }
 
-/** The first byte is invalid in UTF-8, so a transport that handles messages as text changes it. */
+/** The first byte of a message. It is invalid UTF-8, to detect transports that treat it as text. */
 const magic = 0xfb
 
 export function encodeEnvelope(message: Envelope): Uint8Array {

@@ -17,7 +17,7 @@ import type { Journal } from './journal.ts'
 interface JournalParts {
   readonly journal: Journal
   readonly soon: (callback: () => void) => void
-  /** The last entry of the core's log that is durable. */
+  /** Returns the index of the last durable entry in the core's log. */
   readonly durableIndex: () => number
   readonly failed: (error: Error) => void
 }
@@ -60,7 +60,7 @@ export class JournalPorts implements Storage, SnapshotStore {
       .catch(failed)
   }
 
-  /** The owner of the journal closes it. */
+  /** Does nothing: the owner of the journal closes the journal. */
   close(): void {}
 
   get latest(): Snapshot | null {
@@ -71,7 +71,7 @@ export class JournalPorts implements Storage, SnapshotStore {
     return this.#memory.open()
   }
 
-  /** The journal has deleted these entries when it stored the snapshot. */
+  /** Does nothing: the journal already deleted these entries when it stored the snapshot. */
   discardPrefix(): void {}
 
   begin(purpose: 'own' | 'received', point: SnapshotPoint): SnapshotWriter {
@@ -82,8 +82,8 @@ export class JournalPorts implements Storage, SnapshotStore {
   }
 
   /**
-   * A member applies committed entries before its own save of them is durable. A snapshot of them
-   * waits for that save: otherwise a crash could leave the snapshot with a log that contradicts it.
+   * Delays storing a snapshot until its entries are durable in this member's log. Otherwise a crash
+   * could leave the snapshot with a log that contradicts it.
    */
   #storeBeforePublishing(writer: SnapshotWriter, point: SnapshotPoint): void {
     const { journal, durableIndex, failed } = this.#parts

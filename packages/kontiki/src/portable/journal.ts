@@ -1,6 +1,6 @@
 /**
  * Keeps a member's state, log and snapshot in a program's storage, so that a crash between or
- * during any calls is safe. Each change of several calls takes effect with one write of the state:
+ * during any calls is safe. A multi-call change takes effect with one write of the state:
  *
  * - A new term is written before the entries of that term.
  * - A snapshot is written to unused keys. The state then refers to it, and old data is deleted.
@@ -39,19 +39,19 @@ class Serial {
 }
 
 export class Journal {
-  /** Changes when a write of the state is queued. */
+  /** The latest state. It changes when its write is queued, before that write is durable. */
   state: StoredState
-  /** The call of the storage that is in progress. Each call has its own object. */
+  /** The storage call in progress. Each call has a new object, to detect a call that hangs. */
   running: { readonly method: string } | null = null
   readonly #storage: ReplicaStorage
-  /** Single calls are queued, so that saves continue while a snapshot is written. */
+  /** Queues each storage call separately, so that saves continue while a snapshot is written. */
   readonly #calls = new Serial()
   readonly #snapshots = new Serial()
   /** The indexes of the stored records, ascending. */
   #records: number[] = []
   #isClosed = false
 
-  /** `identity` applies if the storage is empty. */
+  /** `identity` is used only if the storage is empty. Otherwise `open` reads the stored one. */
   constructor(
     storage: ReplicaStorage,
     identity: Pick<StoredState, 'id' | 'clusterId' | 'incarnation'>,
@@ -61,7 +61,7 @@ export class Journal {
     this.state = { ...identity, ...nothing, starts: 0, cluster: 0, initial: noBytes, hasLog: false }
   }
 
-  /** Returns the snapshot's content and the entries after it, and counts the start. */
+  /** Returns the snapshot's content and the entries after it, and increments `starts`. */
   async open(): Promise<{ content: Uint8Array; entries: Entry[] }> {
     const { id, clusterId } = this.state
     const stored = await this.#get('state')
@@ -124,7 +124,7 @@ export class Journal {
     if (!this.state.hasLog && this.#records.length > 0) await this.update({ hasLog: true })
   }
 
-  /** A received snapshot replaces the log. A local one must end with a stored entry. */
+  /** Stores a snapshot. A received one replaces the log; a local one must end at a stored entry. */
   saveSnapshot(
     snapshot: Snapshot,
     pieces: Iterable<Uint8Array>,
@@ -245,8 +245,8 @@ export class Journal {
   }
 
   /**
-   * Deletes the parts from `first` on. A crash may have left more than the `known` number. The last
-   * part is deleted first, so that the remaining ones can always be found by counting.
+   * Deletes a snapshot's parts from `first` on, including any beyond `known` that a crash has left.
+   * Deleting from the end leaves no gap, so the remaining parts can always be found.
    */
   async #deleteParts(slot: number, first: number, known: number): Promise<void> {
     let end = known
@@ -270,13 +270,13 @@ function partsOf(snapshot: Snapshot | null): number {
   return Math.ceil((snapshot?.size ?? 0) / valueBytesMax)
 }
 
-/** A storage may reuse the memory of the bytes that it returns. */
+/** Copies bytes that the storage has returned, because the storage may reuse their memory. */
 function copyOf(bytes: unknown): Uint8Array {
   if (isBytes(bytes)) return new Uint8Array(bytes)
   throw new TypeError('it has returned a value that is no Uint8Array')
 }
 
-/** Divides entries into records. 32 bytes are more than a record needs around each command. */
+/** Groups entries into records of limited size, allowing 32 bytes of overhead for each entry. */
 function* groupsOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
   let [start, bytes] = [0, 0]
   for (const [at, { command }] of entries.entries()) {

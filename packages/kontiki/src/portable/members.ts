@@ -11,7 +11,7 @@ import type { AdminAnswer, AdminQuestion, MembersAnswer } from '../wire/index.ts
 
 export type NextStep = (view: MembersAnswer) => MembershipStep
 
-/** A member that is listed already must answer, because it may have lost its storage. */
+/** Plans adding a member. If it is already listed, it must answer: it may have lost its storage. */
 export function adding(id: string, votes: boolean): NextStep {
   let wasListed: boolean | undefined
   let silentBeforeMs = 0
@@ -44,10 +44,10 @@ export function transferring(to: string | null): NextStep {
 const timeoutDefaultMs = 30_000
 const pollEveryMs = 50
 
-/** A request that changes something is not repeated, so only a timeout detects its loss. */
+/** The timeout of each admin request. The client does not resend changes, so a loss needs this. */
 const requestTimeoutMs = 2000
 
-/** The leader refuses commands during a transfer, so a failed one is not repeated at once. */
+/** The pause before retrying a refused step, because the leader rejects commands in a transfer. */
 const afterRefusalMs = 1000
 
 export async function takeSteps(
@@ -70,7 +70,7 @@ export async function takeSteps(
     } catch (error) {
       const { code, message } = error as KontikiError
       if (code === 'TIMEOUT' || code === 'ANSWER_LOST') return null
-      // The message's remark on this one request could contradict the outcome of the change.
+      // Remove the outcome of this one request from the message: the whole change may have another.
       throw new KontikiError(code, outcome, message.replace(/ \(sent .*?\)/, ''), error)
     }
   }

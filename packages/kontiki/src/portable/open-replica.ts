@@ -72,7 +72,7 @@ export async function openReplicaOn(
   const incarnation = runtime.random.uint32() * 2 ** 16 + runtime.random.integer(1, 2 ** 16)
   const journal = new Journal(storage, { id: plan.id, clusterId: plan.clusterId, incarnation })
   const release = async (): Promise<void> => {
-    // Their errors no longer matter: no call waits for a message or a write.
+    // Errors while closing are ignored, because no call waits for a message or a write any more.
     await Promise.allSettled([(async () => transport.close?.())(), journal.close()])
     inUse.delete(storage)
   }
@@ -100,10 +100,10 @@ interface MemberParts {
   readonly release: () => Promise<void>
 }
 
-/** A warning that each message or command can cause is repeated at most this often. */
+/** Warnings with the same code are emitted at most once in this interval. */
 const repeatMs = 10_000
 
-/** Shorter than the default timeout of a call, so that a warning precedes that failure. */
+/** The time without a leader before a warning. It is below the default timeout of a call. */
 const leaderlessMs = 4000
 const storageLookEveryMs = 2000
 
@@ -115,7 +115,7 @@ class Member extends PortableEmitter implements KontikiReplica {
   readonly #client: ClientCore
   readonly #operations: PortableOperations<unknown, unknown, unknown, unknown>
   readonly #quietUntil = new Map<string, number>()
-  /** Has no configuration while the member bootstraps, and is replaced after that. */
+  /** The Raft server. While the member bootstraps, it is a placeholder with no configuration. */
   #replica: Replica
   #term = 0
   #isStarted = false
@@ -177,7 +177,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     this.#isStarted = true
     this.#expectLeader()
     this.#watchStorage()
-    // The caller can add listeners only after `openReplica` has resolved.
+    // Start in a later turn, so that the caller of `openReplica` can add its listeners first.
     this.#parts.runtime.soon(() => this.#closed ?? this.#peers.start())
   }
 
@@ -281,7 +281,7 @@ class Member extends PortableEmitter implements KontikiReplica {
       leaderChanged: (id, term) => {
         this.#stopWaiting()
         if (id === null) this.#expectLeader()
-        // The client may send a command, which must not reach the core during one of its steps.
+        // Deferred, because the client may send a command, and the core is in the middle of a step.
         else this.#parts.runtime.soon(() => this.#client.follow({ id, address: id }))
         this.emit('leader', { leaderId: id, term })
       },
@@ -319,7 +319,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     }
   }
 
-  /** Without this warning, a program that waits in `ready` would hang and print nothing. */
+  /** Warns if no leader appears soon. Otherwise a program would hang in `ready` without output. */
   #expectLeader(): void {
     this.#stopWaiting = this.#parts.runtime.after(leaderlessMs, () => {
       const why = this.#cluster().waiting ?? 'a majority must run and reach each other'
@@ -327,7 +327,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     })
   }
 
-  /** A call of the storage that never ends blocks all writes, and also `close`. */
+  /** Warns if a storage call hangs, because that blocks all writes and also `close`. */
   #watchStorage(): void {
     const { runtime, journal } = this.#parts
     const { running } = journal

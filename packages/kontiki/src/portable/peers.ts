@@ -52,7 +52,7 @@ export class Peers {
   readonly #answered = new Set<string>()
   /** On a leader: the challenge for each new learner, and the incarnation that has echoed it. */
   readonly #challenges = new WeakMap<object, Challenge>()
-  /** The highest count of starts of each incarnation. */
+  /** The highest `starts` seen from each incarnation, to detect messages of an earlier process. */
   readonly #starts = new Map<number, number>()
   readonly #inbox: Envelope[] = []
   #isSending = false
@@ -74,7 +74,7 @@ export class Peers {
     return plan.voters.filter((id) => id !== plan.id && !this.#answered.has(id))
   }
 
-  /** The incarnation of a new learner, which the next configuration records. */
+  /** Returns the confirmed incarnation of a new learner, for the next configuration; else null. */
   incarnationOf(id: string): number | null {
     return this.#challengeFor(id)?.incarnation ?? null
   }
@@ -90,8 +90,8 @@ export class Peers {
   }
 
   /**
-   * Passes a message of Raft on at once, which decodes and copies it. Any other message can end a
-   * call, so it waits for a later turn, as does one that arrives during a `send`.
+   * Receives a message from the transport. A Raft message is handled at once. Other messages can
+   * complete a call, so they wait for a later turn, as does any message during a `send`.
    */
   readonly receive = (data: unknown): void => {
     if (!this.#isOpen) return
@@ -117,7 +117,7 @@ export class Peers {
 
   send(to: string, kind: Envelope['kind'], payload: Uint8Array, run = 0): void {
     if (!this.#isOpen) return
-    // A transport need not expect a `send` during its call of `receive`.
+    // Defer the message, so that the transport's `send` is not called from inside its `receive`.
     if (this.#isReceiving) {
       this.#parts.runtime.soon(() => this.send(to, kind, payload, run))
       return
@@ -168,8 +168,8 @@ export class Peers {
   }
 
   /**
-   * A delayed message of a removed member must not pass for one of a new learner with the same id.
-   * So a leader accepts a learner only after it has echoed a hello from the time of its membership.
+   * Whether the sender is accepted. A leader accepts a new learner only after the learner has
+   * echoed a challenge, because a delayed message may come from a removed member with the same id.
    */
   #isConfirmed({ from, kind, incarnation, payload }: Envelope): boolean {
     const challenge = this.#challengeFor(from)
@@ -183,9 +183,9 @@ export class Peers {
   }
 
   /**
-   * Returns null unless this member leads, and `id` is a member without a recorded incarnation. A
-   * challenge lasts as long as the leader's record of that learner's progress. So a learner that
-   * has caught up always gets its vote together with an incarnation.
+   * Returns the leader's challenge for a member without a recorded incarnation; otherwise null. The
+   * challenge lasts as long as the leader tracks that learner's progress, so a learner that has
+   * caught up always has a confirmed incarnation when it is promoted.
    */
   #challengeFor(id: string): Challenge | null {
     const { role, configuration, configurations, currentTerm } = this.#parts.raft()
@@ -198,7 +198,7 @@ export class Peers {
     return challenge
   }
 
-  /** Returns whether the messages of this sender count, and warns if they do not. */
+  /** Checks the sender's membership and both incarnations. Warns if the message is dropped. */
   #isAdmitted(peer: Envelope): boolean {
     const { plan, raft, warn } = this.#parts
     const { configuration, configurations } = raft()
@@ -206,7 +206,7 @@ export class Peers {
     const listing = [configuration, configurations.previous].find((one) => {
       return one !== null && isMember(one, peer.from)
     })
-    // A member that joins does not know the others yet, and one that was away may be out of date.
+    // Accept an unknown sender if this member is still joining, or its configuration is outdated.
     if (!listing && configuration.voters.length > 0 && !hasNewerView(peer, own)) {
       warn('NOT_MEMBER', `dropped a message from ${peer.from}, which is not a member`)
       return false
@@ -223,22 +223,22 @@ export class Peers {
     const { journal, accepted, failed } = this.#parts
     const { from, kind, incarnation, starts, cluster, payload } = message
     if (starts < (this.#starts.get(incarnation) ?? 0)) {
-      // Usually the message was only delayed, and its run has ended.
+      // The sender's storage has been opened again since. Usually that process has already ended.
       if (kind !== 'superseded') this.send(from, 'superseded', noBytes, runOf(message))
       return
     }
     this.#starts.set(incarnation, starts)
-    // Each later write of the state includes the cluster, so no promise is stored without it.
+    // No need to await this: each later write of the state, such as a vote, includes the cluster.
     if (journal.state.cluster === 0) journal.update({ cluster }).catch(failed)
     if (kind === 'hello') this.send(from, 'welcome', payload, runOf(message))
     if (kind !== 'superseded') accepted(message)
     else if (message.run === runOf(journal.state)) failed(openedAgain(journal.state.id))
   }
 
-  /*
-   * Bootstrapping. The initial configuration has the incarnations of all initial members. A member
-   * collects them, and then asks each member again whether it still has no cluster. An earlier
-   * answer may be from before that member began a cluster with a storage that is lost by now.
+  /**
+   * Bootstraps the cluster. The initial configuration needs the incarnations of all initial
+   * members. This member collects them, and then asks each member again whether it still has no
+   * cluster: since its first answer, a member may have started a cluster and lost its storage.
    */
 
   #bootstrap(): void {
@@ -257,7 +257,7 @@ export class Peers {
     const { plan, journal, warn } = this.#parts
     const { from, kind, run, cluster, payload } = message
     if (kind === 'welcome') {
-      // Only an answer to this run counts. An older one may be from a former cluster.
+      // Accept only a welcome for this start. An older one may be from a former cluster.
       if (run !== runOf(journal.state)) return
       if (cluster !== 0) this.#enter(message, decodeConfiguration(payload))
       else if (plan.voters.includes(from)) this.#count(message)
@@ -288,8 +288,8 @@ export class Peers {
   }
 
   /**
-   * Enters a cluster that the other initial members have completed. A sender that has joined later
-   * lacks the initial configuration. This member then learns a newer one from the leader's log.
+   * Enters a cluster that the other initial members have already bootstrapped. If the sender has
+   * joined later, `initial` is null, and this member gets a configuration from the leader's log.
    */
   #enter({ from, cluster, expected }: Envelope, initial: Configuration | null): void {
     const { plan, journal, failed } = this.#parts
@@ -302,7 +302,7 @@ export class Peers {
     }
   }
 
-  /** The address of a member is its id. */
+  /** Returns the initial configuration with the incarnations known so far. Ids are addresses. */
   #initial(): Configuration {
     const { voters } = this.#parts.plan
     const known = [...this.#incarnations].sort(([a], [b]) => (a < b ? -1 : 1))

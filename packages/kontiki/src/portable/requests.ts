@@ -1,7 +1,7 @@
 /**
  * Carries the requests of a member's client to other members, and their responses back. The client
  * assumes connections: if an attempt is refused, no copy of it may be executed later. So a request
- * names the run of its receiver, and each run executes it at most once.
+ * names one start of its receiver (`runOf`), which executes it at most once.
  */
 import { noBytes } from '../base/bytes.ts'
 import type { Channel, ChannelEvents } from '../client/index.ts'
@@ -17,14 +17,14 @@ interface RequestsParts {
   readonly ownRun: number
 }
 
-/** A request counts as lost if a later request takes its slot in a window of this size. */
+/** The number of request ids kept to detect duplicates. Older requests may be dropped as lost. */
 const windowSize = 4096
 
 export class Requests {
   readonly #parts: RequestsParts
   /** The channel to each member. `run` is 0 until that member has answered. */
   readonly #channels = new Map<string, { run: number; readonly events: ChannelEvents }>()
-  /** For each incarnation: the latest request ids of its run, each at `id % windowSize`. */
+  /** The latest request ids from each incarnation, at `id % windowSize`, to detect duplicates. */
   readonly #seen = new Map<number, { readonly run: number; readonly ids: Float64Array }>()
 
   constructor(parts: RequestsParts) {
@@ -49,7 +49,7 @@ export class Requests {
     }
   }
 
-  /** Must see every accepted message, because each shows whether its sender has restarted. */
+  /** Handles a message. It needs every accepted one, since any can show its sender's restart. */
   received(message: Envelope): void {
     const { from, kind, run, payload } = message
     const channel = this.#channels.get(from)

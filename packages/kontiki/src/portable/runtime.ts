@@ -14,7 +14,7 @@ export interface Runtime extends CallClock {
 const { setTimeout: startTimer, clearTimeout: stopTimer, performance: monotonic } = globalThis
 const immediately: ((callback: () => void) => unknown) | undefined = globalThis.setImmediate
 
-/** Runtimes fire a longer timer at once. */
+/** The longest delay of `setTimeout`. Runtimes fire a timer with a longer delay at once. */
 const timerMsMax = 2 ** 31 - 1
 
 export function realRuntime(): Runtime {
@@ -33,7 +33,7 @@ export function realRuntime(): Runtime {
 const waiting: (() => void)[] = []
 let channel: InstanceType<typeof MessageChannel> | null = null
 
-/** A browser delays timers by up to a minute in a hidden tab, but it does not delay messages. */
+/** Defers a callback with a MessageChannel, because browsers throttle timers in hidden tabs. */
 function afterMessage(callback: () => void): void {
   if (channel === null) {
     channel = new MessageChannel()
@@ -43,7 +43,7 @@ function afterMessage(callback: () => void): void {
   channel.port2.postMessage(null)
 }
 
-/** Implements the port with its single alarm. */
+/** Implements the port `Clock`, which has a single alarm, with the runtime's timers. */
 export class AlarmClock implements Clock {
   readonly #runtime: Runtime
   #alarm: { readonly deadline: number; readonly wake: () => void } | null = null
@@ -66,12 +66,12 @@ export class AlarmClock implements Clock {
     const leftMs = deadline - this.now()
     // An overdue alarm does not wait for its timer, which a browser may delay further.
     if (leftMs <= 0) this.soon(() => this.#ring())
-    // Most messages postpone the alarm. The timer is not reset for that.
+    // Reset the timer only for an earlier deadline. Most messages just postpone the alarm.
     else if (deadline < (this.#timer?.at ?? Infinity)) {
       this.#timer?.cancel()
       const cancel = this.#runtime.after(leftMs, () => {
         this.#timer = null
-        // After a pause, messages that have arrived are handled first.
+        // Wait two turns, so that messages from during a pause are handled before the alarm.
         this.soon(() => this.soon(() => this.#ring()))
       })
       this.#timer = { at: deadline, cancel }

@@ -72,13 +72,13 @@ export const storageMethods: readonly string[] = [
 /** Room in each message for its header, and for the configuration in a chunk of a snapshot. */
 const overheadBytes = 2048
 
-/** Below the default limits of NATS and Kafka, which are about 1 MiB. */
+/** The largest message size. It is below the default limits of NATS and Kafka, about 1 MiB. */
 export const messageBytesLimit = 1_000_000
 
 /** The checked settings, with defaults filled in. */
 export interface Plan extends ReturnType<typeof replicaOptions> {
   readonly id: string
-  /** Sorted. Empty if the member joins. */
+  /** The initial members, sorted; empty if this member joins an existing cluster. */
   readonly voters: readonly string[]
   readonly clusterId: string
   readonly messageBytesMax: number
@@ -135,7 +135,7 @@ export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, un
   }
 }
 
-/** A leader could not send such an entry, and would commit nothing after it. */
+/** Throws if an entry exceeds `messageBytesMax`. A leader could never replicate that entry. */
 export function checkLogFits({ messageBytesMax }: Plan, entries: readonly Entry[]): void {
   const long = entries.find(({ command }) => command.length > messageBytesMax)
   if (long === undefined) return

@@ -61,10 +61,10 @@ export interface Login {
   readonly password: string
 }
 
-/** How a client identifies itself. The function is for servers, and returns their proof. */
+/** How a client logs in. A server passes a function that returns its proof of membership. */
 export type LoginSetting = Login | ((address: string) => string)
 
-/** Returns how a client with these settings connects to servers. */
+/** Returns the function that opens a client's connections with these TLS and login settings. */
 export function channelsOf(tls?: TlsSetting, login?: LoginSetting): OpenChannel {
   const credentials = credentialsOf(tls)
   const hint =

@@ -15,7 +15,7 @@ export function ofRuntime<Feature>(feature: Feature | undefined): Feature {
   return feature
 }
 
-/** On an old runtime, an import by name would fail with a syntax error before any code runs. */
+/** `zlib.crc32`. A named import would fail with an obscure syntax error on an old runtime. */
 export const crc32: typeof zlib.crc32 = ofRuntime(zlib.crc32)
 
 export function warnOfOldRuntime(): void {

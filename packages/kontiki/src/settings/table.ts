@@ -11,7 +11,7 @@ type Part = 'server' | 'client' | 'admin' | 'store' | 'member'
 
 interface Row {
   readonly of: readonly Part[]
-  /** Without a parser, the value reaches the code that uses it unchanged, and is checked there. */
+  /** Parses the value. Without a parser, the value is passed on, and checked where it is used. */
   readonly parse?: parse.Parser
   /** Processes share a member only if they have the same value for this setting. */
   readonly identifies?: true
@@ -93,9 +93,9 @@ function settingNames(opener: Opener): string[] {
 }
 
 /**
- * Returns a copy of the settings in which each string is replaced by its value. Throws an
- * `OptionError` for an unknown name, and for a string that has no value. `furtherNames` are
- * settings that the caller checks itself, such as `machine`.
+ * Returns a copy of the settings with strings such as `5s` parsed. Throws an `OptionError` for an
+ * unknown name or an invalid string. `furtherNames` are settings that the caller checks itself,
+ * such as `machine`.
  */
 export function parseSettings<Settings>(
   opener: Opener,
@@ -113,7 +113,7 @@ export function parseValues<Settings>(given: Settings): Settings {
     const parser = value === undefined ? undefined : rows[name]?.parse
     return [name, parser === undefined ? value : parser(value, name)]
   })
-  // Settings may inherit from an object with defaults.
+  // Keep the prototype, because the settings may inherit from an object with defaults.
   return Object.setPrototypeOf(Object.fromEntries(parsed), Object.getPrototypeOf(given))
 }
 

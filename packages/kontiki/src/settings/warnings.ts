@@ -3,7 +3,7 @@ import { inspect } from 'node:util'
 import { nearestName } from '../base/options.ts'
 import { printable } from '../base/printable.ts'
 
-/** Beyond this number of different warnings, earlier ones can be repeated. */
+/** The number of warnings that are remembered. Beyond it, earlier warnings can be repeated. */
 const rememberedMax = 1000
 
 const emitted = new Set<string>()
@@ -27,8 +27,8 @@ export function warnOfIgnored(text: string): void {
 }
 
 /**
- * Returns the settings of a call without unknown options, and warns of each of those. They are not
- * errors, because programs pass larger objects.
+ * Returns a call's settings without unknown options, and warns about each of them. Unknown options
+ * are not errors, because programs often pass objects with further properties.
  */
 export function knownOptions<Settings extends object>(
   what: string,
@@ -57,7 +57,7 @@ function adviceFor(name: string, known: readonly string[]): string {
   return nearest === null ? `its options are ${known.join(', ')}` : `the nearest is '${nearest}'`
 }
 
-/** Returns those of the named options that are set. */
+/** Returns a copy with only the named options, and without those that are undefined. */
 export function pick<Settings extends object, Name extends keyof Settings>(
   given: Settings,
   names: readonly Name[],

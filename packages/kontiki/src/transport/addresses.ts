@@ -1,4 +1,4 @@
-/** The spelling of IP addresses: for messages, and to compare the sources of connections. */
+/** Normalizes and formats IP addresses, for messages and for comparing remote addresses. */
 import { isIPv4 } from 'node:net'
 
 const mappedPrefix = '::ffff:'

@@ -3,11 +3,11 @@ import { X509Certificate } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 
-/** The purposes of certificates for servers and for clients (RFC 5280, 4.2.1.12). */
+/** The extended key usages of server and client certificates (RFC 5280, 4.2.1.12). */
 export const serverAuth = '1.3.6.1.5.5.7.3.1'
 const clientAuth = '1.3.6.1.5.5.7.3.2'
 
-/** The same purposes, encoded in DER. */
+/** The same extended key usages, encoded in DER. */
 const encodedPurposes: ReadonlyMap<string, Buffer> = new Map([
   [serverAuth, Buffer.from('06082b06010505070301', 'hex')],
   [clientAuth, Buffer.from('06082b06010505070302', 'hex')],
@@ -19,8 +19,8 @@ export function certificateBlocks(text: string): string[] {
 }
 
 /**
- * Returns a text for the option `ca` of `node:tls`, with which each certificate is trusted. OpenSSL
- * trusts an intermediate authority without its root only if a list of purposes follows it.
+ * Returns the option `ca` of `node:tls` that trusts each of these certificates. OpenSSL trusts an
+ * intermediate authority without its root only as a TRUSTED CERTIFICATE that lists its purposes.
  */
 export function trustedText(text: string, authorities: readonly X509Certificate[]): string {
   const sequenceOf = (content: Buffer) => Buffer.concat([Buffer.of(0x30, content.length), content])
@@ -33,7 +33,7 @@ export function trustedText(text: string, authorities: readonly X509Certificate[
       .replace(/.{1,64}/g, '$&\n')
     return `-----BEGIN TRUSTED CERTIFICATE-----\n${body}-----END TRUSTED CERTIFICATE-----\n`
   })
-  // Of two equal certificates, OpenSSL keeps the first.
+  // The marked certificates come first, because OpenSSL ignores later duplicates.
   return marked.join('') + text
 }
 
@@ -66,7 +66,7 @@ export function systemAuthorities(): string {
   return ofSystem
 }
 
-/** A system has only some of the usual places, and they can contain other files. */
+/** Returns [] if `read` throws: the usual paths may be missing, or contain other files. */
 function orNone<T>(read: () => T[]): T[] {
   try {
     return read()

@@ -27,10 +27,10 @@ import type { Turns } from './turns.ts'
  * throws ends the connection with `INTERNAL_ERROR`; `closed` must not throw.
  */
 export interface FramedSocketOwner {
-  /** The connection that this end opened is established. Not called for an accepted connection. */
+  /** Called when an outgoing connection is established. Not called for an accepted connection. */
   opened(): void
   frame(bytes: Uint8Array): void
-  /** A part of a slow frame has arrived `here`, or the other end has confirmed sent data. */
+  /** Reports that bytes of a large frame have reached this end (`here`) or the other (`there`). */
   arriving?(where: ArrivalPlace): void
   /** Receives a control frame, except ping and pong; null if it is invalid. */
   control(frame: ControlFrame | null): void
@@ -38,7 +38,7 @@ export interface FramedSocketOwner {
   closed(error: ConnectionError | null): void
 }
 
-/** The parts that several connections share. */
+/** The timer, memory budget and time slices that several connections share. */
 export interface SharedByConnections {
   readonly sweeper: Sweeper
   /** Limits the memory of incomplete frames and of frames that wait to be sent. */
@@ -66,7 +66,7 @@ export class FramedSocket implements ServerConnection, Swept {
    * being written.
    */
   readonly #account: ByteAccount
-  /** The outgoing part of that memory. */
+  /** The bytes of outgoing frames that are charged to `#account`. */
   #accountedBytes = 0
   #isFlushDue = false
   #isPongDue = false
@@ -74,7 +74,7 @@ export class FramedSocket implements ServerConnection, Swept {
   #pingedAt: number | null = null
   #onPong: ((durationMs: number) => void) | null = null
   #bytesSincePing = 0
-  /** When a frame was last completed, or a part of one was confirmed. */
+  /** When a frame was last completed, or progress on an incomplete frame was last reported. */
   #progressAt = 0
   /** Whether the other end supports pongs. A client of another implementation may not. */
   #supportsPongs = false
@@ -104,7 +104,7 @@ export class FramedSocket implements ServerConnection, Swept {
       else owner.frame(frame)
       if (this.#hasUnread || this.#shared.turns.isOver) this.#reader.pause()
     })
-    // Otherwise Node.js closes the socket at the end of its input, while frames are held back.
+    // Otherwise Node.js closes the socket at the end of its input, before all frames are handled.
     socket.allowHalfOpen = true
     socket.setNoDelay(true)
     socket.setKeepAlive(true, limits.keepAliveMs)
@@ -133,12 +133,12 @@ export class FramedSocket implements ServerConnection, Swept {
     return this.#queue.bytes + this.#writingBytes
   }
 
-  /** The number of consecutive sweeps without input. */
+  /** The number of consecutive sweeps (periodic timeout checks) without input. */
   get sweepsSilent(): number {
     return this.#watch.sweepsSilent
   }
 
-  /** Changes the limits and shared parts, once the other end is identified. */
+  /** Switches to other limits and another memory budget, once the other end is identified. */
   setLimits(limits: ConnectionLimits, shared: Omit<SharedByConnections, 'sweeper'>): void {
     this.#limits = limits
     this.#shared = { ...shared, sweeper: this.#shared.sweeper }
@@ -164,8 +164,7 @@ export class FramedSocket implements ServerConnection, Swept {
       this.#bytesSincePing = 0
       this.#queue.add(ping, true)
     }
-    // A frame that cannot be sent in this turn may wait long. Copied, so that it holds no larger
-    // buffer.
+    // Copy a frame that must wait for a write, so that it does not keep a larger buffer alive.
     this.#queue.add(this.#writingBytes > 0 ? ownCopy(frame) : frame, false)
     this.#flushSoon()
     return true
@@ -180,7 +179,7 @@ export class FramedSocket implements ServerConnection, Swept {
 
   measureRoundTrip(answered: (durationMs: number) => void): void {
     this.#onPong = answered
-    // A pong does not identify its ping, so a ping that is in flight is measured instead.
+    // A pong does not identify its ping, so measure a pending ping instead of sending another.
     if (this.#pingedAt === null) this.#ping()
   }
 
@@ -189,8 +188,7 @@ export class FramedSocket implements ServerConnection, Swept {
     const isConnected = this.#state === 'open'
     this.#enter('closing')
     this.#reader.stop()
-    // Further input is discarded. If it remained unread, the other end might not receive the
-    // refusal.
+    // Discard further input. Closing with unread input could reset TCP, and lose the refusal.
     this.#socket.resume()
     if (isConnected) this.#flushSoon()
     else this.#socket.destroy()
@@ -271,10 +269,7 @@ export class FramedSocket implements ServerConnection, Swept {
     } else if (this.#reader.frames > frames) this.#progressAt = now
   }
 
-  /**
-   * Continues with the frames that were held back, unless the other end must first read what it was
-   * sent.
-   */
+  /** Resumes reading after a pause, unless too much output still waits for the other end. */
   #resumeReading(): void {
     if (!this.#reader.isPaused || this.#hasUnread) return
     this.#shared.turns.begin()
@@ -291,7 +286,7 @@ export class FramedSocket implements ServerConnection, Swept {
     if (!this.#hasUnread) this.#shared.turns.wait(this.#onTurn)
   }
 
-  /** True if so many bytes wait to be sent that no further requests should be read. */
+  /** True if the send buffer is so full that no further requests should be read. */
   get #hasUnread(): boolean {
     return this.sendBufferBytes > this.#limits.unreadBytesMax
   }
@@ -328,7 +323,7 @@ export class FramedSocket implements ServerConnection, Swept {
   #takePong(): void {
     if (this.#pingedAt !== null) this.#onPong?.(performance.now() - this.#pingedAt)
     else if (this.#limits.pingAfterMs > 0) {
-      // A receipt counts as progress: the OS may accept no output for long if its buffer is large.
+      // An unsolicited pong confirms sent data. That is progress, even if the OS accepts no output.
       this.#watch.wrote()
       this.#owner.arriving?.('there')
     }
@@ -410,7 +405,7 @@ export class FramedSocket implements ServerConnection, Swept {
   }
 }
 
-/** The error code and message for each finding that ends a connection. */
+/** The error code and message for each timeout that ends a connection. */
 const findings: Readonly<
   Record<Exclude<SweepFinding, 'askIt' | 'lingered'>, [ConnectionErrorCode, string]>
 > = {
@@ -426,7 +421,7 @@ const findings: Readonly<
  * counted in sweeps.
  */
 
-/** The result of a sweep. `askIt` is not a failure: a ping is sent to test the other end. */
+/** What a periodic check of a connection has found. `askIt` is no failure: a ping is due. */
 export type SweepFinding =
   | 'notConnected'
   | 'saidNothing'
@@ -436,12 +431,12 @@ export type SweepFinding =
   | 'lingered'
   | 'askIt'
 
-/** The timeout of a frame begins again after each part of this size. */
+/** The timeout for receiving a frame restarts each time that this many bytes of it arrive. */
 const framePartBytes = 512 * 1024
 
 /** Counts the sweeps in which a connection has made no progress. */
 export class ConnectionWatch {
-  /** The number of consecutive sweeps without input. */
+  /** The number of consecutive sweeps (periodic timeout checks) without input. */
   sweepsSilent = 0
   readonly #sweeper: Sweeper
   #state: 'connecting' | 'open' | 'ending'
@@ -538,7 +533,7 @@ export interface Swept {
   sweep(): void
 }
 
-/** The timers by interval. All sweepers share them, because each timer wakes the process. */
+/** One timer for each interval. All sweepers share them, because each timer wakes the process. */
 const rounds = new Map<number, { readonly swept: Set<Swept>; readonly timer: NodeJS.Timeout }>()
 
 /** Calls `sweep` of all its objects at a fixed interval. */
@@ -550,7 +545,7 @@ export class Sweeper {
     this.sweepMs = sweepMs
   }
 
-  /** The number of objects. */
+  /** The number of objects that this sweeper checks. */
   get size(): number {
     return this.#swept.size
   }

@@ -39,7 +39,7 @@ export class FrameReader {
   frames = 0
   readonly #take: TakeFrame
   readonly #budget: Budget
-  /** The frame's length, as far as its four bytes have been received. */
+  /** The frame's header, decoded from the bytes that have been received so far. */
   #header = 0
   #headerFilled = 0
   /** The buffer of the incomplete frame, and the number of bytes received. */
@@ -72,7 +72,7 @@ export class FrameReader {
     return this.#rest !== null
   }
 
-  /** Pauses the reader. Call it while receiving a frame: the next one waits for {@link resume}. */
+  /** Pauses the reader from within the frame callback. The next frame waits for {@link resume}. */
   pause(): void {
     this.#isPausing = true
   }
@@ -117,7 +117,7 @@ export class FrameReader {
     return null
   }
 
-  /** Stops reading, and releases the incomplete frame. It may be called while receiving a frame. */
+  /** Stops reading, and releases the incomplete frame. The frame callback may call this. */
   stop(): void {
     this.#isStopped = true
     if (this.#part !== null) this.#budget.give(this.#part.length)
@@ -200,7 +200,7 @@ export const batchBytesMax: number = 128 * 1024
 /** Up to this size, copying a frame is cheaper than writing it separately. */
 const copyBytesMax = 4096
 
-/** The number of sent frames after which the list is shortened. This keeps shortening rare. */
+/** Sent frames are removed from the array in batches of this size, or when none is left to send. */
 const compactAfterFrames = 1024
 
 /** The queue of outgoing frames. */
@@ -209,7 +209,7 @@ export class SendQueue {
   bytes = 0
   readonly #frames: Uint8Array[] = []
   readonly #controls: boolean[] = []
-  /** The first frame that is not completely sent, and how many of its bytes are. */
+  /** The index of the first frame that is not completely sent, and the bytes sent of that frame. */
   #first = 0
   #firstTaken = 0
 

@@ -32,16 +32,16 @@ export type ControlFrame =
 /** The kinds of control frames. The index is the first byte of the frame. */
 const kinds = ['', 'ping', 'pong', 'hello', 'welcome', 'refusal'] as const
 
-/** The lanes, by their numbers in a hello. */
+/** The two kinds of connections between servers. The index is the code in a hello. */
 const lanes: readonly Lane[] = ['normal', 'bulk']
 
-/** The standings, by their numbers in an identity. */
+/** A server's stages of membership. The index is the code on the wire. */
 const standings: readonly Standing[] = ['member', 'founding', 'joining']
 
-/** The flags of an identity. Releases that cannot read a migrated log reject the second one. */
+/** The flag bits of an identity. Releases that cannot read a migrated log reject `migratedFlag`. */
 const [memberFlag, migratedFlag] = [1, 2]
 
-/** The numbers of a boot record, in their order on the wire. */
+/** The fields of a boot record, in their order on the wire. */
 const bootFields = ['start', 'startId', 'term', 'lastIndex', 'rebuildTerm'] as const
 
 export const ping: Uint8Array = Uint8Array.of(kinds.indexOf('ping'))
@@ -112,7 +112,7 @@ function decode(reader: ByteReader): ControlFrame | null {
   }
 }
 
-/** Reads the beginning of a hello, which is the same in all versions, and skips the rest. */
+/** Reads a hello of another protocol version: only its beginning, which all versions share. */
 function readOtherHello(reader: ByteReader, otherVersion: number): Hello {
   const [_lane, clusterId, serverId] = [reader.byte(), readName(reader), readName(reader)]
   reader.bytes(reader.remaining)

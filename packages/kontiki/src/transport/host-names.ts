@@ -12,20 +12,20 @@ type Addresses = readonly LookupAddress[]
 
 /** The two ways to query the system's resolver. */
 export interface Resolvers {
-  /** Uses libuv's thread pool. */
+  /** Looks a name up with `dns.lookup`, in libuv's thread pool. */
   inPool(name: string): Promise<Addresses>
-  /** Uses another process. Resolves with no address after any failure. */
+  /** Looks a name up in a child process. Resolves with no address after any failure. */
   inProcess(name: string): Promise<Addresses>
 }
 
-/** A look-up that takes longer than this is slow. Callers then use an alternative, if any. */
+/** A DNS look-up counts as slow after this time. Callers then use the cached addresses, if any. */
 export const slowLookupMs = 100
 
-/** Beyond this number of names, the oldest is forgotten. */
+/** The size of the cache of host names. The oldest name is dropped first. */
 const namesMax = 1000
 
 interface Name {
-  /** The last answer, unless the name was removed since. */
+  /** The cached addresses; null before the first answer, and after the name has ceased to exist. */
   known: Addresses | null
   /** Whether the last look-up was slow. */
   wasSlow: boolean
@@ -65,7 +65,7 @@ export class HostNames {
     return name.known
   }
 
-  /** Uses the pool for one name at a time, and another process if that would be slow. */
+  /** Looks up in the thread pool, one name at a time, or in a child process if the pool is slow. */
   async #lookUp(host: string, name: Name): Promise<Addresses> {
     const timed = (lookup: Promise<Addresses>): Promise<Addresses> => {
       const start = performance.now()
@@ -79,7 +79,7 @@ export class HostNames {
     const addresses = await timed(this.#resolvers.inProcess(host))
     if (addresses.length > 0) return addresses
     if (name.wasSlow) throw Object.assign(new Error(`no answer for ${host}`), { code: 'EAI_AGAIN' })
-    // The name may not exist, or the process could not be started. Only the pool reports which.
+    // Either the name does not exist, or the child process failed. `dns.lookup` shows which.
     return (await this.#enqueueLookUp(inPool)) as Addresses
   }
 
@@ -98,10 +98,7 @@ export class HostNames {
   }
 }
 
-/**
- * Resolves when a look-up that starts now is slow. After a pause of the event loop, answers that
- * have arrived are read first.
- */
+/** Resolves after `slowLookupMs` and one more turn, so that answers that have arrived are read. */
 function whenSlow(): Promise<void> {
   return new Promise((resolve) => setTimeout(() => setImmediate(resolve), slowLookupMs).unref())
 }

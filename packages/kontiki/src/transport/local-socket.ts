@@ -5,7 +5,7 @@ import { ByteBudget, FramedSocket, Sweeper } from './framed-socket.ts'
 import { defaultServerLimits, defaultTcpDialerOptions } from './tcp-options.ts'
 import { Turns } from './turns.ts'
 
-/** The system closes the socket when a process ends, so a silent one is only busy. */
+/** No timeouts: the system closes the socket when a process ends, so a silent peer is only busy. */
 const limits = {
   ...defaultServerLimits,
   connectTimeoutMs: Infinity,
@@ -22,7 +22,7 @@ const shared = {
   turns: new Turns(),
 }
 
-/** `remote` names the other end in messages. An accepted socket has no event `opened`. */
+/** Exchanges frames over a local socket. `remote` names the other end in error messages. */
 export function framedLocally(
   socket: Socket,
   remote: string,

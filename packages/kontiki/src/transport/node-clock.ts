@@ -23,9 +23,8 @@ export interface NodeClockOptions {
    */
   readonly lateMs: number
   /**
-   * The maximum number of turns that a late alarm waits, however much input arrives. In 256 turns
-   * of about 32 datagrams a receive buffer of 4 MiB is emptied, if it holds small datagrams with
-   * Linux's overhead.
+   * The maximum number of turns that a late alarm waits, however much input arrives. On Linux, 256
+   * turns of about 32 small datagrams each empty a receive buffer of 4 MiB.
    */
   readonly catchUpTurnsMax: number
   /** Called before each alarm and each callback of `soon`, and so before any work after a pause. */
@@ -48,10 +47,10 @@ const timeoutMaxMs = 2 ** 31 - 1
 /** Read once, because it is a getter, and each request reads the clock several times. */
 const { timeOrigin } = performance
 
-/** The fake timers of a test replace the global class, and their jumps are not suspensions. */
+/** The real `Date`: a test's fake timers replace the global one, and would mimic a suspension. */
 const RealDate = Date
 
-/** An upper bound of the wall clock's lead over the monotonic clock at the last reading. */
+/** The wall clock minus the monotonic clock at the last reading, as an upper bound. */
 let leadMaxMs = Number.POSITIVE_INFINITY
 let missedMs = 0
 
@@ -63,8 +62,8 @@ let missedMs = 0
 export function suspendedMs(): number {
   const before = performance.now()
   const wallMs = RealDate.now()
-  // Only a certain difference counts: the process may be interrupted between these readings, and
-  // the wall clock has no fractions.
+  // Count only what is certain: the process may be interrupted between the readings, and the wall
+  // clock has only whole milliseconds.
   missedMs += Math.max(0, wallMs - performance.now() - leadMaxMs)
   leadMaxMs = wallMs + 1 - before
   return missedMs
@@ -72,7 +71,7 @@ export function suspendedMs(): number {
 
 export class NodeClock implements Clock {
   readonly #options: NodeClockOptions
-  /** A callback serves many calls, so it must not see the `AsyncLocalStorage` of one of them. */
+  /** Callbacks run in this context, so that they do not inherit a caller's `AsyncLocalStorage`. */
   readonly #context = new AsyncResource('kontiki.clock')
   #deadline: number | null = null
   #wake: (() => void) | null = null
@@ -96,7 +95,7 @@ export class NodeClock implements Clock {
     this.#deadline = deadline
     this.#wake = wake
     if (this.#immediate !== null) return // It will check the new deadline.
-    // Most messages move the deadline into the future. The timer is not reset for that.
+    // Keep a timer that fires earlier than needed, because most messages postpone the deadline.
     if (this.#timer !== null && this.#timerDeadline <= deadline) return
     this.#arm(deadline)
   }
@@ -126,7 +125,7 @@ export class NodeClock implements Clock {
       return
     }
     this.#timerDeadline = deadline
-    // Node truncates fractions, so that the timer would fire too early.
+    // Round up, because Node truncates fractions, and the timer would fire too early.
     this.#timer = setTimeout(() => this.#onTimer(), Math.min(Math.ceil(delayMs), timeoutMaxMs))
   }
 

@@ -14,15 +14,15 @@ import { OptionError } from '../base/options.ts'
 import type { TlsFiles } from './tls.ts'
 import { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'
 
-/** An unauthenticated peer that has seen a certificate can test guesses without a limit. */
+/** The minimum length of a secret. A peer that has seen a certificate can test guesses offline. */
 const secretLengthMin = 32
 
 /** The date for a certificate that does not expire (RFC 5280, 4.1.2.5). */
 const noExpiry = new Date('9999-12-31T23:59:59Z')
 
 /**
- * Returns TLS that proves the first secret, and accepts both. Throws an {@link OptionError}, which
- * never contains a secret.
+ * Returns TLS settings that authenticate with the first secret, and accept either secret. Throws an
+ * {@link OptionError}, whose message never contains a secret.
  */
 export function secretTls(given: unknown): TlsFiles {
   const authorities = secretsIn(given).map(authorityKeyOf)
@@ -41,7 +41,7 @@ export function secretTls(given: unknown): TlsFiles {
   return { caFile: '', certFile: '', keyFile: '', rules }
 }
 
-/** Returns the one or two secrets of a setting. */
+/** Parses the setting `secret`, which has one secret, or two during a rotation. */
 export function secretsIn(given: unknown): string[] {
   const texts = [given].flat()
   if (!texts.every((one) => typeof one === 'string')) {
@@ -59,7 +59,7 @@ export function secretsIn(given: unknown): string[] {
   )
 }
 
-/** The parameters must never change, or releases could not connect. scrypt takes about 10 ms. */
+/** Derives the authority's key (about 10 ms). Changing the parameters would break compatibility. */
 function authorityKeyOf(secret: string): KeyObject {
   const scalar = scryptSync(secret, 'kontiki secret 1', 32, { N: 4096, r: 8, p: 1 })
   // A private key must be below the order of the curve.

@@ -123,8 +123,7 @@ function abandonFor(connection: ServerConnection, frame: ControlFrame | null): v
 }
 
 /**
- * Returns a connection that could not be opened. `closed` reports the reason later, as for any
- * other.
+ * Returns a stub for a connection that could not be opened. It reports `closed` in a later turn.
  */
 function failedConnection(
   remote: string,

@@ -22,7 +22,7 @@ import { Turns } from './turns.ts'
 /** The listeners that receive the connections. */
 export interface Acceptors {
   readonly client: Listener
-  /** Null if the port is only for clients. */
+  /** Receives the connections of other servers; null if the port is only for clients. */
   readonly server: ServerListener | null
 }
 
@@ -31,7 +31,7 @@ export interface TcpListenerCounters {
   accepted: number
   clients: number
   servers: number
-  /** Clients that were disconnected in favour of another, after a long silence. */
+  /** The number of long-silent clients that were disconnected to make room for a new client. */
   evicted: number
   /** Responses that a connection could not accept. */
   framesNotTaken: number
@@ -44,11 +44,11 @@ export interface TcpListenerCounters {
  * its limits apply to all ports together.
  */
 export interface SharedSlots {
-  /** Counts a new connection as undecided, until it closes. */
+  /** Counts a new connection as `undecided` (not yet a client), until `admit` or its end. */
   add(socket: Socket): void
   /**
-   * Counts the connection as a client, or destroys it if there is no free slot. It can replace a
-   * silent client of the other ports, but not one of the listener.
+   * Counts the connection as a client, or destroys it if there is no free slot. To free a slot, it
+   * can evict a silent client of the other ports, but no client of the listener itself.
    */
   admit(socket: Socket): void
 }
@@ -67,12 +67,12 @@ interface Incoming extends SlotHolder {
   handlers: ConnectionHandlers | null
 }
 
-/** The default share of the connections of a kind that one remote address may have. */
+/** The default fraction of the connection slots that one remote address may use. */
 const shareOfAddress = 3 / 4
 
 /**
- * The share of the slots for clients that other ports can fill. The rest is for operators, and for
- * the members that forward requests to their leader.
+ * The fraction of the client slots that other ports can fill. The rest is reserved for operators,
+ * and for members that forward requests to their leader.
  */
 const shareOfOtherPorts = 15 / 16
 
@@ -91,9 +91,8 @@ export class TcpListener {
   readonly #places: Readonly<Record<Incoming['role'], Places<SlotHolder>>>
   readonly sharedPlaces: SharedSlots = this.#sharePlaces()
   /**
-   * Why the listener accepts fewer clients than configured, in one line; null if it accepts as
-   * many. The other files that the process may open are for the log, other servers and the
-   * application.
+   * A warning if the limit of open files allows fewer clients than configured; otherwise null.
+   * Clients get at most half of the files. The rest is for the log, servers and the application.
    */
   readonly lowLimit: string | null
   readonly #handshakes: Handshakes | null
@@ -235,14 +234,13 @@ export class TcpListener {
 
   #arrive(incoming: SlotHolder): void {
     const { undecided } = this.#places
-    // The oldest undecided connection is closed: a live client or server sends its first frame
-    // soon.
+    // If the slots are full, close the oldest undecided connection: real peers send a frame soon.
     const [oldest] = undecided.evictable(incoming.address) ?? []
     if (oldest !== undefined) this.#dismiss(oldest)
     undecided.add(incoming)
   }
 
-  /** Closes a connection at once in favour of another. */
+  /** Closes a connection at once, to free its slot for another connection. */
   #dismiss(incoming: SlotHolder): void {
     incoming.socket.dismiss(...noPlace)
     this.#leave(incoming)
@@ -390,8 +388,8 @@ interface Handshake {
 }
 
 /**
- * The connections that have not completed the handshake of TLS. They have slots of their own, so
- * that unauthenticated peers at this port cannot take those of clients and servers.
+ * The connections in their TLS handshake. They have separate slots, so that unauthenticated peers
+ * cannot take the slots of clients and servers.
  */
 class Handshakes {
   readonly #acceptor: TlsAcceptor
@@ -429,7 +427,7 @@ class Handshakes {
   }
 }
 
-/** Identifies a connection. It is the same for a socket and for the encrypted one around it. */
+/** Returns a key for a connection, which is equal for a TCP socket and its TLS socket. */
 function endsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
   return `${localAddress} ${remoteAddress} ${remotePort}`
 }
@@ -438,7 +436,7 @@ function endsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
 export class Places<Item extends { readonly address: string }> {
   readonly #max: number
   readonly #perAddressMax: number
-  /** Both sets are in the order of arrival. */
+  /** All connections, and those of each remote address, oldest first. */
   readonly #all = new Set<Item>()
   readonly #byAddress = new Map<string, Set<Item>>()
 
@@ -456,8 +454,8 @@ export class Places<Item extends { readonly address: string }> {
   }
 
   /**
-   * Returns the connections of which one must be closed before another one from `address` is
-   * accepted; null if there is a free slot within `share` of the limits.
+   * Returns the candidates for eviction if a new connection from `address` finds no free slot; null
+   * if it finds one. `share` scales the limits.
    */
   evictable(address: string, share = 1): Iterable<Item> | null {
     const neighbours = this.#byAddress.get(address)

@@ -14,7 +14,7 @@ import type { Credentials } from './tls.ts'
 export interface ConnectionLimits {
   /** The longest frame, in both directions. */
   readonly frameBytesMax: number
-  /** The bytes that may wait to be sent, at least one frame. Beyond them, `send` returns false. */
+  /** The limit on unsent bytes, at least one frame. Beyond it, `send` returns false. */
   readonly sendBufferBytesMax: number
   /** While more bytes than this wait to be sent, no further requests are read. */
   readonly unreadBytesMax: number
@@ -24,9 +24,9 @@ export interface ConnectionLimits {
   readonly firstFrameTimeoutMs: number
   /** Timeout for receiving one frame, or the next 512 KiB of a longer one. */
   readonly frameTimeoutMs: number
-  /** How long the other end may accept no output while some is waiting. */
+  /** How long pending output may make no progress before the connection is closed. */
   readonly stallTimeoutMs: number
-  /** How long the other end may send nothing. */
+  /** How long the other end may send nothing before the connection is closed. */
   readonly silenceMaxMs: number
   /**
    * After this time without input a ping is sent. 0: never, because the other end sends the pings.
@@ -46,13 +46,13 @@ const never = Number.POSITIVE_INFINITY
 const defaultClientLimits: ConnectionLimits = {
   // A message between client and server has 2 MiB at most.
   frameBytesMax: 2 * mebi,
-  // Four of the longest responses. A client that needs more does not read fast enough.
+  // Room for four of the longest responses. A client that needs more reads too slowly.
   sendBufferBytesMax: 8 * mebi,
   // Leaves room for a client that sends many requests before it reads.
   unreadBytesMax: mebi,
   connectTimeoutMs: never,
   firstFrameTimeoutMs: 10_000,
-  // 17 KB a second.
+  // Requires at least 17 KB a second: 512 KiB in 30 s.
   frameTimeoutMs: 30_000,
   stallTimeoutMs: 10_000,
   // Kontiki's own client sends a ping every five seconds. Other clients may be silent between
@@ -70,7 +70,7 @@ const defaultDialerLimits: ConnectionLimits = {
   unreadBytesMax: never,
   connectTimeoutMs: 3000,
   firstFrameTimeoutMs: never,
-  // Three unanswered pings.
+  // The connection is closed after three unanswered pings.
   pingAfterMs: 5000,
   silenceMaxMs: 15_000,
 }
@@ -87,8 +87,8 @@ export const defaultServerLimits: ConnectionLimits = {
   firstFrameTimeoutMs: 10_000,
   frameTimeoutMs: 30_000,
   stallTimeoutMs: 5000,
-  // Three unanswered pings. Raft notices a missing peer long before. This timeout makes the server
-  // reconnect: TCP itself would keep trying for a quarter of an hour.
+  // The connection is closed after three unanswered pings, and the server reconnects. TCP itself
+  // would keep trying for a quarter of an hour.
   pingAfterMs: 1000,
   silenceMaxMs: serverSilenceMaxMs,
   lingerMs: 1000,
@@ -105,7 +105,7 @@ export interface TcpListenerOptions {
   readonly clientsMax: number
   /** The maximum number of clients from one remote address; null for three quarters of all. */
   readonly clientsPerAddressMax: number | null
-  /** A client that has been silent for this time may be disconnected in favour of another. */
+  /** A client that has been silent this long may be disconnected to make room for a new client. */
   readonly evictAfterMs: number
   /**
    * The maximum number of connections that have not sent their first frame, at most a quarter of
@@ -130,7 +130,7 @@ export interface TcpListenerOptions {
    */
   readonly backlog: number
   readonly sweepMs: number
-  /** Null without TLS. */
+  /** The certificate and authorities for TLS; null without TLS. */
   readonly tls: Credentials | null
   /** Returns the number of files that the process may open; null if it is unknown. */
   readonly openFilesMax: () => number | null
@@ -143,9 +143,9 @@ export const defaultTcpListenerOptions: TcpListenerOptions = {
   clientsPerAddressMax: null,
   evictAfterMs: 10_000,
   undecidedMax: 4096,
-  // 100 servers, the longest list that `kontiki serve` accepts, need 198.
+  // The largest cluster, of 100 servers, needs 198 connections.
   serversMax: 256,
-  // 64 of the longest requests or responses at the same time.
+  // Room for 64 of the longest requests or responses at the same time.
   buffersBytesMax: 128 * mebi,
   serverBuffersBytesMax: 512 * mebi,
   backlog: 1024,
@@ -167,8 +167,8 @@ function openFilesMax(): number | null {
 }
 
 /**
- * Assumed if the system has no file with the limit. Node raises its limit at startup as far as
- * permitted, on a usual system beyond this value.
+ * The assumed limit of open files without /proc/self/limits. At startup, Node usually raises its
+ * limit beyond this value.
  */
 export const assumedFilesMax = 4096
 
@@ -181,7 +181,7 @@ export interface TcpDialerOptions {
   readonly buffersBytesMax: number
   readonly sweepMs: number
   readonly connect: Connect
-  /** Null without TLS. */
+  /** The certificate and authorities for TLS; null without TLS. */
   readonly tls: Credentials | null
 }
 

@@ -35,7 +35,7 @@ export interface TlsFiles {
   readonly caFile: string
   /** The certificate of this server or client. */
   readonly certFile: string
-  /** Its private key. */
+  /** The private key of that certificate. */
   readonly keyFile: string
   /** @hidden Only for the programs of this repository. */
   readonly rules?: TlsRules
@@ -46,9 +46,9 @@ export interface TlsFiles {
  * Without `caFile`, a server accepts every connection, and dials with the system's authorities.
  */
 export interface TlsRules {
-  /** Versions and ciphers, or a certificate that is in no file. */
+  /** Further options of `node:tls`: versions, ciphers, or a certificate that is in no file. */
   readonly options: TlsOptions
-  /** Whether a server needs a trusted certificate for the host in its address. */
+  /** Whether an outgoing connection verifies the server's certificate and host name. */
   readonly checksServers: boolean
   /**
    * The names of the authorities that are derived from secrets; the first has signed this process's
@@ -70,7 +70,7 @@ export interface TlsRules {
 /** The minimum interval at which new connections cause the files to be read again. */
 const reloadMs = 1000
 
-/** A certificate for one cluster has an organizational unit of this text and the cluster's id. */
+/** Restricts a certificate to one cluster: its organizational unit is this prefix and the id. */
 export const clusterUnit = 'kontiki-cluster:'
 
 /** Returns the id of the cluster that a certificate is for; '' if it is for any. */
@@ -81,7 +81,7 @@ export function clusterOf({ subject }: Partial<PeerCertificate>): string {
 
 export const dayMs: number = 24 * 60 * 60 * 1000
 
-/** A server warns this long before a certificate expires, but only in its last quarter. */
+/** A server warns this long before a certificate expires, or later for a short-lived one. */
 const expiryWarningMs = 30 * dayMs
 const expiryCheckMs = 60_000
 
@@ -91,14 +91,14 @@ interface LoadedFiles {
   readonly clusterId: string
   /** This process's certificate and its authorities, with the paths of their files. */
   readonly needed: readonly (readonly [string, X509Certificate])[]
-  /** The contents of all files. */
+  /** The contents of all files, to detect changes. */
   readonly content: string
   readonly options: TlsOptions
-  /** For dialling; null until the authorities of the system are needed. */
+  /** The context for outgoing connections; null until the system's authorities are loaded. */
   context: SecureContext | null
 }
 
-/** The certificate of a server or a client. It follows changes of its files. */
+/** The certificate of a server or a client. It is reloaded when its files change. */
 export class Credentials {
   /** Reports changed files that cannot be used, and connections that fail because of TLS. */
   warn: (text: string) => void = () => {}
@@ -131,7 +131,7 @@ export class Credentials {
     return this.#current.clusterId
   }
 
-  /** Warns once a day while a certificate is about to expire. Returns a function that ends it. */
+  /** Warns daily while a certificate is about to expire. Returns a function that stops this. */
   watchExpiry(): () => void {
     let warnedAt = -Infinity
     const check = (): void => {
@@ -159,9 +159,9 @@ export class Credentials {
   }
 
   /**
-   * Options with which a server recognizes another secret. A client offers the names of its
-   * authorities as protocols (ALPN), because it would reject the server's certificate silently. The
-   * certificates are checked whatever it offers.
+   * Server options that detect a client with another secret. The client lists its authorities as
+   * ALPN protocols, because it would reject the server's certificate without a reason. This only
+   * improves the warning: certificates are always verified.
    */
   get secretOptions(): TlsOptions {
     const own = this.#files.rules?.ofSecrets
@@ -186,7 +186,7 @@ export class Credentials {
     return problem === null
   }
 
-  /** Like `admits`, for the address of the other end. Returns null if every address is allowed. */
+  /** Checks the remote IP address against the certificate. Returns null if no check is needed. */
   admitsSource(socket: TLSSocket): Promise<boolean> | null {
     const allowsSource = this.#files.rules?.allowsSource
     const certificate = allowsSource && socket.getPeerX509Certificate()
@@ -200,7 +200,7 @@ export class Credentials {
   /** Reports that the handshake of an accepted connection has failed. */
   handshakeFailed(error: Error, socket: TLSSocket): void {
     const reason = systemCode(socket.authorizationError ?? error)
-    // Checks of a load balancer only open and close a connection.
+    // Do not warn about a load balancer's health check, which only opens and closes a connection.
     if (reason === 'ECONNRESET') return
     const proof = this.#isOfSecret ? 'the same secret' : 'a certificate of a trusted authority'
     const needed = this.serverOptions.requestCert ? `, and ${proof}` : ''
@@ -232,7 +232,7 @@ export class Credentials {
     }
   }
 
-  /** Connects to the member with this name; '' is any member. Others receive no data. */
+  /** Connects to the member `serverId`, or to any member for ''. A wrong server gets no data. */
   connect(host: string, port: number, serverId: string): Socket {
     const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
       const otherHost =
@@ -252,10 +252,10 @@ export class Credentials {
     const socket = connect({ ...ends, servername, lookup, ALPNProtocols, ...checks })
     return socket.on('error', (error) => {
       if (this.#isOfSecret && /no.application.protocol/i.test(error.message)) {
-        // The later listeners report the same error to their callers.
+        // Change the error in place, because later listeners report it to their callers.
         Object.assign(error, { code: undefined, message: otherSecret, reason: otherSecret })
       } else if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') {
-        // The other end is not running, or is not reachable.
+        // Not a TLS problem: the other end is not running, or is not reachable.
         return
       }
       const reason = 'reason' in error ? error.reason : error.message
@@ -325,7 +325,7 @@ function expiresSoon({ validFrom, validTo }: X509Certificate): boolean {
   return end - Date.now() < Math.min(expiryWarningMs, (end - Date.parse(validFrom)) / 4)
 }
 
-/** Returns at most one authority: a file can contain a renewed one beside its predecessor. */
+/** Returns the chain's issuer that expires last, if any. A file can have a renewed issuer too. */
 function latestIssuer(chain: X509Certificate[], authorities: X509Certificate[]): X509Certificate[] {
   return authorities
     .filter((issuer) => chain.some((one) => one.checkIssued(issuer)))
@@ -362,7 +362,7 @@ function parse(path: string, text: string): X509Certificate[] {
   }
 }
 
-/** A socket that has closed no longer has the address. */
+/** Returns ` from <address>` for a message, or '' if the socket has already closed. */
 function sourceOf({ remoteAddress }: Socket): string {
   return remoteAddress === undefined ? '' : ` from ${plainAddress(remoteAddress)}`
 }
@@ -371,7 +371,7 @@ function unusable(problem: string): TransportError {
   return new TransportError('INVALID_CERTIFICATE', problem)
 }
 
-/** Returns why a certificate is not that of a member ('' is any member); null if it is. */
+/** Returns why a certificate does not identify `serverId` ('' for any member); null if it does. */
 function memberProblem(certificate: Partial<PeerCertificate>, serverId: string): string | null {
   if (certificate.ext_key_usage?.includes(serverAuth) !== true) {
     return 'is for a client, not for a server'
@@ -388,7 +388,7 @@ export function identityProblem(socket: Socket, serverId: string): string | null
   return problem === null ? null : `the certificate ${problem}`
 }
 
-/** The time in which the other end must prove its identity. */
+/** The timeout of the TLS handshake, in milliseconds. */
 const handshakeTimeout = 10_000
 
 /** The minimum interval between reports of refused connections, which any peer can cause. */

@@ -19,7 +19,7 @@ export class Turns {
   #immediate: NodeJS.Immediate | null = null
   readonly #onTurn = (): void => this.#next()
 
-  /** Starts a connection's share of this turn. Returns the time. */
+  /** Starts a connection's time slice in this turn. Returns the current time. */
   begin(): number {
     const now = performance.now()
     this.#turnEndsAt ??= now + turnMs
@@ -28,7 +28,7 @@ export class Turns {
     return now
   }
 
-  /** True if the connection that started last has used its share. */
+  /** True if the current connection has used up its time slice. */
   get isOver(): boolean {
     return performance.now() >= this.#shareEndsAt
   }
@@ -48,7 +48,7 @@ export class Turns {
     while (served < waiting.length && performance.now() < this.#turnEndsAt) waiting[served++]?.()
     // Connections that were served and have more to do wait behind the others.
     this.#waiting = [...waiting.slice(served), ...this.#waiting]
-    // Input that arrives after this gets its own time.
+    // Input that arrives after this point starts a new time budget.
     this.#turnEndsAt = null
     if (this.#waiting.length > 0) this.#immediate ??= setImmediate(this.#onTurn)
   }

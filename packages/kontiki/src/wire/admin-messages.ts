@@ -20,7 +20,7 @@ export type AdminQuestion =
   /** `after`: the number of the last observation that the client has; 0 if it has none. */
   | { readonly kind: 'observe'; readonly after: number }
 
-/** Asks for a new configuration, and contains all of it. */
+/** Asks for a new configuration. The request contains the complete configuration. */
 export interface ChangeQuestion {
   readonly kind: 'change'
   /**
@@ -33,7 +33,7 @@ export interface ChangeQuestion {
   readonly addresses: Readonly<Record<ServerId, string>>
   /** Changes the configuration even if too few of the new voters respond. */
   readonly force: boolean
-  /** A learner that is accepted only with the token of this invitation. */
+  /** A learner that must present a join token. `invitation` is derived from the token's hash. */
   readonly invited?: { readonly id: ServerId; readonly invitation: number }
 }
 
@@ -46,8 +46,8 @@ export type AdminAnswer =
   | AdminRefusal
 
 /**
- * A snapshot is being taken, unless the existing one covers enough entries or the last attempt has
- * failed.
+ * The state of a server's snapshot. A new snapshot is being taken, unless the existing one covers
+ * enough entries or the last attempt has failed.
  */
 export interface SnapshotAnswer {
   readonly kind: 'snapshot'
@@ -67,7 +67,7 @@ export interface ObservedAnswer {
   readonly now: Milliseconds
   /** The number of the last observation. */
   readonly last: number
-  /** Each as JSON. After a gap, the next one contains the whole state. */
+  /** The observations, each as JSON. After a gap, the next observation contains the whole state. */
   readonly observations: readonly string[]
 }
 
@@ -112,9 +112,7 @@ export interface Member {
   readonly id: ServerId
   /** The address in the configuration; '' if it has none. */
   readonly address: string
-  /**
-   * The address at which the leader now reaches the server, if it is another one; otherwise null.
-   */
+  /** The address at which the leader now reaches the server, if it differs; otherwise null. */
   readonly movedTo: string | null
   readonly part: MemberPart
   /** The last entry that the server has confirmed. */

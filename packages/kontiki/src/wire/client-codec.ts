@@ -31,10 +31,7 @@ import { writeRaft } from './raft-codec.ts'
  */
 export const clientMessageBytesMax: number = 2 * 1024 * 1024
 
-/**
- * The longest explanation in a response, in characters. A longer one is cut, as it would hardly be
- * read.
- */
+/** The longest error text in a response, in characters. A longer text is truncated. */
 export const explanationLengthMax = 1024
 
 /**
@@ -45,14 +42,14 @@ export const explanationLengthMax = 1024
 export const clientPayloadBytesMax: number = clientMessageBytesMax - 4096
 
 /**
- * The longest command that servers can be set to pass to their leader. It must fit into one message
- * between servers. By default, connections and the log accept much less.
+ * The highest possible limit for a command that a follower forwards to its leader. The command must
+ * fit into one message between servers. The default limits are much lower.
  */
 export const forwardedBytesMax: number = 15 * 1024 * 1024
 
 /* The types of fields, and how the generated code represents their values. */
 
-/** The fields that every response has are described like those in the table. */
+/** The types of the table's fields, and of the fields that every response has. */
 type FieldType = keyof FieldValues | 'status' | 'explanation' | 'leaderHint'
 
 interface FieldCodec {
@@ -139,7 +136,7 @@ interface Layout {
   /** The message's name in the generated code. */
   readonly member: string
   readonly fields: readonly Field[]
-  /** The fields whose values have to fit the status. */
+  /** The fields that must be empty in a failed response, or set if they hold a session's id. */
   readonly checked: readonly Field[]
 }
 
@@ -230,13 +227,13 @@ export function clientContradictionIn(message: ClientMessage): ClientContradicti
     return 'leaderHintContradiction'
   }
   const isOk = !isResponse || message.status === 'ok'
-  // The most frequent responses are checked without the table.
+  // Fast path: successful commands and queries need no further checks.
   if (isOk && 'response' in message) return null
   const values = message as unknown as Readonly<Record<string, unknown>>
   for (const { name, type } of layoutOf(message.kind).checked) {
     const value = values[name] as number | string | Uint8Array
     const isEmpty = value === 0 || (typeof value !== 'number' && value.length === 0)
-    // A failed response has no result. Otherwise only the id of a session must not be absent.
+    // A failed response must have no result. In other messages, only a session's id is required.
     if (isOk ? isEmpty && type === 'session' : !isEmpty) {
       return isResponse ? 'clientResponseContradiction' : 'sessionContradiction'
     }

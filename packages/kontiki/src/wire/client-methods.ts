@@ -35,14 +35,14 @@ export interface FieldValues {
   readonly number: number
   /** The id of a session, from 1. In a response, it is 0 unless the status is `ok`. */
   readonly session: number
-  /** In a response, empty unless the status is `ok`. */
+  /** Bytes. In a response, they are empty unless the status is `ok`. */
   readonly bytes: Uint8Array
-  /** In a response, empty unless the status is `ok`. */
+  /** A string. In a response, it is empty unless the status is `ok`. */
   readonly text: string
   /** Text that a response with any status may contain. */
   readonly details: string
   readonly consistency: Consistency
-  /** False if the message lacks the field. */
+  /** A boolean, which is false if the message lacks the field. */
   readonly flag: boolean
 }
 
@@ -59,7 +59,7 @@ export const clientMethods = {
       clientId: 'session',
     },
   },
-  /** A command that changes the state, once. */
+  /** A command that changes the state. In a session, it is applied exactly once. */
   command: {
     messages: 'Client',
     title: 'the command',
@@ -73,10 +73,10 @@ export const clientMethods = {
       clientId: 'number',
       /** The command's number in the session, ascending from 1; 0 without a session. */
       sequenceNum: 'number',
-      /** All lower numbers of the session have received their responses. 0 without a session. */
+      /** The lowest sequence number without a response in this session; 0 without a session. */
       lowestUnanswered: 'number',
       command: 'bytes',
-      /** The follower that forwards the command, and its ticket for it; otherwise '' and 0. */
+      /** The follower that forwards the command, and its number for the command; else '' and 0. */
       origin: 'text',
       ticket: 'number',
     },
@@ -140,7 +140,7 @@ export const clientMethods = {
     answeredBy: 'server',
     isRepeatable: true,
     request: {
-      /** Asks only for `cluster.clusterId`. A whole status can fill a slow link for 300 ms. */
+      /** Asks only for `cluster.clusterId`. The full status can occupy a slow link for 300 ms. */
       isBrief: 'flag',
     },
     response: { json: 'text' },
@@ -177,14 +177,14 @@ export const clientMethods = {
       data: 'bytes',
     },
   },
-  /** Identifies the sender of the connection's later requests. If it fails, those are `denied`. */
+  /** Authenticates the connection. After a failed login, its requests are `denied`. */
   login: {
     messages: 'Login',
     title: 'the login',
     answeredBy: 'server',
     isRepeatable: true,
     request: {
-      /** Empty for a member of the cluster, whose password is its proof. */
+      /** The user's name. Empty for a cluster member, whose password proves its membership. */
       user: 'text',
       password: 'text',
     },
@@ -192,7 +192,7 @@ export const clientMethods = {
   },
 } as const
 
-/** The name of a row. */
+/** The name of a client request: a key of the table `clientMethods`. */
 export type ClientMethod = keyof typeof clientMethods
 
 /**
@@ -220,14 +220,14 @@ export type Consistency = 'linearizable' | 'lease' | 'stale'
 /** The server to which the client should send the request instead. */
 export interface LeaderHint {
   readonly id: ServerId
-  /** `host:port`; '' if it is unknown. */
+  /** The leader's address as `host:port`; '' if it is unknown. */
   readonly address: string
 }
 
 /** Why a request was not answered with `ok`. */
 export interface Failure {
   readonly status: Exclude<Status, 'ok'>
-  /** An explanation in words if it is useful. */
+  /** An optional description of the failure. */
   readonly message?: string
   readonly leaderHint?: LeaderHint | null
   /** Index of the request's log entry, if there is one. */
@@ -257,7 +257,7 @@ interface RequestHead<Kind> {
 
 interface ResponseHead<Kind> extends RequestHead<Kind> {
   readonly status: Status
-  /** An explanation in words if it is useful, otherwise ''. */
+  /** A description of the failure; '' if there is none. */
   readonly message: string
 }
 

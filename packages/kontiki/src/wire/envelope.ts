@@ -103,8 +103,8 @@ export interface DigestReport {
   /** True if the leader reports the digest of a majority, false if the sender reports its own. */
   readonly isVerdict: boolean
   /**
-   * The server whose snapshot the sender's state comes from. Null if it is the sender's own, or in
-   * a verdict.
+   * The server whose snapshot the sender's state was restored from. Null if the sender built the
+   * state itself, or if `isVerdict` is true.
    */
   readonly origin: ServerId | null
   readonly state?: StateReport
@@ -141,7 +141,7 @@ export function fromDigestReport(report: generated.DigestReport.$Properties): Di
  * entries by `sizeOfEntry`. The functions here bound the bytes around them.
  */
 
-/** The longest number field, with a tag of one byte and with a tag of two. */
+/** The maximum length of a number field, with a one-byte tag and with a two-byte tag. */
 const numberFieldLengthMax = 1 + varintLengthMax
 const ourNumberFieldLengthMax = 2 + varintLengthMax
 

@@ -15,7 +15,7 @@ import {
 import { bytesFieldLength, numberFieldLength, putVarint, varintLength } from './fast-fields.ts'
 import { isText, kindCode, kindOfBytes } from './raft-codec.ts'
 
-/** The most bytes of a varint here. A longer one is above 2^53 - 1, or longer than necessary. */
+/** The longest varint that this reader accepts. Eight bytes hold any number up to 2^53 - 1. */
 const varintBytesMax = 8
 
 const noEntries: readonly Entry[] = []
@@ -69,7 +69,7 @@ class Reader {
     )
   }
 
-  /** Reads the offer, which is the last field. */
+  /** Reads the last field, `offer`: the log indexes of commands that this follower forwarded. */
   #offer(): Receipt[] | undefined {
     const bytes = this.#bytes
     if (bytes[this.#at] !== 0x92 || bytes[this.#at + 1] !== 0x01) return undefined
@@ -100,7 +100,7 @@ class Reader {
   #entries(): readonly Entry[] {
     if (this.#bytes[this.#at] !== 0x32 || this.#hasFailed) return noEntries
     const entries: Entry[] = []
-    // The commands are views, so the log keeps their memory. That buffer must not be much larger.
+    // Commands are views that keep this buffer alive, so copy the message out of a larger buffer.
     const { buffer, length: bytes } = this.#bytes
     const own = 8 * bytes >= 7 * buffer.byteLength ? this.#bytes : new Uint8Array(this.#bytes)
     const { buffer: memory, byteOffset } = own
@@ -191,7 +191,7 @@ const tags = {
   leaderId: [0x2a],
   entry: [0x32],
   requestId: [0x80, 0x01],
-  /** With its value, true. */
+  /** The tag, followed by the value true. */
   isAnnouncement: [0x88, 0x01, 0x01],
   offer: [0x92, 0x01],
   receipt: [0x0a],
@@ -205,7 +205,7 @@ const tags = {
 } as const
 
 export class AppendEntriesWriter {
-  /** The entries that were encoded last: a view of their message. */
+  /** The encoded entries of the last message, reused if the next message has the same entries. */
   #encoded: Uint8Array = noBytes
   #first: Entry | null = null
   #last: Entry | null = null

@@ -113,7 +113,7 @@ export function encodeDirectly(message: ClientMessage): Uint8Array | null {
   }
 }
 
-/** The origin that was encoded or decoded last. A process sees only a few. */
+/** Caches the name of the forwarding follower (`origin`), which rarely changes. */
 let lastOrigin = { name: '', bytes: noBytes }
 
 function bytesOfOrigin(name: string): Uint8Array {
@@ -131,7 +131,7 @@ function writeOrigin(name: string, ticketOrTerm: number): void {
   writer.number(tag7, ticketOrTerm)
 }
 
-/** Returns null if the name is not valid UTF-8. */
+/** Reads the name of the forwarding follower. Returns null if it is not valid UTF-8. */
 function readOrigin(): string | null {
   const length = reader.bytes(bytes6)
   if (length === 0) return ''

@@ -6,7 +6,7 @@
 import { noBytes } from '../base/bytes.ts'
 import { Slab } from '../base/slab.ts'
 
-/** Up to this length, a loop copies faster than a call that needs a view. */
+/** Up to this many bytes, a loop copies faster than creating a view and slicing it. */
 const loopBytesMax = 64
 
 export class DirectReader {
@@ -90,7 +90,7 @@ export class DirectReader {
     return copy
   }
 
-  /** Releases the bytes. */
+  /** Drops the reference to the input, so that it can be garbage-collected. */
   end(): void {
     this.#bytes = noBytes
   }
@@ -139,7 +139,7 @@ export class DirectWriter {
     return this.#at === this.#bytes.length
   }
 
-  /** Returns the message, and releases its memory. */
+  /** Returns the message, and drops the writer's reference to it. */
   finish(): Uint8Array {
     const bytes = this.#bytes
     this.#bytes = noBytes

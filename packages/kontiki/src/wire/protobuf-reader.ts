@@ -34,7 +34,7 @@ type Uint64 = ReturnType<protobuf.Reader['uint64']>
 export class StrictReader extends protobuf.Reader {
   constructor(bytes: Uint8Array) {
     super(bytes)
-    // Otherwise a setting of the whole process decides, and unknown fields might be kept.
+    // Set this explicitly, because a global setting of protobufjs could keep unknown fields.
     this.discardUnknown = true
   }
 
@@ -44,7 +44,7 @@ export class StrictReader extends protobuf.Reader {
     let weight = 1
     for (let i = 0; i < varintBytesMax; i++) {
       const byte = this.#nextByte()
-      // Up to the limit, products and sums are exact. An inexact result is always above the limit.
+      // Exact up to 2^53 - 1. A rounded result is always above that limit, and is rejected below.
       value += (byte & 0x7f) * weight
       if (byte < 0x80) {
         if (value > Number.MAX_SAFE_INTEGER) throw new UnreadableError('numberTooLarge')
@@ -105,7 +105,7 @@ const decodeInto = generated.Raft.decode as unknown as (
   target: OneMember,
 ) => generated.Raft
 
-/** In the types, `Message` is a field. In the generated class, it is an accessor. */
+/** The generated class, typed without `Message`, so that a subclass can override that accessor. */
 const Fields: new () => Omit<generated.Raft, 'Message'> = generated.Raft
 
 class OneMember extends Fields {

@@ -1,7 +1,7 @@
 /**
- * Encodes and decodes the core's messages, one per datagram: Listing 1 and Kontiki's own fields, as
- * defined in packages/kontiki/proto/raft.proto. Every decoded message is checked here, so that the
- * core may rely on it. No input makes this code throw. See docs/internals/wire.md.
+ * Encodes and decodes the core's messages, one per datagram: the course project's fields (Listing
+ * 1) and Kontiki's own, as defined in proto/raft.proto. Every decoded message is checked here, so
+ * that the core may rely on it. No input makes this code throw. See docs/internals/wire.md.
  */
 import protobuf from 'protobufjs/minimal.js'
 import { assert, unreachable } from '../base/assert.ts'
@@ -76,7 +76,7 @@ export const invalidReasons: readonly InvalidReason[] = Object.keys({
 /** The content of a datagram. */
 export type Decoded =
   | { readonly kind: 'message'; readonly message: Message }
-  /** From a client, or forwarded by `hops` servers. The command is UTF-8 text and not empty. */
+  /** A command from a client, forwarded by `hops` servers. It is UTF-8 text and not empty. */
   | { readonly kind: 'command'; readonly command: Uint8Array; readonly hops: number }
   | { readonly kind: 'invalid'; readonly reason: InvalidReason }
 
@@ -102,7 +102,7 @@ export class MessageEncoder {
 
 /**
  * Encodes a client's command as a datagram that `hops` servers have forwarded. The command has to
- * be text and not empty (`isText`), because Listing 1 supports no other.
+ * be text and not empty (`isText`), because the course project's format supports no other.
  */
 export function encodeCommand(command: Uint8Array, hops: number): Uint8Array {
   assert(
@@ -148,7 +148,7 @@ export function decodeFromReplica(
   return { kind: 'stateResponse', hasState: HasState === true, part }
 }
 
-/** The messages of packages/kontiki/src/replica/state-fetch.ts. */
+/** The messages with which a server fetches another's state: see replica/state-fetch.ts. */
 export type StateMessage =
   | { readonly kind: 'stateRequest'; readonly lastIndex: number; readonly offset: number }
   | {
@@ -237,8 +237,7 @@ function toAppendEntriesResponse(
   message: AppendEntriesResponse,
 ): generated.AppendEntriesResponse.$Properties {
   const { term, success, requestId, condition } = message
-  // A peer that does not number its requests supports only Listing 1, so the response has no other
-  // fields.
+  // A peer without request ids implements only the course project's fields, so send no others.
   if (requestId === 0) return { Term: term, Success: success }
   return {
     Term: term,
@@ -290,7 +289,7 @@ function fromRaft(
   }
   if (raft.RequestVoteResponse) {
     const { Term, VoteGranted, RequestId } = raft.RequestVoteResponse
-    // The request had the opposite direction.
+    // Reconstruct the request that this answers: its sender and receiver are swapped.
     const answered = { from: to, to: from, requestId: numberOf(RequestId) }
     return requestVoteResponse(answered, numberOf(Term), VoteGranted ?? false)
   }
@@ -360,9 +359,9 @@ function invalid(reason: InvalidReason): Decoded {
   return { kind: 'invalid', reason }
 }
 
-/*
- * The messages between Kontiki's servers that Listing 1 does not have: pre-votes, read indexes and
- * leadership transfers. They are converted here, and checked together with all other messages.
+/**
+ * Pre-votes, read indexes and leadership transfers: the messages that the course project does not
+ * define. They are converted here, and checked together with all other messages.
  */
 
 type OwnMessage =
@@ -396,7 +395,7 @@ function toOwn(message: OwnMessage): generated.Raft.$Properties {
   }
 }
 
-/** Returns null if the message is none of these. */
+/** Decodes a pre-vote, read index or TimeoutNow message. Returns null for any other message. */
 function fromOwn(raft: generated.Raft, from: ServerId, to: ServerId): Message | null {
   if (raft.PreVoteRequest) {
     const { Term, LastLogIndex, LastLogTerm, RequestId } = raft.PreVoteRequest
@@ -406,7 +405,7 @@ function fromOwn(raft: generated.Raft, from: ServerId, to: ServerId): Message | 
   }
   if (raft.PreVoteResponse) {
     const { Term, VoteGranted, RequestId } = raft.PreVoteResponse
-    // The request had the opposite direction.
+    // Reconstruct the request that this answers: its sender and receiver are swapped.
     const answered = { from: to, to: from, requestId: numberOf(RequestId) }
     return preVoteResponse(answered, numberOf(Term), VoteGranted ?? false)
   }
@@ -497,7 +496,7 @@ function fromInstallSnapshotResponse(
   from: ServerId,
   to: ServerId,
 ): InstallSnapshotResponse {
-  // The request had the opposite direction.
+  // Reconstruct the request that this answers: its sender and receiver are swapped.
   const answered = { from: to, to: from, requestId: numberOf(response.RequestId) }
   return installSnapshotResponse(
     answered,
@@ -507,12 +506,12 @@ function fromInstallSnapshotResponse(
   )
 }
 
-/*
- * Log entries in messages, and how many bytes they take. A command that is text is encoded exactly
- * as in Listing 1. Only a command that a protobuf string cannot hold uses Kontiki's own fields.
+/**
+ * Log entries in messages, and their sizes. A text command is encoded as the course project defines
+ * it. Only a command that a protobuf string cannot hold uses Kontiki's own fields.
  */
 
-/** LogEntry.Kind: text in CommandName, or a command, a session or a configuration in Command. */
+/** The values of LogEntry.Kind. Text is in the field CommandName, all other kinds in Command. */
 const kindText = 0
 const kindBytes = 1
 const kindSession = 2
@@ -541,15 +540,12 @@ function fromLogEntry(message: LogEntry.$Properties): Entry | null {
 
 const bytesKinds: readonly (EntryKind | null)[] = [null, 'command', 'session', 'configuration']
 
-/**
- * Returns the kind of an entry with this LogEntry.Kind and bytes in Command, or null if it is
- * unknown.
- */
+/** Returns the entry kind for a LogEntry.Kind whose bytes are in Command; null if it is unknown. */
 export function kindOfBytes(code: number): EntryKind | null {
   return bytesKinds[code] ?? null
 }
 
-/** Returns the LogEntry.Kind of an entry whose command is in Command. */
+/** Returns the LogEntry.Kind for an entry that is sent as bytes, in the field Command. */
 export function kindCode(kind: Exclude<EntryKind, 'noop'>): number {
   switch (kind) {
     case 'command':

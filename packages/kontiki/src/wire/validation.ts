@@ -1,8 +1,8 @@
 /**
- * Checks messages between servers for contradictions that no correct sender produces. Every
- * outgoing message is checked, where a contradiction is a bug, and every incoming one, which is
- * then dropped. The limits of single fields are in packages/kontiki/proto/raft.proto. The core
- * judges what contradicts the receiver's own state.
+ * Checks messages between servers for contradictions that no correct sender produces. In an
+ * outgoing message, a contradiction is a bug. An incoming message with one is dropped. The limits
+ * of single fields are in packages/kontiki/proto/raft.proto. The core judges what contradicts the
+ * receiver's own state.
  */
 import { unreachable } from '../base/assert.ts'
 import {
@@ -85,7 +85,7 @@ function inAppendEntriesResponse(message: AppendEntriesResponse): Contradiction 
   return matchIndex === 0 && hintIsFine ? null : 'responseContradiction'
 }
 
-/** The snapshot covers an entry, the chunk lies inside it, and the configuration can be decoded. */
+/** Checks that the snapshot covers an entry, contains the chunk, and has a valid configuration. */
 function inInstallSnapshotRequest(message: InstallSnapshotRequest): Contradiction | null {
   const { term, snapshot, offset, data, requestId } = message
   const { lastIndex, lastTerm, configuration, size } = snapshot
@@ -99,7 +99,7 @@ function inInstallSnapshotRequest(message: InstallSnapshotRequest): Contradictio
   return isFine ? null : 'snapshotContradiction'
 }
 
-/** Whether this is an entry's index and term, or 0 and 0, with a term of at most `term`. */
+/** Whether index and term are both 0 or both positive, and `entryTerm` is at most `term`. */
 function isLogPosition(index: number, entryTerm: Term, term: Term): boolean {
   return (index === 0) === (entryTerm === 0) && entryTerm <= term
 }
