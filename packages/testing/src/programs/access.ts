@@ -1,6 +1,6 @@
 /**
- * Access control. A member creates the users, and then the other programs log in. Clients without
- * a permission for a key must never read or write it, whatever state their server is in.
+ * Tests access control. A member creates the users, and then the other programs log in. Clients
+ * without a permission for a key must never read or write it, whatever state their server is in.
  */
 import type { ClientCore } from 'kontiki/internal/client'
 import { jsonCodec } from 'kontiki/internal/state-machine'
@@ -14,7 +14,8 @@ import type { Stage } from './stage.ts'
 
 const [secretKey, guestKey] = ['secret', 'guest']
 
-const refusals = /^(DENIED|permissionDenied|userEmpty|wrongPassword|tooManyLogins|invalidToken)$/
+const refusalCodes =
+  /^(DENIED|permissionDenied|userEmpty|wrongPassword|tooManyLogins|invalidToken)$/
 
 export class AccessControl implements Workload {
   readonly #stage: Stage
@@ -38,7 +39,7 @@ export class AccessControl implements Workload {
 
   async #enable(): Promise<void> {
     const change = (make: (member: SimulatedMember) => AccessChange | Promise<AccessChange>) => {
-      return this.#untilDone(async (member) =>
+      return this.#retryOnMembers(async (member) =>
         member.propose({ kind: 'access', change: await make(member) }),
       )
     }
@@ -55,13 +56,13 @@ export class AccessControl implements Workload {
     }
     await Promise.all(['root', 'app', 'guest'].map(addUser))
     await change(() => ({ action: 'enable', secret: newSecret() }))
-    await this.#untilDone((member) => new Store(member, jsonCodec()).put(secretKey, true))
+    await this.#retryOnMembers((member) => new Store(member, jsonCodec()).put(secretKey, true))
     this.#stage.tell('access control is enabled')
     this.#isEnabled = true
   }
 
-  /** Repeats a call on random members. The call never settles if its member crashes. */
-  async #untilDone(call: (member: SimulatedMember) => Promise<unknown>): Promise<void> {
+  /** Repeats a call on random members until it succeeds. A call hangs if its member crashes. */
+  async #retryOnMembers(call: (member: SimulatedMember) => Promise<unknown>): Promise<void> {
     const stage = this.#stage
     for (; ; await stage.sleep(100)) {
       const [member] = stage.random.shuffle([...this.#members.running.values()])
@@ -87,17 +88,17 @@ export class AccessControl implements Workload {
       if (stage.random.chance(0.1)) this.#askForTransfer(admin)
       const client = stage.random.pick([...clients, null])
       const members = [...this.#members.running.values()]
-      const attempt = client === null ? this.#useToken() : this.#useSecret(client)
+      const attempt = client === null ? this.#useToken() : this.#tryForbiddenKey(client)
       stage.spawn(
         attempt.catch((error) => {
-          if (refusals.test(error.code)) stage.marks.hit('request without permission refused')
+          if (refusalCodes.test(error.code)) stage.marks.hit('request without permission refused')
           else if (!members.some(({ server }) => isOwnFailure(error, server))) ignoreOutage(error)
         }),
       )
     }
   }
 
-  /** Only root may change the members or the leader. */
+  /** Requests a leadership transfer as an ordinary user, which the cluster must refuse. */
   #askForTransfer(client: ClientCore): void {
     client.call('admin', { json: JSON.stringify({ kind: 'transfer', to: null }) }, {}, (result) => {
       if (result.error !== null || JSON.parse(result.json).kind === 'refused') return
@@ -116,16 +117,16 @@ export class AccessControl implements Workload {
     await new Store(connection, jsonCodec()).put(guestKey, true)
     other.guard.tokens.renew(token)
     marks.hit('token accepted by another member')
-    await this.#useSecret(connection)
+    await this.#tryForbiddenKey(connection)
   }
 
-  async #useSecret(connection: StoreConnection): Promise<void> {
+  async #tryForbiddenKey(connection: StoreConnection): Promise<void> {
     const store = new Store(connection, jsonCodec())
     const how = this.#stage.random.pick(['put', 'stale', 'linearizable'] as const)
     const result = await (how === 'put'
       ? store.put(secretKey, false)
       : store.get(secretKey, { consistency: how }))
-    // A server that is far behind has neither the users nor the key.
+    // A stale read may find nothing: a lagging server has neither the users nor the key yet.
     if (how === 'stale' && result === null) return
     this.#stage.fail(
       'permissions hold',

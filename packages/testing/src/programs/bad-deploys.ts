@@ -11,12 +11,12 @@ import { openCluster } from '../open-cluster.ts'
 
 interface State {
   orders: number
-  /** True between the two commands of an order. */
+  /** True while an order is half done: each order takes two `step` commands. */
   isOpen: boolean
   migrations: number
 }
 
-/** Returns version 1, or with `fails` a version 2 whose migration throws on those states. */
+/** Defines version 1, or, given `fails`, a version 2 whose migration throws if `fails` holds. */
 function shop(fails?: (state: State) => boolean) {
   const migration = (state: State): void => {
     state.migrations += 1
@@ -34,13 +34,13 @@ function shop(fails?: (state: State) => boolean) {
     },
     queries: { counts: ({ orders, migrations }) => [orders, migrations] },
   })
-  // A test cluster fails at a wrong migration. This one must continue, as a real cluster does.
+  // Ignore failed migrations, as a real cluster does. They would fail a test cluster.
   const create = machine.create.bind(machine)
   machine.create = (host) => create(host && { stamp: () => host.stamp(), migrationFailed() {} })
   return machine
 }
 
-/** Returns what has gone wrong; null if nothing has. */
+/** Runs the deploys for one seed. Returns a description of the failure, or null. */
 export async function playBadDeploys(
   seed: number,
   trace: (line: string) => void,

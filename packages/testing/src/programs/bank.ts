@@ -1,7 +1,7 @@
 /**
  * A bank in SQLite, which loses or invents money unless its transactions are serializable. Each
- * transfer records the balance that it has read. In the end, the transfers in their order must
- * explain all reads and all balances, and all members must have the same content.
+ * transfer records the balance that it has read. In the end, replaying the transfers in order must
+ * reproduce all reads and all balances, and all members must have the same content.
  */
 import { type Database, defineDatabase, type Transaction } from '@kontiki/sqlite'
 import type { DiskMachine } from 'kontiki/internal/library'
@@ -22,7 +22,7 @@ const migrations = [
    CREATE TABLE transfers (id INTEGER PRIMARY KEY, serial, source REFERENCES accounts, target,
      amount, seen, at DEFAULT (datetime('subsec')), code DEFAULT (randomblob(4)))`,
 ]
-const balanceOf = 'SELECT balance FROM accounts WHERE id = ?'
+const balanceSql = 'SELECT balance FROM accounts WHERE id = ?'
 const record = 'INSERT INTO transfers (serial, source, target, amount, seen) VALUES'
 
 /** The statements of a transfer whose new balances are computed in SQL. */
@@ -30,22 +30,22 @@ function statementsOf(transfer: Transfer): { sql: string; params: number[] }[] {
   const [, source, target, amount] = transfer
   const add = 'UPDATE accounts SET balance = balance + ? WHERE id = ?'
   return [
-    { sql: `${record} (?, ?, ?, ?, (${balanceOf}))`, params: [...transfer, source] },
+    { sql: `${record} (?, ?, ?, ?, (${balanceSql}))`, params: [...transfer, source] },
     { sql: add, params: [-amount, source] },
     { sql: add, params: [amount, target] },
   ]
 }
 
-function inProcedure(tx: Transaction, ...transfer: Transfer): void {
+function transferProcedure(tx: Transaction, ...transfer: Transfer): void {
   for (const { sql, params } of statementsOf(transfer)) tx.run(sql, params)
 }
 
 export const bank: DiskMachine<Database> = defineDatabase({
   migrations,
-  procedures: { transfer: { 1: inProcedure } },
+  procedures: { transfer: { 1: transferProcedure } },
 })
 
-const withdrawn = new Error('the program gives up its transfer')
+const deliberateRollback = new Error('the program gives up its transfer')
 
 export class Bank implements Workload {
   readonly #stage: Stage
@@ -56,12 +56,12 @@ export class Bank implements Workload {
     this.#stage = stage
   }
 
-  /** Makes one call. `work` lets time pass in the program. */
+  /** Runs one audit or one transfer. `work` simulates the program being busy for a time. */
   async use(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
     const { random, isSettling, now } = this.#stage
     if (isSettling) return
     const call = random.chance(0.3) ? this.#audit(db) : this.#transfer(db, work)
-    await call.catch((error) => this.#excuse(error, now))
+    await call.catch((error) => this.#rethrowUnlessExpected(error, now))
   }
 
   *afterRecovery(): Script {
@@ -75,8 +75,8 @@ export class Bank implements Workload {
         await this.#transfer(db, async () => {})
         await this.#replay(db)
       } catch (error) {
-        // The comparison reads all pages, so a member may find its damage only now.
-        this.#excuse(error, now)
+        // `compare` reads all pages, so a member may detect earlier damage only now.
+        this.#rethrowUnlessExpected(error, now)
         stage.tell(`the audit fails: ${error}`)
         await stage.sleep(500).then(check)
       }
@@ -85,20 +85,20 @@ export class Bank implements Workload {
     yield* stage.finish('the audit of the bank', check())
   }
 
-  /** Throws the error, unless an outage or a database that was damaged in the call explains it. */
-  #excuse(error: unknown, calledAtMs: number): void {
+  /** Rethrows the error, unless an outage or an injected damage of a database explains it. */
+  #rethrowUnlessExpected(error: unknown, calledAtMs: number): void {
     const damaged = this.#stage.world.servers
       .filter(({ databaseDamagedUntil }) => databaseDamagedUntil >= calledAtMs)
       .map(({ id }) => id)
     const groups = /different contents: (.*)/.exec(`${error}`)?.[1]?.split('; ') ?? []
     const intact = groups.filter((ids) => ids.split(', ').some((id) => !damaged.includes(id)))
     if (intact.length === 1) return
-    // The error of another member's query has only the text of its cause.
+    // An error forwarded from another member has no code, so match its text.
     const isOfDamage = isDamage(error) || /deleted or emptied|not a database/.test(`${error}`)
     if (damaged.length === 0 || !isOfDamage) ignoreOutage(error)
   }
 
-  /** Sends a transfer that exceeds one request. The leader may crash between its pieces. */
+  /** Sends a transfer too large for one request. The leader may crash between its chunks. */
   async #transferLarge(db: Database, mayCrash = true): Promise<void> {
     const { world, random, marks, now } = this.#stage
     const { leader, options } = world
@@ -112,16 +112,15 @@ export class Bank implements Workload {
     }
     const sql = `UPDATE accounts SET balance = balance + length(?) - ${requestBytesMax}`
     const large = { sql, params: ['x'.repeat(requestBytesMax)] }
-    await this.#record(async (transfer) => {
+    await this.#sendAndRecord(async (transfer) => {
       const statements = [large, ...statementsOf(transfer)]
       await (random.chance(0.5)
         ? db.batch(statements)
         : db.transaction((tx) => tx.batch(statements)))
       marks.hit('SQL write sent in pieces')
     }).catch(async (error) => {
-      if (!isFirstUse || error.code !== 'TOO_LARGE') return this.#excuse(error, now)
-      // Faults during the bootstrap have left the activation to this write, which needs all
-      // members.
+      if (!isFirstUse || error.code !== 'TOO_LARGE') return this.#rethrowUnlessExpected(error, now)
+      // Faults have delayed the activation of chunked writes, which needs all members. Retry.
       await this.#stage.sleep(500)
       await this.#transferLarge(db, false)
     })
@@ -129,14 +128,14 @@ export class Bank implements Workload {
 
   #transfer(db: Database, work: (ms: number) => Promise<void>): Promise<void> {
     const { random } = this.#stage
-    return this.#record((transfer) => {
+    return this.#sendAndRecord((transfer) => {
       if (random.chance(0.6)) return this.#inTransaction(db, transfer, work)
       return random.chance(0.5) ? db.batch(statementsOf(transfer)) : db.call('transfer', transfer)
     })
   }
 
   /** Draws a transfer, sends it, and records its outcome. */
-  async #record(send: (transfer: Transfer) => Promise<unknown>): Promise<void> {
+  async #sendAndRecord(send: (transfer: Transfer) => Promise<unknown>): Promise<void> {
     const { random } = this.#stage
     const account = (): number => random.integer(0, accounts - 1)
     const serial = this.#mustExist.push(null) - 1
@@ -146,12 +145,12 @@ export class Bank implements Workload {
       this.#mustExist[serial] = true
     } catch (error) {
       const { outcome } = error as { readonly outcome?: string }
-      if (error === withdrawn || outcome === 'notApplied') this.#mustExist[serial] = false
-      if (error !== withdrawn) throw error
+      if (error === deliberateRollback || outcome === 'notApplied') this.#mustExist[serial] = false
+      if (error !== deliberateRollback) throw error
     }
   }
 
-  /** Computes the balances in the program. Some transactions are slow, and lose the write lock. */
+  /** Transfers by read-modify-write. Some transactions are slow, and lose the write lock. */
   async #inTransaction(db: Database, transfer: Transfer, work: (ms: number) => Promise<void>) {
     const { random, marks } = this.#stage
     const [, source, target, amount] = transfer
@@ -159,13 +158,13 @@ export class Bank implements Workload {
     await db.transaction(async (tx) => {
       if (++runs > 1) marks.hit('SQL transaction repeated after a conflict')
       const add = async (id: number, change: number): Promise<number> => {
-        const balance = Number((await tx.get(balanceOf, [id]))?.balance)
+        const balance = Number((await tx.get(balanceSql, [id]))?.balance)
         if (random.chance(0.1)) await work(random.pick([50, 50, 3000]))
         await tx.run('UPDATE accounts SET balance = ? WHERE id = ?', [balance + change, id])
         return balance
       }
       const seen = await add(source, -amount)
-      if (random.chance(0.1)) throw withdrawn
+      if (random.chance(0.1)) throw deliberateRollback
       // A batch that fails must undo only its own statements.
       const failing = [{ sql: 'UPDATE accounts SET balance = 1', expectRows: 0 }]
       if (random.chance(0.1)) await tx.batch(failing).catch(() => {})
@@ -175,7 +174,7 @@ export class Bank implements Workload {
     marks.hit('SQL transaction committed')
   }
 
-  /** A query sees no half of a transfer, and all transfers that were acknowledged before it. */
+  /** Checks that a query sees only complete transfers, including all acknowledged ones. */
   async #audit(db: Database): Promise<void> {
     const acknowledged = this.#mustExist.filter(Boolean).length
     const sql =

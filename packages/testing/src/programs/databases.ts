@@ -1,4 +1,4 @@
-/** Gives each server the files of its SQLite database, damages them, and lets it replace them. */
+/** Manages the SQLite files of each simulated server: opens them, and injects damage. */
 import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { basename } from 'node:path'
 import { isDamage, runnerOf } from 'kontiki/internal/state-machine'
@@ -21,16 +21,16 @@ export class Databases implements Workload {
   readonly #stage: Stage
   readonly #folders: readonly SimFolders<SimulatedFiles>[]
   /** The files of all folders, including the deleted ones. */
-  readonly #created: SimulatedFiles[] = []
-  /** For each server: the number of the last process that has given up its files. */
-  readonly #suspendedIn = new Map<WorldServer, number>()
+  readonly #allFiles: SimulatedFiles[] = []
+  /** For each server, the value of `lives` when it last closed its files for a repair. */
+  readonly #lastRepairLife = new Map<WorldServer, number>()
 
   constructor(stage: Stage) {
     this.#stage = stage
     this.#folders = stage.world.servers.map(({ disk }) => {
       return new SimFolders(disk, () => {
         const files = new SimulatedFiles(disk)
-        this.#created.push(files)
+        this.#allFiles.push(files)
         return files
       })
     })
@@ -39,7 +39,7 @@ export class Databases implements Workload {
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
     const machine = runnerOf(parts.plan.machine)
     const runtime = new ProcessRuntime(this.#stage.world, background, process)
-    const suspended = (): void => void this.#suspendedIn.set(server, server.lives)
+    const suspended = (): void => void this.#lastRepairLife.set(server, server.lives)
     this.ended(server, 'kill')
     const machineFiles = this.#filesOf(server).open({
       machine,
@@ -52,7 +52,7 @@ export class Databases implements Workload {
       quarantining: () => {
         suspended()
         this.#stage.marks.hit('damaged database replaced')
-        this.#discarded(server)
+        this.#recordDiscard(server)
       },
     })
     return { ...parts, data: { ...parts.data, machineFiles } }
@@ -62,14 +62,14 @@ export class Databases implements Workload {
     for (const files of this.#filesOf(server).all) files.close(kind)
   }
 
-  /** Whether damage may stop this server: its process has already replaced its files once. */
+  /** Whether the server may stop with this error: a process repairs its files only once. */
   excuses(server: WorldServer, error: Error): boolean {
-    return isDamage(error) && this.#suspendedIn.get(server) === server.lives
+    return isDamage(error) && this.#lastRepairLife.get(server) === server.lives
   }
 
   loseFiles(server: WorldServer): void {
     this.#filesOf(server).own.change(deleteAll)
-    this.#discarded(server)
+    this.#recordDiscard(server)
   }
 
   /** Damages a database. SQLite has no page checksums, so a flipped bit must invalidate a page. */
@@ -103,10 +103,10 @@ export class Databases implements Workload {
   /** Deletes the files of all servers, at the end of a run. */
   async close(): Promise<void> {
     for (const server of this.#stage.world.servers) this.ended(server, 'kill')
-    await Promise.all(this.#created.map(({ closed }) => closed))
+    await Promise.all(this.#allFiles.map(({ closed }) => closed))
   }
 
-  #discarded(server: WorldServer): void {
+  #recordDiscard(server: WorldServer): void {
     server.databaseDamagedUntil = Math.min(server.databaseDamagedUntil, this.#stage.now)
   }
 

@@ -12,10 +12,10 @@ import type { SharedMembers } from './workers.ts'
 
 const remoteNames = ['p1', 'p2']
 
-/** Time between two checks, at a pace of 1. */
+/** Time between two checks of the lock holders, before scaling by `options.pace`. */
 const checkEveryMs = 50
 
-/** Longer than the leases of all keys that can be left behind, and the silence of a connection. */
+/** Time limit for settling after the faults. Exceeds all lease TTLs and the silence timeout. */
 const settleMsMax = 60_000
 
 export class Fleet implements Workload {
@@ -26,7 +26,7 @@ export class Fleet implements Workload {
   /** The latest program of each host. */
   readonly #programs = new Map<string, Program>()
   /** The functions that end the faults in progress. */
-  readonly #repairs = new Set<() => void>()
+  readonly #undoActions = new Set<() => void>()
   /** The servers whose programs have begun to close, until their next start. */
   readonly #closing = new Set<WorldServer>()
 
@@ -51,7 +51,7 @@ export class Fleet implements Workload {
     }
     check()
     stage.begunAtMs = stage.now
-    stage.spawn(this.#disturb())
+    stage.spawn(this.#injectFaults())
   }
 
   started(server: WorldServer): void {
@@ -64,16 +64,16 @@ export class Fleet implements Workload {
   }
 
   heal(): void {
-    for (const repair of this.#repairs) repair()
+    for (const repair of this.#undoActions) repair()
   }
 
-  /** A later fault must not mistake a server that is about to close for one that keeps running. */
+  /** Recovery waits for closing servers, so that a later phase does not count on them. */
   pending(): string | null {
     const [server] = this.#closing
     return server === undefined ? null : `${server.id} has not restarted after its close`
   }
 
-  /** Stops the programs' writes, and checks that everything they wait for still happens. */
+  /** Stops the programs' writes, and checks that their pending locks, jobs and watches finish. */
   *afterRecovery(): Script {
     const stage = this.#stage
     const { now: sinceMs, world, options } = stage
@@ -82,7 +82,7 @@ export class Fleet implements Workload {
     const unanswered = new Set(this.running)
     for (const program of unanswered) {
       const answered = program.probe().then(() => unanswered.delete(program))
-      stage.spawn(answered.catch((error) => program.excuse(error)))
+      stage.spawn(answered.catch((error) => program.rethrowUnlessExpected(error)))
     }
     yield* world.waitUntil(() => {
       const waiting = [...unanswered].find(({ isRunning }) => isRunning)
@@ -90,14 +90,14 @@ export class Fleet implements Workload {
     })
     for (;;) {
       yield* world.wait(checkEveryMs * options.pace)
-      const open = outstanding(stage, this, sinceMs)
+      const open = unmetExpectation(stage, this, sinceMs)
       if (open === null) return
       if (stage.now > sinceMs + settleMsMax * options.pace) stage.fail(...open)
     }
   }
 
   /** Closes programs at random and, once faults have begun, injects faults until they end. */
-  async #disturb(): Promise<void> {
+  async #injectFaults(): Promise<void> {
     const stage = this.#stage
     await stage.hasUsers
     for (const name of remoteNames) this.#startRemote(name)
@@ -109,10 +109,10 @@ export class Fleet implements Workload {
       const program = stage.random.pick(running)
       const server = stage.world.server(program.name) ?? null
       if (stage.isCalm || stage.random.chance(0.1)) this.#close(program, server)
-      else if (server !== null) this.#lag(server)
+      else if (server !== null) this.#lagFollower(server)
       if (stage.isCalm || !program.isRunning) continue
       const remote = this.#programs.get(stage.random.pick(remoteNames)) as Program
-      this.#ambush(remote, stage.random.integer(0, 8))
+      this.#faultAfterRequests(remote, stage.random.integer(0, 8))
     }
   }
 
@@ -122,14 +122,15 @@ export class Fleet implements Workload {
     this.#programs.set(name, program)
     program.onMoment = (moment) => {
       if (this.#stage.isCalm || this.#stage.world.isHealed) return
-      if (moment === 'records an interval' && random.chance(0.3)) this.#ambush(program, 0)
+      if (moment === 'records an interval' && random.chance(0.3))
+        this.#faultAfterRequests(program, 0)
       if (moment === 'is inside a revision' && random.chance(0.02)) this.#restartServers()
     }
     world.tell(`${name} starts`)
     program.start(1)
   }
 
-  /** Closes a program cleanly. The others are a majority, if the servers have no faults. */
+  /** Closes and restarts a program, but only if the other servers are up and form a majority. */
   #close(program: Program, server: WorldServer | null): void {
     const stage = this.#stage
     const servers = stage.world.deployment.members
@@ -137,7 +138,7 @@ export class Fleet implements Workload {
     if (server !== null && (servers.length < 3 || servers.some(({ isUp }) => !isUp))) return
     if (server !== null) this.#closing.add(server)
     const restart = async (): Promise<void> => {
-      // A server that crashes while it closes is restarted by its fault.
+      // If the server crashes meanwhile, this never resolves, and the nemesis restarts it.
       await program.close()
       this.#undoLater(stage.drawMs(10, 300), () => {
         if (server === null) {
@@ -150,22 +151,22 @@ export class Fleet implements Workload {
   }
 
   /** Injects a fault into a program mid-operation, after this number of requests. */
-  #ambush(program: Program, requests: number): void {
+  #faultAfterRequests(program: Program, requests: number): void {
     program.ambush = () => {
       if (this.#stage.world.isHealed || !program.isRunning) return
-      if (requests > 0) this.#ambush(program, requests - 1)
-      else this.#strike(program)
+      if (requests > 0) this.#faultAfterRequests(program, requests - 1)
+      else this.#injectFault(program)
     }
   }
 
-  #strike({ name, runtime }: Program): void {
+  #injectFault({ name, runtime }: Program): void {
     const stage = this.#stage
     const { world, random } = stage
     const ms = stage.drawMs(100, random.pick([1000, 4000, 9000]))
     const kind = random.pick(['crashes', 'is paused', 'is cut off', 'receives nothing'] as const)
     stage.tell(`${name} ${kind} for ${Math.round(ms)} ms`)
     if (kind === 'crashes') {
-      // The request is sent first.
+      // Crash in the next event, so that the pending request is still sent.
       world.later(0, () => runtime.crash(random.pick(['kill', 'power'])))
       this.#undoLater(ms, () => this.#startRemote(name))
     } else if (kind === 'is paused') {
@@ -187,8 +188,8 @@ export class Fleet implements Workload {
     })
   }
 
-  /** Lets a server fall behind, while a program reaches only that one. */
-  #lag(server: WorldServer): void {
+  /** Makes a follower lag, and forces one remote program to use only that follower. */
+  #lagFollower(server: WorldServer): void {
     const stage = this.#stage
     const { world, random } = stage
     if (server.lagMs > 0 || server.state?.role.kind !== 'follower') return
@@ -213,15 +214,15 @@ export class Fleet implements Workload {
   #undoLater(ms: Milliseconds, undo: () => void): void {
     const { world } = this.#stage
     const repair = (): void => {
-      if (this.#repairs.delete(repair)) undo()
+      if (this.#undoActions.delete(repair)) undo()
     }
-    this.#repairs.add(repair)
+    this.#undoActions.add(repair)
     world.later(ms, repair)
   }
 }
 
 /** Returns something that must still happen after the faults have ended; null if there is none. */
-function outstanding(stage: Stage, fleet: Fleet, sinceMs: number): [Broken, string] | null {
+function unmetExpectation(stage: Stage, fleet: Fleet, sinceMs: number): [Broken, string] | null {
   const { history, options } = stage
   const { holders, intervals, keys, jobs } = fleet.checks
   for (const name of [lockName, electionName] as const) {

@@ -1,6 +1,6 @@
 /**
  * The record of what really happened in the store: each change, at the time when the first server
- * applied it. The checkers compare with it what programs see.
+ * applied it. The checkers compare the programs' observations with this record.
  */
 
 import type { Steps } from 'kontiki/internal/base/steps.js'
@@ -15,41 +15,41 @@ export interface RecordedChange {
   readonly generation: number
   readonly revision: number
   readonly key: string
-  /** Null for a deletion. */
+  /** The new value; null for a deletion. */
   readonly value: string | null
 }
 
 /** A key from its creation to its deletion. */
-export interface KeyLife {
+export interface KeyLifetime {
   readonly key: string
   readonly createRevision: number
   leaseId: bigint
   modRevision: number
   value: string
-  /** Null while the key exists. */
+  /** When the key was deleted, and whether the operator did it; null while the key exists. */
   end: { readonly atMs: Milliseconds; readonly isByOperator: boolean } | null
 }
 
 export class History {
-  /** Includes the changes that a restore or a recovery has lost. */
+  /** All changes in order, including those that a restore or a recovery has lost. */
   readonly changes: RecordedChange[] = []
-  readonly lives: KeyLife[] = []
-  /** The number of changes up to the last one that a program has seen acknowledged. */
+  readonly lives: KeyLifetime[] = []
+  /** The length of the prefix of `changes` that programs have seen acknowledged. */
   acknowledged = 0
   /** The highest revision of a compaction. */
   compactRevision = 0
-  /** True while a deletion of the operator is in progress. */
-  isIntervening = false
+  /** True during a request of the operator. Deletions then count as the operator's. */
+  isOperatorActing = false
   /** Called after the keys have changed. */
   onState: () => void = () => {}
-  /** Called before a change is recorded, with the key's life until then. */
-  onChange: (before: KeyLife | undefined, change: RecordedChange) => void = () => {}
+  /** Called before a change is recorded, with the key's previous record, if it exists. */
+  onChange: (before: KeyLifetime | undefined, change: RecordedChange) => void = () => {}
   /** The number of restores and recoveries. */
   generation = 0
   /** True after a restore or a recovery, until the first server has loaded the restored data. */
-  awaitsOldData = false
+  awaitsRestoredData = false
   readonly #now: () => Milliseconds
-  readonly #existing = new Map<string, KeyLife>()
+  readonly #existing = new Map<string, KeyLifetime>()
   #revision = 1
 
   constructor(now: () => Milliseconds) {
@@ -57,21 +57,21 @@ export class History {
   }
 
   /** Returns the keys with a prefix that exist now, the oldest first. */
-  existing(prefix: string): KeyLife[] {
+  existing(prefix: string): KeyLifetime[] {
     const found = [...this.#existing.values()].filter(({ key }) => key.startsWith(prefix))
     return found.sort((one, other) => one.createRevision - other.createRevision)
   }
 
-  /** Notes that a change was acknowledged. Returns the number of changes up to that one. */
+  /** Records that a revision was acknowledged. Returns the number of changes through it. */
   acknowledge(revision: number): number {
     const count = this.changes.findLastIndex((change) => change.revision === revision) + 1
     this.acknowledged = Math.max(this.acknowledged, count)
     return count
   }
 
-  /** Takes the keys from a server of a new cluster, which has just loaded the restored data. */
+  /** Replaces the recorded keys with those of a server that has just loaded restored data. */
   adopt(machine: StoreMachine): void {
-    this.awaitsOldData = false
+    this.awaitsRestoredData = false
     this.generation += 1
     this.#revision = machine.watches.revision
     this.compactRevision = machine.watches.compactRevision
@@ -81,7 +81,7 @@ export class History {
     this.onState()
   }
 
-  /** Records the changes of a server that is ahead of all others. */
+  /** Records any revisions of this server's store that are not in the history yet. */
   record({ watches }: StoreMachine): void {
     this.compactRevision = Math.max(this.compactRevision, watches.compactRevision)
     if (watches.revision <= this.#revision) return
@@ -104,8 +104,8 @@ export class History {
       this.#put(entry)
       return
     }
-    const life = this.#existing.get(key) as KeyLife
-    life.end = { atMs: this.#now(), isByOperator: this.isIntervening }
+    const life = this.#existing.get(key) as KeyLifetime
+    life.end = { atMs: this.#now(), isByOperator: this.isOperatorActing }
     this.#existing.delete(key)
   }
 
@@ -124,7 +124,7 @@ export class History {
   }
 }
 
-/** A store that reports to the history. Revisions with several changes need several answers. */
+/** A store that records its changes in the history. Tiny limits force multi-part answers. */
 export class RecordedStore extends MigratingStore {
   readonly #history: History
 
@@ -135,7 +135,7 @@ export class RecordedStore extends MigratingStore {
 
   override *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     yield* super.restoreInSteps(chunks)
-    if (this.#history.awaitsOldData) this.#history.adopt(this)
+    if (this.#history.awaitsRestoredData) this.#history.adopt(this)
   }
 
   override *applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
@@ -143,7 +143,7 @@ export class RecordedStore extends MigratingStore {
     try {
       for (;;) {
         const step = steps.next()
-        // A revision can be visible before the last step.
+        // Record after each step: a revision can become visible before the last step.
         this.#history.record(this)
         if (step.done === true) return step.value
         yield

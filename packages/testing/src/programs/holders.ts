@@ -1,7 +1,7 @@
 /**
- * Checks locks, elections, runs of `every` and leases. A program counts as a holder from the call
- * of its action until that ends or its signal aborts. Of all holders of a name, at most one has a
- * key in the store. The others must learn of their loss in time:
+ * Checks locks, elections, runs of `every` and leases. A program counts as a holder from the start
+ * of its action until the action ends or its signal aborts. Of all holders of a name, at most one
+ * has a key in the store. Any other holder must learn in time that it has lost the lock:
  *
  * - If the lease ended, the signal has aborted before.
  * - If the operator deleted the key, the signal aborts after a round trip, and under faults after
@@ -12,26 +12,26 @@
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { HeldLock } from 'kontiki/internal/store-api'
 import type { ProcessRuntime } from '../simulated-program.ts'
-import type { KeyLife } from './history.ts'
+import type { KeyLifetime } from './history.ts'
 import type { Stage } from './stage.ts'
 
-/** The time to live that programs ask for, at a pace of 1. */
+/** The TTL of the programs' locks and leases, before scaling by `options.pace`. */
 export const ttlSeconds = 3
 
-/** A round trip without faults, and one that includes the election after a member has closed. */
+/** Deadlines without faults: for a round trip, and for one that waits for a leader change. */
 const roundTripMs = 100
 const handOverMs = 1500
 
-/** After an action, `lock` reads its keys for this long. Without an answer, it trusts the clock. */
+/** How long `lock` tries to confirm its keys after an action. Then it relies on the clock. */
 const confirmationMs = 1000
 
 interface Holder extends HeldLock {
   readonly name: string
   readonly program: ProcessRuntime
-  readonly life: KeyLife
-  /** The time to learn of a deletion by the operator, under faults. */
-  readonly noticeMs: Milliseconds
-  /** Whether the last check found the holder overdue. Its timers run before the next check. */
+  readonly life: KeyLifetime
+  /** How long the holder may take, under faults, to notice that the operator deleted its key. */
+  readonly noticeDeadlineMs: Milliseconds
+  /** Whether the last check found the holder overdue. Only a second such check fails the run. */
   isOverdue: boolean
 }
 
@@ -57,25 +57,25 @@ export class Holders {
     name: string,
     { fencingToken, signal }: HeldLock,
     askedAtMs: Milliseconds,
-    noticeMs: Milliseconds = ttlSeconds * 1000 * this.#stage.options.pace,
+    noticeDeadlineMs: Milliseconds = ttlSeconds * 1000 * this.#stage.options.pace,
   ): () => void {
     const stage = this.#stage
     const what = `${program.process.host} acquires ${name} with the token ${fencingToken}`
     stage.tell(what)
     stage.marks.hit('lock acquired')
-    const life = this.#lifeOf(name, fencingToken)
+    const life = this.#findLockKey(name, fencingToken)
     if (life === undefined) {
       stage.fail('one holder', `${what}, which is the revision of no key of that lock`)
       return () => {}
     }
     const tokens = this.#tokens.get(name) ?? []
-    // An answer that was delayed can have a lower token, but then its key is gone.
+    // A delayed answer may carry a lower token, but only if its key is already deleted.
     const higher = tokens.find(({ token, atMs }) => {
       return token === fencingToken || (token > fencingToken && (atMs < askedAtMs || !life.end))
     })
     if (higher !== undefined) stage.fail('fencing tokens rise', `${what}, after ${higher.token}`)
     this.#tokens.set(name, [...tokens, { token: fencingToken, atMs: stage.now }])
-    const holder = { name, program, life, noticeMs, fencingToken, signal, isOverdue: false }
+    const holder = { name, program, life, noticeDeadlineMs, fencingToken, signal, isOverdue: false }
     this.#holders.add(holder)
     const other = this.#active().find((one) => one !== holder && one.name === name && !one.life.end)
     if (other !== undefined && life.end === null && !signal.aborted) {
@@ -88,13 +88,13 @@ export class Holders {
   }
 
   /**
-   * Notes that the action of a `lock` has ended. Returns the function that checks whether the call
-   * was right to report a loss, or to report none.
+   * Records the end of a `lock` action. Returns a function that checks whether `lock` reported a
+   * loss of the lock exactly if it had to.
    */
   ended(names: readonly string[], fencingToken: number): (isReportedLost: boolean) => void {
     const stage = this.#stage
     const endedAtMs = stage.now
-    const lives = names.flatMap((name) => this.#lifeOf(name, fencingToken) ?? [])
+    const lives = names.flatMap((name) => this.#findLockKey(name, fencingToken) ?? [])
     // A copy, because a restore can bring the key back before the call resolves.
     const lost = lives.map((life) => ({ ...life })).find(({ end }) => end !== null)
     return (isReportedLost) => {
@@ -108,7 +108,7 @@ export class Holders {
     }
   }
 
-  /** Returns the function to call when the `close` of a program has resolved. */
+  /** Records that a program closes. Call the result when `close` resolves: it checks the locks. */
   closing(program: ProcessRuntime): () => void {
     const stage = this.#stage
     const held = this.#active().filter((holder) => holder.program === program)
@@ -124,18 +124,19 @@ export class Holders {
     }
   }
 
-  /** Checks the holders whose keys are gone. Call it regularly. */
+  /** Checks that holders of deleted keys notice the loss in time. Call it regularly. */
   check(): void {
     const stage = this.#stage
     const { pace } = stage.options
-    const calmMs = stage.now < this.#serverClosedAtMs + handOverMs * pace ? handOverMs : roundTripMs
+    const faultFreeDeadlineMs =
+      stage.now < this.#serverClosedAtMs + handOverMs * pace ? handOverMs : roundTripMs
     for (const holder of this.#active()) {
       const { life, program, name } = holder
       if (life.end === null) continue
       const { isPaused, host } = program.process
       if (isPaused) stage.marks.hit('holder was paused when its key ended')
       const goneMs = stage.now - life.end.atMs
-      const delayMs = stage.isCalm ? calmMs * pace : holder.noticeMs
+      const delayMs = stage.isCalm ? faultFreeDeadlineMs * pace : holder.noticeDeadlineMs
       const wasOverdue = holder.isOverdue
       holder.isOverdue = !isPaused && goneMs > (life.end.isByOperator ? delayMs : 0)
       if (!wasOverdue || !holder.isOverdue) continue
@@ -144,8 +145,8 @@ export class Holders {
     }
   }
 
-  /** The key of a longer name can have the same revision. */
-  #lifeOf(name: string, fencingToken: number): KeyLife | undefined {
+  /** Finds a lock's key by its token. Compares the exact name: nested locks can share a token. */
+  #findLockKey(name: string, fencingToken: number): KeyLifetime | undefined {
     return this.#stage.history.lives.findLast(({ key, createRevision }) => {
       return createRevision === fencingToken && key.slice(0, key.lastIndexOf('/')) === name
     })

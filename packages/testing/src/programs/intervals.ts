@@ -1,7 +1,8 @@
 /**
- * Checks `every`. Runs do not overlap, no interval has two, and later ones have higher tokens. An
- * interval needs a run or an error in three cases: a program has recorded it and has not ended; the
- * program with the next run was already waiting for it; there was neither a fault nor a long run.
+ * Checks `every`. Runs do not overlap, no interval runs twice, and later runs have higher tokens.
+ * An interval needs a run or an error in three cases: a program has recorded it and has not ended;
+ * the program with the next run was already waiting for it; there was neither a fault nor a long
+ * run.
  */
 
 import type { Milliseconds } from 'kontiki/internal/raft'
@@ -14,17 +15,17 @@ import type { Stage } from './stage.ts'
 
 export const taskName = 'task'
 
-/** The interval, at a pace of 1. */
+/** The interval of the periodic task, before scaling by `options.pace`. */
 export const intervalSeconds = 2
 
-/** The key with the time of the last interval, and the name of the lock. */
+/** The key that stores the time of the last interval. It is also the name of the task's lock. */
 const recordKey = `every/${taskName}`
 
-/** The time to live of that lock, at any pace. */
+/** The TTL of the task's lock. It does not scale with `options.pace`. */
 const lockTtlMs = 10_000
 
 /** An attempt to record an interval, by the holder of the lock with this token. */
-interface Claim {
+interface RecordAttempt {
   readonly timeMs: Milliseconds
   readonly lockToken: number
 }
@@ -32,7 +33,7 @@ interface Claim {
 interface Run {
   readonly timeMs: Milliseconds
   readonly token: number
-  /** NaN if only a recovery has applied the record. */
+  /** The history's generation of the run's record; NaN if only a recovery has applied it. */
   readonly generation: number
   endMs: Milliseconds
 }
@@ -42,11 +43,11 @@ export class Intervals {
   readonly #holders: Holders
   readonly #runs: Run[] = []
   /** The last interval that each program has tried to record. */
-  readonly #claims = new Map<ProcessRuntime, Claim>()
-  /** Intervals without a record that need an error. */
+  readonly #lastAttempts = new Map<ProcessRuntime, RecordAttempt>()
+  /** Intervals that were skipped without a record. Each must be reported as an error. */
   readonly #skipped: Milliseconds[] = []
   readonly #intervalMs: Milliseconds
-  /** The intervals that need no run. */
+  /** Intervals that may lack a run: they were reported as missed, or their program ended. */
   readonly #excused = new Set<Milliseconds>()
 
   constructor(stage: Stage, holders: Holders) {
@@ -65,14 +66,14 @@ export class Intervals {
     const [put] = command.success
     if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return false
     const held = command.conditions.find(({ target }) => target === 'createRevision')
-    // A program that closes gives its interval back.
+    // Without this condition, the command is a closing program that releases its interval.
     if (held === undefined) return false
     const lockToken = Number(held.operand)
-    this.#claims.set(program, { timeMs: timeOf(textOf(put.value)), lockToken })
+    this.#lastAttempts.set(program, { timeMs: timeOf(textOf(put.value)), lockToken })
     return true
   }
 
-  /** `sinceMs` is the time at which the program has called `every`. Call the result at the end. */
+  /** Checks a run's start. `sinceMs` is when `every` was called. Call the result at its end. */
   ran(
     program: ProcessRuntime,
     { time, fencingToken: token, signal }: Slot,
@@ -96,11 +97,11 @@ export class Intervals {
     }
     const run = { timeMs, token, generation, endMs: Infinity }
     this.#runs.push(run)
-    const afterMs = Math.max(sinceMs, ...this.#recorded().filter((ms) => ms < timeMs))
+    const afterMs = Math.max(sinceMs, ...this.#recordedIntervals().filter((ms) => ms < timeMs))
     for (let ms = timeMs - this.#intervalMs; ms > afterMs; ms -= this.#intervalMs) {
       this.#skipped.push(ms)
     }
-    const lock = { fencingToken: this.#claims.get(program)?.lockToken ?? 0, signal }
+    const lock = { fencingToken: this.#lastAttempts.get(program)?.lockToken ?? 0, signal }
     const released = this.#holders.acquired(program, recordKey, lock, sinceMs, lockTtlMs)
     return () => {
       run.endMs = stage.now
@@ -123,21 +124,21 @@ export class Intervals {
 
   /** Notes that a program closes or has crashed. */
   ended(program: ProcessRuntime): void {
-    const claim = this.#claims.get(program)
+    const claim = this.#lastAttempts.get(program)
     if (claim !== undefined) this.#excused.add(claim.timeMs)
   }
 
-  /** Whether an interval after this time has had its run. */
+  /** Whether any interval later than `ms` has run. */
   hasRunSince(ms: Milliseconds): boolean {
     return this.#runs.some(({ timeMs }) => timeMs > ms)
   }
 
-  /** Returns an interval that needs a run or an error and has none; null if there is none. */
+  /** Returns an interval that has neither run nor been reported as missed, or null. */
   missing(): Milliseconds | null {
     const { begunAtMs, faultsFromMs } = this.#stage
     const intervalMs = this.#intervalMs
-    for (const program of this.#claims.keys()) if (program.process.isGone) this.ended(program)
-    const due = [...this.#recorded(), ...this.#skipped]
+    for (const program of this.#lastAttempts.keys()) if (program.process.isGone) this.ended(program)
+    const due = [...this.#recordedIntervals(), ...this.#skipped]
     const firstMs = Math.ceil(begunAtMs / intervalMs + 0.5) * intervalMs
     for (let ms = firstMs; ms + intervalMs < faultsFromMs; ms += intervalMs) {
       if (!this.#runs.some(({ timeMs, endMs }) => timeMs < ms && endMs > ms)) due.push(ms)
@@ -146,7 +147,7 @@ export class Intervals {
     return due.find((ms) => !hasRun(ms) && !this.#excused.has(ms)) ?? null
   }
 
-  #recorded(): Milliseconds[] {
+  #recordedIntervals(): Milliseconds[] {
     return this.#stage.history.changes.flatMap(({ key, value }) => {
       return key === recordKey && value !== null ? [timeOf(value)] : []
     })

@@ -1,16 +1,16 @@
 /**
- * Checks the job queue against the history. Each job has a serial number. Its `add` also puts that
- * number into one key, and each attempt puts the number and its token into another one. So the
- * history shows each commit of those changes, beside the queue's own keys of the same revision.
+ * Checks the job queue against the history. Each job has a serial number. `add` also writes that
+ * number to `orderKey`, and each attempt writes the number and its token under `attemptKeyPrefix`.
+ * The history then shows whether these writes were committed together with the queue's own keys.
  */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import { type JobRun, QueueKeys, textOf } from 'kontiki/internal/store-api'
-import type { KeyLife, RecordedChange } from './history.ts'
+import type { KeyLifetime, RecordedChange } from './history.ts'
 import type { Stage } from './stage.ts'
 
 export const queueName = 'jobs'
 export const orderKey = 'order'
-export const receiptPrefix = 'receipts/'
+export const attemptKeyPrefix = 'receipts/'
 export const attempts = 3
 
 const keys = new QueueKeys(queueName)
@@ -25,8 +25,8 @@ export interface JobInput {
   readonly kind: 'usual' | 'throws' | 'is hopeless'
 }
 
-/** The result of an attempt, and the value that it puts. */
-export interface Receipt {
+/** The record that an attempt at a job returns as its result, and also writes to a key. */
+export interface AttemptRecord {
   readonly id: string
   readonly serial: number
   readonly token: number
@@ -39,28 +39,28 @@ export class Jobs {
   readonly stored: Set<number> = new Set()
   serials = 0
   readonly #stage: Stage
-  /** The serial number of each job that is waiting or running, and the revision of its claim. */
-  readonly #open = new Map<string, number>()
-  readonly #claims = new Map<string, number>()
+  /** By job id: the serial number of each unfinished job, and the revision that claimed it. */
+  readonly #openJobs = new Map<string, number>()
+  readonly #claimRevisions = new Map<string, number>()
   readonly #committed = new Set<number>()
-  /** For each record of a job and each attempt: whether the last start may be returned. */
-  readonly #starts = new Map<KeyLife | undefined, (() => boolean)[]>()
-  #checked = 0
+  /** By job and attempt: whether that attempt's worker has stopped, which allows a restart. */
+  readonly #starts = new Map<KeyLifetime | undefined, (() => boolean)[]>()
+  #checkedChanges = 0
   #generation = 0
   /** The last revision before a restore or a recovery. */
-  #lostRevision = 0
+  #revisionBeforeRestore = 0
 
   constructor(stage: Stage) {
     this.#stage = stage
   }
 
-  /** A key of a job that must still end after the programs have stopped adding. */
+  /** The key of any unfinished job. None may remain after the programs stop adding jobs. */
   get left(): string | undefined {
     const folders = ['jobs', 'waiting', 'running'] as const
     return folders.flatMap((folder) => this.#stage.history.existing(prefixOf(folder)))[0]?.key
   }
 
-  /** Notes the call of a handler. Only a worker that is stopped may return a job uncounted. */
+  /** Checks the start of an attempt. An attempt may start again only if its worker stopped. */
   started(host: string, { dueMs }: JobInput, run: JobRun, isStopped: () => boolean): void {
     const stage = this.#stage
     const { id, attempt, fencingToken: token } = run
@@ -69,7 +69,7 @@ export class Jobs {
     if (stage.now < dueMs) stage.fail('jobs start as allowed', `${what}, before ${dueMs} ms`)
     if (attempt > attempts) stage.fail('jobs start as allowed', `${what}, of ${attempts} attempts`)
     // A restore or a recovery can lose the last attempts.
-    if (token <= this.#lostRevision) return
+    if (token <= this.#revisionBeforeRestore) return
     const key = prefixOf('jobs') + id
     const life = stage.history.lives.findLast(
       (one) => one.key === key && one.createRevision < token,
@@ -85,16 +85,19 @@ export class Jobs {
   /** Checks the new revisions of the history. */
   check(): void {
     const { changes, generation } = this.#stage.history
-    while (this.#checked < changes.length) {
-      const { revision } = changes[this.#checked] as RecordedChange
-      const together = changes.slice(this.#checked).filter((one) => one.revision === revision)
-      this.#checked += together.length
+    while (this.#checkedChanges < changes.length) {
+      const { revision } = changes[this.#checkedChanges] as RecordedChange
+      const together = changes
+        .slice(this.#checkedChanges)
+        .filter((one) => one.revision === revision)
+      this.#checkedChanges += together.length
       this.#checkRevision(revision, new Map(together.map(({ key, value }) => [key, value])))
     }
     if (generation === this.#generation) return
     this.#generation = generation
-    this.#lostRevision = changes.at(-1)?.revision ?? 0
-    for (const known of [this.#open, this.#claims, this.#committed, this.#starts]) known.clear()
+    this.#revisionBeforeRestore = changes.at(-1)?.revision ?? 0
+    for (const known of [this.#openJobs, this.#claimRevisions, this.#committed, this.#starts])
+      known.clear()
     for (const { key, value, modRevision } of this.#stage.history.existing(keys.root)) {
       this.#apply(key, value, modRevision)
     }
@@ -103,8 +106,8 @@ export class Jobs {
   #checkRevision(revision: number, changes: ReadonlyMap<string, string | null>): void {
     const stage = this.#stage
     const read = (key: string) => JSON.parse(changes.get(key) ?? 'null')
-    const receipts: Receipt[] = [...changes.keys()]
-      .filter((key) => key.startsWith(receiptPrefix))
+    const receipts: AttemptRecord[] = [...changes.keys()]
+      .filter((key) => key.startsWith(attemptKeyPrefix))
       .map(read)
     for (const receipt of receipts) {
       const problem = this.#problemOf(receipt, read(prefixOf('done') + receipt.id)?.result)
@@ -124,9 +127,9 @@ export class Jobs {
         if (value !== null && !hasReceipt) fail('is done without its changes')
       } else if (value !== null) {
         const { serial }: JobInput = read(key).input
-        if ((this.#open.get(id) ?? serial) !== serial) fail('is replaced by another one')
+        if ((this.#openJobs.get(id) ?? serial) !== serial) fail('is replaced by another one')
         const isOrdered = read(orderKey) === serial
-        // The history lacks the jobs that only a recovery has applied.
+        // Skip this after a recovery, which can apply jobs that the history has not recorded.
         if (isOrdered === this.stored.has(serial) && this.#generation === 0) {
           fail(isOrdered ? 'is added twice' : 'is added without its changes')
         }
@@ -139,18 +142,22 @@ export class Jobs {
     for (const [key, value] of changes) this.#apply(key, value, revision)
   }
 
-  #problemOf({ id, serial, token }: Receipt, result: Receipt | undefined): string | null {
+  #problemOf(
+    { id, serial, token }: AttemptRecord,
+    result: AttemptRecord | undefined,
+  ): string | null {
     if (this.#committed.has(serial)) return 'of a job that is done already'
-    if (this.#open.get(id) !== serial) return 'of a job that has ended'
-    if (token < (this.#claims.get(id) ?? Infinity)) return 'of an attempt that has lost its job'
+    if (this.#openJobs.get(id) !== serial) return 'of a job that has ended'
+    if (token < (this.#claimRevisions.get(id) ?? Infinity))
+      return 'of an attempt that has lost its job'
     return result?.token === token ? null : 'without the completion of that attempt'
   }
 
   #apply(key: string, value: string | null, revision: number): void {
     const [open, claimed] = [idOf(key, 'jobs'), idOf(key, 'running')]
-    if (open !== null && value === null) this.#open.delete(open)
-    else if (open !== null) this.#open.set(open, JSON.parse(value as string).input.serial)
-    if (claimed !== null) this.#claims.set(claimed, value === null ? Infinity : revision)
+    if (open !== null && value === null) this.#openJobs.delete(open)
+    else if (open !== null) this.#openJobs.set(open, JSON.parse(value as string).input.serial)
+    if (claimed !== null) this.#claimRevisions.set(claimed, value === null ? Infinity : revision)
   }
 }
 

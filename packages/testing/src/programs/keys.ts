@@ -1,7 +1,7 @@
 /** Checks counters, keys that expire, and `putIfAbsent` against the history. */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Store } from 'kontiki/internal/store-api'
-import type { KeyLife } from './history.ts'
+import type { KeyLifetime } from './history.ts'
 import type { Stage } from './stage.ts'
 
 const expiringPrefix = 'expiring/'
@@ -9,7 +9,7 @@ const expiringPrefix = 'expiring/'
 /** A put with a time to live. Its value is unique. */
 interface ExpiringPut {
   readonly ifAbsent: boolean
-  /** The leader reads its clock between the call and the answer, so the key ends between these. */
+  /** Bounds for the key's expiry. The leader starts the TTL between the call and the answer. */
   readonly earliestEndMs: Milliseconds
   latestEndMs: Milliseconds
   wasStored: boolean
@@ -17,19 +17,19 @@ interface ExpiringPut {
 
 export class Keys {
   readonly #stage: Stage
-  /** By the JSON of their value. */
+  /** All puts with a TTL, by the JSON of their unique value. */
   readonly #puts = new Map<string, ExpiringPut>()
   /** The number of calls for each counter, including those that have failed. */
   readonly #calls = new Map<string, number>()
-  /** The results of all counters, each with its key and the generation of the history. */
+  /** All counter results so far, each with its key and generation, to detect duplicates. */
   readonly #counts = new Set<string>()
 
   constructor(stage: Stage) {
     this.#stage = stage
-    stage.history.onChange = (before, value) => this.#changed(before, value)
+    stage.history.onChange = (before, value) => this.#checkChange(before, value)
   }
 
-  /** Adds 1 to a counter. Each call must get a count of its own, from the time of the call. */
+  /** Adds 1 to a counter, and checks that the result is unique and linearizable. */
   async count(store: Store, how: 'increment' | 'update'): Promise<void> {
     const stage = this.#stage
     const key = `counters/${how}`
@@ -76,25 +76,25 @@ export class Keys {
     stage.fail('linearizability', `a put of ${key} reports ${isStored}, but ${found}`)
   }
 
-  /** Reads a key, which must be gone after its time. */
+  /** Reads a random key with a TTL, and checks that an expired key is not returned. */
   async getExpiring(store: Store): Promise<void> {
     const stage = this.#stage
     const askedAtMs = stage.now
     const entry = await store.get(this.#drawKey())
-    // Until the feature is active, a key has a lease, which each new leader extends.
+    // Until key expiry is activated, a TTL uses a lease, which each new leader extends.
     if (entry === null || entry.leaseId !== 0n) return
     const lateMs = askedAtMs - (this.#puts.get(String(entry.value))?.latestEndMs ?? 0)
-    if (lateMs <= this.#dateErrorMs) return
+    if (lateMs <= this.#clockErrorMs) return
     stage.fail('leases last', `${entry.key} exists ${Math.round(lateMs)} ms after its time`)
   }
 
-  /** A key that must still expire after the programs have stopped writing. */
+  /** Any key with a TTL that still exists. None may remain after the programs stop writing. */
   get left(): string | undefined {
     return this.#stage.history.existing(expiringPrefix)[0]?.key
   }
 
-  /** A member with a wrong clock reads the other clocks, and waits this long for an answer. */
-  get #dateErrorMs(): Milliseconds {
+  /** The tolerated error of expiry times. A member needs this long to correct a wrong clock. */
+  get #clockErrorMs(): Milliseconds {
     return this.#stage.options.hasWrongClock ? 1000 : 0
   }
 
@@ -102,7 +102,10 @@ export class Keys {
     return expiringPrefix + this.#stage.random.pick(['a', 'b'])
   }
 
-  #changed(before: KeyLife | undefined, { key, value }: { key: string; value: string | null }) {
+  #checkChange(
+    before: KeyLifetime | undefined,
+    { key, value }: { key: string; value: string | null },
+  ) {
     if (!key.startsWith(expiringPrefix)) return
     const stage = this.#stage
     if (value !== null) {
@@ -111,10 +114,10 @@ export class Keys {
       if (put.ifAbsent && before) stage.fail('linearizability', `putIfAbsent has replaced ${key}`)
       return
     }
-    const { leaseId, value: ended } = before as KeyLife
+    const { leaseId, value: ended } = before as KeyLifetime
     if (leaseId === 0n) stage.marks.hit('key of a program expired')
     const earlyMs = (this.#puts.get(ended) as ExpiringPut).earliestEndMs - stage.now
-    if (earlyMs > this.#dateErrorMs)
+    if (earlyMs > this.#clockErrorMs)
       stage.fail('leases last', `${key} has ended ${Math.round(earlyMs)} ms early`)
   }
 }

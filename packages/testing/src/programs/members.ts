@@ -31,7 +31,7 @@ export function additionalMachinesOf(
   return { ...(hasLedger && { ledger }), ...(hasBank && { bank }) } as AdditionalMachines
 }
 
-/** Replaces scrypt, which runs on another thread, and so in real time. */
+/** Replaces scrypt, which runs on another thread and would make runs nondeterministic. */
 const otherHashes: OtherHashes = {
   accepts: () => true,
   repeat: async (password) => `hash of ${password}`,
@@ -106,7 +106,7 @@ export class Members implements Workload {
     if (code === 'REPAIRED') this.#stage.marks.hit('member repaired beside programs')
   }
 
-  /** Sets the clock of one server forth and back by hours, until the faults end. */
+  /** Moves the wall clock of one server forward and back by hours, until the faults end. */
   async #setClock(): Promise<void> {
     const stage = this.#stage
     const { world, random } = stage
@@ -115,7 +115,7 @@ export class Members implements Workload {
       await stage.sleep(stage.drawMs(500, 3000))
       victim ??= world.leader
       const server = victim && this.running.get(victim)?.server
-      // A member that has never heard a majority of the clocks can only trust its own.
+      // Wait until the member has compared its clock with a majority, or it cannot correct it.
       if (server?.status().clock?.aheadMs == null) continue
       server.aheadMs = random.pick([-2, 0, 2]) * 3_600_000
       stage.tell(`the clock of ${server.id} is ${server.aheadMs} ms ahead`)

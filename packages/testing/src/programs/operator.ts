@@ -36,11 +36,11 @@ const prefixes = [
   prefixOf('workers'),
 ]
 
-const ballastPrefix = 'ballast/'
+const fillerPrefix = 'ballast/'
 
 type Backup = SnapshotPoint & { readonly content: readonly Uint8Array[] }
 
-export class Interventions implements Workload {
+export class OperatorActions implements Workload {
   readonly #stage: Stage
   #backup: Backup | null = null
 
@@ -50,16 +50,17 @@ export class Interventions implements Workload {
 
   begin(): void {
     const { smallQuotaBytes } = this.#stage.options
-    this.#stage.spawn(this.#intervene())
+    this.#stage.spawn(this.#actPeriodically())
     if (smallQuotaBytes !== null) this.#stage.spawn(this.#fillSometimes(smallQuotaBytes))
   }
 
-  /** Takes the latest snapshot of a running server as the backup. */
+  /** When the faults end, saves a running server's latest snapshot as the backup to restore. */
   heal(): void {
     const { world, options } = this.#stage
     if (options.disaster !== 'restore') return
     for (const { running, isDamaged } of world.servers) {
-      if (running !== null && !isDamaged) this.#backup ??= latestOf(running.parts.data.snapshots)
+      if (running !== null && !isDamaged)
+        this.#backup ??= latestSnapshot(running.parts.data.snapshots)
     }
   }
 
@@ -82,34 +83,34 @@ export class Interventions implements Workload {
     const what = backup === null ? 'cluster recovered from one directory' : 'backup restored'
     stage.tell(what)
     stage.marks.hit(what)
-    stage.history.awaitsOldData = true
+    stage.history.awaitsRestoredData = true
     for (const { id } of backup === null ? [left] : world.servers) wanted.add(id)
     for (const server of world.deployment.members) server.start()
     yield* world.wait(stage.drawMs(2000, 5000))
   }
 
-  /** Changes the data from time to time, until the run settles. */
-  async #intervene(): Promise<void> {
+  /** Deletes keys, revokes leases or compacts at random times, until the run settles. */
+  async #actPeriodically(): Promise<void> {
     const stage = this.#stage
     await stage.hasUsers
     const connection = stage.connect('admin', 'root')
     for (;;) {
       await stage.sleep(stage.drawMs(100, 4000))
       if (stage.isSettling) return
-      stage.history.isIntervening = true
+      stage.history.isOperatorActing = true
       await this.#change(connection).catch(ignoreOutage)
-      stage.history.isIntervening = false
+      stage.history.isOperatorActing = false
     }
   }
 
-  /** Fills the store for some seconds. Deletions never stop, as a restore can bring filler back. */
+  /** Fills the quota for some seconds. Keeps deleting the filler, which a restore can revive. */
   async #fillSometimes(quotaBytes: number): Promise<void> {
     const stage = this.#stage
     const store = new Store(stage.connect('filler', 'root'), jsonCodec())
     const fill = async (): Promise<void> => {
       stage.tell('the operator fills the store')
       for (let at = 0; at < 20; at++)
-        await store.put(ballastPrefix + at, 'x'.repeat(quotaBytes / 16))
+        await store.put(fillerPrefix + at, 'x'.repeat(quotaBytes / 16))
     }
     for (;;) {
       await stage.sleep(stage.drawMs(1000, 8000))
@@ -119,7 +120,7 @@ export class Interventions implements Workload {
         })
         await stage.sleep(stage.drawMs(0, 5000))
       }
-      await store.delete({ prefix: ballastPrefix }).catch(ignoreOutage)
+      await store.delete({ prefix: fillerPrefix }).catch(ignoreOutage)
     }
   }
 
@@ -160,11 +161,16 @@ export class Interventions implements Workload {
     }
   }
 
-  /** Only one directory is left. It may lack committed entries, and have uncommitted ones. */
+  /** Recovers from one directory, which may lack committed entries or have uncommitted ones. */
   async #recover(server: WorldServer): Promise<void> {
     const tools = this.#toolsOf(server)
     const old = await withLog(tools.openLog(), async (log, { entries, currentTerm }) => {
-      return { snapshot: latestOf(log.snapshots), entries, isStore: true, term: currentTerm + 1 }
+      return {
+        snapshot: latestSnapshot(log.snapshots),
+        entries,
+        isStore: true,
+        term: currentTerm + 1,
+      }
     })
     server.disk.wipe()
     const cluster = { serverId: server.id, address: server.address, bumpRevision: null }
@@ -181,7 +187,7 @@ export class Interventions implements Workload {
   }
 }
 
-/** Uses the log of a server that is down, and closes it. */
+/** Recovers the log of a stopped server, passes it to `use`, and closes it. */
 async function withLog<Result>(
   log: SegmentedLog,
   use: (log: SegmentedLog, stored: ReturnType<SegmentedLog['recover']>) => Promise<Result>,
@@ -191,7 +197,7 @@ async function withLog<Result>(
   return result
 }
 
-function latestOf(snapshots: SnapshotStore): Backup | null {
+function latestSnapshot(snapshots: SnapshotStore): Backup | null {
   if (snapshots.latest === null) return null
   const reader = snapshots.open()
   const content = Array.from(reader.readAll(), (piece) => piece.slice())

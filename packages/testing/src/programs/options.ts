@@ -1,4 +1,4 @@
-/** The options of a run of programs, which is a run of hosts with further workloads. */
+/** The options of a simulation with user programs. They extend those of a run of hosts. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientOptions } from 'kontiki/internal/client'
 import { ownClientOptions, replicaOptions } from 'kontiki/internal/library'
@@ -29,14 +29,14 @@ export interface ProgramOptions extends HostOptions {
   readonly hasWrongClock: boolean
   /** A quota that the operator fills from time to time; null for the default one. */
   readonly smallQuotaBytes: number | null
-  /** Before this time, the programs work as with members of an earlier release. */
+  /** Before this time, members offer only the features of an earlier release. */
   readonly featuresFromMs: Milliseconds
   readonly disaster: 'restore' | 'recover' | null
 }
 
 /**
- * A `plain` run has only the store, which the tools for disasters need. The other runs can have
- * workers, users and state machines: on fixed servers, or on a platform with discovery.
+ * A `plain` run has only the store, as `restore` and `recover` require here. The other runs can
+ * have workers, users and state machines: on fixed servers, or on a platform with discovery.
  */
 const setups = ['plain', 'plain', 'plain', 'fixed', 'fixed', 'fixed', 'discovery'] as const
 
@@ -47,14 +47,14 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   const kind = setup === 'discovery' ? setup : 'onDisk'
   const hosts = drawHostOptions(random, kind, { servers, faults: null })
   const pace = isPlain ? random.pick([1, 1, 10]) : 1
-  // The phases after the faults take the rest of the time.
+  // The fault phase gets only a share of the time. The later phases use the remainder.
   const durationMs = overrides.safetyMs * pace * (isPlain ? 0.7 : 0.5)
   const calmMs = isPlain ? random.pick([0, 0.3, 0.6]) * durationMs : 0
   const hasUpgrade = !isPlain && random.chance(0.4)
   const activities: ActivityName[] = random.shuffle(activityNames).slice(0, random.integer(2, 3))
   if (hasUpgrade) activities.push('machine')
   if (!isPlain && random.chance(0.6) && hasSql) activities.push('bank')
-  // A task uses the clock of its own process.
+  // Periodic tasks use their process's clock, so such runs get no wrong clock.
   const hasTasks = activities.includes('every') || activities.includes('private')
   return drawQueue(random, {
     ...hosts,
@@ -66,7 +66,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
     disk: { ...hosts.disk, syncMeanMs: calmMs > 0 ? 0.5 : hosts.disk.syncMeanMs },
     delayMeanMs: calmMs > 0 ? 1 : hosts.delayMeanMs,
     breakChance: calmMs === 0 && random.chance(0.5) ? hosts.breakChance : 0,
-    // With few entries in memory, a server reads a whole segment for almost every entry.
+    // Use small segments with a small tail: a server then reads a segment for almost every entry.
     segmentBytes: ((hosts.tailBytes ?? Infinity) <= 1000 ? 16 : 64) * 1024,
     reserveBytes: 64 * 1024,
     historyMs: random.pick([1000, 3000, 300_000]) * pace,
@@ -84,14 +84,14 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   })
 }
 
-/** In some runs, the job queue replaces an activity. It uses the clock of its own process. */
+/** Replaces an activity with the job queue in some runs. The queue needs correct clocks. */
 function drawQueue(random: Random, options: ProgramOptions): ProgramOptions {
   if (options.hasWrongClock || random.chance(0.7)) return options
   const others = options.activities.slice(1)
   if (options.hasAccessControl || random.chance(0.5)) {
     return { ...options, activities: ['queue', ...others] }
   }
-  // The other users of keys do not expect a full store.
+  // Drop the other activities that write keys: they do not expect a full store.
   const machines = others.filter((name) => name === 'machine' || name === 'bank')
   return { ...options, activities: ['queue', ...machines], smallQuotaBytes: 32 * 1024 }
 }
@@ -109,7 +109,7 @@ function drawSettings(random: Random, pace: number) {
     applyEntriesMax: random.pick([2, 4096]),
     appendEntriesBytesMax: random.pick([256, 65_536]),
   }
-  // With the default, the short log of a run would never be trimmed.
+  // Keep few trailing entries: with the default, a run's short log would never be trimmed.
   const raft = { trailingEntriesMax: random.pick([16, 1000]), ...(!hasDefaults && varied) }
   const snapshots = { logEntriesMax: random.pick([48, 400]) }
   const backoff = { backoffFirstMs: 100 * pace, backoffMostMs: 500 * pace }
@@ -121,7 +121,7 @@ function drawSettings(random: Random, pace: number) {
   return { ...replicaOptions(storeServerSettings({ raft })), snapshots, client }
 }
 
-/** A lock or a transaction needs several requests in a row, so most faults strike less often. */
+/** Draws the faults. Most are rarer here, as a lock or transaction needs several requests. */
 function drawFaults(random: Random, { kind, strikes, downMs }: HostOptions, pace: number) {
   const rarity = random.pick(kind === 'discovery' ? [1, 2] : [2, 4, 12]) * pace
   const length = (kind === 'discovery' ? 1 : random.pick([1, 3])) * pace

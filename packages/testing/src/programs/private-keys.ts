@@ -25,7 +25,7 @@ const batchesAndPages: Sequence = async (store, name, expect) => {
 const timesToLive: Sequence = async (store, name, expect) => {
   const ends = async (): Promise<boolean> => {
     const entry = await store.get(name)
-    // Until expiry is an active feature, the key has a lease.
+    // Until key expiry is activated, a key with a TTL has a lease instead.
     return entry?.expiresAt !== undefined || entry?.leaseId !== 0n
   }
   expect('setTtl of a missing key', await store.setTtl(name, '1h'), false)
@@ -37,7 +37,7 @@ const timesToLive: Sequence = async (store, name, expect) => {
   await store.delete(name)
 }
 
-/** A refund of a rate limit changes a counter that exists, and never creates one. */
+/** Checks that `create: false` (a rate limiter's refund) changes only an existing counter. */
 const refunds: Sequence = async (store, name, expect) => {
   const refund = (): Promise<number> => store.increment(name, -1, { create: false })
   expect('a refund without a counter', [await refund(), await store.get(name)], [0, null])
@@ -64,7 +64,7 @@ const conditions: Sequence = async (store, name, expect) => {
   expect('a repeated transaction', await swap(), [false, 2])
 }
 
-/** A watch leaves out bad values, and the key of an election from before its beginning. */
+/** Checks that a watch skips undecodable values, and the internal keys of an election. */
 const hiddenChanges: Sequence = async (store, name, expect, history) => {
   const leadership = await store.election(`${name}/leader`).campaign()
   const bad = store.typed(name, textCodec).put('/bad', 'no JSON')
@@ -76,13 +76,13 @@ const hiddenChanges: Sequence = async (store, name, expect, history) => {
     seen.push(change.kind)
     if (change.kind === 'put') break
   }
-  // After a compaction, a watch cannot tell what a deleted key was.
+  // After a compaction, a watch cannot recognize a deleted key as that of an election.
   if (history.compactRevision <= fromRevision)
     expect('the reports of a watch', seen, ['error /bad', 'put'])
   await store.delete({ prefix: `${name}/` })
 }
 
-/** A run that ignores its signal ends at its time limit, and is no holder afterwards. */
+/** Checks that a run that ignores its signal ends at its time limit, and loses its lock. */
 const endlessRun: Sequence = async (store, name, expect) => {
   const stop = new AbortController()
   let run: Slot | undefined
@@ -118,7 +118,7 @@ const busyLock: Sequence = async (store, name, expect) => {
   }
 }
 
-/** A task that is not due runs once for one request, such as that of the console. */
+/** Checks that a manual request, as from the console, runs a task that is not due once. */
 const requestedRun: Sequence = async (store, name, expect) => {
   const { request } = taskKeys(name)
   const stop = new AbortController()
@@ -128,11 +128,11 @@ const requestedRun: Sequence = async (store, name, expect) => {
     stop.abort()
   }
   await store.every(name, '0 0 1 7 *', task, { signal: stop.signal, onError: () => {} })
-  // A member that closes also ends the task, and may still answer a read.
+  // `every` also returns when its member closes, and then the request may still exist.
   if (stop.signal.aborted) expect('the request after its run', await store.get(request), null)
 }
 
-/** A run that fails is tried again, with a higher token. */
+/** Checks that a failed run is retried with a higher fencing token. */
 const repeatedRun: Sequence = async (store, name, expect) => {
   const stop = new AbortController()
   let lastToken = 0
@@ -146,7 +146,7 @@ const repeatedRun: Sequence = async (store, name, expect) => {
   await store.every(name, '24h', task, settings)
 }
 
-/** Transactions that begin together can share a log entry. Each has its own result and revision. */
+/** Checks that concurrent transactions in one log entry get their own results and revisions. */
 export const concurrentTransactions: Sequence = async (store, name, expect) => {
   const keys = store.typed(`${name}/`, Number)
   const claims = ['a', 'b', 'c', 'c', 'd'].map(async (key, value) => {

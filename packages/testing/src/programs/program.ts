@@ -26,7 +26,7 @@ import type { Stage } from './stage.ts'
 import { dataPrefix, stateText, WatchCheck } from './watches.ts'
 
 export const lockName = 'lock'
-/** The keys of this lock are below the name of the other, which they must not block. */
+/** A second lock whose keys lie under the first lock's prefix. Neither may block the other. */
 const innerName = `${lockName}/inner`
 export const electionName = 'election'
 
@@ -37,7 +37,7 @@ export class Checks {
   readonly keys: Keys
   readonly jobs: Jobs
   readonly bank: Bank
-  /** The results of the state machine in memory. */
+  /** The results of the counter state machine so far, to detect duplicates. */
   readonly counts: Set<number> = new Set()
   /** Each state that the watched keys have had. */
   readonly states: Set<string> = new Set([stateText([])])
@@ -63,17 +63,17 @@ export class Program {
   ambush: (() => void) | null = null
   /** Called at critical moments, which a randomly timed fault would rarely hit. */
   onMoment: (moment: 'records an interval' | 'is inside a revision') => void = () => {}
-  /** The open watch. */
+  /** The checker of the program's open watch; null if none is open. */
   watch: WatchCheck | null = null
-  /** The last report of `observe`, and the token in that of the election. Null: it has none. */
+  /** The last state and the last leader's token that `observe` reported; null if not observing. */
   observed: string | null = null
   observedLeader: number | null = null
   readonly #stage: Stage
   readonly #checks: Checks
   readonly #store: Store & WithMachines<AdditionalMachines>
   readonly #connection: StoreConnection
-  /** The changes that were acknowledged before the program started, or to the program itself. */
-  #acknowledged: number
+  /** The length of the history's prefix that this program must see, as it was acknowledged. */
+  #acknowledgedChanges: number
 
   constructor(
     stage: Stage,
@@ -92,7 +92,7 @@ export class Program {
     this.runtime = runtime
     this.#stage = stage
     this.#checks = checks
-    this.#acknowledged = stage.history.acknowledged
+    this.#acknowledgedChanges = stage.history.acknowledged
     this.#store = runtime.addMachines(
       store,
       connection.bytes,
@@ -114,7 +114,7 @@ export class Program {
     return !this.#connection.closed.aborted && !this.runtime.process.isGone
   }
 
-  /** Starts each activity of the run with this chance. */
+  /** Starts the program's activities. Each one is included with this probability. */
   start(chance: number): void {
     const { random, options } = this.#stage
     const activities = options.activities.filter(() => random.chance(chance))
@@ -126,7 +126,7 @@ export class Program {
         () => this.#observeLeader(),
       ],
       every: [() => this.#every()],
-      lease: [() => this.#register()],
+      lease: [() => this.#putWithLease()],
       watch: [() => this.#watch(), () => this.#write()],
       observe: [() => this.#observe(), () => this.#write()],
       keys: [
@@ -166,7 +166,7 @@ export class Program {
   }
 
   /** Throws the error of a call, unless a fault explains it. */
-  excuse(error: unknown): void {
+  rethrowUnlessExpected(error: unknown): void {
     if (!isOwnFailure(error, this.runtime) && !this.#isFull(error)) ignoreOutage(error)
   }
 
@@ -178,12 +178,12 @@ export class Program {
 
   async #repeat(task: () => Promise<void>): Promise<void> {
     while (this.isRunning) {
-      await task().catch((error) => this.excuse(error))
+      await task().catch((error) => this.rethrowUnlessExpected(error))
       await this.work(this.#stage.drawMs(10, 1200))
     }
   }
 
-  /** Resolves after some time, or when the signal aborts. */
+  /** Simulates work: resolves after `ms`, or when the signal aborts. */
   work(ms: Milliseconds, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       if (signal?.aborted === true) resolve()
@@ -197,11 +197,17 @@ export class Program {
   }
 
   async #hold(name: string, lock: HeldLock, askedAtMs: Milliseconds): Promise<void> {
-    await this.#use(lock, this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs))
+    await this.#workWhileHolding(
+      lock,
+      this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs),
+    )
   }
 
-  /** Some actions take longer than a time to live and an interval. */
-  async #use({ signal }: Pick<HeldLock, 'signal'>, released: () => void): Promise<void> {
+  /** Holds a lock for a random time, sometimes longer than its TTL, and then calls `released`. */
+  async #workWhileHolding(
+    { signal }: Pick<HeldLock, 'signal'>,
+    released: () => void,
+  ): Promise<void> {
     const stage = this.#stage
     await this.work(stage.drawMs(0, stage.random.pick([300, 300, 6000])), signal)
     released()
@@ -218,7 +224,7 @@ export class Program {
         this.#stage.fail('one holder', `${names} is held after its loss`)
       if (names.length > 1) marks.hit('list of locks acquired')
       const releases = names.map((name) => holders.acquired(this.runtime, name, lock, now))
-      await this.#use(lock, () => {
+      await this.#workWhileHolding(lock, () => {
         for (const release of releases) release()
       })
       checkOutcome = holders.ended(names, lock.fencingToken)
@@ -263,16 +269,19 @@ export class Program {
     await leadership.resign()
   }
 
-  /** Puts a key with a lease. It must exist until the signal of the lease aborts. */
-  async #register(): Promise<void> {
+  /** Puts a key with a lease, and checks that the key exists until the lease's signal aborts. */
+  async #putWithLease(): Promise<void> {
     const { now } = this.#stage
     const name = `workers/${this.name}`
     const lease = await this.#store.lease(this.#lockSettings.ttl)
     try {
       const { revision } = await this.#store.put(`${name}/${lease.id}`, '', { lease })
       const held = { fencingToken: revision, signal: lease.signal }
-      // A restore can bring back the lease without its key, and the signal does not show that.
-      await this.#use(held, this.#checks.holders.acquired(this.runtime, name, held, now, Infinity))
+      // No deadline to notice a loss: a restore can bring back the lease without its key.
+      await this.#workWhileHolding(
+        held,
+        this.#checks.holders.acquired(this.runtime, name, held, now, Infinity),
+      )
     } finally {
       await lease.close()
     }
@@ -292,7 +301,7 @@ export class Program {
     return this.#store.every(
       taskName,
       intervalSeconds * stage.options.pace,
-      (slot) => this.#use(slot, intervals.ran(this.runtime, slot, sinceMs)),
+      (slot) => this.#workWhileHolding(slot, intervals.ran(this.runtime, slot, sinceMs)),
       { onError: (error) => intervals.reported(this.runtime, error) },
     )
   }
@@ -309,19 +318,19 @@ export class Program {
       () => this.#store.transaction({ do: keys.slice(1).map((put) => ({ put, value })) }),
     ])
     const count = history.acknowledge((await write()).revision)
-    this.#acknowledged = Math.max(this.#acknowledged, count)
+    this.#acknowledgedChanges = Math.max(this.#acknowledgedChanges, count)
   }
 
   async #watch(): Promise<void> {
     const stage = this.#stage
     const { random, history } = stage
-    // An old answer must not become the beginning of the watch.
+    // A stale read first: its old revision must not become the start of the watch.
     if (random.chance(0.3)) await this.#store.get(dataPrefix, { consistency: 'stale' })
     const recent = random.chance(0.3) ? history.changes.at(-random.integer(1, 8)) : undefined
     const from = recent === undefined ? {} : { fromRevision: recent.revision }
-    // A member's server can be behind the answers that other programs have received.
+    // A program on a member reads locally, so it may miss writes acknowledged to other programs.
     const isMember = stage.world.server(this.name) !== undefined
-    const acknowledged = isMember ? this.#acknowledged : history.acknowledged
+    const acknowledged = isMember ? this.#acknowledgedChanges : history.acknowledged
     const check = new WatchCheck(stage, this.name, acknowledged, recent?.revision)
     stage.tell(`${this.name} watches from ${recent?.revision ?? 'now'}`)
     const changes = this.#store.watch({ prefix: dataPrefix }, from)

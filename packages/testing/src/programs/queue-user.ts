@@ -3,13 +3,13 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import { type JobRun, PermanentError, type Queue, type Store } from 'kontiki/internal/store-api'
 import { ttlSeconds } from './holders.ts'
 import {
+  type AttemptRecord,
+  attemptKeyPrefix,
   attempts,
   type JobInput,
   type Jobs,
   orderKey,
   queueName,
-  type Receipt,
-  receiptPrefix,
 } from './jobs.ts'
 import type { Stage } from './stage.ts'
 
@@ -18,7 +18,7 @@ interface Owner {
   readonly name: string
   readonly isRunning: boolean
   work(ms: Milliseconds, signal?: AbortSignal): Promise<void>
-  excuse(error: unknown): void
+  rethrowUnlessExpected(error: unknown): void
 }
 
 const ids = ['a', 'b', 'c']
@@ -27,7 +27,7 @@ export class QueueUser {
   readonly #stage: Stage
   readonly #jobs: Jobs
   readonly #owner: Owner
-  readonly #queue: Queue<JobInput, Receipt>
+  readonly #queue: Queue<JobInput, AttemptRecord>
 
   constructor(stage: Stage, jobs: Jobs, store: Store, owner: Owner) {
     const { pace } = stage.options
@@ -55,14 +55,14 @@ export class QueueUser {
     }
   }
 
-  /** Runs a worker for some time. The last workers stay: a new lease would hide stuck jobs. */
+  /** Runs a worker for a while. At the end workers stay, as a restart could hide stuck jobs. */
   async work(): Promise<void> {
     const [stage, owner] = [this.#stage, this.#owner]
     const { random, options, marks } = stage
     const stop = new AbortController()
     void owner.work(stage.drawMs(500, 15_000)).then(() => stage.isSettling || stop.abort())
     const isStopped = (): boolean => stop.signal.aborted || !owner.isRunning
-    const handle = (input: JobInput, run: JobRun): Promise<Receipt> => {
+    const handle = (input: JobInput, run: JobRun): Promise<AttemptRecord> => {
       this.#jobs.started(owner.name, input, run, isStopped)
       return this.#handle(input, run)
     }
@@ -70,9 +70,9 @@ export class QueueUser {
       const { code } = error as { code?: string }
       stage.tell(`${owner.name} reports of ${id ? `the job ${id}` : 'its worker'}: ${error}`)
       if (/has crashed/.test(`${error}`)) marks.hit('job of a lost worker recovered')
-      // Finished jobs wait until all members can store keys that expire.
+      // `malformed` is expected until key expiry is activated: finished jobs need it.
       if (id !== undefined || code === 'malformed') return
-      stage.spawn(Promise.resolve().then(() => owner.excuse(error)))
+      stage.spawn(Promise.resolve().then(() => owner.rethrowUnlessExpected(error)))
     }
     await this.#queue.work(handle, {
       ...{ attempts, onError, signal: stop.signal, concurrency: random.pick([1, 2, 4]) },
@@ -99,13 +99,13 @@ export class QueueUser {
     stage.fail('no job is lost', `add reports ${added} for the job ${id}, but the store differs`)
   }
 
-  /** Some attempts outlast the lease or the time limit, and half of them ignore their signal. */
-  async #handle({ serial, kind }: JobInput, run: JobRun): Promise<Receipt> {
+  /** Handles a job. Some attempts outlast their lease or time limit, or ignore their signal. */
+  async #handle({ serial, kind }: JobInput, run: JobRun): Promise<AttemptRecord> {
     const stage = this.#stage
     const { random, isSettling } = stage
     const receipt = { id: run.id, serial, token: run.fencingToken }
-    // Few keys fit into a small quota, and let the changes of two jobs collide.
-    run.changes.push({ put: receiptPrefix + (serial % 4), value: receipt })
+    // Reuse four keys: they fit into a small quota, and make the changes of jobs collide.
+    run.changes.push({ put: attemptKeyPrefix + (serial % 4), value: receipt })
     if (!isSettling && random.chance(0.03)) await new Promise(() => {})
     const ms = isSettling ? 0 : stage.drawMs(0, random.pick([0, 300, 300, 6000]))
     if (ms > 0) await this.#owner.work(ms, random.chance(0.5) ? run.signal : undefined)

@@ -1,6 +1,7 @@
 /**
  * Deploys a program with a further command and a further state machine, and rolls it back, under
- * requests and restarts. The new features must work once all members have them, also with one down.
+ * requests and restarts. The new features must work once all members have them, even if a member is
+ * down.
  */
 import { Random } from 'kontiki/internal/base/random.js'
 import { defineMachine } from 'kontiki/internal/library'
@@ -21,7 +22,7 @@ const extended = defineMachine({
 })
 const [old, machines] = [{ main: counter }, { main: extended, second: counter }]
 
-/** Returns what has gone wrong; null if nothing has. */
+/** Runs the deploys and rollbacks for one seed. Returns a description of the failure, or null. */
 export function playRollbacks(seed: number, trace: (line: string) => void): Promise<string | null> {
   const random = new Random(`rollbacks ${seed}`)
   const programs = new Map<string, typeof old | typeof machines>()

@@ -1,6 +1,6 @@
 /**
- * Adds a run of programs to a seed. It is a run of hosts whose workloads use promises, which settle
- * after each simulated event.
+ * Adds a simulation with user programs to a seed. Its workloads use promises, so pending promises
+ * run after each simulated event.
  */
 
 import { setImmediate } from 'node:timers'
@@ -29,7 +29,7 @@ import { playBadDeploys } from './bad-deploys.ts'
 import { Databases } from './databases.ts'
 import { Fleet } from './fleet.ts'
 import { Members } from './members.ts'
-import { Interventions } from './operator.ts'
+import { OperatorActions } from './operator.ts'
 import { drawOptions, type ProgramOptions } from './options.ts'
 import { Checks } from './program.ts'
 import { playRollbacks } from './rollbacks.ts'
@@ -40,7 +40,7 @@ import { SharedMembers } from './workers.ts'
 const programsEverySeeds = 3
 const eventsPerTurn = 64
 
-/** Like `runSeed`, and with a run of programs for some seeds. */
+/** Like `runSeed`, but some seeds also get a simulation with user programs. */
 export async function runWithPrograms(...given: Parameters<typeof runSeed>): Promise<RunResult> {
   const [seed, overrides] = given
   const result = runSeed(...given)
@@ -62,7 +62,7 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
     const problem = await playDeploys(seed, (line) => world.told.push(`deploys, ${line}`))
     if (problem !== null) stage.fail('promises are kept', problem)
   }
-  // Warnings name the temporary directories of databases, which differ between equal runs.
+  // Remove the names of temporary directories, so that equal runs have equal traces.
   const told = world.told.map((line) => line.replace(/\S*kontiki-simulated-\w+/g, 'machines'))
   const programs = { failure: world.failure, told }
   await world.workloads.find((workload) => workload instanceof Databases)?.close()
@@ -85,7 +85,7 @@ export function programOptions(seed: number, overrides: Overrides): ProgramOptio
   return drawOptions(new Random(`options of programs ${seed}`), overrides, missingDriver() === null)
 }
 
-/** Returns the reason for which the runs leave SQL out; null if SQLite has a driver. */
+/** Returns why SQLite cannot be loaded, in which case the runs skip SQL; null if it loads. */
 export function missingDriver(): string | null {
   try {
     openDriver(':memory:').close()
@@ -110,7 +110,7 @@ export function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
   const workers = new SharedMembers(stage, checks, members)
   const rows: [boolean, Workload][] = [
     [hasDiscovery, new Damage(world)],
-    // The waits of a repair do not grow with the pace.
+    // The timeouts of a repair do not scale with `pace`, so slow runs have no damage.
     [options.pace === 1, new SelfRepair(world)],
     [hasDiscovery, new DiscoveryChecks(world)],
     [options.hasUpgrade, new Upgrade(world)],
@@ -119,7 +119,7 @@ export function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
     [true, workers],
     [hasDiscovery, new RollingDeploy(world)],
     [options.hasAccessControl, new AccessControl(stage, members)],
-    [true, new Interventions(stage)],
+    [true, new OperatorActions(stage)],
     [true, new Fleet(stage, checks, members, workers)],
     [options.activities.includes('bank'), checks.bank],
   ]
@@ -144,7 +144,7 @@ export function play(world: HostWorld, hasFiles: boolean): Promise<void> {
         setImmediate(step)
       }
     }
-    // Node settles promises between two immediates, also within one turn. Files need a whole turn.
+    // Node runs promises between immediates, so one turn can run many events. File I/O cannot.
     for (let count = hasFiles ? 1 : eventsPerTurn; count > 0; count--) setImmediate(step)
   })
 }

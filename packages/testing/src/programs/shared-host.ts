@@ -1,6 +1,6 @@
 /**
- * The processes that share the directory of one server. The server's own process is the holder. If
- * another workload ends that process, the whole host goes down, with all workers.
+ * The processes that share the directory of one server. The holder is the process that runs the
+ * member. If another workload ends the holder, the whole host goes down, with all workers.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { type Sharing, Workers } from 'kontiki/internal/link'
@@ -21,20 +21,20 @@ export class SharedHost {
   readonly #random: Random
   readonly #stage: Stage
   readonly #checks: Checks
-  #served: Workers | null = null
+  #workerServer: Workers | null = null
   #socket!: Socket
   #sharing: Sharing = { identity }
   /** Passes the member to the worker that takes over. */
-  #opened: (member: SimulatedMember) => void = () => {}
-  #added = 0
-  /** Whether the holder ends alone, so that the workers remain. */
+  #onMemberOpened: (member: SimulatedMember) => void = () => {}
+  #workersAdded = 0
+  /** Whether only the holder is being ended, so that the workers stay alive. */
   #endsAlone = false
-  /** Whether this workload has ended a holder, so that no other one will restart the server. */
+  /** Whether this workload has ended the holder, and so must restart the server itself. */
   #isOrphaned = false
-  /** Whether a holder has kept its vote for a successor that has not taken over yet. */
-  #hasKeptVote = false
+  /** Whether a closed holder left its place as a voter to a worker that has not taken over yet. */
+  #owesVoteHandOver = false
   /** Called when all processes have ended after `stopAll`; null at other times. */
-  #stopped: (() => void) | null = null
+  #onAllStopped: (() => void) | null = null
 
   constructor(stage: Stage, checks: Checks, server: WorldServer, random: Random) {
     this.#stage = stage
@@ -52,7 +52,7 @@ export class SharedHost {
   }
 
   get isStopping(): boolean {
-    return this.#stopped !== null
+    return this.#onAllStopped !== null
   }
 
   started(member: SimulatedMember): void {
@@ -67,33 +67,33 @@ export class SharedHost {
       },
       limit: (features) => served.limit(features),
       close: () => {
-        this.#hasKeptVote = hasSuccessor() && this.#world.options.kind === 'discovery'
+        this.#owesVoteHandOver = hasSuccessor() && this.#world.options.kind === 'discovery'
         served.close()
       },
     }
-    this.#hasKeptVote = false
-    this.#served = served
+    this.#owesVoteHandOver = false
+    this.#workerServer = served
     this.#socket = { process, accept: served.accept }
     this.#sharing = { identity }
-    if (this.holder !== null) this.#opened(member)
-    // The platform has started the instance again.
-    if (this.holder === null) this.#stopped = null
+    if (this.holder !== null) this.#onMemberOpened(member)
+    // Without a holder, the platform has restarted the instance, which ends a `stopAll`.
+    if (this.holder === null) this.#onAllStopped = null
   }
 
   ended(kind: CrashKind): void {
     const goesDown = !this.#leavesWorkers || kind === 'power' || this.server.isRetired
     this.#isOrphaned ||= this.#leavesWorkers
-    this.#served?.release()
+    this.#workerServer?.release()
     this.#endsAlone = false
-    if (goesDown) this.#hasKeptVote = false
+    if (goesDown) this.#owesVoteHandOver = false
     for (const worker of this.workers) if (goesDown || worker === this.holder) this.#end(worker)
     this.holder = null
-    this.#whenEmpty()
+    this.#handleLastExit()
   }
 
   addWorker(version: number, reportsFeatures: boolean = true): void {
     const worker: SimWorker = new SimWorker(this.#stage, this.#checks, {
-      name: `${this.server.id}-w${++this.#added}`,
+      name: `${this.server.id}-w${++this.#workersAdded}`,
       version,
       reportsFeatures,
       socket: () => this.#socket,
@@ -114,19 +114,19 @@ export class SharedHost {
   stop(worker: SimWorker): void {
     if (worker.isLeaving || !this.workers.has(worker)) return
     const left = worker.leave().then(() => {
-      // The process of a holder ends with its server.
+      // If the worker has become the holder, `ended` removes it when its server stops.
       if (worker === this.holder || !this.workers.has(worker)) return
       this.#end(worker)
-      this.#whenEmpty()
+      this.#handleLastExit()
     })
     this.#stage.spawn(left)
   }
 
-  /** Sends SIGTERM to all processes, each at a random moment within a time. */
+  /** Sends SIGTERM to all processes, each at a random moment within `withinMs`. */
   stopAll(withinMs: Milliseconds, stopped: () => void): void {
     const later = (action: () => void) =>
       this.#world.later(this.#random.between(0, withinMs), action)
-    this.#stopped = stopped
+    this.#onAllStopped = stopped
     const { lives } = this.server
     if (this.holder === null) later(() => this.server.lives === lives && this.endHolder('close'))
     for (const worker of this.workers) later(() => this.stop(worker))
@@ -136,12 +136,12 @@ export class SharedHost {
     return this.#endsAlone || this.holder?.isLeaving === true
   }
 
-  /** If the member cannot start, its worker ends, and the promise never settles. */
+  /** Lets a worker start the member. If that fails, the worker ends and the promise hangs. */
   #open(worker: SimWorker, sharing: Sharing): Promise<SimulatedMember> {
     const { server } = this
     if (server.isUp) return Promise.reject(Object.assign(new Error('locked'), { code: 'LOCKED' }))
     const opened = new Promise<SimulatedMember>((resolve) => {
-      this.#opened = resolve
+      this.#onMemberOpened = resolve
     })
     this.#stage.tell(`a worker of ${server.id} takes over`)
     this.holder = worker
@@ -159,14 +159,14 @@ export class SharedHost {
     this.workers.delete(worker)
   }
 
-  #whenEmpty(): void {
+  #handleLastExit(): void {
     const { server } = this
     if (server.isUp || this.workers.size > 0) return
-    if (this.#hasKeptVote) {
+    if (this.#owesVoteHandOver) {
       this.#world.fail('seats are kept', `no process of ${server.id} has handed over its vote`)
     }
-    const stopped = this.#stopped
-    this.#stopped = null
+    const stopped = this.#onAllStopped
+    this.#onAllStopped = null
     if (stopped !== null) stopped()
     else if (this.#isOrphaned) this.#world.nemesis.startLater(server)
     this.#isOrphaned = false

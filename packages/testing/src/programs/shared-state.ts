@@ -1,7 +1,7 @@
 /**
- * Checks the default snapshots of `defineMachine`. A machine has objects in two collections and
- * without a prototype. Its servers restart and receive snapshots, and must keep the state of a
- * program that has never left its memory.
+ * Checks the default snapshots of `defineMachine`, with objects that two collections share and
+ * objects without a prototype. The servers restart and receive snapshots, and their state must
+ * equal that of a reference that was never serialized.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { defineMachine } from 'kontiki/internal/library'
@@ -66,7 +66,7 @@ export async function checkSharedState(stage: Stage, seed: number): Promise<void
     },
   })
   const expected = emptyState()
-  // Shared objects and null prototypes each change the encoding, so one can hide the other's bug.
+  // Also test shared objects and null prototypes alone: the encoding of one can hide the other.
   const used = random.pick([['issue', 'pay'], ['visit'], ['issue', 'pay', 'visit']] as const)
   try {
     for (let count = 0; count < commandCount; count++) {

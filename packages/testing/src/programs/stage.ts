@@ -1,4 +1,4 @@
-/** What the workloads of a run of programs share: the world, the history, and their promises. */
+/** The context that all workloads of a simulation with user programs share. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import {
@@ -36,7 +36,7 @@ export class Stage {
     return this.world.now
   }
 
-  /** Before this time, programs only start and close, and the operator only deletes. */
+  /** When the faults begin. Until then, programs only start and close, and the operator deletes. */
   get faultsFromMs(): Milliseconds {
     return this.begunAtMs + this.options.calmMs
   }
@@ -45,12 +45,12 @@ export class Stage {
     return this.now < this.faultsFromMs
   }
 
-  /** Draws a time, at the pace of the run. */
+  /** Draws a random duration, scaled by `options.pace`. */
   drawMs(low: Milliseconds, high: Milliseconds): Milliseconds {
     return this.random.between(low, high) * this.options.pace
   }
 
-  /** Resolves after some time, whatever happens to any process. */
+  /** Resolves after `ms` of simulated time, even if processes are paused or have crashed. */
   sleep(ms: Milliseconds): Promise<void> {
     return new Promise((resolve) => this.world.later(ms, resolve))
   }

@@ -9,14 +9,14 @@ export const dataPrefix = 'data/'
 export class WatchCheck {
   readonly #stage: Stage
   readonly #host: string
-  /** The positions in the history between which the next report must be. */
+  /** The range of positions in the history at which the next reported change may be. */
   #earliest: number
   #latest = Infinity
   #last: RecordedChange | null = null
-  /** The watch needs no history before this revision. */
+  /** The oldest revision that the watch still needs. Only a later compaction may end it. */
   #neededRevision: number
 
-  /** Without `fromRevision`, the first `acknowledged` changes are before the watch. */
+  /** Without `fromRevision`, the watch must not report the first `acknowledged` changes. */
   constructor(stage: Stage, host: string, acknowledged: number, fromRevision?: number) {
     const { changes } = stage.history
     this.#stage = stage
@@ -89,7 +89,7 @@ function isWatched({ key }: RecordedChange): boolean {
   return key.startsWith(dataPrefix)
 }
 
-/** Returns a text that is equal for equal sets of entries. */
+/** Formats the keys and revisions of entries, so that two states can be compared as strings. */
 export function stateText(entries: readonly { key: string; modRevision: number }[]): string {
   const texts = entries.map(({ key, modRevision }) => `${key}@${modRevision}`)
   return `[${texts.sort().join(' ')}]`

@@ -1,4 +1,4 @@
-/** A program whose `RemoteServer` attaches to the holder of a directory, or takes over. */
+/** A simulated worker process. It attaches to the process that runs the member, or takes over. */
 import {
   bytesCodecs,
   type ProposeSettings,
@@ -14,16 +14,16 @@ import { additionalMachinesOf } from './members.ts'
 import { type Checks, Program } from './program.ts'
 import type { Stage } from './stage.ts'
 
-/** All processes have the same settings. */
+/** The settings fingerprint that workers compare. It is the same for all simulated processes. */
 export const identity: Sharing['identity'] = { settings: {}, secrets: [], process: '' }
 
-/** The local socket of a holder. */
+/** The local socket of the process that runs the member (the holder). */
 export interface Socket {
   readonly process: ClusterProcess
   readonly accept: Listener
 }
 
-interface WorkerParts {
+interface WorkerOptions {
   readonly name: string
   readonly version: number
   /** False for a worker of a release that reports no features. */
@@ -36,7 +36,7 @@ interface WorkerParts {
 
 export class SimWorker {
   readonly version: number
-  /** Null until the worker has found its member. */
+  /** Null until the worker has attached to the member, or started it. */
   program: Program | null = null
   isLeaving = false
   readonly #stage: Stage
@@ -45,7 +45,7 @@ export class SimWorker {
   readonly #connections: Connection[] = []
   readonly #opened: Promise<void>
 
-  constructor(stage: Stage, checks: Checks, parts: WorkerParts) {
+  constructor(stage: Stage, checks: Checks, parts: WorkerOptions) {
     const { world, options } = stage
     const process = new ClusterProcess(world, parts.name, 1)
     const runtime = new ProcessRuntime(world, background, process)
@@ -100,7 +100,7 @@ export class SimWorker {
     for (const connection of this.#connections) connection.close()
   }
 
-  /** Like a local socket, the link loses nothing while both processes live. */
+  /** Connects to the holder. Like a local socket, the link loses nothing while both ends live. */
   #link(holder: Socket): HostLink {
     const { process } = this.#runtime
     const accept: Listener = (connection) => inProcess(holder.process, holder.accept(connection))
@@ -123,7 +123,7 @@ function inProcess(process: ClusterProcess, handlers: ConnectionHandlers): Conne
 }
 
 class WorkerConnection extends LinkedConnection {
-  /** The id of the real process would make runs differ. */
+  /** The default name contains the real process id, which would make runs differ. */
   override readonly name: string = (this.runtime as ProcessRuntime).process.host
 
   override soon(send: () => void): void {

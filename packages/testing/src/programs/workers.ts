@@ -1,7 +1,7 @@
 /**
  * Instances with several workers that share one member. Workers take over, stop together, and are
  * reloaded with a new version. Each command is applied once, the last process of a host hands over
- * the vote, and no version becomes active that a worker of a member lacks.
+ * the vote, and a version becomes active only if all workers have it.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
@@ -89,7 +89,7 @@ export class SharedMembers implements Workload {
     return null
   }
 
-  /** Scales up and down again. A learner must have the vote when the last worker has ended. */
+  /** Scales up, then stops a voter's workers. The last one must hand the vote to the learner. */
   *afterRecovery(): Script {
     const world = this.#world
     const platform = world.workload(Platform)
@@ -131,7 +131,7 @@ export class SharedMembers implements Workload {
   #addWorker(host: SharedHost): void {
     const world = this.#world
     if (this.#reloaded !== null) return void host.addWorker(2)
-    // A worker of an earlier release holds up all activations, until the upgrade replaces it.
+    // A worker that reports no features blocks all activations, so only use one before an upgrade.
     const mayBeSilent = world.options.hasUpgrade && activeVersion(world, host.server) === 1
     host.addWorker(1, !(mayBeSilent && this.#random.chance(0.3)))
   }

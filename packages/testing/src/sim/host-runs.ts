@@ -1,4 +1,4 @@
-/** The kinds of runs in the world of hosts: their options, their faults and their workloads. */
+/** The kinds of simulations of whole servers (hosts): their options, faults and workloads. */
 import { Random } from 'kontiki/internal/base/random.js'
 import { replicaOptions } from 'kontiki/internal/library'
 import type { RaftOptions } from 'kontiki/internal/raft'
@@ -59,7 +59,7 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
   return [deployment, ...rows.filter(([isUsed]) => isUsed).map(([, Kind]) => new Kind(world))]
 }
 
-/** The values from which each kind of run draws. */
+/** For each kind of run, the values from which its options are drawn. */
 const choices = {
   members: {
     safetyMs: 8000,
@@ -122,7 +122,7 @@ export function drawHostOptions(
     raft: {
       ...product.raft,
       ...(random.chance(0.6) ? {} : drawVariation(random)),
-      // The default limits would take too many entries to reach.
+      // Use small limits: a run has too few entries to reach the default ones.
       ...drawWindow(random.fork('window')),
       snapshotChunkBytesMax: random.pick<number>(from.chunkBytesMax),
       appendEntriesBytesMax: random.pick([100, 1000, 64 * 1024]),

@@ -1,14 +1,19 @@
 /**
  * The liveness phase of a run. A quorum is healed for good, and the other servers stay broken, each
  * in its own way. Within a time limit the cluster must then elect a leader, commit a new entry, and
- * settle every promise of a healed server. If no other server can disturb that leader, it must also
- * stay leader.
+ * answer every request that a healed server has accepted. If no other server can disturb that
+ * leader, it must also stay leader.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { isJoint, type Milliseconds } from 'kontiki/internal/raft'
 import { among, bothWays, oneAndRest, oneWay } from './network/topology.ts'
 import type { Probe } from './world/clients.ts'
-import { concerned, currentConfiguration, decides, drawCore } from './world/damage-policy.ts'
+import {
+  currentConfiguration,
+  drawHealedServers,
+  formsQuorum,
+  membersAmong,
+} from './world/damage-policy.ts'
 import type { SimServer } from './world/machine.ts'
 import { ttlSecondsMax } from './world/sim-client.ts'
 import type { Director, World } from './world/world.ts'
@@ -17,28 +22,30 @@ import type { Director, World } from './world/world.ts'
  * Time limit without progress, in maximum election timeouts. It starts again each time a healed
  * server receives or applies an entry, or has fewer requests to answer.
  */
-const livenessTimeouts = 200
+const timeoutsWithoutProgressMax = 200
 
-/** Time limit in total. A server that receives one entry at a time needs long for an old log. */
-const longestTimeouts = 10 * livenessTimeouts
+/** The total time limit, in election timeouts. A server may have to catch up entry by entry. */
+const totalTimeoutsMax = 10 * timeoutsWithoutProgressMax
 
-/** Number of timeouts after which an accepted but uncommitted probe is followed by another. */
+/** Election timeouts after which an accepted but uncommitted test command is sent again. */
 const probeTimeouts = 10
 
 /** How long an undisturbed leader must stay leader, in maximum election timeouts. */
 const stableTimeouts = 10
 
-/** Timeouts to wait before that, because an election in progress may still depose the leader. */
+/** Election timeouts to wait before checking stability: an election may still be in progress. */
 const settlingTimeouts = 4
 
-/** Longest time after which a lease without renewals must have ended: its TTL plus two seconds. */
-const leasesMs: Milliseconds = ttlSecondsMax * 1000 + 3000
+/** The time after which a lease without renewals must have ended: its TTL plus three seconds. */
+const leaseEndMs: Milliseconds = ttlSecondsMax * 1000 + 3000
 
-/** After this time a leader repeats a command that ends a lease. */
+/** The time after which a leader repeats a refused command that revokes a lease. */
 const leaseRepeatMs: Milliseconds = 5000
 
 /** The ways in which a server that is not healed stays broken. */
-const breakages: Readonly<Record<string, (world: World, at: SimServer, random: Random) => void>> = {
+const permanentFaults: Readonly<
+  Record<string, (world: World, at: SimServer, random: Random) => void>
+> = {
   down: (_, server) => {
     if (server.isUp) server.crash('kill')
   },
@@ -60,23 +67,23 @@ const breakages: Readonly<Record<string, (world: World, at: SimServer, random: R
   'as it was': () => {},
 }
 
-/** The kinds of breakage with which a server cannot send its higher term to a healed server. */
-const quietBreakages: readonly string[] = ['down', 'cut off', 'mute', 'paused']
+/** The faults with which a server cannot send its higher term to a healed server. */
+const silentFaults: readonly string[] = ['down', 'cut off', 'mute', 'paused']
 
 /** Runs the phase and returns how long the recovery took; null if it failed. */
 export function runLiveness(world: World): Milliseconds | null {
   const random = world.random.fork('liveness')
   // A leader that is cut off is the hardest to replace, so half of the runs do not heal it.
   const without = random.chance(0.5) ? currentLeader(world) : null
-  const core = drawCore(world, random, without)
-  const rest = world.servers.filter((server) => !core.includes(server))
-  const ways = rest.map((server) => breakForGood(world, random, server))
-  heal(world, core)
-  world.director = restartStopped(world, core)
-  const healedMs = watch(world, random, core)
-  const isQuiet = ways.every((way) => quietBreakages.includes(way))
-  if (healedMs !== null && isQuiet && allAreMembers(world, core)) {
-    requireStable(world, random.pick(core))
+  const healed = drawHealedServers(world, random, without)
+  const rest = world.servers.filter((server) => !healed.includes(server))
+  const ways = rest.map((server) => applyPermanentFault(world, random, server))
+  heal(world, healed)
+  world.director = restartStopped(world, healed)
+  const healedMs = awaitRecovery(world, random, healed)
+  const isQuiet = ways.every((way) => silentFaults.includes(way))
+  if (healedMs !== null && isQuiet && allAreMembers(world, healed)) {
+    requireStable(world, random.pick(healed))
     requireEndOfLeases(world)
   }
   return healedMs
@@ -86,15 +93,14 @@ export function runLiveness(world: World): Milliseconds | null {
  * Whether all healed servers are members. A removed server that has not learned of its removal may
  * still start an election.
  */
-function allAreMembers(world: World, core: readonly SimServer[]): boolean {
+function allAreMembers(world: World, healed: readonly SimServer[]): boolean {
   const configuration = currentConfiguration(world, currentLeader(world))
-  return concerned(core, configuration).length === core.length
+  return membersAmong(healed, configuration).length === healed.length
 }
 
 /**
- * Fails the run if there is another election, even though `one` loses its connection from the
- * leader. Messages sent before the servers broke have almost all arrived by the time this check
- * starts.
+ * Checks that no election happens, even when the server `one` loses its connection from the leader.
+ * First waits for the delayed messages of the fault phase to arrive.
  */
 function requireStable(world: World, one: SimServer): void {
   const timeoutMs = longestTimeoutMs(world)
@@ -124,11 +130,11 @@ function requireEndOfLeases(world: World): void {
   while (world.failure === null && world.now < until) {
     const leases = world.clients?.leases.existing ?? []
     if (leases.length === 0) return
-    // A slow cluster can still be granting leases. A busy leader refuses some of its own commands,
-    // and repeats them.
+    // Extend the deadline for each new lease: a slow cluster can still be granting some, and a busy
+    // leader has to repeat its revocations.
     const count = seen.size
     for (const lease of leases) seen.add(lease)
-    if (seen.size > count) until = world.now + leasesMs + leases.length * leaseRepeatMs
+    if (seen.size > count) until = world.now + leaseEndMs + leases.length * leaseRepeatMs
     world.run(world.now + leaseRepeatMs / 10)
   }
   if (world.failure !== null) return
@@ -136,27 +142,32 @@ function requireEndOfLeases(world: World): void {
   world.fail('leases last', `these leases have not ended after their time: ${remaining}`)
 }
 
-function watch(world: World, random: Random, core: readonly SimServer[]): Milliseconds | null {
+function awaitRecovery(
+  world: World,
+  random: Random,
+  healed: readonly SimServer[],
+): Milliseconds | null {
   const timeoutMs = world.options.raft.electionTimeoutMaxMs as Milliseconds
   const began = world.now
   const probes: Probe[] = []
-  let progress = progressOf(core)
+  let progress = progressOf(healed)
   let progressAt = began
-  const end = began + longestTimeouts * timeoutMs
+  const end = began + totalTimeoutsMax * timeoutMs
   while (
     world.failure === null &&
-    world.now < Math.min(end, progressAt + livenessTimeouts * timeoutMs)
+    world.now < Math.min(end, progressAt + timeoutsWithoutProgressMax * timeoutMs)
   ) {
     if (wantsProbe(probes, world.now - probeTimeouts * timeoutMs)) {
-      probes.push(world.clients?.probe() ?? (currentLeader(world) ?? random.pick(core)).propose())
+      probes.push(world.clients?.probe() ?? (currentLeader(world) ?? random.pick(healed)).propose())
     }
-    const unsettled = unsettledOf(core)
+    const unsettled = pendingRequestsOf(healed)
     world.run(world.now + timeoutMs / 4)
-    if (hasRecovered(world, core, probes)) return world.now - began
-    if (progressOf(core) > progress || unsettledOf(core) < unsettled) progressAt = world.now
-    progress = Math.max(progress, progressOf(core))
+    if (hasRecovered(world, healed, probes)) return world.now - began
+    if (progressOf(healed) > progress || pendingRequestsOf(healed) < unsettled)
+      progressAt = world.now
+    progress = Math.max(progress, progressOf(healed))
   }
-  if (world.failure === null) fail(world, core, probes)
+  if (world.failure === null) fail(world, healed, probes)
   return null
 }
 
@@ -167,31 +178,31 @@ function wantsProbe(probes: readonly Probe[], since: Milliseconds): boolean {
 }
 
 /** A number that grows with every entry that a healed server receives or applies. */
-function progressOf(core: readonly SimServer[]): number {
-  return core.reduce((sum, { state }) => {
+function progressOf(healed: readonly SimServer[]): number {
+  return healed.reduce((sum, { state }) => {
     return state === null ? sum : sum + state.lastApplied + state.log.lastIndex
   }, 0)
 }
 
-/** With tiny steps, a server needs a minute for the long queries that it can have accepted. */
-function unsettledOf(core: readonly SimServer[]): number {
-  return core.reduce((sum, { life }) => sum + (life?.unsettled ?? 0), 0)
+/** Counts the requests that healed servers have yet to answer. Fewer of them is progress. */
+function pendingRequestsOf(healed: readonly SimServer[]): number {
+  return healed.reduce((sum, { life }) => sum + (life?.unsettled ?? 0), 0)
 }
 
-function breakForGood(world: World, random: Random, server: SimServer): string {
-  const way = server.isUp ? random.pick(Object.keys(breakages)) : 'down'
+function applyPermanentFault(world: World, random: Random, server: SimServer): string {
+  const way = server.isUp ? random.pick(Object.keys(permanentFaults)) : 'down'
   world.trace.add('fault', server.place, `stays faulty: ${way}`)
-  breakages[way]?.(world, server, random)
+  permanentFaults[way]?.(world, server, random)
   // Without pre-vote, a server that hears nothing and always times out first takes the votes of
   // every term, and Raft cannot recover (topology-deaf-server-without-pre-vote.txt).
   if (world.options.raft.preVote !== true) server.clock.setRate(1)
   return way
 }
 
-function heal(world: World, core: readonly SimServer[]): void {
-  world.network.calm(among(core.map(({ place }) => place)))
+function heal(world: World, healed: readonly SimServer[]): void {
+  world.network.calm(among(healed.map(({ place }) => place)))
   world.connections.calm()
-  for (const server of core) {
+  for (const server of healed) {
     world.trace.add('fault', server.place, 'is healed for good')
     server.disk.repair()
     server.clock.setRate(1)
@@ -201,11 +212,11 @@ function heal(world: World, core: readonly SimServer[]): void {
 }
 
 /** Restarts healed servers that still stop because of an earlier disk error. */
-function restartStopped(world: World, core: readonly SimServer[]): Director {
+function restartStopped(world: World, healed: readonly SimServer[]): Director {
   const nothing = (): void => {}
   return {
     wentDown: (server) => {
-      if (!core.includes(server)) return
+      if (!healed.includes(server)) return
       world.later(world.options.raft.electionTimeoutMinMs as Milliseconds, () => server.start())
     },
     becameLeader: nothing,
@@ -228,31 +239,35 @@ function currentLeader(world: World): SimServer | null {
 
 /**
  * Whether the cluster has recovered: a probe is committed, every healed member has applied it, and
- * none of them has unsettled promises.
+ * none of them has unanswered requests.
  *
  * If the leader is broken, some healed servers may hear it without being able to reach it. Then
  * only a quorum has to be done. With pre-vote this may be any quorum, including broken servers,
  * because the leader stays in place as long as any quorum hears it.
  */
-function hasRecovered(world: World, core: readonly SimServer[], probes: readonly Probe[]): boolean {
+function hasRecovered(
+  world: World,
+  healed: readonly SimServer[],
+  probes: readonly Probe[],
+): boolean {
   const probe = probes.find(({ status }) => status === 'committed')
   if (probe === undefined) return false
   const leader = currentLeader(world)
   const configuration = currentConfiguration(world, leader)
-  const asked = concerned(core, configuration)
+  const asked = membersAmong(healed, configuration)
   const isDone = ({ life }: SimServer): boolean => {
     return life !== null && life.state.lastApplied >= probe.index && life.unsettled === 0
   }
   const done = asked.filter(isDone)
-  const isHealthy = leader === null || core.includes(leader)
+  const isHealthy = leader === null || healed.includes(leader)
   const isLasting = !isHealthy && world.options.raft.preVote === true
-  if (!decides(isLasting ? world.servers.filter(isDone) : done, configuration)) return false
-  // A membership change that was under way must be completed too.
+  if (!formsQuorum(isLasting ? world.servers.filter(isDone) : done, configuration)) return false
+  // A membership change in progress must be completed too.
   return !isHealthy || (done.length === asked.length && !isJoint(configuration))
 }
 
-function fail(world: World, core: readonly SimServer[], probes: readonly Probe[]): void {
-  const servers = core.map(({ id, life }) => {
+function fail(world: World, healed: readonly SimServer[], probes: readonly Probe[]): void {
+  const servers = healed.map(({ id, life }) => {
     if (life === null) return `${id} is down`
     const { role, currentTerm, commitIndex, lastApplied, log } = life.state
     const place = `log to ${log.lastIndex}, commit ${commitIndex}, applied ${lastApplied}`
@@ -261,8 +276,8 @@ function fail(world: World, core: readonly SimServer[], probes: readonly Probe[]
   const asked = probes.length
   world.fail(
     'liveness',
-    `the cluster has not recovered ${livenessTimeouts} election timeouts after ` +
-      `${core.map(({ id }) => id).join(', ')} were healed, with ${asked} new proposals: ` +
+    `the cluster has not recovered ${timeoutsWithoutProgressMax} election timeouts after ` +
+      `${healed.map(({ id }) => id).join(', ')} were healed, with ${asked} new proposals: ` +
       servers.join('; '),
   )
 }

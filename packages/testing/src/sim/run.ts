@@ -1,8 +1,7 @@
 /**
  * Runs one seed: a safety phase in which everything may fail, then the liveness phase of
- * liveness.ts. Some seeds also run the world of hosts (hosts/world.ts). A run
- * depends only on the seed and the overrides. Also here: what counts as a failure, the summary of
- * many runs, and the check of the clients' history.
+ * liveness.ts. Some seeds also simulate whole servers (hosts/world.ts). A run depends only on the
+ * seed and the overrides. This file also sums up many runs, and checks the clients' history.
  */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import {
@@ -48,22 +47,22 @@ export interface RunResult extends Counts {
    * How long the healed majority took to recover; null if it did not, or if that phase did not run.
    */
   readonly healedMs: Milliseconds | null
-  /** Equal for equal runs, different for different ones. */
+  /** A hash of all events: equal for equal runs, different for different ones. */
   readonly fingerprint: string
-  /** Used to print the story of a failure. */
+  /** The simulated cluster, from which a failure's report is printed. */
   readonly world: World
-  /** The run of hosts with an operator; null if this seed has none. */
+  /** The simulation of whole servers with an operator; null if this seed has none. */
   readonly members: HostWorld | null
-  /** The run of hosts with discovery; null or absent if this seed has none. */
+  /** The simulation of whole servers with discovery; null or absent if this seed has none. */
   readonly discovery?: HostWorld | null
-  /** The run of hosts with failing disks; null or absent if this seed has none. */
+  /** The simulation of an on-disk state machine; null or absent if this seed has none. */
   readonly onDisk?: HostWorld | null
   /** The run of programs that use the store, if `kontiki sim` has added one. */
   readonly programs?: { readonly failure: Failure | null; readonly told: readonly string[] }
 }
 
-/** Without overrides, these seeds include each kind of run of hosts. */
-const usualSeeds = {
+/** The seeds that include each additional simulation by default. */
+const isDefaultSeedFor = {
   members: (seed: number): boolean => seed % 5 === 0,
   discovery: (seed: number): boolean => seed % 20 === 7,
   onDisk: (seed: number): boolean => seed % 10 === 1,
@@ -85,9 +84,9 @@ export function runSeed(
 ): RunResult {
   const world = new World(seed, (random) => drawOptions(random, overrides), sink)
   const nemesis = new RaftNemesis(world, faultNamed)
-  const healedMs = isRestricted(overrides) ? null : play(world, nemesis)
+  const healedMs = isRestricted(overrides) ? null : runPhases(world, nemesis)
   const [members, discovery, onDisk] = hostRunKinds.map((kind) => {
-    if (world.failure !== null || !plays(kind, seed, overrides)) return null
+    if (world.failure !== null || !includesRun(kind, seed, overrides)) return null
     const hosts = createHostWorld(kind, seed, overrides, world.marks)
     hosts.play()
     return hosts
@@ -130,7 +129,7 @@ export function runSeed(
 }
 
 /** Runs both phases; returns how long the healed majority took to recover, or null on failure. */
-function play(world: World, nemesis: RaftNemesis): Milliseconds | null {
+function runPhases(world: World, nemesis: RaftNemesis): Milliseconds | null {
   for (const server of world.servers) server.start()
   if (world.clients === null) propose(world)
   else world.clients.begin()
@@ -145,17 +144,17 @@ function play(world: World, nemesis: RaftNemesis): Milliseconds | null {
   return healedMs
 }
 
-/** Whether the overrides select single runs, which leaves out the run of the core. */
+/** Whether the overrides select only additional simulations, without that of the Raft core. */
 function isRestricted({ members, discovery, onDisk, programs }: Overrides): boolean {
   return [members, discovery, onDisk, programs].includes(true)
 }
 
-function plays(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
+function includesRun(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
   const { foreign, faults, workload, members } = overrides
   const isPlain = [foreign, faults, workload].every((given) => given == null)
-  // `members: false` has always left out the run with an on-disk state machine too.
+  // `members: false` also leaves out the simulation of an on-disk state machine.
   const given = overrides[kind] ?? (kind === 'onDisk' && members === false ? false : null)
-  return given ?? (isPlain && !isRestricted(overrides) && usualSeeds[kind](seed))
+  return given ?? (isPlain && !isRestricted(overrides) && isDefaultSeedFor[kind](seed))
 }
 
 /** Sends the clients' proposals until the safety phase ends. */
@@ -179,7 +178,7 @@ export interface SummaryCounts extends Counts {
   readonly marks: { readonly hit: readonly Mark[] }
 }
 
-const summed = [
+const summedFields = [
   ...(['seeds', 'clusterMs', 'events', 'messages'] as const),
   ...(['elections', 'committed', 'proposals'] as const),
 ]
@@ -209,7 +208,7 @@ export class Summary {
   }
 
   #count(counts: Omit<SummaryCounts, 'marks'>): void {
-    for (const name of summed) this[name] += counts[name]
+    for (const name of summedFields) this[name] += counts[name]
     this.healedMsMax = Math.max(this.healedMsMax, counts.healedMsMax)
     for (const kind of faultNames) {
       this.faults[kind] = (this.faults[kind] ?? 0) + (counts.faults[kind] ?? 0)
@@ -223,7 +222,7 @@ export class Summary {
     const faults = struck.map(([kind, count]) => `${kind} ${number(count)}`)
     const clusterSeconds = this.clusterMs / 1000
     const { hitNames, missedNames } = this.marks
-    // Only the run of the core has these counts, and a flag such as `--on-disk` leaves it out.
+    // Only the simulation of the core has these counts, and flags such as `--on-disk` skip it.
     const hasCore = this.messages + this.elections + this.proposals > 0
     const events = `events     ${number(this.events)}`
     const withCore = [

@@ -11,10 +11,10 @@ import type { FaultKind, RunOptions } from './world/options.ts'
 /** Number of events shown. The cause is usually among the last few. */
 const eventsShownMax = 80
 
-/** Number of events considered before idle ones are removed. */
+/** The number of recent events to read, before idle heartbeats are filtered out. */
 const eventsConsideredMax = 2000
 
-/** The further runs that follow the run of the core for some seeds. */
+/** The additional simulations that some seeds run after that of the Raft core. */
 export const addedRuns = ['members', 'discovery', 'onDisk', 'programs'] as const
 
 const flagOf = (name: (typeof addedRuns)[number]): string => (name === 'onDisk' ? 'on-disk' : name)

@@ -31,20 +31,20 @@ export interface Overrides {
   /** The kind of clients; null or undefined leaves it to the seed. */
   readonly workload?: WorkloadKind | null
   /**
-   * True selects only the run of hosts with an operator, and false leaves it out. With null or
-   * undefined, some seeds have that run.
+   * True selects only the simulation of whole servers with an operator, and false leaves it out.
+   * With null or undefined, some seeds have that run.
    */
   readonly members?: boolean | null
-  /** Like `members`, for the run of hosts with discovery. */
+  /** Like `members`, for the simulation of whole servers with discovery. */
   readonly discovery?: boolean | null
-  /** Like `members`, for the run of hosts with an on-disk state machine, and failing disks. */
+  /** Like `members`, for the simulation of an on-disk state machine with failing disks. */
   readonly onDisk?: boolean | null
-  /** Like `members`, for the run of programs that use the store, which only `kontiki sim` adds. */
+  /** Like `members`, for the simulation of user programs, which only `kontiki sim` adds. */
   readonly programs?: boolean | null
 }
 
-/** The options of `openStore`. The runs of the core vary them. */
-const product = raftOptions(replicaOptions(storeServerSettings({})).raft)
+/** The Raft options that `openStore` uses, from which the simulated ones are varied. */
+const productionOptions = raftOptions(replicaOptions(storeServerSettings({})).raft)
 
 /** Draws the strength of a fault that lasts as long as the run; 0 if the run does not have it. */
 type Strength = (kind: FaultKind) => number
@@ -63,7 +63,7 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const strength: Strength = (kind) => {
     return faults.includes(kind) ? random.pick(faultNamed(kind).strengths ?? []) : 0
   }
-  const usualMs = product.electionTimeoutMinMs
+  const usualMs = productionOptions.electionTimeoutMinMs
   const electionTimeoutMinMs = random.pick([50, 150, usualMs, usualMs, 300, 1000])
   const options: RunOptions = {
     servers,
@@ -84,7 +84,7 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
         : drawClients(random, electionTimeoutMinMs, () => strength('resets')),
     faults,
     strikes: drawStrikes(random, electionTimeoutMinMs, faults, firstFaults),
-    downMs: logarithmic(random, 0.3, 20) * electionTimeoutMinMs,
+    downMs: drawLogUniform(random, 0.3, 20) * electionTimeoutMinMs,
     founders: faults.includes('churn') ? random.integer(1, servers) : servers,
     ambushChance: strength('ambushes'),
     tailBytes: drawTail(random),
@@ -95,7 +95,10 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const all = [...faults, ...more]
   return {
     ...options,
-    raft: { ...options.raft, ...(timing.preVote ? drawPace(random, electionTimeoutMinMs) : {}) },
+    raft: {
+      ...options.raft,
+      ...(timing.preVote ? drawPreVoteOptions(random, electionTimeoutMinMs) : {}),
+    },
     faults: all,
     strikes: { ...options.strikes, ...drawStrikes(random, electionTimeoutMinMs, all, lastFaults) },
   }
@@ -104,10 +107,14 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
 const firstFaults = coreFaultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
 const lastFaults = coreFaultNames.filter((kind) => !firstFaults.includes(kind))
 
-/** Draws the options that need pre-votes. Half of the runs have those of the store. */
-function drawPace(random: Random, electionTimeoutMinMs: Milliseconds): Partial<RaftOptions> {
-  const { tolerateSlowDisks, announceCommits, announceDelayMs, adaptiveTimeoutMaxMs } = product
-  const scale = electionTimeoutMinMs / product.electionTimeoutMinMs
+/** Draws the options that need pre-vote. Half of the runs use the defaults of `openStore`. */
+function drawPreVoteOptions(
+  random: Random,
+  electionTimeoutMinMs: Milliseconds,
+): Partial<RaftOptions> {
+  const { tolerateSlowDisks, announceCommits, announceDelayMs, adaptiveTimeoutMaxMs } =
+    productionOptions
+  const scale = electionTimeoutMinMs / productionOptions.electionTimeoutMinMs
   const usual = {
     ...{ tolerateSlowDisks, announceCommits, announceDelayMs },
     adaptiveTimeoutMaxMs: adaptiveTimeoutMaxMs && adaptiveTimeoutMaxMs * scale,
@@ -127,7 +134,7 @@ function drawForeign(random: Random, servers: number, { foreign, workload }: Ove
   return Math.min(servers, foreign ?? (workload === 'sessions' ? 0 : drawn))
 }
 
-/** Servers that speak only Listing 1 do not support sessions. */
+/** Draws the kind of clients. Servers of another implementation do not support sessions. */
 function drawWorkloadKind(random: Random, foreign: number, { workload }: Overrides): WorkloadKind {
   const drawn = random.chance(0.15) ? 'commands' : 'sessions'
   return foreign > 0 ? 'commands' : (workload ?? drawn)
@@ -145,15 +152,13 @@ function drawLeases(random: Random, foreign: number, kind: WorkloadKind): Leases
   return { preVote, leaseClockDriftMax: kind === 'sessions' ? leaseClockDriftMax : null }
 }
 
-/** Limits the clocks' drift to what leases assume: no two clocks may differ by more. */
+/** Limits each clock's drift, so that no two clocks differ by more than leases assume. */
 function boundedDrift(driftMax: number, leaseClockDriftMax: number | null): number {
   if (leaseClockDriftMax === null) return driftMax
   return Math.min(driftMax, leaseClockDriftMax / (2 + leaseClockDriftMax))
 }
 
-/**
- * Each kind is included with the same chance. One run in ten has no faults, one has all of them.
- */
+/** Draws the kinds of faults, each with the same chance. One run in ten has none, one has all. */
 function drawFaults(random: Random): FaultKind[] {
   const chance = random.pick([0, 0.2, 0.35, 0.5, 0.5, 0.5, 0.5, 0.65, 0.8, 1])
   return firstFaults.filter(() => random.chance(chance))
@@ -178,7 +183,7 @@ function drawRaft(random: Random, electionTimeoutMinMs: Milliseconds): Partial<R
   }
 }
 
-/** Draws the memory for the log's tail: mostly none, or enough for a few entries. */
+/** Draws the memory limit for the log's newest entries: mostly enough for a few at most. */
 export function drawTail(random: Random): number {
   return random.fork('tail').pick([0, 500, 1000, 1000, 5000, 16 * 1024 * 1024])
 }
@@ -192,9 +197,7 @@ export function drawWindow(random: Random): Partial<RaftOptions> {
   }
 }
 
-/**
- * Most runs take snapshots, at tiny sizes. Servers that speak only Listing 1 cannot receive them.
- */
+/** Draws tiny snapshot thresholds. No snapshots if a server is of another implementation. */
 function drawSnapshots(random: Random, foreign: number): SnapshotOptions | null {
   if (foreign > 0 || random.chance(0.2)) return null
   return {
@@ -244,7 +247,7 @@ function drawWorkload(random: Random): WorkloadOptions {
   const burstMax = random.pick([1, 1, 5, 20])
   return {
     // One to fifty proposals a second, whatever the size of the bursts.
-    everyMs: (logarithmic(random, 20, 1000) * (1 + burstMax)) / 2,
+    everyMs: (drawLogUniform(random, 20, 1000) * (1 + burstMax)) / 2,
     burstMax,
     paddingMax: random.pick([0, 10, 100, 1000]),
     strayChance: random.pick([0.05, 0.3, 1]),
@@ -253,8 +256,8 @@ function drawWorkload(random: Random): WorkloadOptions {
 }
 
 /**
- * Draws how often each kind strikes. The more kinds there are, the rarer each one is; otherwise
- * nothing would be committed between two faults.
+ * Draws how often each kind of fault occurs. The more kinds there are, the rarer each one is;
+ * otherwise nothing would be committed between two faults.
  */
 function drawStrikes(
   random: Random,
@@ -263,17 +266,17 @@ function drawStrikes(
   kinds: readonly FaultKind[],
 ): Record<FaultKind, Strike> {
   const striking = faults.map(faultNamed).filter((fault) => fault.strike ?? fault.strikeServer)
-  const pace = logarithmic(random, 0.15, 1.5) * Math.max(1, striking.length)
+  const pace = drawLogUniform(random, 0.15, 1.5) * Math.max(1, striking.length)
   const strikes = kinds.map((kind) => {
     const slowness = faultNamed(kind).isHarmless === true ? 1 : pace * 5
-    const everyMs = slowness * logarithmic(random, 1, 20) * electionTimeoutMinMs
-    const forMs = logarithmic(random, 0.1, 20) * electionTimeoutMinMs
+    const everyMs = slowness * drawLogUniform(random, 1, 20) * electionTimeoutMinMs
+    const forMs = drawLogUniform(random, 0.1, 20) * electionTimeoutMinMs
     return [kind, { everyMs, forMs }]
   })
   return Object.fromEntries(strikes)
 }
 
 /** Draws a number between both limits, with the same chance for every order of magnitude. */
-function logarithmic(random: Random, low: number, high: number): number {
+function drawLogUniform(random: Random, low: number, high: number): number {
   return low * (high / low) ** random.float()
 }

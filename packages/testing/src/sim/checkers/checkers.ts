@@ -22,7 +22,7 @@ import {
   checkMatchIndex,
   checkOffer,
   checkOwnDurableIndex,
-  DiskBooks,
+  DurableData,
 } from './durability.ts'
 import {
   CommittedLedger,
@@ -30,11 +30,11 @@ import {
   checkLogMatching,
   checkNeverBackwards,
   ElectionSafety,
+  entryLabel,
   KnownEntries,
   LeaderCompleteness,
   type LogChange,
   type LogView,
-  place,
   requireCommitted,
   requireQuorum,
   Seen,
@@ -55,25 +55,25 @@ export interface CheckedServer {
 export interface CheckersOptions {
   /** Called when a server has truncated its log from this index on. */
   readonly logCut?: (id: ServerId, from: LogIndex) => void
-  /** Set if messages may arrive that no server has sent. Votes then cannot be checked. */
+  /** Set if the scenario forges messages. Votes then cannot be checked. */
   readonly mayForge?: boolean
   /** The first configuration. By default all servers vote. */
   readonly initialConfiguration?: Configuration
 }
 
-interface Watched {
+interface TrackedServer {
   readonly view: CheckedServer
   seen: Seen
   /** The configurations in the log of the running process. */
   configurations: Configurations
-  books: DiskBooks
+  disk: DurableData
   /** The durability records of data directories that the server has lost, by incarnation. */
-  readonly pastBooks: Map<number, DiskBooks>
+  readonly pastDisks: Map<number, DurableData>
 }
 
 export class Checkers {
-  readonly #servers = new Map<ServerId, Watched>()
-  readonly #bootstrap: Configuration
+  readonly #servers = new Map<ServerId, TrackedServer>()
+  readonly #initialConfiguration: Configuration
   readonly #known = new KnownEntries()
   readonly #votes = new VoteLedger()
   readonly #stateMachines = new StateMachineSafety()
@@ -81,43 +81,44 @@ export class Checkers {
   readonly appended: AppendedConfigurations = new AppendedConfigurations()
   readonly elections: ElectionSafety = new ElectionSafety()
   readonly #completeness = new LeaderCompleteness(this.#known, this.ledger, this.elections)
-  readonly #booksOf = (id: ServerId, incarnation: number | null): DiskBooks => {
-    const { books, pastBooks } = this.#watched(id)
-    return pastBooks.get(incarnation ?? 0) ?? books
+  readonly #diskOf = (id: ServerId, incarnation: number | null): DurableData => {
+    const { disk, pastDisks } = this.#tracked(id)
+    return pastDisks.get(incarnation ?? 0) ?? disk
   }
 
   readonly #leaderLogOf = (id: ServerId, term: Term): LogView | null => {
-    const { state } = this.#watched(id).view
+    const { state } = this.#tracked(id).view
     const leads = state?.role.kind === 'leader' && state.currentTerm === term
     return leads ? new WholeLog(id, state.log, this.ledger, this.#known) : null
   }
   readonly #options: CheckersOptions
 
-  /** `views` has every server of the cluster, running or not. */
+  /** `views` lists every server of the cluster, running or not. */
   constructor(views: readonly CheckedServer[], options: CheckersOptions = {}) {
     this.#options = options
-    this.#bootstrap = options.initialConfiguration ?? configurationOf(views.map(({ id }) => id))
+    this.#initialConfiguration =
+      options.initialConfiguration ?? configurationOf(views.map(({ id }) => id))
     for (const view of views) {
       const { id } = view
-      const configurations = new Configurations(id, this.#bootstrap)
+      const configurations = new Configurations(id, this.#initialConfiguration)
       this.#servers.set(id, {
         view,
         seen: new Seen(id),
         configurations,
-        books: new DiskBooks(id, this.ledger),
-        pastBooks: new Map(),
+        disk: new DurableData(id, this.ledger),
+        pastDisks: new Map(),
       })
     }
   }
 
   /** Records what the server asks its storage to save. */
   saving(id: ServerId, batches: readonly SaveBatch[]): void {
-    this.#watched(id).books.saving(batches)
+    this.#tracked(id).disk.saving(batches)
   }
 
   /** Records that the storage has acknowledged the save. Call it before the server is notified. */
   saved(id: ServerId): void {
-    this.#watched(id).books.saved()
+    this.#tracked(id).disk.saved()
   }
 
   /** Checks that no acknowledged data is missing after a restart. */
@@ -128,90 +129,90 @@ export class Checkers {
 
   /** As {@link restarted}, for a disk that may be damaged. Returns what is wrong, or null. */
   booksDisagree(id: ServerId, recovered: Recovered): string | null {
-    return this.#watched(id).books.restarted(recovered)
+    return this.#tracked(id).disk.restarted(recovered)
   }
 
   /**
    * Records that the server has lost its data of this incarnation and now has an empty directory.
    */
   emptied(id: ServerId, incarnation: number): void {
-    const watched = this.#watched(id)
-    watched.pastBooks.set(incarnation, watched.books)
-    watched.books = watched.books.emptied()
+    const tracked = this.#tracked(id)
+    tracked.pastDisks.set(incarnation, tracked.disk)
+    tracked.disk = tracked.disk.emptied()
     this.#votes.emptied(id)
   }
 
   /** Whether the server has discarded its log for a rebuild since the last restart. */
   readonly startsNewLog = (id: ServerId, recovered: Recovered): boolean =>
-    this.#watched(id).books.startsNewLog(recovered)
+    this.#tracked(id).disk.startsNewLog(recovered)
 
   /** Checks a message when it is sent, whether or not it arrives. */
   sent(message: Message): void {
     const { from, to, term } = message
-    const { books } = this.#watched(from)
+    const { disk } = this.#tracked(from)
     if (message.kind === 'requestVoteRequest') this.#votes.vote(from, term, from)
     if (message.kind === 'requestVoteResponse' && message.voteGranted) {
       this.#votes.vote(from, term, to)
     }
-    checkDurableBeforeSent(message, books, this.#leaderLogOf)
+    checkDurableBeforeSent(message, disk, this.#leaderLogOf)
   }
 
   /** Checks an entry that the server applies to its state machine. */
   applied(id: ServerId, entry: Entry, machineDigest: number | null = null): void {
-    this.#stateMachines.applied(id, this.#seen(id).applied, entry, machineDigest)
+    this.#stateMachines.applied(id, this.#observedState(id).applied, entry, machineDigest)
   }
 
   /** Checks a snapshot that the server's state machine has loaded. */
   restored(id: ServerId, { lastIndex, lastTerm }: Snapshot, machineDigest: number | null): void {
-    const { applied } = this.#seen(id)
+    const { applied } = this.#observedState(id)
     requireCommitted(id, lastIndex, lastTerm, this.ledger)
     this.#stateMachines.restored(id, applied, lastIndex, machineDigest)
   }
 
   /** Records that the storage has a durable snapshot through this entry. */
   snapshotDurable(id: ServerId, lastIndex: LogIndex): void {
-    const { books } = this.#watched(id)
-    books.snapshotIndex = Math.max(books.snapshotIndex, lastIndex)
+    const { disk } = this.#tracked(id)
+    disk.snapshotIndex = Math.max(disk.snapshotIndex, lastIndex)
   }
 
   /** Records that the server's snapshot was damaged. Its log may still hold all entries. */
   snapshotLost(id: ServerId): void {
-    this.#watched(id).books.snapshotIndex = 0
+    this.#tracked(id).disk.snapshotIndex = 0
   }
 
   /** Checks a server after an event that changed only this server. */
   afterEvent(id: ServerId): void {
-    const seen = this.#seen(id)
+    const seen = this.#observedState(id)
     const { state } = seen
     if (state === null) return
-    const { books } = this.#watched(id)
+    const { disk } = this.#tracked(id)
     checkNeverBackwards(seen, state)
     const leader = state.role.kind === 'leader' ? state.role : null
     const log = new WholeLog(id, state.log, this.ledger, this.#known)
     checkSnapshot(seen, state, this.ledger)
     const change = seen.look(log, state.log.tailIndex - 1)
-    const added = change === null ? nothing : this.#logChanged(seen, log, leader, change)
+    const added = change === null ? noEntries : this.#logChanged(seen, log, leader, change)
     if (leader !== null && seen.role !== leader) this.#elected(seen, state, log, leader)
     seen.role = state.role
     if (state.commitIndex > seen.commitIndex) this.#committed(seen, state, log)
     for (const entry of added) this.#newConfiguration(id, entry, state, leader)
-    checkOwnDurableIndex(seen, state, log, books)
-    if (leader !== null) checkMatchIndex(seen, state, leader, log, this.#booksOf)
+    checkOwnDurableIndex(seen, state, log, disk)
+    if (leader !== null) checkMatchIndex(seen, state, leader, log, this.#diskOf)
     checkOffer(state, log)
-    books.settle()
+    disk.settle()
   }
 
   #newConfiguration(id: ServerId, entry: Entry, state: RaftState, leader: Leader | null): void {
-    // Its leader may have stepped down in the same event, so every log counts here.
+    // Record it from any log: the leader that appended it may have stepped down in this event.
     this.appended.add(entry)
     const isOwn = leader !== null && entry.term === state.currentTerm
     if (!isOwn) return
-    this.#watched(id).configurations.appended(entry, leader, this.ledger)
+    this.#tracked(id).configurations.appended(entry, leader, this.ledger)
   }
 
   /** The newest committed configuration of the cluster. */
   committedConfiguration(): Configuration {
-    return this.appended.committed(this.ledger) ?? this.#bootstrap
+    return this.appended.committed(this.ledger) ?? this.#initialConfiguration
   }
 
   /** The committed configuration, and all later ones that may still be committed. */
@@ -219,15 +220,15 @@ export class Checkers {
     return [this.committedConfiguration(), ...this.appended.open(this.ledger)]
   }
 
-  /** What was last seen of the server's current process. */
-  #seen(id: ServerId): Seen {
-    const watched = this.#watched(id)
-    const { state } = watched.view
-    if (watched.seen.state !== state) {
-      watched.seen = new Seen(id, state)
-      watched.configurations = new Configurations(id, this.#bootstrap)
+  /** Returns the last observed state of the server's current process. */
+  #observedState(id: ServerId): Seen {
+    const tracked = this.#tracked(id)
+    const { state } = tracked.view
+    if (tracked.seen.state !== state) {
+      tracked.seen = new Seen(id, state)
+      tracked.configurations = new Configurations(id, this.#initialConfiguration)
     }
-    return watched.seen
+    return tracked.seen
   }
 
   /** Checks a changed log. Returns the configuration entries that were added. */
@@ -241,7 +242,7 @@ export class Checkers {
     for (const entry of change.removed) this.ledger.removed(seen.id, entry, log, change.from)
     checkLogMatching(this.#known, seen, log, change)
     if (change.removed.length > 0) this.#options.logCut?.(seen.id, change.from)
-    return this.#watched(seen.id).configurations.logChanged(log, change.from)
+    return this.#tracked(seen.id).configurations.logChanged(log, change.from)
   }
 
   #elected(seen: Seen, state: RaftState, log: LogView, leader: Leader): void {
@@ -256,7 +257,7 @@ export class Checkers {
     this.elections.elected(election)
     if (this.#options.mayForge !== true) {
       const voters = this.#votes.votersFor(seen.id, state.currentTerm)
-      const { configurations } = this.#watched(seen.id)
+      const { configurations } = this.#tracked(seen.id)
       requireQuorum(election, voters, configurations.asOf(lastIndex))
     }
     this.#completeness.elected(election)
@@ -283,14 +284,14 @@ export class Checkers {
    * may come before or after the entry in the log.
    */
   #requireMajority(id: ServerId, entry: Entry): void {
-    const { configurations } = this.#watched(id)
+    const { configurations } = this.#tracked(id)
     const before = configurations.asOf(entry.index)
     if (isQuorum(before, this.#holders(entry, before))) return
     const holders = this.#holders(entry, configurations.newest)
     if (isQuorum(configurations.newest, holders)) return
     throw new InvariantError(
       'committed on a majority',
-      `${id} regards ${place(entry)} as committed, but it is on disk only on ` +
+      `${id} regards ${entryLabel(entry)} as committed, but it is on disk only on ` +
         `${[...holders].join(', ') || 'no server'}`,
     )
   }
@@ -298,14 +299,14 @@ export class Checkers {
   /** The servers whose disks hold the entry, in the incarnations that the configuration lists. */
   #holders({ index, term }: Entry, configuration: Configuration): Set<ServerId> {
     const holds = (id: ServerId): boolean =>
-      this.#booksOf(id, incarnationOf(configuration, id)).counts(index, term)
+      this.#diskOf(id, incarnationOf(configuration, id)).counts(index, term)
     return new Set([...this.#servers.keys()].filter(holds))
   }
 
-  #watched(id: ServerId): Watched {
-    const watched = this.#servers.get(id)
-    if (watched === undefined) throw new Error(`${id} is not a server of this cluster`)
-    return watched
+  #tracked(id: ServerId): TrackedServer {
+    const tracked = this.#servers.get(id)
+    if (tracked === undefined) throw new Error(`${id} is not a server of this cluster`)
+    return tracked
   }
 }
 
@@ -321,4 +322,4 @@ function checkSnapshot(seen: Seen, { snapshot }: RaftState, ledger: CommittedLed
   requireCommitted(seen.id, lastIndex, snapshot.lastTerm, ledger)
 }
 
-const nothing: readonly Entry[] = []
+const noEntries: readonly Entry[] = []

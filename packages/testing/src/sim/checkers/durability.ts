@@ -1,8 +1,7 @@
 /**
- * What each server's disk certainly holds. This is taken from what the storage was asked to save
- * and has acknowledged, not from the server's own state. A restart must bring back at least that,
- * and nothing that was never saved. Also here: the checks that messages and match indexes claim
- * only what is durable.
+ * Tracks what each server's disk certainly holds, from the saves that the storage has acknowledged,
+ * not from the server's own state. A restart must recover at least this data, and nothing that was
+ * never saved. This file also checks that messages and match indexes claim only what is durable.
  */
 import type { Recovered, SaveBatch } from 'kontiki/internal/ports'
 import {
@@ -19,7 +18,7 @@ import {
 import { CommittedLedger, type LogView, requireCommitted, type Seen } from './figure-3-2.ts'
 import { InvariantError } from './invariant-error.ts'
 
-export class DiskBooks {
+export class DurableData {
   readonly id: ServerId
   currentTerm: Term = 0
   votedFor: ServerId | null = null
@@ -31,20 +30,17 @@ export class DiskBooks {
   /** The candidate that the disk has held a vote for, by term. */
   readonly #votes = new Map<Term, ServerId>()
   /** The entries that the disk held when its log was discarded. */
-  readonly #lost = new Set<string>()
+  readonly #discardedEntries = new Set<string>()
   #rebuildTerm: Term = 0
   #termBeforeRebuild: Term = 0
-  #former: DiskBooks | null = null
-  /**
-   * Passed to the storage but not acknowledged. After a crash the disk holds all of it, some of the
-   * first batches, or nothing.
-   */
-  #underWay: readonly SaveBatch[] = []
+  #previousDirectory: DurableData | null = null
+  /** Batches passed to the storage but not acknowledged. A crash keeps any prefix of them. */
+  #pendingBatches: readonly SaveBatch[] = []
   /**
    * Entries that were made durable and truncated again within this event. They still count as
    * acknowledged.
    */
-  #cutOff: Entry[] = []
+  #justTruncated: Entry[] = []
 
   constructor(id: ServerId, ledger: CommittedLedger = new CommittedLedger()) {
     this.id = id
@@ -52,34 +48,34 @@ export class DiskBooks {
   }
 
   /** Returns the records of the empty directory that replaces this one. */
-  emptied(): DiskBooks {
-    const books = new DiskBooks(this.id, this.#ledger)
-    books.#former = this
-    return books
+  emptied(): DurableData {
+    const disk = new DurableData(this.id, this.#ledger)
+    disk.#previousDirectory = this
+    return disk
   }
 
   /** Whether an earlier directory of the server held this entry when it was emptied. */
   formerlyHeld(index: LogIndex, term: Term): boolean {
-    const former = this.#former
+    const former = this.#previousDirectory
     return former !== null && (former.holds(index, term) || former.formerlyHeld(index, term))
   }
 
   /** Records what the storage is asked to save. */
   saving(batches: readonly SaveBatch[]): void {
-    this.#underWay = batches
+    this.#pendingBatches = batches
   }
 
   /** Records that the storage has acknowledged the last save. */
   saved(): void {
-    for (const batch of this.#underWay) this.#save(batch)
-    this.#underWay = []
+    for (const batch of this.#pendingBatches) this.#save(batch)
+    this.#pendingBatches = []
   }
 
   /** Whether the disk holds this entry, or held it during this event. */
   holds(index: LogIndex, term: Term): boolean {
     if (index === 0) return true
     if (this.#entries[index - 1]?.term === term) return true
-    return this.#cutOff.some((entry) => entry.index === index && entry.term === term)
+    return this.#justTruncated.some((entry) => entry.index === index && entry.term === term)
   }
 
   /**
@@ -87,7 +83,7 @@ export class DiskBooks {
    * does not vote until it has been rebuilt.
    */
   counts(index: LogIndex, term: Term): boolean {
-    return this.holds(index, term) || this.#lost.has(`${index}@${term}`)
+    return this.holds(index, term) || this.#discardedEntries.has(`${index}@${term}`)
   }
 
   /**
@@ -105,8 +101,8 @@ export class DiskBooks {
    */
   startsNewLog(recovered: Recovered): boolean {
     const { rebuildTerm = 0, currentTerm, entries, snapshot } = recovered
-    // A server does not vote before a leader has participated in its rebuild. Until then, the
-    // rebuild may begin again in any term above those in which the server may have voted.
+    // A server does not vote until a leader has contacted it during its rebuild. Until then, the
+    // rebuild may restart in any term above those in which the server may have voted.
     const lastTerm = this.#entries.at(-1)?.term ?? 0
     const isUnused = this.currentTerm === this.#rebuildTerm && lastTerm < this.#rebuildTerm
     const isRepeated =
@@ -118,16 +114,17 @@ export class DiskBooks {
     }
     if (!isUnused) this.#termBeforeRebuild = this.currentTerm
     this.#rebuildTerm = rebuildTerm
-    this.#underWay = []
+    this.#pendingBatches = []
     this.settle()
-    for (const entry of this.#entries.splice(0)) this.#lost.add(`${entry.index}@${entry.term}`)
+    for (const entry of this.#entries.splice(0))
+      this.#discardedEntries.add(`${entry.index}@${entry.term}`)
     this.snapshotIndex = 0
     this.currentTerm = currentTerm
     this.votedFor = null
     // The server may have kept its snapshot, or the log of a stale data directory.
     if (snapshot != null) {
       requireCommitted(this.id, snapshot.lastIndex, snapshot.lastTerm, this.#ledger)
-      this.#cover(snapshot.lastIndex)
+      this.#appendSnapshotEntries(snapshot.lastIndex)
     }
     for (const entry of entries) this.#entries.push(entry)
     return true
@@ -135,18 +132,18 @@ export class DiskBooks {
 
   /** Ends the event: entries that were truncated during it no longer count. */
   settle(): void {
-    if (this.#cutOff.length > 0) this.#cutOff = []
+    if (this.#justTruncated.length > 0) this.#justTruncated = []
   }
 
   /**
    * Compares a restarted server's data with these records. The disk must hold everything
-   * acknowledged, and may also hold some of the first unacknowledged batches. Returns null and
-   * takes over what the disk holds, or returns what is wrong and changes nothing.
+   * acknowledged, and may also hold some of the first unacknowledged batches. If the data is valid,
+   * updates the records and returns null. Otherwise returns the problem.
    */
   restarted(recovered: Recovered): string | null {
-    const wrong = this.#differenceTo(recovered)
-    const batches = this.#underWay
-    this.#underWay = []
+    const wrong = this.#describeMismatch(recovered)
+    const batches = this.#pendingBatches
+    this.#pendingBatches = []
     this.settle()
     if (wrong === null) {
       this.#adopt(recovered)
@@ -156,7 +153,7 @@ export class DiskBooks {
     const entries = [...this.#entries]
     for (const batch of batches) {
       this.#save(batch)
-      if (this.#differenceTo(recovered) !== null) continue
+      if (this.#describeMismatch(recovered) !== null) continue
       this.#adopt(recovered)
       this.settle()
       return null
@@ -190,7 +187,8 @@ export class DiskBooks {
     this.votedFor = votedFor
     if (batch.snapshot != null) this.#replace(batch.snapshot)
     if (batch.truncateFrom !== null) {
-      for (const entry of this.#entries.splice(batch.truncateFrom - 1)) this.#cutOff.push(entry)
+      for (const entry of this.#entries.splice(batch.truncateFrom - 1))
+        this.#justTruncated.push(entry)
     }
     for (const entry of batch.entries) {
       if (entry.index !== this.#entries.length + 1) {
@@ -207,28 +205,28 @@ export class DiskBooks {
    * Replaces the log by a snapshot, which stands for the committed entries through its last one.
    */
   #replace({ lastIndex }: Snapshot): void {
-    for (const entry of this.#entries.splice(0)) this.#cutOff.push(entry)
-    this.#cover(lastIndex)
+    for (const entry of this.#entries.splice(0)) this.#justTruncated.push(entry)
+    this.#appendSnapshotEntries(lastIndex)
   }
 
-  #cover(lastIndex: LogIndex): void {
+  #appendSnapshotEntries(lastIndex: LogIndex): void {
     for (let index = 1; index <= lastIndex; index++) {
       this.#entries.push(this.#ledger.at(index).entry)
     }
     this.snapshotIndex = Math.max(this.snapshotIndex, lastIndex)
   }
 
-  /** Takes over what the disk held after a restart, which is at least what was durable. */
+  /** Updates the records to the data that a restart has recovered. */
   #adopt({ currentTerm, votedFor, entries, snapshot }: Recovered): void {
     this.currentTerm = currentTerm
     this.votedFor = votedFor
     if (snapshot == null) return
     this.#entries.length = 0
-    this.#cover(snapshot.lastIndex)
+    this.#appendSnapshotEntries(snapshot.lastIndex)
     for (const entry of entries) this.#entries.push(entry)
   }
 
-  #differenceTo(recovered: Recovered): string | null {
+  #describeMismatch(recovered: Recovered): string | null {
     const { entries } = recovered
     const snapshot = recovered.snapshot ?? null
     const covered = snapshot?.lastIndex ?? 0
@@ -254,7 +252,7 @@ export class DiskBooks {
     return null
   }
 
-  /** `raisedTo` is the term of a snapshot that became durable before the term itself. */
+  /** Compares term and vote. `raisedTo` is the term of a snapshot saved before its term was. */
   #hardStateDiffers({ currentTerm, votedFor }: Recovered, raisedTo: Term): string | null {
     if (currentTerm === this.currentTerm && votedFor === this.votedFor) return null
     if (currentTerm === raisedTo && raisedTo > this.currentTerm && votedFor === null) return null
@@ -274,46 +272,50 @@ export class DiskBooks {
  */
 export function checkDurableBeforeSent(
   message: Message,
-  books: DiskBooks,
+  disk: DurableData,
   leaderLogOf: (leaderId: ServerId, term: number) => LogView | null,
 ): void {
   const { from, to, term } = message
   // These requests promise nothing about the sender's state.
   if (message.kind === 'preVoteRequest' || message.kind === 'readIndexRequest') return
-  if (term > books.currentTerm) {
-    throw unsaved(message, `its disk is in term ${books.currentTerm}`)
+  if (term > disk.currentTerm) {
+    throw notDurableError(message, `its disk is in term ${disk.currentTerm}`)
   }
   switch (message.kind) {
     case 'requestVoteRequest': {
-      if (!books.bindsVote(term, from)) throw unsaved(message, 'its disk has no vote for itself')
+      if (!disk.bindsVote(term, from))
+        throw notDurableError(message, 'its disk has no vote for itself')
       const { lastLogIndex, lastLogTerm } = message
-      if (books.currentTerm > term || books.holds(lastLogIndex, lastLogTerm)) return
-      throw unsaved(message, `its disk does not hold ${lastLogIndex}@${lastLogTerm}`)
+      if (disk.currentTerm > term || disk.holds(lastLogIndex, lastLogTerm)) return
+      throw notDurableError(message, `its disk does not hold ${lastLogIndex}@${lastLogTerm}`)
     }
     case 'requestVoteResponse':
-      if (!message.voteGranted || books.bindsVote(term, to)) return
-      throw unsaved(message, `its disk has no vote for ${to} in term ${term}`)
+      if (!message.voteGranted || disk.bindsVote(term, to)) return
+      throw notDurableError(message, `its disk has no vote for ${to} in term ${term}`)
     case 'appendEntriesRequest':
     case 'installSnapshotRequest':
-      if (books.bindsVote(term, from)) return
-      throw unsaved(message, `its disk has no vote for itself in term ${term}`)
+      if (disk.bindsVote(term, from)) return
+      throw notDurableError(message, `its disk has no vote for itself in term ${term}`)
     case 'installSnapshotResponse':
     case 'appendEntriesResponse': {
       const proves = message.kind === 'appendEntriesResponse' ? message.success : true
       if (!proves || message.matchIndex === 0) return
-      // A former leader no longer counts the answer.
+      // Skip the check if the receiver no longer leads: it will ignore this response.
       const log = leaderLogOf(to, term)
       const { matchIndex } = message
-      if (log === null || books.currentTerm > term) return
+      if (log === null || disk.currentTerm > term) return
       if (matchIndex <= log.lastIndex) {
-        if (books.holds(matchIndex, log.termAt(matchIndex))) return
+        if (disk.holds(matchIndex, log.termAt(matchIndex))) return
       }
-      throw unsaved(message, `its disk does not hold entry ${matchIndex} as the leader has it`)
+      throw notDurableError(
+        message,
+        `its disk does not hold entry ${matchIndex} as the leader has it`,
+      )
     }
   }
 }
 
-function unsaved(message: Message, why: string): InvariantError {
+function notDurableError(message: Message, why: string): InvariantError {
   const { kind, from, to, term } = message
   return new InvariantError(
     'nothing sent before it is durable',
@@ -321,19 +323,19 @@ function unsaved(message: Message, why: string): InvariantError {
   )
 }
 
-// A leader counts only what is true: neither a peer's matchIndex nor its own durableIndex may
-// exceed what that server's disk holds of the leader's log (§3.5, §10.2.1).
+// Checks that a leader counts only durable entries: neither a peer's matchIndex nor its own
+// durableIndex may exceed what that server's disk holds of the leader's log (§3.5, §10.2.1).
 
 /** Checks a server's own durableIndex, and updates `seen.durableIndex`. */
 export function checkOwnDurableIndex(
   seen: Seen,
   { durableIndex }: RaftState,
   log: LogView,
-  books: DiskBooks,
+  disk: DurableData,
 ): void {
   if (durableIndex === seen.durableIndex) return
   seen.durableIndex = durableIndex
-  if (books.holds(durableIndex, log.termAt(durableIndex))) return
+  if (disk.holds(durableIndex, log.termAt(durableIndex))) return
   throw new InvariantError(
     'true durable match',
     `${seen.id} regards its log as durable through ${durableIndex}@${log.termAt(durableIndex)}, ` +
@@ -341,9 +343,9 @@ export function checkOwnDurableIndex(
   )
 }
 
-/** A follower counts the leader's disk for an offered entry, only in the entry's term (§3.6.2). */
+/** Checks that a follower may commit an entry early only in that entry's own term (§3.6.2). */
 export function checkOffer({ id, role, currentTerm, commitIndex }: RaftState, log: LogView): void {
-  // A state that a user's test has built by hand may have no offer.
+  // `offeredIndex` may be missing in a state that a user's test has built by hand.
   const index = role.kind === 'follower' ? (role.offeredIndex ?? 0) : 0
   if (index <= commitIndex) return
   if (index <= log.lastIndex && log.termAt(index) === currentTerm) return
@@ -359,7 +361,7 @@ export function checkMatchIndex(
   state: RaftState,
   leader: Leader,
   log: LogView,
-  booksOf: (id: ServerId, incarnation: number | null) => DiskBooks,
+  diskOf: (id: ServerId, incarnation: number | null) => DurableData,
 ): void {
   for (const peer of leader.peers.values()) {
     const { id, matchIndex } = peer
@@ -375,14 +377,14 @@ export function checkMatchIndex(
     }
     // The peer has been removed and no longer counts. A new server of the same name may answer.
     if (peer.departsAt !== null) continue
-    const books = booksOf(id, peer.incarnation)
+    const disk = diskOf(id, peer.incarnation)
     // A peer in a later term may have truncated entries that it had correctly acknowledged in this
     // one.
-    if (books.currentTerm > state.currentTerm) continue
+    if (disk.currentTerm > state.currentTerm) continue
     const term = log.termAt(matchIndex)
-    if (books.holds(matchIndex, term)) continue
-    // Without an incarnation, a late answer from before the loss looks like any other.
-    if (peer.incarnation === null && books.formerlyHeld(matchIndex, term)) continue
+    if (disk.holds(matchIndex, term)) continue
+    // Without incarnations, a leader cannot detect a late answer from before the data loss.
+    if (peer.incarnation === null && disk.formerlyHeld(matchIndex, term)) continue
     throw new InvariantError(
       'true durable match',
       `${seen.id}, leader of term ${state.currentTerm}, has matchIndex ${matchIndex} for ${id}, ` +

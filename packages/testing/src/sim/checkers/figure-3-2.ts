@@ -124,9 +124,7 @@ export class LeaderCompleteness {
     this.#elections = elections
   }
 
-  /**
-   * Checks a new leader's log. By log matching, the last committed entry stands for all before it.
-   */
+  /** Checks a new leader's log. By log matching, checking the last committed entry suffices. */
   elected(election: WonElection): void {
     this.#check(election, this.#ledger.lastIndexCommittedBefore(election.term))
   }
@@ -147,7 +145,7 @@ export class LeaderCompleteness {
     throw new InvariantError(
       'leader completeness',
       `${leaderId} was elected in term ${term} with a log that ends at ${lastIndex}@${lastTerm} ` +
-        `and lacks ${place(entry)}, committed in term ${commitTerm}`,
+        `and lacks ${entryLabel(entry)}, committed in term ${commitTerm}`,
     )
   }
 }
@@ -167,14 +165,14 @@ interface Applied {
   machineDigest: number | null
 }
 
-/** What a server has applied since its last start. */
+/** The last index and the hash of the entries that a server has applied since its start. */
 interface AppliedState {
   lastApplied: LogIndex
   hash: number
 }
 
 export class StateMachineSafety {
-  /** By index, starting with entry 1. */
+  /** The first application of each entry by any server, starting with entry 1. */
   readonly #applied: Applied[] = []
 
   /** Checks an applied entry. `state` belongs to the server's running process and is updated. */
@@ -187,23 +185,24 @@ export class StateMachineSafety {
     if (entry.index !== state.lastApplied + 1) {
       throw new InvariantError(
         'state machine safety',
-        `${id} applies ${place(entry)} after entry ${state.lastApplied}`,
+        `${id} applies ${entryLabel(entry)} after entry ${state.lastApplied}`,
       )
     }
     const first = this.#applied[entry.index - 1]
     if (first !== undefined && !isSameEntry(first.entry, entry)) {
       throw new InvariantError(
         'state machine safety',
-        `${id} applies ${place(entry)}, but ${first.by} has applied ${place(first.entry)}` +
+        `${id} applies ${entryLabel(entry)}, but ${first.by} has applied ` +
+          entryLabel(first.entry) +
           (first.entry.term === entry.term ? ' with other contents' : ''),
       )
     }
     const digest = first === undefined ? digestOf(entry) : first.digest
     state.lastApplied = entry.index
-    state.hash = fold(state.hash, digest)
+    state.hash = mixHash(state.hash, digest)
     if (first === undefined) {
       this.#applied.push({ entry, by: id, digest, hash: state.hash, machineDigest })
-    } else if (first.hash !== state.hash || differ(first.machineDigest, machineDigest)) {
+    } else if (first.hash !== state.hash || digestsDiffer(first.machineDigest, machineDigest)) {
       throw new InvariantError(
         'state machine safety',
         `after entry ${entry.index} the state of ${id} differs from that of ${first.by}`,
@@ -223,7 +222,7 @@ export class StateMachineSafety {
         `${id} restores the state after entry ${index}, but has applied ${state.lastApplied}`,
       )
     }
-    if (differ(first.machineDigest, machineDigest)) {
+    if (digestsDiffer(first.machineDigest, machineDigest)) {
       throw new InvariantError(
         'state machine safety',
         `${id} restores another state after entry ${index} than ${first.by} had there`,
@@ -234,20 +233,20 @@ export class StateMachineSafety {
   }
 }
 
-function differ(digest: number | null, other: number | null): boolean {
+function digestsDiffer(digest: number | null, other: number | null): boolean {
   return digest !== null && other !== null && digest !== other
 }
 
 /** The FNV-1a hash of an entry. */
 function digestOf(entry: Entry): number {
-  let hash = fold(fold(0x811c9dc5, entry.index), entry.term)
+  let hash = mixHash(mixHash(0x811c9dc5, entry.index), entry.term)
   for (let i = 0; i < entry.command.length; i++) {
     hash = Math.imul(hash ^ (entry.command[i] as number), 0x01000193)
   }
   return hash | 0
 }
 
-function fold(hash: number, value: number): number {
+function mixHash(hash: number, value: number): number {
   const mixed = Math.imul(hash ^ value, 0x01000193)
   return (mixed ^ (mixed >>> 13)) | 0
 }
@@ -346,7 +345,7 @@ export function requireCommitted(
 /** A log as the checkers read it. Raft's log fits directly; other protocols use an adapter. */
 export interface LogView {
   readonly lastIndex: LogIndex
-  /** Number of times it was cut. */
+  /** The number of times that the log was truncated. */
   readonly epoch: number
   has(index: LogIndex): boolean
   /** The term of an entry; 0 for index 0. */
@@ -368,7 +367,7 @@ interface KnownEntry {
 }
 
 export class KnownEntries {
-  /** By index; element 0 stays empty. */
+  /** For each index, a linked list of the entries seen there. Element 0 stays empty. */
   readonly #heads: (KnownEntry | null)[] = [null]
 
   get(index: LogIndex, term: Term): KnownEntry | null {
@@ -392,14 +391,14 @@ export class KnownEntries {
     if (!isSameEntry(known.entry, entry)) {
       throw new InvariantError(
         'log matching',
-        `${id} has ${place(entry)} with other contents than before`,
+        `${id} has ${entryLabel(entry)} with other contents than before`,
       )
     }
     if (known.prevTerm !== prevTerm) {
       throw new InvariantError(
         'log matching',
-        `${id} has ${place(entry)} after an entry of term ${prevTerm}, but on another server it ` +
-          `followed one of term ${known.prevTerm}`,
+        `${id} has ${entryLabel(entry)} after an entry of term ${prevTerm}, but on another ` +
+          `server it followed one of term ${known.prevTerm}`,
       )
     }
     return known
@@ -421,7 +420,7 @@ export class KnownEntries {
 }
 
 /** Describes an entry: `entry 7 of term 2`. */
-export function place(entry: Entry): string {
+export function entryLabel(entry: Entry): string {
   return `entry ${entry.index} of term ${entry.term}`
 }
 
@@ -449,7 +448,7 @@ export class Seen {
   readonly matchIndex: Map<Peer, LogIndex> = new Map()
   readonly applied: AppliedState = { lastApplied: 0, hash: 0 }
   #epoch = 0
-  /** The log as last seen. The entries are the same objects. */
+  /** The log at the last check. It shares its entry objects with the server's log. */
   readonly #log: Entry[] = []
 
   constructor(id: ServerId, state: RaftState | null = null) {
@@ -468,24 +467,27 @@ export class Seen {
     this.#epoch = log.epoch
     // Only a suffix was replaced; the entries before it are the same.
     let from = Math.min(before.length, log.lastIndex)
-    while (from > 0 && !seenIsSame(before[from - 1] as Entry, log.entryAt(from), coveredIndex)) {
+    while (
+      from > 0 &&
+      !isUnchangedEntry(before[from - 1] as Entry, log.entryAt(from), coveredIndex)
+    ) {
       from -= 1
     }
-    const removed = from === before.length ? nothing : before.splice(from)
+    const removed = from === before.length ? noEntries : before.splice(from)
     for (let index = from + 1; index <= log.lastIndex; index++) before.push(log.entryAt(index))
     return { from: from + 1, removed }
   }
 }
 
-function seenIsSame(before: Entry, now: Entry, coveredIndex: LogIndex): boolean {
+function isUnchangedEntry(before: Entry, now: Entry, coveredIndex: LogIndex): boolean {
   return before === now || (now.index <= coveredIndex && before.term === now.term)
 }
 
-const nothing: readonly Entry[] = []
+const noEntries: readonly Entry[] = []
 
 // The committed entries: for each index the entry, and the term of the leader that committed it
-// first. Each server's commitIndex is compared with it as it advances. Servers may not give up
-// committed entries, and a majority must have them on disk.
+// first. Each server's commitIndex is compared with this record as it advances. Servers may not
+// discard committed entries, and a majority must have them on disk.
 
 export interface Committed {
   readonly entry: Entry
@@ -515,7 +517,8 @@ export class CommittedLedger {
     if (before.entry.term !== entry.term) {
       throw new InvariantError(
         'committed for good',
-        `${id} regards ${place(entry)} as committed, but ${place(before.entry)} was committed`,
+        `${id} regards ${entryLabel(entry)} as committed, but ` +
+          `${entryLabel(before.entry)} was committed`,
       )
     }
     return false
@@ -535,10 +538,10 @@ export class CommittedLedger {
    * Checks an entry that `id` has truncated from its log, which now has other entries from `from`
    * on, or ends there.
    *
-   * A committed entry may only be cut off by a leader of a term before the one in which it was
-   * committed. Such a leader may lack the entry, and its messages may arrive late. The followers
-   * that obey it do not belong to the majority that committed the entry. They may have received
-   * only the part of its log before the entry so far.
+   * Only a leader of a term before the entry's commit term may truncate a committed entry. Such a
+   * leader may lack the entry, and its messages may arrive late. The followers that obey it do not
+   * belong to the majority that committed the entry. So far, they may have received only the part
+   * of that leader's log before the entry.
    */
   removed(id: ServerId, entry: Entry, log: LogView, from: LogIndex): void {
     if (entry.index > this.#committed.length) return
@@ -548,7 +551,7 @@ export class CommittedLedger {
     if (replacedTo >= from && log.has(replacedTo) && log.termAt(replacedTo) < commitTerm) return
     throw new InvariantError(
       'committed for good',
-      `${id} has truncated ${place(entry)}, which was committed`,
+      `${id} has truncated ${entryLabel(entry)}, which was committed`,
     )
   }
 }
@@ -560,8 +563,8 @@ export class CommittedLedger {
 export class VoteLedger {
   /** By voter and term: the candidate voted for. */
   readonly #votes = new Map<ServerId, Map<Term, ServerId>>()
-  /** Votes of servers that have lost their data since. */
-  readonly #past: [voter: ServerId, votes: Map<Term, ServerId>][] = []
+  /** The votes that servers cast before they lost their data. */
+  readonly #votesBeforeDataLoss: [voter: ServerId, votes: Map<Term, ServerId>][] = []
 
   vote(voter: ServerId, term: Term, candidate: ServerId): void {
     let votes = this.#votes.get(voter)
@@ -582,7 +585,7 @@ export class VoteLedger {
   /** Starts new records for a server that has lost its data. */
   emptied(voter: ServerId): void {
     const votes = this.#votes.get(voter)
-    if (votes !== undefined) this.#past.push([voter, votes])
+    if (votes !== undefined) this.#votesBeforeDataLoss.push([voter, votes])
     this.#votes.delete(voter)
   }
 
@@ -592,7 +595,7 @@ export class VoteLedger {
    */
   votersFor(candidate: ServerId, term: Term): ReadonlySet<ServerId> {
     const voters = new Set<ServerId>([candidate])
-    for (const [voter, votes] of [...this.#votes, ...this.#past]) {
+    for (const [voter, votes] of [...this.#votes, ...this.#votesBeforeDataLoss]) {
       if (votes.get(term) === candidate) voters.add(voter)
     }
     return voters

@@ -30,13 +30,13 @@ export class AppendedConfigurations {
   /** The newest committed configuration; null if there is none. */
   committed(ledger: CommittedLedger): Configuration | null {
     const entry = this.#newestCommitted(ledger)
-    return entry === null ? null : read(entry)
+    return entry === null ? null : configurationIn(entry)
   }
 
-  /** Configurations that may follow the newest committed one in some log. */
+  /** Returns the configurations after the newest committed one, which may still be committed. */
   open(ledger: CommittedLedger): Configuration[] {
     const index = this.#newestCommitted(ledger)?.index ?? 0
-    return this.#entries.filter((entry) => entry.index > index).map(read)
+    return this.#entries.filter((entry) => entry.index > index).map(configurationIn)
   }
 
   #newestCommitted(ledger: CommittedLedger): Entry | null {
@@ -50,7 +50,7 @@ export class AppendedConfigurations {
   }
 }
 
-function read({ command }: Entry): Configuration {
+function configurationIn({ command }: Entry): Configuration {
   return decodeConfiguration(command) as Configuration
 }
 
@@ -62,7 +62,7 @@ interface LoggedConfiguration {
 
 export class Configurations {
   readonly #id: ServerId
-  /** In log order. The first is the one that the cluster started with. */
+  /** The configurations in log order. The first is the cluster's initial configuration. */
   readonly #logged: LoggedConfiguration[]
 
   constructor(id: ServerId, bootstrap: Configuration) {
@@ -132,8 +132,7 @@ function isCommitted({ index, entry }: LoggedConfiguration, ledger: CommittedLed
   return index <= ledger.lastIndex && ledger.at(index).entry.term === entry.term
 }
 
-// Quorums, computed independently of the core, whose own computation is one of the things checked.
-// The code is slow but simple.
+// An independent computation of quorums, so that it can check the core's. Slow but simple.
 
 /** Whether the servers include more than half of each group of voters. */
 export function isQuorum(

@@ -1,4 +1,4 @@
-/** The name service of the discovery world. Its answers can be late, incomplete, or fail. */
+/** A simulated DNS for discovery. Its answers can be stale or incomplete, or can fail. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Simulation } from '../time/simulation.ts'
@@ -9,7 +9,7 @@ export class NameService {
   /** The addresses of the running instances, after each change. */
   readonly #history: { readonly at: Milliseconds; readonly addresses: readonly string[] }[] = []
   #faults: { readonly ageMaxMs: Milliseconds; readonly omits: number; readonly fails: number }
-  /** Addresses that are listed although no instance of the cluster has them, and until when. */
+  /** Stale addresses that no instance of the cluster has, each with the time it is listed until. */
   readonly #stale = new Map<string, Milliseconds>()
   #frozen = { at: 0, until: 0 }
 

@@ -10,7 +10,7 @@ import { Outsider } from './platform-outsider.ts'
 export class CopiedDirectories implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  /** The instances of a second service, whose image contains the directory of a laptop. */
+  /** The instances of a second service, whose image contains a developer's data directory. */
   #pods: Outsider[] = []
 
   constructor(world: HostWorld) {
@@ -52,7 +52,7 @@ export class CopiedDirectories implements Workload {
       return
     const lastIndex = server.state?.log.lastIndex ?? 0
     const copy = server.disk.copy()
-    // Only the leader knows what the member has acknowledged since, and only for its own term.
+    // Wait until the leader has seen newer acknowledgements, so that it can detect the rollback.
     yield* world.waitUntil(() => {
       const role = leader?.state?.role
       if (role?.kind !== 'leader' || (role.peers.get(server.id)?.matchIndex ?? 0) > lastIndex)
@@ -88,7 +88,7 @@ export class CopiedDirectories implements Workload {
       return clone.hasWithdrawn ? null : `the copy of ${original.id} does not withdraw`
     })
     world.marks.hit('copy of a directory gave way to its twin')
-    // The original must stay a member while the copy still answers probes.
+    // Keep the clone running: the original must stay a member while the clone answers probes.
     const endsAt = world.now + 5000
     yield* world.waitUntil(() => (world.now < endsAt ? 'the copy runs' : null))
     clone.crash('kill')

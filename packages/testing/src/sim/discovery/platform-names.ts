@@ -1,6 +1,6 @@
 /**
- * The names and addresses of a platform: a second environment with the same secret, names that are
- * late or change, addresses that are reused, and hosts with a second network.
+ * Faults of a platform's names and addresses: a second environment with the same secret, names that
+ * are late or change, addresses that are reused, and hosts with a second network.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
@@ -68,7 +68,7 @@ export class NamesAndAddresses implements Workload {
     }
     if (!world.options.faults.includes('staleNames')) return
     const lookUp = (): string[] => {
-      // The neighbor's name is stale too, once the neighbor has its cluster.
+      // Once the neighbor leads its own cluster, its DNS name may list this cluster's instances.
       const isStale = neighbor.hasLed && !world.isHealed && this.#random.chance(0.5)
       return [neighbor, ...(isStale ? world.running : [])].map(({ address }) => address)
     }
@@ -107,7 +107,7 @@ export class NamesAndAddresses implements Workload {
 
   *afterRecovery(): Script {
     this.#neighbor?.crash('kill')
-    // During the faults, later restarts at new addresses often undo a rotation.
+    // Rotate once more: during the faults, restarts at new addresses often undo a rotation.
     if (!this.#world.options.faults.includes('rotations') || this.#random.chance(0.6)) return
     this.rotate()
     yield* this.#world.waitForRecovery('a rotation of addresses')
@@ -119,7 +119,7 @@ export class NamesAndAddresses implements Workload {
     this.#platform.names.addStale(this.#neighbor.address, 2 * forMs)
   }
 
-  /** If the cluster can lose a disk, a new instance takes the place of one of the old ones. */
+  /** Restarts instances with each other's addresses. One of them may also lose its disk. */
   rotate(): void {
     const platform = this.#platform
     const active = this.#world.running.filter(({ isActive }) => isActive)
@@ -132,7 +132,7 @@ export class NamesAndAddresses implements Workload {
     if (losesDisk) platform.destroy(first, 'kill')
     for (const server of servers) {
       server.crash('kill')
-      // A member that is not heard in time may be removed to make room for the new instance.
+      // The leader may remove an unreachable member to make room for the new instance.
       platform.displaced.add(server)
     }
     for (const [at, server] of servers.entries()) {

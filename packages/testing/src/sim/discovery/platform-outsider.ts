@@ -16,11 +16,11 @@ import type { ClusterProcess } from '../time/process.ts'
 
 export interface OutsiderSettings {
   readonly id: ServerId
-  /** Its name in the network. */
+  /** The instance's host name in the simulated network. */
   readonly name: string
   readonly size: number
   readonly dnsName: string
-  /** Null for an instance without `discover`, which runs alone. */
+  /** Resolves the DNS name. Null for an instance without `discover`, which runs alone. */
   readonly lookUp: (() => readonly string[] | Error) | null
 }
 

@@ -19,7 +19,7 @@ export class Resize implements Workload {
     const size = random.pick([1, 3, 5].filter((other) => other !== platform.size))
     const old = platform.members
     const missing = Math.max(0, size - old.length)
-    // The rolling deploy that follows needs a new instance for each voter.
+    // Keep enough unused instances for the rolling deploy that follows: one for each voter.
     if (!random.chance(0.3) || platform.unused.length < missing + size) return
     world.tell(`size changes from ${platform.size} to ${size}`)
     platform.size = size
@@ -42,7 +42,7 @@ export class Resize implements Workload {
     if (!world.isOver) world.marks.hit('size changed in a deploy')
   }
 
-  /** `ready` must hold for the new `size`, although the leader may still have the old one. */
+  /** Waits for `ready`, and checks that the cluster then survives the loss of one voter. */
   *#awaitReady({ id, running }: WorldServer, size: number): Script {
     const world = this.#world
     let pending: string | null = `${id} is not ready`

@@ -43,8 +43,8 @@ export class Platform implements Deployment {
   sizeMax = 0
   readonly #world: HostWorld
   readonly #random: Random
-  /** The only instance whose files may be damaged. No disk is destroyed until it is intact. */
-  #frail: WorldServer | null = null
+  /** The only instance whose files may be damaged. No disk is destroyed until it is repaired. */
+  #damageTarget: WorldServer | null = null
   #lastHost = 0
   #destroyedAt = Number.NEGATIVE_INFINITY
 
@@ -64,7 +64,7 @@ export class Platform implements Deployment {
     return this.#world.servers.filter(({ lives }) => lives === 0)
   }
 
-  /** The number of instances that faults may add. The others are kept for the deploy. */
+  /** The number of instances that faults may add. The rest is reserved for the final deploy. */
   get spares(): number {
     return this.unused.length - this.size - 3
   }
@@ -104,7 +104,7 @@ export class Platform implements Deployment {
     this.names.heal()
   }
 
-  /** All remaining instances must be members at their addresses, with `size` voters. */
+  /** Recovery needs `size` voters, and every remaining instance as a member at its address. */
   pending(): string | null {
     const { members, size } = this
     const wrong = members.find(({ id, address, state, isClosing }) => {
@@ -130,7 +130,7 @@ export class Platform implements Deployment {
   /** Sets the address of an instance that is down. */
   move(server: WorldServer, address: string): void {
     server.address = address
-    // Until the others have found the instance, it does not hear them.
+    // All servers may be out of contact until they have found the new address.
     for (const other of this.#world.running) other.disturb()
   }
 
@@ -147,7 +147,7 @@ export class Platform implements Deployment {
     return server
   }
 
-  /** Stops an instance for good. If it vanishes, nothing answers at its address any more. */
+  /** Stops an instance permanently. With `vanish`, connections to its address get no answer. */
   destroy(server: WorldServer, how: 'close' | 'kill' | 'vanish'): void {
     server.isRetired = true
     if (how !== 'close') server.crash('kill', how === 'vanish')
@@ -173,14 +173,14 @@ export class Platform implements Deployment {
     this.add(keepsAddress ? server.address : this.newAddress())
   }
 
-  /** Returns an instance that is still damaged, or else any instance if a disk may be destroyed. */
+  /** Picks an instance to damage: one that is still damaged, or any if the cluster can lose one. */
   chooseFrail(random: Random): WorldServer | null {
     if (this.#world.checkers === null) return null
-    if (this.mayDestroy()) this.#frail = random.pick(this.members)
-    return this.#frail
+    if (this.mayDestroy()) this.#damageTarget = random.pick(this.members)
+    return this.#damageTarget
   }
 
-  /** The instance returns under its name, as it does if its certificate determines the name. */
+  /** Restarts an emptied instance under its old name, as when its certificate sets the name. */
   emptied(server: WorldServer): void {
     this.#destroyedAt = this.#world.now
     this.displaced.add(server)
@@ -188,16 +188,16 @@ export class Platform implements Deployment {
     this.restart(server)
   }
 
-  /** Forgets the frail instance once it is intact. Returns whether it may still lack data. */
+  /** Whether the damaged instance may still lack data. Forgets the instance once it is intact. */
   #isRepairing(): boolean {
-    const server = this.#frail
+    const server = this.#damageTarget
     if (server?.isDamaged) {
       const { state, databaseDamagedUntil } = server
       // A member notices a damaged page of its database only when it reads that page.
       if (databaseDamagedUntil === Infinity) return true
       if (state === null || isRebuilding(state) || damageOf(server) !== null) return true
     }
-    this.#frail = null
+    this.#damageTarget = null
     return false
   }
 

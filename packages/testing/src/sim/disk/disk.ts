@@ -53,13 +53,13 @@ export class SimDisk {
   readonly options: DiskOptions
   readonly random: Random
   readonly files: Map<string, SectorFile> = new Map()
-  readonly #underWay = new Set<DiskOperation>()
+  readonly #inProgress = new Set<DiskOperation>()
 
   /** Factor by which every operation is slower. */
   slowness: number = 1
   /** Whether the disk hangs: it completes no operation until {@link unhang}. */
   isHung = false
-  /** Number of following writes that fail. */
+  /** How many of the next writes fail. */
   failuresToCome = 0
   /** Whether reads fail. */
   isUnreadable = false
@@ -67,7 +67,7 @@ export class SimDisk {
   capacity: number = Number.POSITIVE_INFINITY
   /** Whether overwriting part of a file needs space too, as on copy-on-write file systems. */
   copiesOnWrite = false
-  /** Whether the disk reports syncs that it does not do. */
+  /** Whether the disk acknowledges syncs without performing them. */
   isLying = false
   /** Number of synchronous operations after which the process ends; Infinity disables this. */
   operationsToLive: number = Number.POSITIVE_INFINITY
@@ -75,7 +75,7 @@ export class SimDisk {
   /** Number of errors reported to the running process. */
   errorsGiven = 0
 
-  /** Operations that were due while the disk hung. */
+  /** Operations that would have completed while the disk hung. */
   #held: DiskOperation[] = []
 
   constructor(path: string, options: DiskOptions, random: Random) {
@@ -101,7 +101,7 @@ export class SimDisk {
 
   /** Limits the free space to `roomBytes`. */
   fill(roomBytes: number, copiesOnWrite: boolean): void {
-    this.capacity = this.#used + roomBytes
+    this.capacity = this.#usedBytes + roomBytes
     this.copiesOnWrite = copiesOnWrite
   }
 
@@ -113,16 +113,16 @@ export class SimDisk {
 
   /** Whether there is no space for `bytes` more. */
   lacks(bytes: number): boolean {
-    return this.isFull && this.#used + bytes > this.capacity
+    return this.isFull && this.#usedBytes + bytes > this.capacity
   }
 
-  get #used(): number {
+  get #usedBytes(): number {
     let bytes = 0
     for (const { size } of this.files.values()) bytes += size
     return bytes
   }
 
-  /** Whether the operation about to complete fails. Counts down the failures to come. */
+  /** Whether the operation about to complete fails. Decrements `failuresToCome`. */
   takeFailure(): boolean {
     if (this.failuresToCome === 0) return false
     this.failuresToCome -= 1
@@ -146,7 +146,7 @@ export class SimDisk {
       this.#held.push(operation)
       return
     }
-    if (this.#underWay.delete(operation)) operation.finish()
+    if (this.#inProgress.delete(operation)) operation.finish()
   }
 
   /** Ends a hang, and completes the operations that were held, one after the other. */
@@ -170,7 +170,7 @@ export class SimDisk {
 
   /** Starts an operation that takes this long. */
   begin(operation: DiskOperation, delayMs: Milliseconds): void {
-    this.#underWay.add(operation)
+    this.#inProgress.add(operation)
     operation.schedule(delayMs, () => this.due(operation))
   }
 
@@ -180,8 +180,8 @@ export class SimDisk {
    * may be lost. Returns the number of lost and torn sectors.
    */
   crash(kind: CrashKind): { lost: number; torn: number } {
-    for (const operation of this.#underWay) operation.abandon()
-    this.#underWay.clear()
+    for (const operation of this.#inProgress) operation.abandon()
+    this.#inProgress.clear()
     this.#held = []
     this.operationsToLive = Number.POSITIVE_INFINITY
     this.errorsGiven = 0
@@ -233,7 +233,7 @@ export class SimDisk {
     this.files.clear()
     for (const [name, bytes] of copy) {
       const file = new SectorFile(bytes.slice())
-      // The original may have been truncated, and a write then extends it.
+      // Allow writes to extend the file, since the original may have been truncated.
       file.cut(bytes.length)
       this.files.set(name, file)
     }

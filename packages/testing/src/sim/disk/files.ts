@@ -1,7 +1,7 @@
 /**
  * A simulated file: the content that a process reads, and what is really on the disk. For each
  * sector that was written but not synced, it keeps every content that the disk may have. A crash
- * selects one of them. Also here: the files that snapshots are written to and read from.
+ * selects one of them. This module also has the files for snapshots.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -15,7 +15,7 @@ export const sectorBytes = 512
 export interface Loss {
   /** Chance that a sector has the content written last. */
   readonly keepChance: number
-  /** Chance that another sector is torn: it begins with one content and ends with an older one. */
+  /** Chance that a lost sector is torn: it begins with newer content and ends with older. */
   readonly tearChance: number
 }
 
@@ -23,14 +23,14 @@ export class SectorFile {
   /** The content that a process reads. */
   #bytes: Uint8Array
   /** For each unsynced sector, the older contents that the disk may still have. */
-  readonly #older = new Map<number, Uint8Array[]>()
+  readonly #olderVersions = new Map<number, Uint8Array[]>()
   /**
    * Sectors whose sync has failed. The operating system considers them written, so later syncs do
    * not write them either.
    */
-  readonly #forgotten = new Set<number>()
+  readonly #failedSyncs = new Set<number>()
 
-  #isCut = false
+  #wasTruncated = false
 
   /** Creates a file whose content is durable. */
   constructor(bytes: Uint8Array) {
@@ -52,10 +52,10 @@ export class SectorFile {
     bytes.set(this.#bytes)
     const before = this.#bytes.length
     this.#bytes = bytes
-    for (let sector = first(before); sector <= last(0, size); sector++) {
-      if (this.#older.has(sector) || sector * sectorBytes < before) continue
+    for (let sector = firstSector(before); sector <= lastSector(0, size); sector++) {
+      if (this.#olderVersions.has(sector) || sector * sectorBytes < before) continue
       const at = sector * sectorBytes
-      this.#older.set(sector, [bytes.slice(at, at + sectorBytes)])
+      this.#olderVersions.set(sector, [bytes.slice(at, at + sectorBytes)])
     }
   }
 
@@ -63,12 +63,16 @@ export class SectorFile {
   write(bytes: Uint8Array, position: number): void {
     if (bytes.length === 0) return
     this.#requireInside(position + bytes.length)
-    for (let sector = first(position); sector <= last(position, bytes.length); sector++) {
-      this.#forgotten.delete(sector)
+    for (
+      let sector = firstSector(position);
+      sector <= lastSector(position, bytes.length);
+      sector++
+    ) {
+      this.#failedSyncs.delete(sector)
       const at = sector * sectorBytes
       const content = this.#bytes.slice(at, at + sectorBytes)
-      const older = this.#older.get(sector)
-      if (older === undefined) this.#older.set(sector, [content])
+      const older = this.#olderVersions.get(sector)
+      if (older === undefined) this.#olderVersions.set(sector, [content])
       else older.push(content)
     }
     this.#bytes.set(bytes, position)
@@ -76,9 +80,9 @@ export class SectorFile {
 
   /** Makes a range durable, except for sectors whose sync has failed before. */
   sync(position: number, length: number): void {
-    if (this.#older.size === 0) return
-    for (let sector = first(position); sector <= last(position, length); sector++) {
-      if (!this.#forgotten.has(sector)) this.#older.delete(sector)
+    if (this.#olderVersions.size === 0) return
+    for (let sector = firstSector(position); sector <= lastSector(position, length); sector++) {
+      if (!this.#failedSyncs.has(sector)) this.#olderVersions.delete(sector)
     }
   }
 
@@ -86,17 +90,21 @@ export class SectorFile {
   writeThrough(bytes: Uint8Array, position: number): void {
     this.#requireInside(position + bytes.length)
     this.#bytes.set(bytes, position)
-    if (this.#older.size === 0) return
-    for (let sector = first(position); sector <= last(position, bytes.length); sector++) {
-      this.#forgotten.delete(sector)
-      this.#older.delete(sector)
+    if (this.#olderVersions.size === 0) return
+    for (
+      let sector = firstSector(position);
+      sector <= lastSector(position, bytes.length);
+      sector++
+    ) {
+      this.#failedSyncs.delete(sector)
+      this.#olderVersions.delete(sector)
     }
   }
 
   /** Records that the sync of a range has failed. */
   syncFails(position: number, length: number): void {
-    for (let sector = first(position); sector <= last(position, length); sector++) {
-      if (this.#older.has(sector)) this.#forgotten.add(sector)
+    for (let sector = firstSector(position); sector <= lastSector(position, length); sector++) {
+      if (this.#olderVersions.has(sector)) this.#failedSyncs.add(sector)
     }
   }
 
@@ -107,7 +115,7 @@ export class SectorFile {
   losePower(random: Random, loss: Loss): { lost: number; torn: number } {
     let lost = 0
     let torn = 0
-    for (const [sector, older] of this.#older) {
+    for (const [sector, older] of this.#olderVersions) {
       if (random.chance(loss.keepChance)) continue
       lost += 1
       const at = sector * sectorBytes
@@ -119,39 +127,39 @@ export class SectorFile {
         this.#bytes.set(newer.subarray(0, random.integer(1, Math.max(1, newer.length - 1))), at)
       }
     }
-    this.#older.clear()
-    this.#forgotten.clear()
+    this.#olderVersions.clear()
+    this.#failedSyncs.clear()
     return { lost, torn }
   }
 
   #requireInside(end: number): void {
-    if (this.#isCut) this.grow(end)
+    if (this.#wasTruncated) this.grow(end)
     assert(end <= this.#bytes.length, 'a write stays inside its file')
   }
 
   /** Truncates the file, durably. A process that has it open can extend it again. */
   cut(size: number): void {
     this.#bytes = this.#bytes.slice(0, size)
-    this.#isCut = true
-    this.#older.clear()
-    this.#forgotten.clear()
+    this.#wasTruncated = true
+    this.#olderVersions.clear()
+    this.#failedSyncs.clear()
   }
 
   /** Flips a bit on the disk. */
   flipBit(position: number, bit: number): void {
     this.#bytes[position] = (this.#bytes[position] as number) ^ (1 << bit)
     const at = position % sectorBytes
-    for (const content of this.#older.get(first(position)) ?? []) {
+    for (const content of this.#olderVersions.get(firstSector(position)) ?? []) {
       content[at] = (content[at] as number) ^ (1 << bit)
     }
   }
 }
 
-function first(position: number): number {
+function firstSector(position: number): number {
   return Math.floor(position / sectorBytes)
 }
 
-function last(position: number, length: number): number {
+function lastSector(position: number, length: number): number {
   return Math.floor((position + length - 1) / sectorBytes)
 }
 
@@ -177,7 +185,7 @@ export class SimTemporaryFile implements TemporaryFile {
 
   write(bytes: readonly Uint8Array[], position: number, done: Done): void {
     const disk = this.#disk
-    const put = (share: number): void => writeShare(disk, this.#file, bytes, position, share)
+    const put = (share: number): void => writeSomeSectors(disk, this.#file, bytes, position, share)
     const end = position + bytes.reduce((sum, { length }) => sum + length, 0)
     const finish = (): void => {
       const lacksRoom = disk.lacks(end - this.#file.size)
@@ -278,10 +286,10 @@ export class SimReadFile implements ReadFile {
 }
 
 /**
- * Writes this share of the sectors to the operating system's memory, and extends the file. A crash
+ * Writes a random fraction `share` of the sectors, without a sync, and extends the file. A crash
  * decides which of them are durable.
  */
-export function writeShare(
+export function writeSomeSectors(
   disk: SimDisk,
   file: SectorFile,
   bytes: readonly Uint8Array[],

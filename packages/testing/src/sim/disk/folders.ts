@@ -1,9 +1,9 @@
-/** The folders of a server's on-disk state machines. The product's own code swaps them. */
+/** The simulated folders of on-disk state machines. Production code renames them in a repair. */
 import { MachineFolders, type MemberData, machinesFolder } from 'kontiki/internal/member'
 import type { DiskPort, Runner } from 'kontiki/internal/state-machine'
 import type { Schedule, SimDisk } from './disk.ts'
 
-/** What one process does with the content of a folder. */
+/** The callbacks through which one process opens and closes the files of a folder. */
 export interface FolderUser<Files> {
   readonly machine: Runner
   readonly data: MemberData
@@ -17,7 +17,7 @@ export interface FolderUser<Files> {
   quarantining(): void
 }
 
-/** The folders outlive the processes. */
+/** The folders of one server. They survive its restarts. */
 export class SimFolders<Files> {
   readonly #disk: SimDisk
   readonly #create: () => Files

@@ -12,7 +12,7 @@ export class ObservedStorage implements Storage {
   readonly #recovered: Recovered
   readonly #observer: StorageObserver
 
-  /** `recovered` is what the storage has already read. */
+  /** `recovered` is the result of `storage.recover()`, which the caller has already called. */
   constructor(storage: Storage, recovered: Recovered, observer: StorageObserver) {
     this.#storage = storage
     this.#recovered = recovered

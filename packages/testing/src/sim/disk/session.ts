@@ -11,7 +11,7 @@ import {
   temporarySuffix,
 } from 'kontiki/internal/ports'
 import { ProcessEnded, type Schedule, type SimDisk } from './disk.ts'
-import { SectorFile, SimReadFile, SimTemporaryFile, writeShare } from './files.ts'
+import { SectorFile, SimReadFile, SimTemporaryFile, writeSomeSectors } from './files.ts'
 
 type Done = (error: Error | null) => void
 
@@ -41,8 +41,8 @@ export class DiskSession implements Disk {
 
   create(name: string, head: Uint8Array, size: number): void {
     const disk = this.#disk
-    if (this.#lacks(name, size)) throw disk.error('ENOSPC', `making ${name}`)
-    this.#live(() => createPartly(disk, name, head, size))
+    if (this.#lacksSpaceFor(name, size)) throw disk.error('ENOSPC', `making ${name}`)
+    this.#countOrCrash(() => createPartly(disk, name, head, size))
     disk.files.set(name, new SectorFile(withZeros(head, size)))
   }
 
@@ -54,7 +54,7 @@ export class DiskSession implements Disk {
   ): void {
     const disk = this.#disk
     const finish = (): void => {
-      if (this.#lacks(name, size)) {
+      if (this.#lacksSpaceFor(name, size)) {
         done(disk.error('ENOSPC', `making ${name}`), null)
       } else if (disk.takeFailure()) {
         createPartly(disk, name, head, size)
@@ -72,7 +72,9 @@ export class DiskSession implements Disk {
   overwrite(name: string, bytes: Uint8Array, position: number): void {
     const file = this.#file(name)
     if (this.#disk.takeFailure()) throw this.#disk.error('EIO', `writing ${name}`)
-    this.#live(() => writeShare(this.#disk, file, [bytes], position, this.#disk.random.float()))
+    this.#countOrCrash(() =>
+      writeSomeSectors(this.#disk, file, [bytes], position, this.#disk.random.float()),
+    )
     if (this.#disk.isLying) file.write(bytes, position)
     else file.writeThrough(bytes, position)
   }
@@ -80,7 +82,7 @@ export class DiskSession implements Disk {
   remove(name: string): void {
     const { files, random } = this.#disk
     this.#file(name)
-    this.#live(() => {
+    this.#countOrCrash(() => {
       if (random.chance(0.5)) files.delete(name)
     })
     files.delete(name)
@@ -93,7 +95,7 @@ export class DiskSession implements Disk {
       files.delete(from)
       files.set(to, file)
     }
-    this.#live(() => {
+    this.#countOrCrash(() => {
       if (random.chance(0.5)) rename()
     })
     rename()
@@ -123,8 +125,8 @@ export class DiskSession implements Disk {
     return new SimReadFile(this.#disk, this.#schedule, this.#file(name))
   }
 
-  /** Whether there is no space for a file of this size that replaces the one of this name. */
-  #lacks(name: string, size: number): boolean {
+  /** Whether the disk lacks the space to replace the file `name` with one of `size` bytes. */
+  #lacksSpaceFor(name: string, size: number): boolean {
     return this.#disk.lacks(size - (this.#disk.files.get(name)?.size ?? 0))
   }
 
@@ -134,10 +136,8 @@ export class DiskSession implements Disk {
     throw Object.assign(new Error(`there is no file ${name}`), { code: 'ENOENT' })
   }
 
-  /**
-   * Counts a synchronous call. If the process ends during it, does the work `partly` and throws.
-   */
-  #live(partly: () => void): void {
+  /** Counts a synchronous call. If the process must crash in it, runs `partly` and throws. */
+  #countOrCrash(partly: () => void): void {
     this.#disk.operationsToLive -= 1
     if (this.#disk.operationsToLive > 0) return
     partly()
@@ -172,7 +172,7 @@ class OpenFile implements DiskFile {
     const finish = (): void => {
       const lacksRoom = disk.copiesOnWrite && disk.lacks(lengthOf(bytes))
       if (lacksRoom || disk.takeFailure()) {
-        writeShare(disk, file, bytes, position, disk.random.float())
+        writeSomeSectors(disk, file, bytes, position, disk.random.float())
         if (isDurable) file.syncFails(position, lengthOf(bytes))
         done(disk.error(lacksRoom ? 'ENOSPC' : 'EIO', isDurable ? 'writing durably' : 'writing'))
         return
@@ -185,7 +185,7 @@ class OpenFile implements DiskFile {
       }
       done(null)
     }
-    const abandon = (): void => writeShare(disk, file, bytes, position, disk.random.float())
+    const abandon = (): void => writeSomeSectors(disk, file, bytes, position, disk.random.float())
     const takesMs = isDurable ? disk.syncMs() : disk.writeMs()
     disk.begin({ schedule: this.#schedule, finish, abandon }, takesMs)
   }

@@ -3,9 +3,9 @@ import { type Input, type Message, type Raft, type Save, saved } from 'kontiki/i
 
 export class DrivenCore {
   readonly raft: Raft
-  /** The saves since the start that a crash would keep. */
+  /** The saves since the server's start that are durable. */
   readonly durable: Save[] = []
-  /** The saves that wait for `save`, oldest first. */
+  /** The saves that are not durable yet, oldest first. */
   readonly pending: Save[] = []
   readonly #delaysCommands: boolean
 
@@ -33,7 +33,7 @@ export class DrivenCore {
     return [...save.thenSend, ...this.step(saved(save))]
   }
 
-  /** A new term is saved at once, because the explorer drops messages of past terms. */
+  /** Whether a save may be delayed. New terms never are: the explorer drops old terms' messages. */
   #mayWait({ currentTerm, entries }: Save): boolean {
     if (!this.#delaysCommands || currentTerm > this.raft.state.durableTerm) return false
     return entries.some(({ kind }) => kind === 'command')

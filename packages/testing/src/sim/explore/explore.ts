@@ -74,7 +74,7 @@ class Search {
 
   run(): Exploration {
     const initial = this.#worlds.initial()
-    this.#visited.add(initial, 0, 0, none)
+    this.#visited.add(initial, 0, 0, noAction)
     let frontier: Frontier = { numbers: [0], worlds: [initial] }
     while (frontier.worlds.length > 0 && this.#breach === null && !this.#isFull()) {
       frontier = this.#expand(frontier)
@@ -118,13 +118,13 @@ class Search {
         frontier.worlds.push(next)
         const breach = this.#breach ?? breachIn(this.#worlds, world, next)
         if (breach === null || this.#breach !== null) return
-        this.#breach = { ...breach, way: this.#describePath(this.#visited.wayTo(number)) }
+        this.#breach = { ...breach, way: this.#describePath(this.#visited.pathTo(number)) }
       })
     } catch (error) {
       // A failed assertion of the core counts as a violation. The action that failed comes after
       // the last recorded one.
       const detail = error instanceof Error ? error.message : String(error)
-      const way = this.#describePath(this.#visited.wayTo(from))
+      const way = this.#describePath(this.#visited.pathTo(from))
       way.push(`then an action of server ${this.#worlds.voters[at]}`)
       this.#breach ??= { invariant: 'Assertion of the core', detail, way }
     }
@@ -154,15 +154,15 @@ export interface Scope {
   /** Number of servers that may start elections, from 1 to `servers`. The others only vote. */
   readonly candidates: number
   /**
-   * Maximum number of entries in a message; 0 for no limit. With 1, errors appear that larger
+   * Maximum number of entries in a message; 0 for no limit. A limit of 1 exposes bugs that larger
    * messages hide.
    */
   readonly entriesMax: 0 | 1
   /** Total number of commands that clients propose. */
   readonly commands: number
   /**
-   * With 1, each command comes from a follower, which receives an offer of its commit. A command is
-   * then saved by an action of its own, and a crash before that action loses the command.
+   * With 1, each command is forwarded by a follower, which may commit it early. Saving a command is
+   * then a separate action, and a crash before that action loses the command.
    */
   readonly offers: 0 | 1
   /** Total number of crashes, each followed by a restart. */
@@ -195,15 +195,15 @@ export const defaultScope: Scope = {
 // The states found so far, and the action that first led to each.
 
 /** Marks the first state, which no action led to. */
-const none = 0x7fff_ffff
+const noAction = 0x7fff_ffff
 
 class Visited {
   readonly #fingerprints = new Fingerprints()
   readonly #fingerprint = new Fingerprint()
-  /** For each state in order of discovery: its predecessor, and the server and action between. */
-  readonly #from: number[] = []
-  readonly #at: number[] = []
-  readonly #what: number[] = []
+  /** For each state, in order of discovery: its predecessor, and the server and action after it. */
+  readonly #predecessors: number[] = []
+  readonly #servers: number[] = []
+  readonly #actions: number[] = []
 
   get size(): number {
     return this.#fingerprints.size
@@ -217,21 +217,21 @@ class Visited {
   /** Adds a state. Returns its number, or null if it was found before. */
   add(world: ClusterState, from: number, at: number, what: LocalAction): number | null {
     if (!this.#isNew(world)) return null
-    this.#from.push(from)
-    this.#at.push(at)
-    this.#what.push(what)
-    return this.#from.length - 1
+    this.#predecessors.push(from)
+    this.#servers.push(at)
+    this.#actions.push(what)
+    return this.#predecessors.length - 1
   }
 
   /** Returns the actions on a shortest path from the first state to this one. */
-  wayTo(number: number): ServerAction[] {
+  pathTo(number: number): ServerAction[] {
     const way: ServerAction[] = []
     let world = number
     for (;;) {
-      const what = this.#what[world] as number
-      if (what === none) return way.reverse()
-      way.push({ at: this.#at[world] as number, what })
-      world = this.#from[world] as number
+      const what = this.#actions[world] as number
+      if (what === noAction) return way.reverse()
+      way.push({ at: this.#servers[world] as number, what })
+      world = this.#predecessors[world] as number
     }
   }
 
@@ -278,12 +278,12 @@ export class Fingerprints {
   }
 
   /**
-   * Adds a fingerprint. Returns whether it is new. Zero marks an empty slot, so one is stored
-   * instead.
+   * Adds a fingerprint. Returns whether it is new. Zero marks an empty slot, so a zero fingerprint
+   * is changed.
    */
   add(high: number, low: number): boolean {
     const first = high === 0 && low === 0 ? 1 : high
-    if (!place(this.#high, this.#low, first, low)) return false
+    if (!insertFingerprint(this.#high, this.#low, first, low)) return false
     this.#size += 1
     if (this.#size * 5 > this.#high.length * 3) this.#grow()
     return true
@@ -295,7 +295,7 @@ export class Fingerprints {
     for (let i = 0; i < this.#high.length; i++) {
       const first = this.#high[i] as number
       const second = this.#low[i] as number
-      if (first !== 0 || second !== 0) place(high, low, first, second)
+      if (first !== 0 || second !== 0) insertFingerprint(high, low, first, second)
     }
     this.#high = high
     this.#low = low
@@ -303,7 +303,12 @@ export class Fingerprints {
 }
 
 /** Inserts by linear probing. Returns false if the value exists. */
-function place(highs: Uint32Array, lows: Uint32Array, high: number, low: number): boolean {
+function insertFingerprint(
+  highs: Uint32Array,
+  lows: Uint32Array,
+  high: number,
+  low: number,
+): boolean {
   const mask = highs.length - 1
   for (let at = low & mask; ; at = (at + 1) & mask) {
     if (highs[at] === 0 && lows[at] === 0) {

@@ -1,7 +1,7 @@
 /**
  * A state of the whole cluster, and the actions possible in it. The network is the set of all
  * messages ever sent, and each of them may arrive at any time. This covers lost messages, repeated
- * ones, and every order. Of earlier events, a state holds only what the checks need.
+ * ones, and every order. A state keeps only as much history as the checks need.
  */
 
 import { assert } from 'kontiki/internal/base/assert.js'
@@ -28,7 +28,7 @@ import type { Scope } from './explore.ts'
 
 export interface ClusterState {
   readonly servers: readonly LocalState[]
-  /** Ascending numbers of the messages sent. */
+  /** The ids of the messages sent so far, in ascending order. */
   readonly messages: readonly number[]
   readonly commandsLeft: number
   readonly crashesLeft: number
@@ -90,33 +90,33 @@ export class Worlds {
     const server = world.servers[at] as LocalState
     const isLeader = server.role === 'leader'
     if (!isLeader && at < this.#scope.candidates && server.currentTerm < this.#scope.terms) {
-      this.#take(world, at, timeoutAction, visit)
+      this.#tryAction(world, at, timeoutAction, visit)
     }
     if (isLeader && world.commandsLeft > 0) {
       const used = this.#scope.commands - world.commandsLeft
-      this.#take(world, at, proposeAction - used, visit)
+      this.#tryAction(world, at, proposeAction - used, visit)
     }
-    if (isLeader && world.heartbeatsLeft > 0) this.#take(world, at, heartbeatAction, visit)
+    if (isLeader && world.heartbeatsLeft > 0) this.#tryAction(world, at, heartbeatAction, visit)
     const isSaving = server.durableIndex < server.log.length
-    if (isSaving) this.#take(world, at, saveAction, visit)
+    if (isSaving) this.#tryAction(world, at, saveAction, visit)
     // A follower without unsaved entries does not crash here. It would only lose what it has
     // applied and its leader's id, and learn both again. That is not worth the additional states.
     const mayCrash = world.crashesLeft > 0 && (server.role !== 'follower' || isSaving)
-    if (mayCrash) this.#take(world, at, crashAction, visit)
+    if (mayCrash) this.#tryAction(world, at, crashAction, visit)
     for (const id of world.messages) {
-      if (this.messages.to[id] === at) this.#take(world, at, id, visit)
+      if (this.messages.to[id] === at) this.#tryAction(world, at, id, visit)
     }
   }
 
-  #take(world: ClusterState, at: number, what: LocalAction, visit: Visit): void {
+  #tryAction(world: ClusterState, at: number, what: LocalAction, visit: Visit): void {
     this.transitions += 1
     const before = world.servers[at] as LocalState
     const { next, sent } = this.#locals.transition(before, what)
     if (next === before && what >= 0 && this.#isKnown(world, sent)) return
-    visit(at, what, this.#after(world, at, what, next, sent))
+    visit(at, what, this.#nextState(world, at, what, next, sent))
   }
 
-  /** Whether the state already has these messages, or no longer needs them. */
+  /** Whether each of these messages is already in the state, or is obsolete. */
   #isKnown(world: ClusterState, sent: readonly number[]): boolean {
     for (const id of sent) {
       if (!world.messages.includes(id) && this.#isRelevant(id, world.servers)) return false
@@ -124,7 +124,7 @@ export class Worlds {
     return true
   }
 
-  #after(
+  #nextState(
     world: ClusterState,
     at: number,
     what: LocalAction,
@@ -172,9 +172,9 @@ export class Worlds {
   }
 
   /**
-   * Whether a message can still change something. Others are dropped from the state: responses that
-   * the receiver no longer waits for, and requests of an old term whose rejection could not show
-   * the sender a later term within the scope.
+   * Whether a message can still change something. Obsolete messages are dropped from the state:
+   * responses that the receiver no longer waits for, and requests of an old term whose rejection
+   * could not show the sender a later term within the scope.
    *
    * An obsolete message stays obsolete, because terms never go back, and no server becomes
    * candidate or leader of the same term again.
@@ -183,7 +183,7 @@ export class Worlds {
     const message = this.messages.get(id)
     const to = servers[this.messages.to[id] as number] as LocalState
     if (message.term > to.currentTerm) return true
-    const role = awaitedBy[message.kind]
+    const role = roleThatAwaits[message.kind]
     if (role !== null) return message.term === to.currentTerm && to.role === role
     if (message.term === to.currentTerm) return true
     const from = servers[this.messages.from[id] as number] as LocalState
@@ -192,7 +192,7 @@ export class Worlds {
 }
 
 /** The role in which a server can still use a message of its own term; null for any role. */
-const awaitedBy = {
+const roleThatAwaits = {
   requestVoteRequest: null,
   appendEntriesRequest: null,
   requestVoteResponse: 'candidate',
@@ -242,15 +242,15 @@ export function heldByMajority(world: ClusterState, entry: Entry): boolean {
   return holders.length >= majorityOf(world.servers.length)
 }
 
-/** Whether both logs have the same entry at that index. */
+/** Whether both entries exist and are equal. */
 export function isSame(a: Entry | undefined, b: Entry | undefined): boolean {
   return a !== undefined && b !== undefined && isSameEntry(a, b)
 }
 
 // The state of a single server. The core is a function of its recovered data and the inputs since
 // then, so a local state is stored as this history. A transition is computed once, by replaying the
-// history. There are few local states, however many global ones consist of them. Saves are durable
-// at once here, except those of commands in a scope with offers.
+// history. Many global states share few local states. Saves are durable at once, except those of
+// commands if `Scope.offers` is 1.
 
 /** An action of one server: one of the constants below, or the number of a message that arrives. */
 export type LocalAction = number
@@ -258,7 +258,7 @@ export const timeoutAction: LocalAction = -1
 export const heartbeatAction: LocalAction = -2
 export const crashAction: LocalAction = -3
 export const saveAction: LocalAction = -4
-/** A client proposes a command; for the n-th one it is this number minus n. */
+/** The first proposal of a client. Later proposals are the next lower numbers. */
 export const proposeAction: LocalAction = -5
 
 /** The command of a proposal; the first one is `x`. */
@@ -268,7 +268,7 @@ export function commandOf(action: LocalAction): string {
 
 /** A local state that the exploration has found. */
 export interface LocalState {
-  /** Its number. Equal local states have equal numbers. */
+  /** A unique id. Equal local states have equal ids. */
   readonly id: number
   readonly server: ServerId
   readonly currentTerm: Term
@@ -276,7 +276,7 @@ export interface LocalState {
   readonly log: readonly Entry[]
   readonly commitIndex: number
   readonly durableIndex: number
-  /** Null unless the server leads. */
+  /** The index at which the server would serve a read; null unless it leads. */
   readonly readIndex: number | null
   /** The data with which the server started, and its actions since then. */
   readonly recovered: Recovered
@@ -287,11 +287,11 @@ export interface LocalState {
 
 interface Transition {
   readonly next: LocalState
-  /** The numbers of the messages sent. */
+  /** The ids of the messages that the transition sends. */
   readonly sent: readonly number[]
 }
 
-/** Long enough that no leader loses its quorum in the milliseconds that heartbeats take here. */
+/** So long that no leader loses its quorum: each heartbeat advances time by only 1 ms. */
 const electionTimeoutMs = 1_000_000
 
 class LocalStates {
@@ -356,7 +356,7 @@ class LocalStates {
     }
     if (action <= proposeAction) {
       const command = utf8Encode(commandOf(action))
-      const followers = this.#scope.offers === 1 ? this.#roundFrom(id).slice(1) : []
+      const followers = this.#scope.offers === 1 ? this.#votersStartingAt(id).slice(1) : []
       const follower = followers[(proposeAction - action) % followers.length]
       const origin = follower === undefined ? undefined : { id: follower, ticket: 1 }
       return core.step({ kind: 'propose', proposalId: 0, entryKind: 'command', command, origin })
@@ -368,7 +368,7 @@ class LocalStates {
   #boot(server: ServerId, recovered: Recovered): DrivenCore {
     const raft = new Raft({
       id: server,
-      voters: this.#roundFrom(server),
+      voters: this.#votersStartingAt(server),
       options: {
         electionTimeoutMinMs: electionTimeoutMs,
         electionTimeoutMaxMs: electionTimeoutMs,
@@ -384,11 +384,8 @@ class LocalStates {
     return new DrivenCore(raft, this.#scope.offers === 1)
   }
 
-  /**
-   * The voters in cyclic order from `server`, which is the same for each server except for the
-   * names.
-   */
-  #roundFrom(server: ServerId): ServerId[] {
+  /** The voters in cyclic order from `server`, so that all servers are symmetric. */
+  #votersStartingAt(server: ServerId): ServerId[] {
     const at = this.#voters.indexOf(server)
     return [...this.#voters.slice(at), ...this.#voters.slice(0, at)]
   }
@@ -431,8 +428,8 @@ function withSaved(before: Recovered, save: Save): Recovered {
 
 /**
  * Describes everything in a server's state that can make a difference later. Times are left out,
- * because deadlines pass when the explorer decides. So is the state for peers that do not echo
- * request ids, because all peers do here.
+ * because deadlines pass when the explorer decides. The state for peers that do not echo request
+ * ids is left out too, because no such peer exists here.
  */
 function stateKey(raft: RaftState): string {
   const { log, outbox, role } = raft

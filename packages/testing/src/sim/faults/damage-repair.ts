@@ -2,8 +2,8 @@
  * Damage that the servers must repair without an operator. During the faults, the files of a
  * minority are garbled, cut and lost, while their servers run or are down. After the recovery, one
  * of three further things happens: a server starts with a stale data directory, a running server's
- * directory is deleted, or a majority is damaged. The other servers keep only in memory what a
- * server has acknowledged, so they could not recognize a stale data directory during the faults.
+ * directory is deleted, or a majority is damaged. Stale directories wait until then, because
+ * detecting one needs acknowledgements that the other servers keep only in memory.
  */
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -45,10 +45,10 @@ export const repairFaults: readonly Fault[] = [
   },
 ]
 
-/** Longer than a damaged server waits before it probes, and than a leader outlasts its quorum. */
+/** How long a majority stays damaged: enough for probes to start and the leader to step down. */
 const majorityDownMs = 4000
 
-/** Within this time, a restarted server has contacted all members. */
+/** The time that a restarted server needs to contact all members. */
 const reconnectingMs = 1500
 
 export class SelfRepair implements Workload {
@@ -59,14 +59,14 @@ export class SelfRepair implements Workload {
   /** The rebuild term of each running core, as of its previous turn. */
   readonly #seenRebuildTerms = new WeakMap<RaftState, Term>()
   /** The number of restarts still to come while a damaged log is rebuilt. */
-  #restartsToCome = 0
+  #restartsLeft = 0
 
   constructor(world: HostWorld) {
     this.#world = world
     this.#random = world.random.fork('repair')
   }
 
-  /** A server that may lose data now, and has the files that a repair needs. */
+  /** Picks a server that may lose data now, and that has the files that a repair needs. */
   get #victim(): WorldServer | null {
     const server = this.#world.deployment.chooseFrail(this.#random)
     return server?.disk.files.has('cluster.copy') ? server : null
@@ -88,7 +88,7 @@ export class SelfRepair implements Workload {
       const names = this.#random.pick([logFiles, logFiles, smallFiles])
       this.#world.nemesis.note(fault, server.place, this.#damage(server, names, how))
     }
-    this.#restartsToCome = this.#random.integer(0, 3)
+    this.#restartsLeft = this.#random.integer(0, 3)
     server.disturb()
     if (isRestarted) server.start()
   }
@@ -104,7 +104,7 @@ export class SelfRepair implements Workload {
     if (state.log.lastTerm < known && !isRebuilding(state)) {
       this.#world.fail('durable data is kept', `${server.id} may vote before its log is rebuilt`)
     }
-    if (this.#restartsToCome > 0 && isRebuilding(state)) this.#interrupt(server, state)
+    if (this.#restartsLeft > 0 && isRebuilding(state)) this.#interruptRebuild(server, state)
   }
 
   warned(_: WorldServer, code: string, text: string): void {
@@ -125,7 +125,7 @@ export class SelfRepair implements Workload {
   *afterRecovery(): Script {
     const server = this.#victim
     if (server === null) return
-    this.#restartsToCome = 0
+    this.#restartsLeft = 0
     const hasClients = this.#world.options.kind === 'members'
     const choice = this.#random.integer(hasClients ? 0 : 3, 4)
     if (choice < 3) yield* this.#startStaleDirectory(server)
@@ -135,7 +135,7 @@ export class SelfRepair implements Workload {
       server.isDamaged = true
       server.disk.wipe()
       yield* this.#world.waitForRecovery(`the deletion of the directory of ${server.id}`)
-      // The checkers compare what the restart finds with what the server has acknowledged.
+      // Restart it, so that the checkers compare its repaired disk with its acknowledgements.
       server.crash('kill')
       server.start()
     }
@@ -147,10 +147,10 @@ export class SelfRepair implements Workload {
     return damageFile(server.disk, names, how, this.#random) ?? 'no file is damaged'
   }
 
-  /** Restarts a server whose log is not complete yet, sometimes without its `terms.json`. */
-  #interrupt(server: WorldServer, { log }: RaftState): void {
+  /** Restarts a server in the middle of its rebuild, sometimes without its `terms.json`. */
+  #interruptRebuild(server: WorldServer, { log }: RaftState): void {
     if (log.lastIndex === 0 && this.#random.chance(0.9)) return
-    this.#restartsToCome -= 1
+    this.#restartsLeft -= 1
     this.#world.later(this.#random.between(0, 10), () => {
       if (!server.isUp || server.mustRejoin) return
       this.#world.marks.hit('server restarted while its log was rebuilt')
@@ -165,15 +165,16 @@ export class SelfRepair implements Workload {
     const lastIndex = server.state?.log.lastIndex ?? 0
     const copy = server.disk.copy()
     world.tell(`the directory of ${server.id} is copied, with entries through ${lastIndex}`)
-    // A rebuild takes the server beyond the bound on terms that the copy has.
+    // Force a rebuild, which moves the server past the highest term that the copy may use.
     if (this.#random.chance(0.5) || server.state?.role.kind === 'leader') {
       server.crash('kill')
-      this.#breakLog(server)
+      this.#damageAllSegments(server)
       server.start()
       yield* world.waitForRecovery(`the damage on ${server.id}`)
     }
-    // The other servers do not remember what a leader has written itself.
-    const isKnown = (): boolean => world.leader === server || this.#acknowledged(server) > lastIndex
+    // A leader's own writes leave no acknowledgement, so its stale directory cannot be detected.
+    const isKnown = (): boolean =>
+      world.leader === server || this.#acknowledgedIndex(server) > lastIndex
     yield* world.waitUntil(() => (isKnown() ? null : `${server.id} acknowledges nothing new`))
     if (world.isOver || world.leader === server) return
     const isBeside = this.#random.chance(0.3)
@@ -197,12 +198,12 @@ export class SelfRepair implements Workload {
     yield* world.wait(reconnectingMs)
   }
 
-  /** Whether a running server has just begun a rebuild with the log that it has. */
+  /** Whether a running server has just begun a rebuild that keeps its current log. */
   #hasRejoined({ state }: WorldServer): boolean {
     return state !== null && state.rebuildTerm > (this.#seenRebuildTerms.get(state) ?? Infinity)
   }
 
-  /** Lets the checkers see a server again once it knows that its directory is stale. */
+  /** Resumes the checks of a server once it has detected that its directory is stale. */
   #watchStaleDirectory(server: WorldServer): void {
     const replica = server.running?.host.member.replica ?? null
     const { checkers } = this.#world
@@ -222,7 +223,7 @@ export class SelfRepair implements Workload {
     checkers.restored(server.id, point as Parameters<typeof checkers.restored>[1], digest)
   }
 
-  /** Damages a majority, which must change no file. Then the operator puts exact copies back. */
+  /** Damages a majority, checks that no server tries a repair, and then restores the files. */
   *#damageMajority(): Script {
     const world = this.#world
     const ids = world.checkers?.committedConfiguration().voters ?? []
@@ -232,7 +233,7 @@ export class SelfRepair implements Workload {
     const majority = voters.slice(0, Math.ceil(voters.length / 2))
     for (const server of majority) server.crash('kill')
     const intact = majority.map(({ disk }) => disk.copy())
-    for (const server of majority) this.#breakLog(server)
+    for (const server of majority) this.#damageAllSegments(server)
     const broken = majority.map(({ disk }) => disk.copy())
     for (const server of majority) server.start()
     yield* world.wait(majorityDownMs)
@@ -253,15 +254,15 @@ export class SelfRepair implements Workload {
   }
 
   /** Damages the header of every segment, so that only a rebuild helps. */
-  #breakLog(server: WorldServer): void {
+  #damageAllSegments(server: WorldServer): void {
     this.#world.tell(`all segments of ${server.id} are damaged`)
     server.isDamaged = true
     for (const [name, file] of server.disk.files)
       if (/^segment.*log$/.test(name)) file.flipBit(0, 0)
   }
 
-  /** Returns the last committed entry that a leader knows the server to have. */
-  #acknowledged({ id }: WorldServer): LogIndex {
+  /** Returns the last committed index that the server has acknowledged to the current leader. */
+  #acknowledgedIndex({ id }: WorldServer): LogIndex {
     const state = this.#world.leader?.state
     if (state?.role.kind !== 'leader') return 0
     return Math.min(state.role.peers.get(id)?.matchIndex ?? 0, state.commitIndex)

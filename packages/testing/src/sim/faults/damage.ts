@@ -14,7 +14,7 @@ export class Damage implements Workload {
     this.#random = world.random.fork('damage')
   }
 
-  /** A server that may lose data now. */
+  /** Picks a server that may lose data now, or null. */
   get victim(): WorldServer | null {
     return this.#world.deployment.chooseFrail(this.#random)
   }

@@ -1,8 +1,8 @@
 /**
  * The faults of the simulator. A fault is one object in this list. The seed switches faults on and
  * off, `--faults` selects them, and the summary counts them. The damage policy
- * (../world/damage-policy.ts) says which disks may lose data. A fault occurs in the runs of the
- * core, in the runs of hosts (../hosts), or in both.
+ * (../world/damage-policy.ts) says which disks may lose data. A fault occurs in the simulation of
+ * the Raft core, in that of whole servers (../hosts), or in both.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
@@ -197,7 +197,7 @@ const faults: readonly Fault[] = [
     name: 'lyingDisks',
     description: 'a disk reports syncs that it has not done',
     strike: (nemesis: RaftNemesis, forMs) => {
-      const server = damagedServer(nemesis)
+      const server = pickServerToDamage(nemesis)
       if (server === null) return
       const { disk, place } = server
       disk.isLying = true
@@ -214,7 +214,7 @@ const faults: readonly Fault[] = [
     everyMsOnHosts: { members: 3500, discovery: 8000, onDisk: 9000 },
     strikeHost: ({ world }) => world.workload(SelfRepair)?.strike('bitFlips', 'flipped'),
     strike: (nemesis: RaftNemesis) => {
-      const server = damagedServer(nemesis)
+      const server = pickServerToDamage(nemesis)
       if (server === null) return
       for (let flips = nemesis.random.pick([1, 1, 1, 3, 10]); flips > 0; flips--) {
         const where = server.disk.flipBit()
@@ -227,7 +227,7 @@ const faults: readonly Fault[] = [
     name: 'lostDisks',
     description: 'a server loses its disk with all data',
     strike: (nemesis: RaftNemesis) => {
-      const server = damagedServer(nemesis)
+      const server = pickServerToDamage(nemesis)
       if (server === null) return
       nemesis.note('lostDisks', server.place, 'its disk is lost with all data')
       server.isRetired = true
@@ -254,7 +254,7 @@ const faults: readonly Fault[] = [
     mayHappen: ({ workload }) => workload === 'sessions',
     strengths: [0.001, 0.01, 0.1],
     strike: (nemesis: RaftNemesis) => {
-      const { clients, servers } = someOfBoth(nemesis)
+      const { clients, servers } = pickClientsAndServers(nemesis)
       if (clients.length === 0 || servers.length === 0) return
       const names = `${clients.join(' ')} and ${servers.join(' ')}`
       nemesis.note('resets', -1, `connections break between ${names}`)
@@ -269,19 +269,19 @@ const faults: readonly Fault[] = [
     mayHappen: ({ workload }) => workload === 'sessions',
     strike: (nemesis: RaftNemesis, forMs) => {
       const { connections } = nemesis.world
-      const { clients, servers } = someOfBoth(nemesis)
+      const { clients, servers } = pickClientsAndServers(nemesis)
       if (clients.length === 0 || servers.length === 0) return
       const ways = nemesis.random.pick(['both', 'there', 'back'] as const)
       const names = `${clients.join(' ')} and ${servers.join(' ')}`
       nemesis.note('clientCuts', -1, `blocked ${ways} for ${forMs.toFixed(0)} ms: ${names}`)
       const pairs = clients.flatMap((client) => servers.map((server) => [client, server] as const))
-      const streets = pairs.flatMap(([client, server]) => [
+      const directions = pairs.flatMap(([client, server]) => [
         ...(ways === 'back' ? [] : [[client, server] as const]),
         ...(ways === 'there' ? [] : [[server, client] as const]),
       ])
-      for (const [from, to] of streets) connections.block(from, to)
+      for (const [from, to] of directions) connections.block(from, to)
       nemesis.later(forMs, () => {
-        for (const [from, to] of streets) connections.unblock(from, to)
+        for (const [from, to] of directions) connections.unblock(from, to)
       })
     },
   },
@@ -338,7 +338,7 @@ const faults: readonly Fault[] = [
 
 export const faultNames: readonly FaultKind[] = faults.map(({ name }) => name)
 
-/** The faults that can occur in the runs of the core. */
+/** The faults that can occur in the simulation of the Raft core. */
 export const coreFaultNames: readonly FaultKind[] = faults
   .filter((fault) => !fault.strikeHost || (fault.strike ?? fault.strikeServer ?? fault.strengths))
   .map(({ name }) => name)
@@ -353,7 +353,7 @@ export function faultNamed(name: FaultKind): Fault {
   return fault
 }
 
-/** Clogs servers one after the other, and frees them in a different order. */
+/** Stalls the links of several servers one after another, and frees them in another order. */
 function clog(nemesis: Nemesis, forMs: Milliseconds): void {
   const { random, world } = nemesis
   const { network, servers, trace } = world
@@ -396,8 +396,8 @@ function redial(nemesis: RaftNemesis, server: SimServer, forMs: Milliseconds): v
 }
 
 /**
- * Lets one follower know more than its leader and another follower. The delays are too short to
- * cause an election.
+ * Delays one follower's answers and slows another's disk, so that the first learns of commits
+ * before its leader. The delays are too short to cause an election.
  */
 function lag(nemesis: RaftNemesis, forMs: Milliseconds): void {
   const { leader, servers, network, options } = nemesis.world
@@ -417,8 +417,8 @@ function lag(nemesis: RaftNemesis, forMs: Milliseconds): void {
   })
 }
 
-/** Selects a server whose disk may lose data, and records that it does; null if there is none. */
-function damagedServer({ random, world }: RaftNemesis): SimServer | null {
+/** Picks a server whose disk may lose data, and marks it as damaged; null if there is none. */
+function pickServerToDamage({ random, world }: RaftNemesis): SimServer | null {
   const { damagePolicy, servers } = world
   if (damagePolicy.frail.length === 0) return null
   const server = servers[random.pick(damagePolicy.frail)] as SimServer
@@ -428,7 +428,10 @@ function damagedServer({ random, world }: RaftNemesis): SimServer | null {
 }
 
 /** Selects about half of the clients and of the servers. */
-function someOfBoth({ random, world }: RaftNemesis): { clients: string[]; servers: string[] } {
+function pickClientsAndServers({ random, world }: RaftNemesis): {
+  clients: string[]
+  servers: string[]
+} {
   const count = world.options.clients?.clients ?? 0
   const clients = Array.from({ length: count }, (_, i) => `c${i + 1}`)
   return {

@@ -1,6 +1,6 @@
 /**
  * Situations in which few intact copies are left, so that one wrong repair would lose data. They
- * follow the recovery, because random faults beside them could destroy the last copy themselves.
+ * run after the recovery, because a concurrent random fault could destroy the last copy.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { damageBlock } from '../hosts/damage-files.ts'
@@ -19,7 +19,7 @@ export class LastCopies implements Workload {
     this.#random = world.random.fork('last copies')
   }
 
-  /** The checkers must not compare the results of files whose hidden damage has become visible. */
+  /** Hides a server's results from the checkers while injected damage makes them wrong. */
   parts(server: WorldServer, parts: GivenParts): GivenParts {
     const ledger = this.#world.workload(Ledger)
     const observer: GivenParts['observer'] = {
@@ -40,7 +40,7 @@ export class LastCopies implements Workload {
     const choice = this.#random.integer(0, 2)
     if (choice === 0) yield* this.#damageEndOfLog(voters)
     else if (ledger === undefined) return
-    else if (choice === 1 && voters.length === 3) yield* this.#spreadFlaw(ledger, voters)
+    else if (choice === 1 && voters.length === 3) yield* this.#spreadHiddenDamage(ledger, voters)
     else yield* this.#loseLedgers(ledger, voters.slice(1))
     yield* world.waitForRecovery('the damage to most copies')
   }
@@ -53,7 +53,7 @@ export class LastCopies implements Workload {
     yield* world.wait(1000)
     world.leader?.running?.host.member.replica?.appendEntry()
     yield* world.wait(100)
-    // The restart after an earlier fault can come at any time, and that process closes too.
+    // Close repeatedly: a restart scheduled by an earlier fault can still start a voter.
     yield* world.waitUntil(() => {
       for (const server of voters) if (server.isActive) server.close()
       return voters.some(({ isUp }) => isUp) ? 'a voter does not close' : null
@@ -88,8 +88,8 @@ export class LastCopies implements Workload {
     server.start()
   }
 
-  /** A leader's hidden damage is copied to a follower, and appears later. One voter is intact. */
-  *#spreadFlaw(ledger: Ledger, voters: readonly WorldServer[]): Script {
+  /** Copies a leader's undetected damage to a follower, then exposes it. One voter stays intact. */
+  *#spreadHiddenDamage(ledger: Ledger, voters: readonly WorldServer[]): Script {
     const world = this.#world
     const [source, copy, intact] = voters as [WorldServer, WorldServer, WorldServer]
     const client = world.createClient('d4', { timeoutMs: 20_000 })
@@ -99,7 +99,7 @@ export class LastCopies implements Workload {
         yield* world.wait(1000)
       }
     }
-    // A process replaces its files only once.
+    // Restart the intact voter, because a process replaces its files only once.
     intact.crash('kill')
     intact.start()
     yield* this.#makeLeader(source)
@@ -115,7 +115,7 @@ export class LastCopies implements Workload {
     world.tell(`the flaw shows on ${source.id} and ${copy.id}`)
     for (const server of [source, copy]) ledger.filesOf(server).flaw = 'showing'
     yield* addLines()
-    // A wrong repair must have the time to discard the intact ledger.
+    // Wait for any repair to finish, so that a wrong one would discard the intact ledger.
     yield* world.waitUntil(
       () => intact.running?.host.member.status().cluster?.repairs?.pending ?? null,
     )

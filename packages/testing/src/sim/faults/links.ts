@@ -14,20 +14,20 @@ import type { HostWorld } from '../hosts/world.ts'
 import type { Bandwidth } from '../network/uplink.ts'
 import { StoreClients } from '../workloads/store.ts'
 
-/** 1, 2 and 8 Mbit/s. */
-const speeds = [125, 250, 1000]
+/** Link speeds in bytes per millisecond: 1, 2 and 8 Mbit/s. */
+const speedsBytesPerMs = [125, 250, 1000]
 
-/** The least size of the large value. All other commands are far smaller. */
+/** The minimum size of the large value. All other commands are far smaller. */
 const largeBytesMin = 100_000
 
-/** The time for round trips and disks, in addition to the time that the bytes need. */
+/** The time allowed for round trips and disks, in addition to the transmission time. */
 const slackMs: Milliseconds = 1000
 
 export class SlowLinks implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** How often the large entry was sent to each follower. */
-  readonly #copies = new Map<ServerId, number>()
+  readonly #sendCounts = new Map<ServerId, number>()
   #calls = 0
 
   constructor(world: HostWorld) {
@@ -45,7 +45,7 @@ export class SlowLinks implements Workload {
   sent(message: Message): void {
     if (message.kind !== 'appendEntriesRequest') return
     if (message.entries.every(({ command }) => command.length < largeBytesMin)) return
-    this.#copies.set(message.to, (this.#copies.get(message.to) ?? 0) + 1)
+    this.#sendCounts.set(message.to, (this.#sendCounts.get(message.to) ?? 0) + 1)
   }
 
   *afterRecovery(): Script {
@@ -55,7 +55,10 @@ export class SlowLinks implements Workload {
   }
 
   #drawBandwidth(): Bandwidth {
-    return { bytesPerMs: this.#random.pick(speeds), hasSharedQueues: this.#random.chance(0.5) }
+    return {
+      bytesPerMs: this.#random.pick(speedsBytesPerMs),
+      hasSharedQueues: this.#random.chance(0.5),
+    }
   }
 
   *#writeLargeValue(): Script {
@@ -64,7 +67,7 @@ export class SlowLinks implements Workload {
     const [writer, reader] = [world.createClient('w', options), world.createClient('r', options)]
     const { leader, followers, term } = yield* this.#settle()
     // After these writes, both clients know the leader.
-    for (const client of [writer, reader]) yield* this.#await('a small write', client, put(1))
+    for (const client of [writer, reader]) yield* this.#callAndWait('a small write', client, put(1))
     const bandwidth = this.#drawBandwidth()
     const hosts = ['w', leader.name, ...followers.map(({ name }) => name)]
     for (const host of hosts) world.connections.limit(host, bandwidth)
@@ -74,35 +77,35 @@ export class SlowLinks implements Workload {
     world.tell(`a value of ${bytes} bytes is written over ${JSON.stringify(bandwidth)}`)
 
     const copyMs = bytes / bandwidth.bytesPerMs
-    const written = this.#timed(writer, put(bytes))
+    const written = this.#startTimedCall(writer, put(bytes))
     yield* world.waitUntil(() =>
-      this.#copies.size > 0 ? null : 'a large write does not reach the leader',
+      this.#sendCounts.size > 0 ? null : 'a large write does not reach the leader',
     )
     if (!bandwidth.hasSharedQueues) {
-      this.#limit(
+      this.#requireWithin(
         'a read beside a large write',
-        yield* this.#await('a read', reader, smallRead),
+        yield* this.#callAndWait('a read', reader, smallRead),
         slackMs / 2,
       )
     }
     yield* world.waitUntil(() => (written() === null ? 'a large write is not acknowledged' : null))
-    this.#limit('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
-    // A restart that a fault has planned may have started it already.
+    this.#requireWithin('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
+    // An earlier fault may have restarted the absent server already.
     if (absent?.isUp === false) absent.start()
     yield* world.waitForRecovery('a large write on slow links')
 
-    const copies = Math.max(...this.#copies.values())
+    const copies = Math.max(...this.#sendCounts.values())
     if (copies > 3) world.fail('liveness', `a follower was sent a large entry ${copies} times`)
     this.#requireTerm(term, 'slow links')
     for (const host of hosts) world.connections.limit(host, null)
     world.marks.hit('large write committed over slow links')
   }
 
-  /** Pauses the leader for so long that its followers close their silent connections. */
+  /** Pauses the leader until its connections time out, and checks that no election follows. */
   *#pauseLeader(): Script {
     const world = this.#world
     if (world.options.raft.adaptiveTimeoutMaxMs == null) return
-    // These pauses lengthen the election timeouts.
+    // Pause all servers first, so that their adaptive election timeouts grow.
     for (let count = 0; count < 3; count++) yield* this.#pause(world.deployment.members, 2000)
     const { leader, followers, term } = yield* this.#settle()
     const timeouts = followers.map(({ state }) => state?.options.electionTimeoutMinMs ?? 0)
@@ -137,7 +140,10 @@ export class SlowLinks implements Workload {
   }
 
   /** Begins a call. The returned function returns its duration, or null until it has succeeded. */
-  #timed(client: ClientCore, request: StoreCommand | StoreQuery): () => Milliseconds | null {
+  #startTimedCall(
+    client: ClientCore,
+    request: StoreCommand | StoreQuery,
+  ): () => Milliseconds | null {
     const world = this.#world
     const began = world.now
     let durationMs: Milliseconds | null = null
@@ -148,17 +154,17 @@ export class SlowLinks implements Workload {
     return () => durationMs
   }
 
-  *#await(
+  *#callAndWait(
     what: string,
     client: ClientCore,
     request: StoreCommand | StoreQuery,
   ): Script<Milliseconds> {
-    const durationMs = this.#timed(client, request)
+    const durationMs = this.#startTimedCall(client, request)
     yield* this.#world.waitUntil(() => (durationMs() === null ? `${what} is not answered` : null))
     return durationMs() ?? 0
   }
 
-  #limit(what: string, ms: Milliseconds, limitMs: Milliseconds): void {
+  #requireWithin(what: string, ms: Milliseconds, limitMs: Milliseconds): void {
     if (ms <= limitMs) return
     this.#world.fail('liveness', `${what} took ${Math.round(ms)} ms, above ${Math.round(limitMs)}`)
   }
@@ -166,7 +172,7 @@ export class SlowLinks implements Workload {
   #requireTerm(term: Term, cause: string): void {
     const { deployment } = this.#world
     if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
-    // A member that an earlier fault has damaged begins its rebuild with a new term.
+    // A higher term is no election if a damaged member has started its rebuild with it.
     if (deployment.members.some(({ state }) => (state?.rebuildTerm ?? 0) > term)) return
     this.#world.fail('liveness', `${cause} caused an election after term ${term}`)
   }

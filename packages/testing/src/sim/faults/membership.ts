@@ -1,7 +1,7 @@
 /**
  * Faults that concern the members of a cluster: membership changes, leadership transfers, and
  * emptied data directories. The nemesis usually requests a sensible change from the leader, and
- * sometimes a random one. The servers have to handle it whether it is started, refused or
+ * sometimes a random one. The cluster must stay correct whether the change is started, refused or
  * interrupted.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -16,15 +16,15 @@ import {
 import type { SimServer } from '../world/machine.ts'
 import type { RaftNemesis } from '../world/nemesis.ts'
 
-/** Requests a membership change from a server, based on the configuration that it has. */
+/** Asks a server for a random membership change, based on that server's configuration. */
 export function changeMembers(nemesis: RaftNemesis): void {
   const { random, world } = nemesis
   const { leader } = world
   const server = leader !== null && random.chance(0.9) ? leader : random.pick(world.servers)
   if (server.state === null) return
-  const wanted = draw(random, server.state.configuration, world.serverIds)
+  const wanted = drawMembership(random, server.state.configuration, world.serverIds)
   const voters = wanted.voters.filter((id) => !wanted.learners.includes(id))
-  if (!isReliable(nemesis, voters)) return
+  if (!hasIntactMajority(nemesis, voters)) return
   const addresses = new Map<ServerId, string>()
   for (const id of [...voters, ...wanted.learners]) {
     if (random.chance(0.3)) addresses.set(id, `${id}:${random.integer(1, 9)}`)
@@ -49,12 +49,16 @@ export function transferLeadership(nemesis: RaftNemesis): void {
   server.transfer(to)
 }
 
-interface Wanted {
+interface Membership {
   readonly voters: readonly ServerId[]
   readonly learners: readonly ServerId[]
 }
 
-function draw(random: Random, current: Configuration, all: readonly ServerId[]): Wanted {
+function drawMembership(
+  random: Random,
+  current: Configuration,
+  all: readonly ServerId[],
+): Membership {
   const { voters, learners } = current
   const outside = all.filter((id) => !serversOf(current).includes(id))
   const [newcomer] = random.shuffle(outside)
@@ -83,7 +87,7 @@ function draw(random: Random, current: Configuration, all: readonly ServerId[]):
  * Whether fewer than half of the voters have disks that may lose data; see
  * ../world/damage-policy.ts.
  */
-function isReliable({ world }: RaftNemesis, voters: readonly ServerId[]): boolean {
+function hasIntactMajority({ world }: RaftNemesis, voters: readonly ServerId[]): boolean {
   const frail = voters.filter((id) =>
     world.damagePolicy.frail.includes(world.serverNamed(id).place),
   )
@@ -91,8 +95,8 @@ function isReliable({ world }: RaftNemesis, voters: readonly ServerId[]): boolea
 }
 
 // A server that restarts under its name with an emptied data directory (RethinkDB 5289). It must
-// not vote or acknowledge entries before it has been added again. A simulated operator does that
-// step by step, and repeats requests until it is done.
+// not vote or acknowledge entries before it has been added again. A simulated operator adds the
+// server step by step, and repeats each request until it succeeds.
 
 /** Number of requests after which the operator gives up. */
 const requestsMax = 60
@@ -106,10 +110,10 @@ export function emptyDirectory(nemesis: RaftNemesis): void {
   nemesis.note('emptiedDisks', server.place, 'its data directory is emptied')
   server.empty()
   nemesis.startLater(server)
-  if (world.options.faults.includes('churn')) operate(nemesis, server, requestsMax)
+  if (world.options.faults.includes('churn')) scheduleRejoinStep(nemesis, server, requestsMax)
 }
 
-function operate(nemesis: RaftNemesis, server: SimServer, requests: number): void {
+function scheduleRejoinStep(nemesis: RaftNemesis, server: SimServer, requests: number): void {
   const { world } = nemesis
   const { incarnation } = server
   const timeoutMs = world.options.raft.electionTimeoutMaxMs as number
@@ -122,9 +126,9 @@ function operate(nemesis: RaftNemesis, server: SimServer, requests: number): voi
         world.marks.hit('emptied server votes again')
         return
       }
-      ask(nemesis, leader, configuration, server)
+      requestRejoinStep(nemesis, leader, configuration, server)
     }
-    operate(nemesis, server, requests - 1)
+    scheduleRejoinStep(nemesis, server, requests - 1)
   })
 }
 
@@ -132,7 +136,7 @@ function hasSameIncarnation(configuration: Configuration, { id, incarnation }: S
   return incarnationOf(configuration, id) === incarnation
 }
 
-function ask(
+function requestRejoinStep(
   nemesis: RaftNemesis,
   leader: SimServer,
   configuration: Configuration,
@@ -149,7 +153,7 @@ function ask(
     [voters, learners] = [[...voters, id], others(learners)]
   else if (nemesis.random.chance(0.5)) learners = others(learners)
   // A learner's new incarnation can also be recorded by requesting the current members again.
-  if (voters.length === 0 || !isReliable(nemesis, voters)) return
+  if (voters.length === 0 || !hasIntactMajority(nemesis, voters)) return
   const kept = [...addresses].filter(([one]) => voters.includes(one) || learners.includes(one))
   const what = `is asked for voters ${voters.join(' ')} and learners ${learners.join(' ')}`
   world.trace.add('fault', leader.place, `${what}, because ${id} was emptied`)

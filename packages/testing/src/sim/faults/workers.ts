@@ -1,4 +1,4 @@
-/** The faults of workers that share a member. Only the runs of programs have workers. */
+/** Faults of worker processes that share a member. Only simulations with programs have workers. */
 import type { Fault } from '../hosts/nemesis.ts'
 
 export const workerFaults: readonly Fault[] = [

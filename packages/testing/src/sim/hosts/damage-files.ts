@@ -11,10 +11,10 @@ export type FileDamage = 'flipped' | 'cut' | 'lost' | 'zeroed' | 'garbled'
 
 export const logFiles: RegExp = /^(segment-\d+\.log|snapshot-\d+\.snap)$/
 
-/** The second copies are left out, because a server that loses both copies needs an operator. */
+/** The small files to damage. Not their backup copies: losing both copies needs an operator. */
 export const smallFiles: RegExp = /^(identity\.json|cluster\.json|terms\.json|starts|committed)$/
 
-/** Damages one of the files with such a name. Returns what has happened; null if there is none. */
+/** Damages a random file that matches `names`. Returns a description, or null if none fits. */
 export function damageFile(
   disk: SimDisk,
   names: RegExp,
@@ -24,11 +24,11 @@ export function damageFile(
   const found = [...disk.files].filter(([name, { size }]) => names.test(name) && size > 0)
   if (found.length === 0) return null
   const [name, file] = random.pick(found)
-  if ((how === 'lost' || how === 'cut') && isUnproven(disk, name, file)) return null
+  if ((how === 'lost' || how === 'cut') && isLossUndetectable(disk, name, file)) return null
   if (how === 'lost') disk.files.delete(name)
   else if (how === 'cut') file.cut(random.pick([0, random.integer(0, file.size - 1)]))
   else {
-    const end = name.endsWith('.log') ? Math.min(provenBytes(file), file.size) : file.size
+    const end = name.endsWith('.log') ? Math.min(bytesBeforeLastFrames(file), file.size) : file.size
     const at = random.integer(0, end - 1)
     if (how === 'flipped') file.flipBit(at, random.integer(0, 7))
     else damageBlock(file, at, how, random, end)
@@ -36,7 +36,7 @@ export function damageFile(
   return `${name} is ${how}`
 }
 
-/** Overwrites the sector or the page that has this position, but nothing from `end` on. */
+/** Overwrites the sector or the page that contains `position`, but no byte from `end` on. */
 export function damageBlock(
   file: SectorFile,
   position: number,
@@ -53,10 +53,10 @@ export function damageBlock(
 }
 
 /**
- * Returns the size of a segment without its last two frames. Only a later write proves that a frame
- * was durable, and a crash may still undo the last write.
+ * Returns the size of a segment without its last two frames. Damage there looks like a crash,
+ * because only a later write proves that a frame was durable.
  */
-function provenBytes(segment: SectorFile): number {
+function bytesBeforeLastFrames(segment: SectorFile): number {
   const starts = [sectorBytes, sectorBytes]
   for (let at = sectorBytes; at < segment.size; at += sectorBytes) {
     if (markAt(segment, at) === 'frame') starts.push(at)
@@ -64,9 +64,9 @@ function provenBytes(segment: SectorFile): number {
   return starts.at(-2) as number
 }
 
-/** Whether a segment has just begun, and the segment before it does not refer to it yet. */
-function isUnproven(disk: SimDisk, name: string, segment: SectorFile): boolean {
-  if (!name.endsWith('.log') || provenBytes(segment) > sectorBytes) return false
+/** Whether a segment is so new that its loss is undetectable: no other segment refers to it. */
+function isLossUndetectable(disk: SimDisk, name: string, segment: SectorFile): boolean {
+  if (!name.endsWith('.log') || bytesBeforeLastFrames(segment) > sectorBytes) return false
   const before = disk.files.get(
     name.replace(/\d+/, (n) => `${Number(n) - 1}`.padStart(n.length, '0')),
   )

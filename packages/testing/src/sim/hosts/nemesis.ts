@@ -1,4 +1,4 @@
-/** Causes the faults of ../faults/faults.ts in the world of hosts. */
+/** Injects the faults of ../faults/faults.ts into a simulation of whole servers. */
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Link, SimNetwork } from '../network/messages.ts'
 import { type CoreFault, Nemesis } from '../world/nemesis.ts'
@@ -8,7 +8,7 @@ import type { HostWorld } from './world.ts'
 
 /** A row of ../faults/faults.ts. */
 export interface Fault extends CoreFault {
-  /** The kinds of runs of hosts that have the fault, with the mean time between two strikes. */
+  /** The kinds of host runs that have this fault, each with the mean time between occurrences. */
   readonly everyMsOnHosts?: Readonly<Partial<Record<HostRunKind, Milliseconds>>>
   /**
    * Replaces `strike` and `strikeServer` in runs of hosts. The server is usually running. If the

@@ -6,7 +6,7 @@ import { inspectDisk } from './damage-files.ts'
 import type { WorldServer } from './server.ts'
 import type { HostWorld } from './world.ts'
 
-/** Compares each log that a server opens, at its start or in a repair, with its promises. */
+/** Wraps the storage, so that each opened log is checked against the server's acknowledgements. */
 export function withCheckers(world: HostWorld, server: WorldServer, data: MemberData): MemberData {
   const { id } = server
   return withStorage(data, (storage) => {
@@ -29,16 +29,16 @@ function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered
     world.marks.hit('damaged log rebuilt by the cluster')
     return
   }
-  // The log must have all entries after the snapshot that is left, which may be an older one.
+  // The newest snapshot may be lost. The log must then continue from the older one.
   checkers.snapshotLost(id)
   checkers.restarted(id, recovered)
 }
 
-/** Fails the run if a server has discarded its log, and no other one has all committed entries. */
+/** Fails the run if a server discards its log while no other log has all committed entries. */
 function requireOtherLog(world: HostWorld, id: string, commitIndex: number): void {
   const isKept = world.servers.some((other) => {
     if (other.id === id) return false
-    // A running server writes its damaged files again from memory.
+    // A running server's log counts even if its files are damaged: it rewrites them from memory.
     const lastIndex = other.state?.log.lastIndex ?? inspectDisk(other.disk).log.value?.lastIndex
     return (lastIndex ?? 0) >= commitIndex
   })

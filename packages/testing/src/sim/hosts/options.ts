@@ -1,4 +1,4 @@
-/** The options of a run of hosts. ../host-runs.ts draws them from the seed. */
+/** The options of a simulation of whole servers. ../host-runs.ts draws them from the seed. */
 
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { GivenServiceOptions, SnapshotOptions } from 'kontiki/internal/replica'
@@ -13,18 +13,18 @@ export interface HostOptions
   readonly size: number
   /** The number of all servers, including those that start later or never. */
   readonly servers: number
-  /** Scales all durations. Slow runs reach outages of minutes with as few events as others. */
+  /** Scales all durations, so that a run can have outages of minutes without more events. */
   readonly pace: number
   /** The time in which the workloads run before the faults begin. */
   readonly calmMs: Milliseconds
   readonly hasStore: boolean
   /** Whether the servers run an on-disk state machine. */
   readonly hasLedger: boolean
-  /** Whether a new version of that state machine is rolled out. */
+  /** Whether the run rolls out a new version of the on-disk state machine. */
   readonly hasUpgrade: boolean
   readonly service: GivenServiceOptions
   readonly snapshots: Partial<SnapshotOptions>
   readonly delayMeanMs: Milliseconds
-  /** The chance that a connection breaks at a frame. */
+  /** The chance, for each frame, that its connection breaks. */
   readonly breakChance: number
 }

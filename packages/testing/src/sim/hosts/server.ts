@@ -1,4 +1,4 @@
-/** A server of the world of hosts. It reports its storage and its entries to Raft's checkers. */
+/** A server of a `HostWorld`. It reports its saves and applied entries to Raft's checkers. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
 import { ownClientOptions } from 'kontiki/internal/library'
@@ -13,7 +13,7 @@ import { withCheckers } from './open-data.ts'
 import { type GivenParts, SimHost } from './sim-host.ts'
 import type { HostWorld } from './world.ts'
 
-/** After the end of a fault, the leader must hear a server again within this time. */
+/** How long after a fault a server may still be out of contact with the leader. */
 const recoveryMs: Milliseconds = 8000
 
 export class WorldServer extends SimHost implements FaultTarget {
@@ -28,7 +28,7 @@ export class WorldServer extends SimHost implements FaultTarget {
   isRetired = false
   /** Whether its files were damaged since the disk was last emptied. */
   isDamaged = false
-  /** When its last damaged database was discarded. Infinity while the server still has it. */
+  /** When its damaged database was last discarded; Infinity while a database is still damaged. */
   databaseDamagedUntil: Milliseconds = -Infinity
   /** Whether the server has lost data, and must leave the cluster and join again. */
   mustRejoin = false
@@ -40,7 +40,7 @@ export class WorldServer extends SimHost implements FaultTarget {
   isOutdated = false
   /** The number of partitions that affect the server now. */
   cuts = 0
-  #disturbedUntil: Milliseconds = 0
+  #faultEffectUntil: Milliseconds = 0
   /** The codes of the warnings of the current process. */
   readonly #warnings = new Set<string>()
   readonly #world: HostWorld
@@ -64,14 +64,14 @@ export class WorldServer extends SimHost implements FaultTarget {
     return this.isUp && !this.isPaused && !this.isClosing
   }
 
-  /** Whether a fault explains why the server and the others may not hear each other. */
+  /** Whether a current or recent fault may keep this server from reaching the others. */
   get isDisturbed(): boolean {
-    return !this.isActive || this.cuts > 0 || this.#world.now <= this.#disturbedUntil
+    return !this.isActive || this.cuts > 0 || this.#world.now <= this.#faultEffectUntil
   }
 
-  /** Records a fault that lasts for this time. */
+  /** Marks the server as affected by a fault for `forMs`, plus the time to recover. */
   disturb(forMs: Milliseconds = 0): void {
-    this.#disturbedUntil = Math.max(this.#disturbedUntil, this.#world.now + forMs + recoveryMs)
+    this.#faultEffectUntil = Math.max(this.#faultEffectUntil, this.#world.now + forMs + recoveryMs)
   }
 
   override start(): void {
@@ -105,7 +105,7 @@ export class WorldServer extends SimHost implements FaultTarget {
     for (const workload of world.workloads) plan = workload.plan?.(this, plan) ?? plan
     const data = withCheckers(world, this, this.openData(process, plan, random))
     this.incarnation = data.incarnation
-    // A damaged database returns errors as results, so it has no digest until it is discarded.
+    // Skip the digest while a database is damaged: its errors become results, which differ.
     const digest = (): number | null => {
       return this.databaseDamagedUntil === Infinity
         ? null
@@ -140,7 +140,7 @@ export class WorldServer extends SimHost implements FaultTarget {
     return {
       id: this.id,
       start: this.startsBy,
-      // Without the id, a server that joins might enter the cluster of an unauthenticated peer.
+      // Without the cluster id, a joining server could join an unauthenticated peer's cluster.
       clusterId: this.startsBy === 'join' ? this.#world.clusterId : '',
       rebuild: true,
       machine: storeWith(),
@@ -159,7 +159,7 @@ export class WorldServer extends SimHost implements FaultTarget {
       world.tell(`${this.name} ${(event as ServerEvents['decision']).text}`)
     } else if (name === 'warning') {
       const { code, text } = event as ServerEvents['warning']
-      // Repeated refusals would displace all other lines.
+      // Log each warning code once, or repeated warnings would push out all other lines.
       if (!this.#warnings.has(code)) world.tell(`${this.name} warns: ${code} ${text}`)
       this.#warnings.add(code)
       for (const workload of world.workloads) workload.warned?.(this, code, text)

@@ -30,11 +30,11 @@ export interface SimHostOptions {
   readonly disk: DiskOptions
   /** The largest difference between the speeds of its clock and of simulated time. */
   readonly clockDriftMax: number
-  /** Its name in the network. The default is the server's id. */
+  /** The server's host name in the simulated network. Default: the server's id. */
   readonly name?: string
 }
 
-/** The parts of one start. They replace the defaults, but `emit` is called in addition. */
+/** The `HostParts` for one start. They replace the defaults, except `emit`, which is added. */
 export type GivenParts = Pick<HostParts, 'plan' | 'servers' | 'data'> & Partial<HostParts>
 
 export interface RunningHost {
@@ -45,10 +45,10 @@ export interface RunningHost {
 
 export abstract class SimHost {
   readonly id: ServerId
-  /** Its name in the network. It differs from the id if a second copy of the data runs. */
+  /** The host name in the network. It differs from the id for a clone of the server. */
   readonly name: string
   readonly disk: SimDisk
-  /** The address of the next start. */
+  /** The address on which the server listens at its next start. */
   address: string
   /** Null while the server is down. */
   running: RunningHost | null = null
@@ -72,7 +72,7 @@ export abstract class SimHost {
     this.#clockDriftMax = options.clockDriftMax
   }
 
-  /** Returns the parts of a start, or null if the server cannot start with its data. */
+  /** Returns the `HostParts` for a start, or null if the server cannot start with its data. */
   protected abstract prepare(process: ClusterProcess, random: Random): GivenParts | null
 
   /** Called after each start. */
@@ -123,7 +123,11 @@ export abstract class SimHost {
     }
     this.running = running
     const { host } = running
-    const listener = world.lines.listener(this.name, this.#lagging(running), host.acceptClient)
+    const listener = world.lines.listener(
+      this.name,
+      this.#listenerWithLag(running),
+      host.acceptClient,
+    )
     world.connections.listen(this.address, process, listener)
     world.tell(`${this.name} starts at ${host.address}`)
     host.start()
@@ -152,7 +156,7 @@ export abstract class SimHost {
     this.running = null
     this.#world.connections.ended(process, isSilent ? 'power' : 'kill')
     this.disk.crash(kind)
-    const how = host.state === 'closed' ? 'has closed' : crashWords[kind]
+    const how = host.state === 'closed' ? 'has closed' : crashDescriptions[kind]
     this.#world.tell(`${this.name} ${how}`)
     this.ended(kind)
     this.#world.afterTurn(this.name)
@@ -178,7 +182,7 @@ export abstract class SimHost {
     })
   }
 
-  #lagging({ host, process }: RunningHost): ServerListener {
+  #listenerWithLag({ host, process }: RunningHost): ServerListener {
     return (connection, hello) => {
       const decision = host.acceptServer(connection, hello)
       if ('code' in decision) return decision
@@ -214,7 +218,7 @@ export abstract class SimHost {
   }
 }
 
-const crashWords = { kill: 'is killed', power: 'loses power' }
+const crashDescriptions = { kill: 'is killed', power: 'loses power' }
 
 function repeat(process: ClusterProcess, everyMs: Milliseconds, callback: () => void): () => void {
   let isWanted = true
@@ -229,7 +233,7 @@ function repeat(process: ClusterProcess, everyMs: Milliseconds, callback: () => 
   }
 }
 
-/** Replaces SHA-256: equal for equal texts, different for different ones. */
+/** A cheap substitute for SHA-256, with the same output format. */
 function digestOf(text: string): string {
   const random = new Random(text)
   return Array.from({ length: 8 }, () => random.uint32().toString(16).padStart(8, '0')).join('')

@@ -1,4 +1,4 @@
-/** How an operator's tool reaches the directory of a server. Its writes take no simulated time. */
+/** Opens a stopped server's directory, as an operator's tool does. Writes take no time. */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { crc32 } from 'kontiki/internal/base/crc32.js'
 import type { Random } from 'kontiki/internal/base/random.js'

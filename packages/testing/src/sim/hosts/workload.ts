@@ -1,4 +1,4 @@
-/** The interface between the world of hosts and the workloads that run in it. */
+/** The interface between a `HostWorld` and the workloads that run in it. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { HostPlan } from 'kontiki/internal/host'
 import type { Message, Milliseconds } from 'kontiki/internal/raft'
@@ -9,8 +9,8 @@ import type { WorldServer } from './server.ts'
 import type { GivenParts } from './sim-host.ts'
 
 /**
- * A phase that lets simulated time pass. It yields each time at which it wants to continue, so that
- * both a loop and a function that awaits promises can run the events until then.
+ * A generator for a phase of a run. It yields each simulated time at which it wants to resume, so
+ * that both synchronous and asynchronous callers can run the events until then.
  */
 export type Script<Result = void> = Generator<Milliseconds, Result, void>
 
@@ -33,7 +33,7 @@ export interface Workload {
 
   /** Changes the settings of a server, before it opens its data. */
   plan?(server: WorldServer, plan: HostPlan): HostPlan
-  /** Changes the parts of a server, after it has opened its data. */
+  /** Changes the `HostParts` of a server, after it has opened its data. */
   parts?(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts
   started?(server: WorldServer): void
   ended?(server: WorldServer, kind: CrashKind): void
@@ -65,7 +65,7 @@ export interface Deployment extends Workload {
   bootstrap(): Script | undefined
   /** Starts a server again, if it is down and should run. */
   restart(server: WorldServer): void
-  /** Chooses a server that may lose data now, because a majority keeps it; or null. */
+  /** Picks a server that may lose data now, because a majority still has the data; or null. */
   chooseFrail(random: Random): WorldServer | null
   /** Called when the data directory of a server has been emptied. The server is down. */
   emptied(server: WorldServer, random: Random): void

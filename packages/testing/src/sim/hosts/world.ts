@@ -1,7 +1,7 @@
 /**
- * The world of hosts: each server runs the `Host` of `openServer`, with handshakes, cluster ids and
- * a data directory. Workloads start the servers, use them and check them, while the faults strike.
- * Then the faults end, and the cluster must recover.
+ * A simulation of whole servers: each server runs the `Host` of `openServer`, with handshakes,
+ * cluster ids and a data directory. Workloads start the servers, use them and check them, while the
+ * faults strike. Then the faults end, and the cluster must recover.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
@@ -27,10 +27,10 @@ import type { HostOptions } from './options.ts'
 import { WorldServer } from './server.ts'
 import type { Deployment, Script, Workload } from './workload.ts'
 
-/** The time limit for each goal of a run, such as the recovery. */
-const goalTimeoutMs: Milliseconds = 60_000
+/** The time limit of each `waitUntil`, such as the wait for the recovery. */
+const waitTimeoutMs: Milliseconds = 60_000
 
-const linesMax = 5000
+const traceLinesMax = 5000
 
 interface HostWorldParts {
   readonly options: HostOptions
@@ -140,9 +140,9 @@ export class HostWorld extends CheckedSimulation {
     yield this.now + ms
   }
 
-  /** Waits until `pending` returns null. If that takes too long, the run fails with its text. */
+  /** Waits until `pending` returns null. After a timeout, fails the run with the returned text. */
   *waitUntil(pending: () => string | null, everyMs: Milliseconds = 20): Script {
-    const deadline = this.now + goalTimeoutMs * this.options.pace
+    const deadline = this.now + waitTimeoutMs * this.options.pace
     for (let goal = pending(); goal !== null; goal = pending()) {
       if (this.now > deadline) this.fail('liveness', `${goal}: ${this.#summary()}`)
       yield* this.wait(everyMs)
@@ -174,7 +174,7 @@ export class HostWorld extends CheckedSimulation {
     this.checkers = new Checkers(this.servers, { initialConfiguration })
   }
 
-  /** Ends the run without a failure, in a situation for which the product promises nothing. */
+  /** Ends the run without a failure, in a situation that Kontiki's guarantees do not cover. */
   abandon(reason: string): void {
     this.tell(`the run ends: ${reason}`)
     this.#isAbandoned = true
@@ -183,7 +183,7 @@ export class HostWorld extends CheckedSimulation {
 
   tell(line: string): void {
     this.told.push(`${(this.now / 1000).toFixed(3)} s: ${line}`)
-    if (this.told.length > linesMax) this.told.shift()
+    if (this.told.length > traceLinesMax) this.told.shift()
   }
 
   /** Fails the run, unless an error of the disk or a workload explains why the server stopped. */
@@ -210,7 +210,7 @@ export class HostWorld extends CheckedSimulation {
     for (const workload of this.workloads) workload.afterTurn?.(server)
   }
 
-  /** Creates a client in a process of its own. It always has the addresses of running servers. */
+  /** Creates a client in its own process. Its address list follows the running servers. */
   createClient(
     name: string,
     options: Partial<ClientOptions> = {},
@@ -230,7 +230,7 @@ export class HostWorld extends CheckedSimulation {
     return client
   }
 
-  /** Without pings, a client would keep a half-open connection to a member for good. */
+  /** Returns a dialer whose connections close after a silence, as pings make real ones do. */
   dialerWithPings(process: ClusterProcess): ReturnType<SimConnections['dialer']> {
     const { connections } = this
     return {

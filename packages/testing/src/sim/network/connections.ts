@@ -22,7 +22,7 @@ import { type Bandwidth, Uplink } from './uplink.ts'
 export interface ConnectionOptions {
   /** Returns the network delay. Called for each frame. */
   readonly delayMs: () => Milliseconds
-  /** Chance that a connection breaks at a frame. That frame and all later ones are lost. */
+  /** Chance, for each frame, that its connection breaks. That frame and all later ones are lost. */
   readonly breakChance: number
   /** Chance that an end does not learn that its connection broke. */
   readonly halfOpenChance: number
@@ -43,10 +43,10 @@ export class SimConnections {
   readonly world: Simulation
   options: ConnectionOptions
   readonly #listening = new Map<string, Listening>()
-  readonly #streets = new Map<string, HostPath>()
+  readonly #paths = new Map<string, HostPath>()
   readonly #uplinks = new Map<string, Uplink>()
   /** Connections that still have an open end. */
-  readonly #lines = new Set<Line>()
+  readonly #connections = new Set<ConnectionPair>()
   isCalm = false
   /** Statistics: the number of broken connections, and how many of them were half-open. */
   broken = 0
@@ -73,7 +73,7 @@ export class SimConnections {
     for (const listening of this.#listening.values()) {
       if (listening.process === process) listening.isSilent = how === 'power'
     }
-    for (const line of this.#lines) {
+    for (const line of this.#connections) {
       const end = [line.dialled, line.listening].find(
         (one) => one.process === process && !one.isOver,
       )
@@ -107,20 +107,20 @@ export class SimConnections {
     return this.#uplinks.get(host) ?? null
   }
 
-  /** Lets one end of a connection between servers close it after a silence. */
+  /** Makes one end of a connection close when the other end has been silent for too long. */
   closeIfSilent(connection: Connection): void {
-    if (connection instanceof LineEnd) connection.watchSilence(0)
+    if (connection instanceof ConnectionEnd) connection.watchSilence(0)
   }
 
   /** Breaks the connections that `chooses` selects by the hosts of their two ends. */
   break(chooses: (dialled: string, listening: string) => boolean): void {
-    for (const line of this.#lines) {
+    for (const line of this.#connections) {
       if (chooses(line.dialled.process.host, line.listening.process.host)) this.breakLine(line)
     }
   }
 
   /** Breaks a connection. Frames in flight may be lost, and an end may not learn of it. */
-  breakLine(line: Line): void {
+  breakLine(line: ConnectionPair): void {
     if (line.isBroken) return
     this.broken += 1
     line.isBroken = true
@@ -135,7 +135,7 @@ export class SimConnections {
     this.sweep(line)
   }
 
-  /** Ends all delays, limits, blocks and new breaks. Broken connections stay broken. */
+  /** Ends all faults: delays, limits, blocks and new breaks. Broken connections stay broken. */
   calm(): void {
     this.isCalm = true
     this.options = {
@@ -145,7 +145,7 @@ export class SimConnections {
       halfOpenChance: 0,
     }
     for (const host of this.#uplinks.keys()) this.limit(host, null)
-    for (const street of this.#streets.values()) {
+    for (const street of this.#paths.values()) {
       while (street.blocks > 0) street.unblock()
     }
   }
@@ -153,10 +153,10 @@ export class SimConnections {
   /** The path from one host to another. */
   street(from: string, to: string): HostPath {
     const name = `${from} ${to}`
-    let street = this.#streets.get(name)
+    let street = this.#paths.get(name)
     if (street === undefined) {
       street = new HostPath()
-      this.#streets.set(name, street)
+      this.#paths.set(name, street)
     }
     return street
   }
@@ -164,20 +164,20 @@ export class SimConnections {
   #connect(process: SimProcess, address: string, events: ConnectionEvents): Connection {
     const host = this.#listening.get(address)?.process.host ?? address
     const streets = [this.street(process.host, host), this.street(host, process.host)] as const
-    const line = { isBroken: false, losesAll: false } as Line
-    line.dialled = new LineEnd(this, line, streets[0], process, address)
+    const line = { isBroken: false, losesAll: false } as ConnectionPair
+    line.dialled = new ConnectionEnd(this, line, streets[0], process, address)
     line.dialled.handlers = events
-    line.listening = new LineEnd(this, line, streets[1], noProcess, process.host)
-    this.#lines.add(line)
+    line.listening = new ConnectionEnd(this, line, streets[1], noProcess, process.host)
+    this.#connections.add(line)
     this.#deliverAttempt(line, address, events)
     return line.dialled
   }
 
   /**
-   * Delivers a connection attempt. The host at the address accepts or refuses it without help from
-   * its process.
+   * Delivers a connection attempt. As with TCP, the target host accepts or refuses it even if its
+   * process is paused.
    */
-  #deliverAttempt(line: Line, address: string, events: ConnectionEvents): void {
+  #deliverAttempt(line: ConnectionPair, address: string, events: ConnectionEvents): void {
     const { dialled, listening } = line
     const answer = (): void => {
       if (line.isBroken) return
@@ -204,7 +204,7 @@ export class SimConnections {
     dialled.street.pass(() => this.world.later(this.delay(), arrive))
   }
 
-  #accept(end: LineEnd, { process, listener }: Listening): void {
+  #accept(end: ConnectionEnd, { process, listener }: Listening): void {
     end.process = process
     process.at(this.world.now, () => {
       if (end.isOver) return
@@ -213,8 +213,8 @@ export class SimConnections {
     })
   }
 
-  /** Resets a connection whose other process has ended, if that process's host is up. */
-  cameTooLate(sender: LineEnd): void {
+  /** Handles data for a process that has ended: if its host is up, the sender gets a reset. */
+  cameTooLate(sender: ConnectionEnd): void {
     const { host } = sender.other.process
     for (const { process, isSilent } of this.#listening.values()) {
       if (process.host === host && !isSilent) sender.learn(resetError, this.delay())
@@ -222,7 +222,7 @@ export class SimConnections {
   }
 
   /** Called for each frame. If it returns true, the connection has broken and the frame is lost. */
-  breaks(line: Line): boolean {
+  breaks(line: ConnectionPair): boolean {
     const { breakChance } = this.options
     if (breakChance === 0 || !this.random.chance(breakChance)) return false
     this.breakLine(line)
@@ -230,8 +230,8 @@ export class SimConnections {
   }
 
   /** Forgets a connection if both ends are closed. */
-  sweep(line: Line): void {
-    if (line.dialled.isOver && line.listening.isOver) this.#lines.delete(line)
+  sweep(line: ConnectionPair): void {
+    if (line.dialled.isOver && line.listening.isOver) this.#connections.delete(line)
   }
 
   delay(): Milliseconds {
@@ -248,7 +248,7 @@ const refusedError = Object.assign(new Error('the connection was refused'), {
 })
 
 /** The interval at which an end checks whether the other end is alive. */
-const sweepMs = 500
+const silenceCheckMs = 500
 
 /** The bytes that a frame takes on the link in addition to its content. */
 const overheadBytes = 60
@@ -256,12 +256,11 @@ const overheadBytes = 60
 /** A placeholder for the process at the other end until the connection is accepted. */
 const noProcess: SimProcess = { host: '', isGone: false, at: () => {} }
 
-// A single connection with its two ends, and the streets that it uses: one path for each direction,
-// which can be blocked.
+// A single connection with its two ends, and its network path in each direction.
 
 /** A process that can have connections. */
 export interface SimProcess {
-  /** Name of its machine. */
+  /** The name of the process's host. */
   readonly host: string
   readonly isGone: boolean
   readonly isPaused?: boolean
@@ -291,17 +290,17 @@ class HostPath {
   }
 }
 
-interface Line {
-  dialled: LineEnd
-  listening: LineEnd
+interface ConnectionPair {
+  dialled: ConnectionEnd
+  listening: ConnectionEnd
   isBroken: boolean
-  /** Whether frames that were in flight when it broke are lost too. */
+  /** Whether the frames in flight were lost when the connection broke. */
   losesAll: boolean
 }
 
-class LineEnd implements Connection {
+class ConnectionEnd implements Connection {
   readonly remote: string
-  readonly line: Line
+  readonly line: ConnectionPair
   /** The path to the other end. */
   street: HostPath
   readonly #network: SimConnections
@@ -311,12 +310,12 @@ class LineEnd implements Connection {
   /** Whether this end is closed and delivers no more frames. */
   isOver = false
   /** Whether the `closed` callback has been scheduled or called. */
-  #hasLearned = false
+  #isCloseReported = false
   #isOpen = false
-  /** Sent before the connection was open. */
-  #early: (() => void)[] = []
-  #bytesOnTheirWay = 0
-  /** Arrival time of the last traffic sent. Nothing may overtake it. */
+  /** Sends that wait until the connection is open. */
+  #queuedUntilOpen: (() => void)[] = []
+  #bytesInFlight = 0
+  /** The arrival time of the last data sent. Later data never arrives before it. */
   #lastArrival: Milliseconds = 0
   /** Whether a frame was dropped halfway. No later frame may arrive then. */
   #isCutOff = false
@@ -325,7 +324,7 @@ class LineEnd implements Connection {
 
   constructor(
     network: SimConnections,
-    line: Line,
+    line: ConnectionPair,
     to: HostPath,
     process: SimProcess,
     remote: string,
@@ -337,15 +336,15 @@ class LineEnd implements Connection {
     this.remote = remote
   }
 
-  get other(): LineEnd {
+  get other(): ConnectionEnd {
     const { dialled, listening } = this.line
     return this === dialled ? listening : dialled
   }
 
   send(frame: Uint8Array): boolean {
     const { bufferBytesMax } = this.#network.options
-    if (this.isOver || this.#bytesOnTheirWay + frame.length > bufferBytesMax) return false
-    this.#bytesOnTheirWay += frame.length
+    if (this.isOver || this.#bytesInFlight + frame.length > bufferBytesMax) return false
+    this.#bytesInFlight += frame.length
     this.#dispatch(() => this.#send(frame))
     return true
   }
@@ -357,15 +356,16 @@ class LineEnd implements Connection {
 
   /**
    * Closes the connection when the other end has been silent for too long. Pings are not simulated:
-   * the other end counts as heard while it could send them. A paused process counts no time.
+   * the other end counts as alive while it could send them. A paused process does not measure
+   * silence.
    */
   watchSilence(silentMs: Milliseconds): void {
-    this.process.at(this.#network.world.now + sweepMs, () => {
+    this.process.at(this.#network.world.now + silenceCheckMs, () => {
       if (this.isOver) return
       const { process, street } = this.other
       const isAway = process === noProcess || process.isGone || process.isPaused === true
       if (!isAway && !this.line.isBroken && street.blocks === 0) this.watchSilence(0)
-      else if (silentMs < serverSilenceMaxMs) this.watchSilence(silentMs + sweepMs)
+      else if (silentMs < serverSilenceMaxMs) this.watchSilence(silentMs + silenceCheckMs)
       else this.#closeWith(silentError)
     })
   }
@@ -373,13 +373,13 @@ class LineEnd implements Connection {
   /** Marks the connection as open, and sends what was waiting for that. */
   flush(): void {
     this.#isOpen = true
-    for (const action of this.#early.splice(0)) action()
+    for (const action of this.#queuedUntilOpen.splice(0)) action()
   }
 
   /** Notifies this process, after a delay, that the connection has ended. */
   learn(error: Error | null, delayMs: Milliseconds): void {
-    if (this.#hasLearned || this.process.isGone) return
-    this.#hasLearned = true
+    if (this.#isCloseReported || this.process.isGone) return
+    this.#isCloseReported = true
     this.process.at(this.#network.world.now + delayMs, () => {
       this.#end()
       this.handlers?.closed(error)
@@ -388,7 +388,7 @@ class LineEnd implements Connection {
 
   /** Closes this end because its process has ended. */
   vanish(): void {
-    this.#hasLearned = true
+    this.#isCloseReported = true
     this.#end()
   }
 
@@ -398,31 +398,31 @@ class LineEnd implements Connection {
   }
 
   #closeWith(error: Error | null): void {
-    this.#dispatch(() => this.#depart(0, () => this.#transmit(() => this.other.hear())))
+    this.#dispatch(() => this.#passUplink(0, () => this.#transmit(() => this.other.hear())))
     this.learn(error, 0)
     this.#end()
   }
 
   #dispatch(action: () => void): void {
     if (this.#isOpen) action()
-    else this.#early.push(action)
+    else this.#queuedUntilOpen.push(action)
   }
 
   #send(frame: Uint8Array): void {
     const { line } = this
     // The sender is not notified that the frame is lost.
     if (line.isBroken || this.#network.breaks(line)) return
-    this.#depart(overheadBytes + frame.length, () => {
+    this.#passUplink(overheadBytes + frame.length, () => {
       if (this.#isCutOff) return
       this.#transmit(() => {
-        this.#bytesOnTheirWay -= frame.length
+        this.#bytesInFlight -= frame.length
         if (!this.other.isOver) this.other.handlers?.frame(frame)
       })
     })
   }
 
   /** Calls `left` when this many bytes have passed the uplink of this host. */
-  #depart(bytes: number, left: () => void): void {
+  #passUplink(bytes: number, left: () => void): void {
     const uplink = this.#network.uplinkOf(this.process.host)
     if (uplink === null) {
       left()
@@ -430,38 +430,38 @@ class LineEnd implements Connection {
     }
     uplink.send(this, this.street, {
       bytesLeft: bytes,
-      advanced: () => this.#advanced(),
+      advanced: () => this.#reportProgress(),
       left: () => {
         this.#unconfirmedBytes += bytes
-        if (this.#unconfirmedBytes >= receiptBytes) this.#transmit(() => this.#confirm())
+        if (this.#unconfirmedBytes >= receiptBytes) this.#transmit(() => this.#acknowledgeBytes())
         this.#unconfirmedBytes %= receiptBytes
         left()
       },
     })
   }
 
-  /** Reports a part of a frame to both ends, as often as packages/kontiki/src/transport does. */
-  #advanced(): boolean {
+  /** Reports a large frame's progress to both ends, as often as the real transport does. */
+  #reportProgress(): boolean {
     const { now } = this.#network.world
     this.#isCutOff ||= this.isOver || this.other.isOver || this.line.isBroken
     if (this.#isCutOff || now < this.#reportedAt + receiptMs) return !this.#isCutOff
     this.#reportedAt = now
     this.#transmit(() => {
       if (!this.other.isOver) this.other.handlers?.arriving?.('here')
-      this.#confirm()
+      this.#acknowledgeBytes()
     })
     return true
   }
 
-  /** Sends a receipt from the other end to this one. */
-  #confirm(): void {
+  /** Acknowledges received bytes, from the other end to this one. */
+  #acknowledgeBytes(): void {
     if (this.other.isOver) return
     this.other.#transmit(() => {
       if (!this.isOver) this.handlers?.arriving?.('there')
     })
   }
 
-  /** Sends something to the other end, behind everything already in flight. */
+  /** Runs `arrive` at the other end, after everything that is already in flight. */
   #transmit(arrive: () => void): void {
     const { line, other } = this
     const network = this.#network

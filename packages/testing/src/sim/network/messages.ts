@@ -66,11 +66,11 @@ export class SimNetwork<M = Message> {
   /** The additional delay of each link. */
   readonly #lagsMs: Float64Array
   /** Links that work without faults for the rest of the run. */
-  readonly #calm: Uint8Array
+  readonly #isHealed: Uint8Array
   /**
-   * Index of the first server that speaks only Listing 1. Messages from and to such servers are not
-   * repeated: their answers are indistinguishable, so a duplicate would be counted wrongly
-   * (legacy-peer.ts).
+   * Index of the first server that supports only the course's basic messages (Listing 1). Messages
+   * from and to such servers are not repeated: their answers are indistinguishable, so a duplicate
+   * would be counted wrongly (legacy-peer.ts).
    */
   readonly #firstForeign: number
   repeated = 0
@@ -91,7 +91,7 @@ export class SimNetwork<M = Message> {
     this.#cuts = new Uint16Array(links)
     this.#clogs = new Uint16Array(links)
     this.#lagsMs = new Float64Array(links)
-    this.#calm = new Uint8Array(links)
+    this.#isHealed = new Uint8Array(links)
     this.#firstForeign = firstForeign
     this.#held = Array.from({ length: links }, () => [])
   }
@@ -99,7 +99,7 @@ export class SimNetwork<M = Message> {
   send(from: number, to: number, message: M): Fate {
     const link = from * this.#servers + to
     if (this.#cuts[link] !== 0) return 'cut'
-    if (this.#calm[link] !== 0) {
+    if (this.#isHealed[link] !== 0) {
       this.#deliver(to, message, this.#calmDelay())
       return 'sent'
     }
@@ -120,7 +120,7 @@ export class SimNetwork<M = Message> {
   }
 
   isCalm(from: number, to: number): boolean {
-    return this.#calm[from * this.#servers + to] !== 0
+    return this.#isHealed[from * this.#servers + to] !== 0
   }
 
   isCut(from: number, to: number): boolean {
@@ -158,7 +158,7 @@ export class SimNetwork<M = Message> {
   calm(links: readonly Link[]): void {
     for (const { from, to } of links) {
       const link = from * this.#servers + to
-      this.#calm[link] = 1
+      this.#isHealed[link] = 1
       this.#cuts[link] = 0
       this.#clogs[link] = 0
       for (const message of this.#held[link]?.splice(0) ?? []) {
@@ -169,7 +169,7 @@ export class SimNetwork<M = Message> {
 
   #add(counts: Uint16Array, { from, to }: Link, change: number): number {
     const link = from * this.#servers + to
-    if (this.#calm[link] !== 0) return 0
+    if (this.#isHealed[link] !== 0) return 0
     const count = (counts[link] as number) + change
     counts[link] = count
     return count
@@ -185,7 +185,7 @@ export class SimNetwork<M = Message> {
     let ms = delayMinMs
     if (delay === 'exponential') ms -= delayMeanMs * Math.log(1 - random.float())
     else if (delay === 'even') ms += random.float() * 2 * delayMeanMs
-    // Two paths: a short one, and a long one that one message in ten takes.
+    // The mode `twoWays`: one message in ten takes a much longer path.
     else ms += random.float() * delayMeanMs * (random.chance(0.1) ? 11 : 0.9)
     if (detourChance > 0 && random.chance(detourChance)) {
       this.detours += 1
@@ -221,20 +221,20 @@ export class ShortRequests {
     if (message.requestId === 0) return message
     if (this.#chance === 0 || !this.#random.chance(this.#chance)) return message
     this.count += 1
-    this.#shortened.add(nameOf(message.from, message))
+    this.#shortened.add(requestKey(message.from, message))
     const entries = message.entries.slice(0, this.#random.integer(0, message.entries.length - 1))
     return { ...message, entries }
   }
 
-  /** Whether this is the success response to a shortened request. */
+  /** Whether the message is the success response to a shortened request. */
   isAnsweredBy(message: Message): boolean {
     if (this.#shortened.size === 0) return false
     if (message.kind !== 'appendEntriesResponse' || !message.success) return false
-    return this.#shortened.has(nameOf(message.to, message))
+    return this.#shortened.has(requestKey(message.to, message))
   }
 }
 
-function nameOf(
+function requestKey(
   leader: ServerId,
   { from, to, term, requestId }: AppendEntriesRequest | AppendEntriesResponse,
 ): string {

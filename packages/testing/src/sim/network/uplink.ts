@@ -15,9 +15,9 @@ export interface Bandwidth {
 }
 
 /** A frame that waits for the uplink. */
-export interface Departure {
+export interface QueuedFrame {
   bytesLeft: number
-  /** Called after each packet except the last one. Returns false to discard the rest. */
+  /** Called after each packet except the last. Returns false to discard the rest of the frame. */
   advanced(): boolean
   /** Called when the whole frame has left. */
   left(): void
@@ -26,11 +26,11 @@ export interface Departure {
 const packetBytes = 1500
 
 export class Uplink {
-  /** Must not change its kind of queues while frames wait, because they could be reordered. */
+  /** `hasSharedQueues` must not change while frames wait, or they could be reordered. */
   bandwidth: Bandwidth
   readonly #world: Simulation
   /** The queues that have frames, in the order of their next turns. */
-  readonly #queues = new Map<object, Departure[]>()
+  readonly #queues = new Map<object, QueuedFrame[]>()
 
   constructor(world: Simulation, bandwidth: Bandwidth) {
     this.#world = world
@@ -41,8 +41,8 @@ export class Uplink {
     return this.#queues.size > 0
   }
 
-  /** Queues a frame of `connection`, which leads over `path`. */
-  send(connection: object, path: object, departure: Departure): void {
+  /** Queues a frame of `connection`. `path` identifies the route to the receiving host. */
+  send(connection: object, path: object, departure: QueuedFrame): void {
     const key = this.bandwidth.hasSharedQueues ? path : connection
     const wasBusy = this.isBusy
     const queue = this.#queues.get(key)
@@ -65,7 +65,7 @@ export class Uplink {
     }
     this.#world.later(bytes / this.bandwidth.bytesPerMs, () => {
       for (const share of shares) {
-        const departure = queue[0] as Departure
+        const departure = queue[0] as QueuedFrame
         departure.bytesLeft -= share
         if (departure.bytesLeft === 0) departure.left()
         if (departure.bytesLeft === 0 || !departure.advanced()) queue.shift()

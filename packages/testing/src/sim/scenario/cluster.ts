@@ -1,5 +1,5 @@
 /**
- * The cluster of a scenario on Raft, with disks that save by commands, forged messages, and an
+ * The cluster of a scenario on Raft, with disks controlled by commands, forged messages, and an
  * observer that checks every event.
  */
 import type { Recovered } from 'kontiki/internal/ports'
@@ -54,11 +54,11 @@ const raftActions: Actions<ScenarioCluster> = {
 export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
   protected readonly ownActions: Actions<ScenarioCluster> = raftActions
   #observer: ScenarioObserver = unobserved
-  #broken: Problem | null = null
+  #violation: Problem | null = null
   /**
    * False once a message was forged or a disk was wiped. Servers may then report contradictions.
    */
-  #isHonest = true
+  #hasNoForgeries = true
 
   constructor(setup: ClusterSetup) {
     super(setup, isOfSort, describeForPlay)
@@ -73,22 +73,23 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
         transcript: this.transcript,
         observer: () => this.#observer,
         send: (to, bytes, afterSave) => this.network.send(messageIn(bytes, id, to), afterSave),
-        broken: (error) => this.#break(error.message, error),
+        broken: (error) => this.#recordViolation(error.message, error),
         contradicted: (notice) => {
-          if (this.#isHonest) this.#break(`${notice}, but no message was forged`, null)
+          if (this.#hasNoForgeries)
+            this.#recordViolation(`${notice}, but no message was forged`, null)
         },
       })
       this.servers.set(id, server)
     }
     this.#observer = setup.observe([...this.servers.values()], initialVoters)
     for (const id of ids) {
-      this.#givenToDisk(id)
+      this.#registerInitialDisk(id)
       this.startServer(id)
     }
   }
 
   /** Registers the initial content of a disk with the observer, as if it had been saved before. */
-  #givenToDisk(id: ServerId): void {
+  #registerInitialDisk(id: ServerId): void {
     this.#observer.saving(id, [{ ...this.server(id).durable(), truncateFrom: null }])
     this.#observer.saved(id)
   }
@@ -102,7 +103,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
 
   /** Sends a message that no server has created. */
   forge(message: Message): void {
-    this.#isHonest = false
+    this.#hasNoForgeries = false
     const { from, to } = message
     this.network.send(messageIn(encodeMessage(message), from, to), false)
   }
@@ -112,7 +113,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
     if (!server.isDown) throw impossible(`${id} is running`)
     server.disk.wipe()
     // Raft guarantees nothing to a cluster whose servers lose saved data (§3.8).
-    this.#isHonest = false
+    this.#hasNoForgeries = false
     this.#observer = unobserved
   }
 
@@ -149,7 +150,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
 
   protected afterEvent(): void {
     for (const server of this.servers.values()) server.reportApplied()
-    if (this.#broken !== null) throw this.#broken
+    if (this.#violation !== null) throw this.#violation
     for (const id of this.ids) {
       const { latest } = this.server(id).disk.snapshots
       if (latest !== null) this.#observer.snapshotDurable(id, latest.lastIndex)
@@ -157,7 +158,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
     }
   }
 
-  #break(what: string, cause: Error | null): void {
-    this.#broken ??= new Problem('INVARIANT', what, cause)
+  #recordViolation(what: string, cause: Error | null): void {
+    this.#violation ??= new Problem('INVARIANT', what, cause)
   }
 }

@@ -48,7 +48,7 @@ export type DiskMode = 'saves' | 'holds' | 'fails'
 /** What `show` can print. */
 export type Sight = 'state' | 'log' | 'disk' | 'peers' | 'timers' | 'messages'
 
-/** A condition that `expect` checks. If `at` is null, it must hold on every running server. */
+/** A condition that `expect` checks. `at` lists the servers; null means every running server. */
 export type Expectation =
   | { readonly kind: 'leader'; readonly id: ServerId | null }
   | { readonly kind: 'role'; readonly role: ExpectedRole; readonly at: readonly ServerId[] }
@@ -144,7 +144,7 @@ export type Command =
       readonly kind: 'clock'
       readonly id: ServerId
       readonly time: Milliseconds
-      /** Whether `time` counts from now; otherwise it counts from the clock's start. */
+      /** Whether `time` is relative to now; otherwise it is relative to the clock's start. */
       readonly isRelative: boolean
     }
   | { readonly kind: 'wake'; readonly id: ServerId }
@@ -208,7 +208,7 @@ export function isOn(links: Links, from: ServerId, to: ServerId): boolean {
   return along || (links.bothWays && links.from === to && links.to === from)
 }
 
-/** Whether the selector stands for all messages, which is valid even if there are none. */
+/** Whether the selector matches all messages. Such a selector is valid even without messages. */
 export function isEverything({ links, sort, place, name }: Selector): boolean {
   const isAnyLink = links.from === null && links.to === null
   return isAnyLink && sort === 'message' && place === null && name === null
@@ -260,12 +260,12 @@ export class Words {
   }
 
   /** The next word; empty if it is quoted, or if there is none. */
-  get #bare(): string {
+  get #nextUnquoted(): string {
     const word = this.#words[this.#next]
     return word === undefined || word.isQuoted ? '' : word.text
   }
 
-  /** Takes the next word. `what` describes it in the error if there is none. */
+  /** Consumes the next word. If there is none, throws an error that says `what` is missing. */
   word(what: string): string {
     const word = this.#words[this.#next]
     if (word === undefined) throw new Problem('SYNTAX', `${what} is missing`)
@@ -273,21 +273,21 @@ export class Words {
     return word.text
   }
 
-  /** Takes the next word if it is this one. */
+  /** Consumes the next word if it equals `text`, and returns whether it did. */
   take(text: string): boolean {
     if (!this.isAt(text)) return false
     this.#next += 1
     return true
   }
 
-  /** Whether the next word is this one. */
+  /** Whether the next word equals `text`. */
   isAt(text: string): boolean {
-    return this.#bare === text
+    return this.#nextUnquoted === text
   }
 
   /** Takes the next word if it matches; returns what the pattern's group captured. */
   takeMatch(pattern: RegExp): string | null {
-    const caught = pattern.exec(this.#bare)
+    const caught = pattern.exec(this.#nextUnquoted)
     if (caught === null) return null
     this.#next += 1
     return caught[1] ?? caught[0]
@@ -321,7 +321,7 @@ export class Words {
   }
 
   get isAtInteger(): boolean {
-    return /^\d+$/.test(this.#bare)
+    return /^\d+$/.test(this.#nextUnquoted)
   }
 
   milliseconds(what: string): number {
@@ -333,7 +333,7 @@ export class Words {
   }
 
   get isAtServer(): boolean {
-    return this.#servers.has(this.#bare) || this.#bare === 'all'
+    return this.#servers.has(this.#nextUnquoted) || this.#nextUnquoted === 'all'
   }
 
   server(): ServerId {
@@ -356,7 +356,7 @@ export class Words {
   }
 
   get isAtLink(): boolean {
-    return arrow.test(this.#bare)
+    return arrow.test(this.#nextUnquoted)
   }
 
   link(): Link & { readonly bothWays: boolean } {
@@ -406,8 +406,8 @@ function unescaped(quoted: string): string {
 /** Largest log that a scenario may describe. */
 const entriesMax = 100_000
 
-/** Shortest run that is abbreviated in the output. */
-const runMin = 6
+/** The minimum length of a sequence of terms that the output abbreviates. */
+const abbreviatedRunMin = 6
 
 /** Reads terms separated by commas; `empty` stands for none. */
 export function parseTerms(words: Words): readonly Term[] {
@@ -449,10 +449,10 @@ export function formatTerms(terms: readonly Term[]): string {
     const term = terms[i] as Term
     const same = runLength(terms, i, 0)
     const rising = runLength(terms, i, 1)
-    if (same >= runMin) parts.push(`${term}x${same}`)
-    else if (rising >= runMin) parts.push(`${term}..${term + rising - 1}`)
+    if (same >= abbreviatedRunMin) parts.push(`${term}x${same}`)
+    else if (rising >= abbreviatedRunMin) parts.push(`${term}..${term + rising - 1}`)
     else parts.push(String(term))
-    i += Math.max(same >= runMin ? same : 1, rising >= runMin ? rising : 1)
+    i += Math.max(same >= abbreviatedRunMin ? same : 1, rising >= abbreviatedRunMin ? rising : 1)
   }
   return parts.join(',')
 }

@@ -10,7 +10,7 @@ import { MemorySnapshots } from 'kontiki/internal/storage'
 import type { DiskMode } from './commands.ts'
 import type { Tasks } from './manual-cluster.ts'
 
-interface UnderWay {
+interface PendingSave {
   readonly batches: readonly SaveBatch[]
   readonly done: (error: Error | null) => void
 }
@@ -39,7 +39,7 @@ export class ManualDisk implements Storage {
   /** A received snapshot covers the entries through this index. */
   #baseIndex: LogIndex = 0
   #snapshots: ManualSnapshots
-  #underWay: UnderWay | null = null
+  #pendingSave: PendingSave | null = null
   #roomBytes: number | null = null
   /** Notifies the running server that the disk's free space has changed. */
   #changed: () => void = () => {}
@@ -62,7 +62,7 @@ export class ManualDisk implements Storage {
       watch: (changed) => {
         this.#changed = changed
       },
-      // Free space changes only by commands.
+      // Nothing to check: only a scenario's commands change the free space.
       recheck: () => {},
     }
   }
@@ -76,7 +76,7 @@ export class ManualDisk implements Storage {
     return {
       currentTerm: this.#currentTerm,
       votedFor: this.#votedFor,
-      entries: this.#uncovered(),
+      entries: this.#entriesAfterSnapshot(),
       snapshot: this.#snapshots.latest,
     }
   }
@@ -85,7 +85,7 @@ export class ManualDisk implements Storage {
    * The entries after the latest snapshot. A snapshot becomes durable only after the entries that
    * it covers.
    */
-  #uncovered(): Entry[] {
+  #entriesAfterSnapshot(): Entry[] {
     const covered = this.#snapshots.latest?.lastIndex ?? 0
     assert(covered <= this.#lastIndex, 'a snapshot covers what is on the disk')
     return this.#entries.slice(covered - this.#baseIndex)
@@ -97,21 +97,21 @@ export class ManualDisk implements Storage {
 
   /** Number of batches that are being saved. */
   get pending(): number {
-    return this.#underWay?.batches.length ?? 0
+    return this.#pendingSave?.batches.length ?? 0
   }
 
   /** Whether a save or a snapshot waits to become durable. */
   get isBusy(): boolean {
-    return this.#underWay !== null || this.#snapshots.isPublishing
+    return this.#pendingSave !== null || this.#snapshots.isPublishing
   }
 
   save(batches: readonly SaveBatch[], done: (error: Error | null) => void): void {
-    assert(this.#underWay === null, 'one save at a time')
-    const underWay = { batches, done }
-    this.#underWay = underWay
+    assert(this.#pendingSave === null, 'one save at a time')
+    const pendingSave = { batches, done }
+    this.#pendingSave = pendingSave
     this.#watcher.saving(batches)
     this.#tasks.add(() => {
-      if (this.#underWay === underWay && this.mode !== 'holds') this.finish()
+      if (this.#pendingSave === pendingSave && this.mode !== 'holds') this.finish()
     })
   }
 
@@ -121,12 +121,12 @@ export class ManualDisk implements Storage {
    */
   finish(): void {
     const failure = this.#failure()
-    if (this.#underWay === null) {
+    if (this.#pendingSave === null) {
       this.#snapshots.finish(failure)
       return
     }
-    const { batches, done } = this.#underWay
-    this.#underWay = null
+    const { batches, done } = this.#pendingSave
+    this.#pendingSave = null
     if (failure !== null) {
       done(failure)
       return
@@ -136,18 +136,18 @@ export class ManualDisk implements Storage {
     done(null)
   }
 
-  /** Completes what was held, after the mode has changed from `holds`. */
+  /** Completes the held save and snapshot, after the mode has changed from `holds`. */
   release(): void {
-    if (this.#underWay !== null) this.finish()
+    if (this.#pendingSave !== null) this.finish()
     if (this.#snapshots.isPublishing) this.#publishSoon()
   }
 
   /** Simulates a loss of power. Of the batches being saved, the first `keeping` are durable. */
   crash(keeping: number): void {
-    for (const batch of this.#underWay?.batches.slice(0, keeping) ?? []) this.#write(batch)
-    this.#underWay = null
+    for (const batch of this.#pendingSave?.batches.slice(0, keeping) ?? []) this.#write(batch)
+    this.#pendingSave = null
     this.#snapshots.crash()
-    const entries = this.#uncovered()
+    const entries = this.#entriesAfterSnapshot()
     this.#baseIndex = this.#snapshots.latest?.lastIndex ?? 0
     this.#entries = entries
   }
@@ -176,11 +176,11 @@ export class ManualDisk implements Storage {
     return new ManualSnapshots(this.#tasks, () => this.#publishSoon())
   }
 
-  /** Completes the snapshot after the saves in progress and those that follow them immediately. */
+  /** Schedules the snapshot to become durable once no save is in progress. */
   #publishSoon(): void {
     this.#tasks.add(() => {
       if (this.mode === 'holds' || !this.#snapshots.isPublishing) return
-      if (this.#underWay === null) this.finish()
+      if (this.#pendingSave === null) this.finish()
       else this.#publishSoon()
     })
   }
@@ -208,9 +208,9 @@ export class ManualDisk implements Storage {
 type Publish = (error: Error | null) => void
 
 /**
- * Snapshots on that disk. Their chunks are written and read immediately. The server's own snapshot
- * may wait for a command until it becomes durable. A received snapshot replaces the log through a
- * save.
+ * The snapshots on a `ManualDisk`. Their chunks are written and read immediately. The server's own
+ * snapshot may wait for a `save` command to become durable. A received snapshot replaces the log
+ * through a save.
  */
 class ManualSnapshots extends MemorySnapshots {
   readonly #publishing: () => void

@@ -1,6 +1,6 @@
 /**
  * Checks the `expect` commands of a scenario. Recorded output shows everything that happened. An
- * expectation states what matters, and is not recorded again.
+ * expectation states what matters, and `--update` does not change it.
  */
 import { broken } from 'kontiki/internal/base/assert.js'
 import type { Configuration, ServerId } from 'kontiki/internal/raft'
@@ -59,7 +59,7 @@ export function whatIsWrong<M extends Carried>(
   }
 }
 
-/** Returns null if an expectation that only Raft has holds, otherwise what is wrong. */
+/** Checks a Raft-specific expectation. Returns what is wrong, or null if it holds. */
 export function whatIsWrongInRaft(
   cluster: ScenarioCluster,
   expectation: Expectation,

@@ -26,18 +26,18 @@ export interface PlayServer {
   readonly id: ServerId
   readonly clock: ManualClock
   readonly isDown: boolean
-  /** Its role in Raft's terms, or `down`, or `suspended`. */
+  /** The server's Raft role, or `down`, or `suspended`. */
   readonly roleName: string
   /** When the running server next sends heartbeats or starts an election. */
   readonly nextDeadline: Milliseconds
-  /** Returns a field for `expect`; null stands for none. */
+  /** Returns the value of a field that `expect` can check; null if the field is not set. */
   field(name: ExpectedField): number | string | null
   /** The log in memory, or the one on disk. */
   outline(isSaved: boolean): LogOutline
   /** Returns the lines for `show`. */
   show(sight: Exclude<Sight, 'messages'>): readonly string[]
   start(random: Random): void
-  /** Describes the state with which it has started. */
+  /** Describes the state with which the server has started. */
   describeStart(): string
   /** Ends the process. The first `keeping` batches of the save in progress are durable. */
   crash(keeping: number): void
@@ -50,7 +50,7 @@ export interface LogOutline {
   readonly after: LogIndex
 }
 
-/** How commands act on a cluster. */
+/** For each kind of command, the function that performs it on a cluster. */
 export type Actions<C> = {
   readonly [Kind in ActionCommand['kind']]?: (
     cluster: C,
@@ -68,7 +68,7 @@ type AnyCluster = Omit<ManualCluster<never, PlayServer>, 'network' | 'transcript
 }
 
 /** The commands that work in every protocol. */
-const anyActions: Actions<AnyCluster> = {
+const commonActions: Actions<AnyCluster> = {
   leader: (cluster, { id }) => cluster.makeLeader(id),
 
   timeout: (cluster, { id }) => cluster.timeout(id),
@@ -112,9 +112,9 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
   protected readonly servers: Map<ServerId, S> = new Map()
   readonly #expected = new Set<string>()
   readonly #seed: string
-  #lives = 0
+  #startCount = 0
   /** True while several commands run as one turn. */
-  #isTogether = false
+  #isBatchingCommands = false
 
   constructor(
     { ids, seed }: { readonly ids: readonly ServerId[]; readonly seed: string },
@@ -129,7 +129,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
     )
   }
 
-  /** The actions that this protocol has besides {@link anyActions}, or instead of them. */
+  /** The actions that this protocol has besides {@link commonActions}, or instead of them. */
   protected abstract readonly ownActions: Actions<never>
   /** Called when an event has been handled completely. */
   protected abstract afterEvent(): void
@@ -149,10 +149,10 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
 
   /** Runs several commands as one turn: the servers handle their inputs only after all of them. */
   together(commands: () => void): void {
-    this.#isTogether = true
+    this.#isBatchingCommands = true
     this.network.isOneRound = true
     commands()
-    this.#isTogether = false
+    this.#isBatchingCommands = false
     this.network.isOneRound = false
     this.turn(() => {})
   }
@@ -160,15 +160,15 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
   /** Runs an action and everything that follows from it immediately. */
   turn(action: () => void): void {
     action()
-    if (this.#isTogether) return
+    if (this.#isBatchingCommands) return
     this.afterEvent()
     this.tasks.run(() => this.afterEvent())
   }
 
   /** Carries out a command. Throws a {@link Problem} if that is not possible. */
   act(command: ActionCommand): void {
-    // The tables' types say that each action gets the command of its own kind.
-    const action = (this.ownActions[command.kind] ?? anyActions[command.kind]) as
+    // The cast is safe: the tables' types give each action the command of its own kind.
+    const action = (this.ownActions[command.kind] ?? commonActions[command.kind]) as
       | ((cluster: this, command: ActionCommand) => void)
       | undefined
     if (action === undefined) throw impossible(`this protocol does not support "${command.kind}"`)
@@ -188,7 +188,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
     return isBroken ? null : `${invariant} is not violated`
   }
 
-  /** Set if the protocol has reached a state in which it can never make progress. */
+  /** Describes a deadlock: a state in which the protocol can never make progress; or null. */
   get stuck(): Breach | null {
     return null
   }
@@ -248,7 +248,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
 
   /** Lets time pass for these servers. Their alarms go off in the order of their remaining time. */
   wait(ids: readonly ServerId[], duration: Milliseconds): void {
-    this.#pass(ids, duration, () => {})
+    this.#advanceClocks(ids, duration, () => {})
   }
 
   /**
@@ -259,11 +259,11 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
     const deliver = (): void => this.network.deliver(anyMessage, untilQuiet)
     this.transcript.isBrief = true
     deliver()
-    this.#pass(this.ids, duration, deliver)
+    this.#advanceClocks(this.ids, duration, deliver)
     this.transcript.isBrief = false
   }
 
-  #pass(ids: readonly ServerId[], duration: Milliseconds, afterwards: () => void): void {
+  #advanceClocks(ids: readonly ServerId[], duration: Milliseconds, afterwards: () => void): void {
     const waiting = ids.map((id) => ({ id, begin: this.server(id).clock.now() }))
     const timeLeft = ({ id, begin }: { id: ServerId; begin: Milliseconds }): Milliseconds =>
       (this.server(id).clock.deadline ?? Number.POSITIVE_INFINITY) - begin
@@ -301,8 +301,8 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
   }
 
   protected startServer(id: ServerId): void {
-    this.#lives += 1
-    const random = new Random(`${this.#seed}/${id}/${this.#lives}`)
+    this.#startCount += 1
+    const random = new Random(`${this.#seed}/${id}/${this.#startCount}`)
     this.turn(() => this.server(id).start(random))
   }
 

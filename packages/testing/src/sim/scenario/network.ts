@@ -15,7 +15,7 @@ export interface Carried {
   readonly kind: string
 }
 
-/** Whether a kind of message belongs to a sort that commands can name. */
+/** Whether a message of this kind matches `sort`, such as `request`, in a command. */
 export type IsOfSort<M extends Carried> = (sort: MessageSort, kind: M['kind']) => boolean
 
 /** A message in flight. */
@@ -97,7 +97,7 @@ export class ManualNetwork<M extends Carried = Message> {
   deliver(which: Selector, rounds: number): void {
     const deliveries = this.oneByOne(which, rounds)
     while (deliveries.next().done !== true) {
-      // The next call delivers the message.
+      // Each `next` delivers the message that the previous one yielded.
     }
   }
 
@@ -135,7 +135,7 @@ export class ManualNetwork<M extends Carried = Message> {
   }
 
   /**
-   * Adds a second copy of each message, behind all others. With a name, the copy is held until a
+   * Adds a second copy of each message, after all others. With a name, the copy is held until a
    * command delivers it by that name.
    */
   repeat(which: Selector, name: string | null): void {

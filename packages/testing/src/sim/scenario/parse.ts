@@ -469,10 +469,7 @@ function parseLearners(words: Words, learners: readonly ServerId[]): Expectation
 // Messages for `forge`, in the notation of the transcript. They are messages that a correct server
 // would never send, or not in this state.
 
-/**
- * Request id of a forged message that has none. Servers echo it in responses; 0 marks another
- * implementation.
- */
+/** The request id of a forged message without one. Not 0, which marks another implementation. */
 const requestIdByDefault = 1
 
 /**

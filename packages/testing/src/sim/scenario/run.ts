@@ -22,7 +22,7 @@ import {
 import { forgeryCheckers, type Observe, underAllInvariants } from './transcript.ts'
 
 export interface Result {
-  /** The file with the outputs of this run; blocks that did not run keep theirs. */
+  /** The file with the outputs of this run. Blocks that did not run keep their old output. */
   readonly text: string
   /** Whether the file already has these outputs. */
   readonly isAsRecorded: boolean
@@ -62,16 +62,16 @@ function runIn(
   observe: Observe,
   outputs: string[][],
 ): ScenarioError | null {
-  const performance = new CommandRunner(observe, protocol)
+  const runner = new CommandRunner(observe, protocol)
   let lastLine = 1
   for (const block of blocks) {
     const steps = block.steps.filter(({ only }) => only === null || only === protocol)
-    const failure = runSteps(file, steps, performance)
-    outputs.push(performance.takeOutput())
+    const failure = runSteps(file, steps, runner)
+    outputs.push(runner.takeOutput())
     if (failure !== null) return failure
     lastLine = steps.at(-1)?.line ?? lastLine
   }
-  const problem = performance.end()
+  const problem = runner.end()
   return problem === null ? null : asScenarioError(problem, file, lastLine)
 }
 
@@ -84,11 +84,11 @@ function hasForgeries({ blocks }: Scenario): boolean {
 function runSteps(
   file: string,
   steps: readonly Step[],
-  performance: CommandRunner,
+  runner: CommandRunner,
 ): ScenarioError | null {
   for (const { line, commands } of steps) {
     try {
-      performance.perform(commands)
+      runner.perform(commands)
     } catch (error) {
       return asScenarioError(error, file, line)
     }
@@ -114,16 +114,16 @@ function asScenarioError(error: unknown, file: string, line: number): ScenarioEr
  * command, which starts the servers.
  */
 export class CommandRunner {
-  readonly #begin: () => PlayedCluster
+  readonly #begin: () => RunnableCluster
   readonly #setup: SetupCommand[] = []
-  #stage: PlayedCluster | null = null
+  #cluster: RunnableCluster | null = null
 
-  /** `observe` creates the observer for Raft servers. Other protocols have their own checkers. */
+  /** `observe` creates the checkers for Raft servers. Other protocols bring their own. */
   constructor(observe: Observe, protocol: Protocol = 'raft') {
     this.#begin =
       protocol === 'raft'
         ? () => new ScenarioCluster(setupOf(this.#setup, observe))
-        : () => otherStage(protocol, this.#setup)
+        : () => createOtherCluster(protocol, this.#setup)
   }
 
   /** Carries out the commands of one step. Several commands are one turn. */
@@ -142,39 +142,36 @@ export class CommandRunner {
    * rounds.
    */
   takeOutput(): string[] {
-    return this.#stage?.takeOutput() ?? []
+    return this.#cluster?.takeOutput() ?? []
   }
 
-  /**
-   * Violated guarantees that did not end the run, oldest first, and last the stuck state if there
-   * is one.
-   */
+  /** The violations that did not end the run, oldest first, followed by any deadlock. */
   get breaches(): readonly Breach[] {
-    const { breaches = [], stuck = null } = this.#stage ?? {}
+    const { breaches = [], stuck = null } = this.#cluster ?? {}
     return stuck === null ? breaches : [...breaches, stuck]
   }
 
   /** Checks the run as a whole after the last command. Returns the problem, or null. */
   end(): Problem | null {
-    return this.#stage?.end() ?? null
+    return this.#cluster?.end() ?? null
   }
 
   #performOne(command: Command): void {
     if (!isSetup(command)) this.#startedCluster().act(command)
-    else if (this.#stage === null) this.#setup.push(command)
+    else if (this.#cluster === null) this.#setup.push(command)
     else
       throw impossible(
         `"${command.kind}" must come before the first command that starts the servers`,
       )
   }
 
-  #startedCluster(): PlayedCluster {
-    this.#stage ??= this.#begin()
-    return this.#stage
+  #startedCluster(): RunnableCluster {
+    this.#cluster ??= this.#begin()
+    return this.#cluster
   }
 }
 
-// The initial cluster, as the setup commands describe it. What they leave out is empty.
+// The initial cluster, as the setup commands describe it. Logs and terms default to empty.
 
 /** The initial state of a cluster. */
 export interface ClusterSetup {
@@ -210,7 +207,7 @@ export function setupOf(commands: readonly SetupCommand[], observe: Observe): Cl
   const joining = new Set(all('joining').flatMap((command) => command.ids))
   assert(ids.length > 0, 'the servers were named')
   if (joining.size === ids.length) throw impossible('a server has to begin')
-  // Without a command, the term of a server is that of its last entry.
+  // Without a `term` command, a server's term is that of its last entry.
   const diskOf = (id: ServerId): Recovered => {
     const isFor = (command: { readonly ids: readonly ServerId[] }) => command.ids.includes(id)
     const terms = all('log').findLast(isFor)?.terms ?? []
@@ -234,25 +231,25 @@ export function setupOf(commands: readonly SetupCommand[], observe: Observe): Cl
 
 // The interface between a run and the servers of one protocol.
 
-type CreateStage = (setup: readonly SetupCommand[]) => PlayedCluster
+type CreateCluster = (setup: readonly SetupCommand[]) => RunnableCluster
 
-const otherStages = new Map<Protocol, CreateStage>()
+const clusterFactories = new Map<Protocol, CreateCluster>()
 
 /** Makes scenarios of another protocol than Raft available. The course does this for ALPO. */
-export function addProtocol(protocol: Protocol, createStage: CreateStage): void {
-  otherStages.set(protocol, createStage)
+export function addProtocol(protocol: Protocol, createCluster: CreateCluster): void {
+  clusterFactories.set(protocol, createCluster)
 }
 
-function otherStage(protocol: Protocol, setup: readonly SetupCommand[]): PlayedCluster {
-  const createStage = otherStages.get(protocol)
-  if (createStage !== undefined) return createStage(setup)
+function createOtherCluster(protocol: Protocol, setup: readonly SetupCommand[]): RunnableCluster {
+  const createCluster = clusterFactories.get(protocol)
+  if (createCluster !== undefined) return createCluster(setup)
   throw impossible(`scenarios of ${protocol} need the course's programs, which are not installed`)
 }
 
 export type ActionCommand = Exclude<Command, SetupCommand>
 
 /** The parts of a cluster that a run uses, whatever the protocol. */
-type PlayedCluster = Pick<
+type RunnableCluster = Pick<
   ManualCluster<never, PlayServer>,
   'act' | 'together' | 'takeOutput' | 'breaches' | 'stuck' | 'end'
 >

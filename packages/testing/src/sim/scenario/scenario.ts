@@ -40,13 +40,13 @@ export interface Scenario {
 }
 
 /** Declarations of earlier lines that later lines depend on. */
-interface Known {
+interface Declarations {
   readonly servers: Set<ServerId>
   protocols: readonly Protocol[]
 }
 
 /** The line between commands and output. In a file for several protocols it names one of them. */
-const ruler = /^----(?: (\w+))?$/
+const outputSeparator = /^----(?: (\w+))?$/
 
 /**
  * Parses a scenario file. Throws a {@link ScenarioError} if the text is not valid.
@@ -64,10 +64,10 @@ export function parseScenario(text: string, file = 'scenario'): Scenario {
   const normalized = lines.join('\n')
   if (lines[lines.length - 1] === '') lines.pop()
   const blocks: Block[] = []
-  const known: Known = { servers: new Set(), protocols: ['raft'] }
+  const known: Declarations = { servers: new Set(), protocols: ['raft'] }
   let at = 0
   while (at < lines.length) {
-    const rulerAt = lines.findIndex((line, i) => i >= at && ruler.test(line))
+    const rulerAt = lines.findIndex((line, i) => i >= at && outputSeparator.test(line))
     const end = rulerAt === -1 ? lines.length : rulerAt
     const source = lines.slice(at, end)
     const first = at + 1
@@ -94,7 +94,7 @@ function parseOutputs(
   const outputs = new Map<Protocol, string[]>()
   let output: string[] = []
   for (const [i, line] of lines.entries()) {
-    const found = ruler.exec(line)
+    const found = outputSeparator.exec(line)
     if (found === null) {
       output.push(line)
       continue
@@ -102,9 +102,9 @@ function parseOutputs(
     const protocol = found[1] ?? protocols[0]
     if (
       !protocols.some((known) => known === protocol) ||
-      (found[1] === undefined) !== isOne(protocols)
+      (found[1] === undefined) !== isSingleProtocol(protocols)
     ) {
-      const wanted = isOne(protocols)
+      const wanted = isSingleProtocol(protocols)
         ? '----'
         : protocols.map((known) => `---- ${known}`).join(', ')
       throw new ScenarioError(
@@ -120,14 +120,14 @@ function parseOutputs(
   return outputs
 }
 
-function isOne(protocols: readonly Protocol[]): boolean {
+function isSingleProtocol(protocols: readonly Protocol[]): boolean {
   return protocols.length === 1
 }
 
 /** Parses the steps of one line, and adds its declarations to `known`. */
-function parseLine(written: string, file: string, line: number, known: Known): Step[] {
+function parseLine(written: string, file: string, line: number, known: Declarations): Step[] {
   if (/^\s*#/u.test(written)) return []
-  // Without a space after it, `#` selects a message.
+  // Strip a trailing comment. `#` without a following space selects a message instead.
   const [text = ''] = splitOutsideQuotes(written, ' # ')
   try {
     if (/^\s*protocol\s/u.test(text)) {
@@ -152,7 +152,7 @@ function parseLine(written: string, file: string, line: number, known: Known): S
 }
 
 /** Parses `protocol alpo raft`, which must come before the servers. */
-function parseProtocols(text: string, { servers }: Known): Protocol[] {
+function parseProtocols(text: string, { servers }: Declarations): Protocol[] {
   if (servers.size > 0) throw new Problem('SYNTAX', 'the protocols must come before the servers')
   const words = new Words(text, servers)
   words.require('protocol')
@@ -167,7 +167,7 @@ function parseProtocols(text: string, { servers }: Known): Protocol[] {
   return protocols
 }
 
-function protocolOf(word: string, { protocols }: Known): Protocol {
+function protocolOf(word: string, { protocols }: Declarations): Protocol {
   const protocol = protocols.find((known) => known === word)
   if (protocol !== undefined) return protocol
   throw new Problem('SYNTAX', `this scenario runs on ${protocols.join(' and ')}, not on "${word}"`)
@@ -199,16 +199,16 @@ function splitOutsideQuotes(text: string, separator: string): string[] {
 }
 
 /** The new output of each paragraph, by protocol; undefined if the paragraph did not run. */
-type Played = ReadonlyMap<Protocol, readonly (readonly string[] | undefined)[]>
+type NewOutputs = ReadonlyMap<Protocol, readonly (readonly string[] | undefined)[]>
 
 /** Returns the file's text with the outputs in `played` instead of the recorded ones. */
-export function rewrite({ blocks, protocols }: Scenario, played: Played): string {
+export function rewrite({ blocks, protocols }: Scenario, played: NewOutputs): string {
   const lines: string[] = []
   for (const [i, { source, expected }] of blocks.entries()) {
     lines.push(...source)
     for (const protocol of protocols) {
       const output = played.get(protocol)?.[i] ?? expected?.get(protocol) ?? []
-      const isOnly = isOne(protocols)
+      const isOnly = isSingleProtocol(protocols)
       if (output.length === 0 && !(isOnly && expected !== null)) continue
       lines.push(isOnly ? '----' : `---- ${protocol}`, ...output)
     }

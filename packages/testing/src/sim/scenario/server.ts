@@ -42,7 +42,7 @@ import {
 } from './transcript.ts'
 
 /** Snapshot options that never trigger a snapshot by themselves; scenarios request them. */
-const onlyWhenAsked = snapshotOptions({
+const manualSnapshotOptions = snapshotOptions({
   logBytesMin: Number.MAX_SAFE_INTEGER,
   logBytesMax: Number.MAX_SAFE_INTEGER,
   logEntriesMax: Number.MAX_SAFE_INTEGER,
@@ -67,30 +67,30 @@ export class ScenarioServer implements PlayServer {
   readonly id: ServerId
   readonly clock: ManualClock
   readonly disk: ManualDisk
-  /** Whether it uses only the fields of Listing 1, as another implementation does. */
+  /** Whether the server sends only the course's basic fields, like another implementation. */
   readonly isForeign: boolean
-  readonly #surroundings: ServerEnvironment
+  readonly #environment: ServerEnvironment
   #server: RaftDriver | null = null
   readonly #proposals: string[] = []
   readonly #reads: string[] = []
   #changes = 0
   #transfers = 0
   /** The state machine of the running server. */
-  #machine = new PlayMachine()
+  #machine = new ScenarioMachine()
   /** Entries applied since the last {@link reportApplied}. */
   #applied: Entry[] = []
-  readonly #tale = new SnapshotReporter()
+  readonly #snapshotReporter = new SnapshotReporter()
 
   constructor(
     id: ServerId,
     initial: Recovered,
     isForeign: boolean,
-    surroundings: ServerEnvironment,
+    environment: ServerEnvironment,
   ) {
-    const { tasks } = surroundings
+    const { tasks } = environment
     this.id = id
     this.isForeign = isForeign
-    this.#surroundings = surroundings
+    this.#environment = environment
     this.clock = new ManualClock(tasks)
     this.disk = new ManualDisk(tasks, initial, {
       saving: (batches) => this.#observer.saving(id, batches),
@@ -99,7 +99,7 @@ export class ScenarioServer implements PlayServer {
   }
 
   get #observer(): ScenarioObserver {
-    return this.#surroundings.observer()
+    return this.#environment.observer()
   }
 
   get state(): RaftState | null {
@@ -181,7 +181,7 @@ export class ScenarioServer implements PlayServer {
   /** Starts the server with the data on its disk. `random` is used until the next crash. */
   start(random: Random): void {
     if (!this.isDown) throw impossible(`${this.id} is running already`)
-    const { configuration, options } = this.#surroundings
+    const { configuration, options } = this.#environment
     // A server that stopped by itself may have left a save in progress; it is lost too.
     this.disk.crash(0)
     const raft = new WatchedRaft({
@@ -192,11 +192,11 @@ export class ScenarioServer implements PlayServer {
       now: this.clock.now(),
       recovered: this.disk.recover(),
     })
-    this.#machine = new PlayMachine()
+    this.#machine = new ScenarioMachine()
     this.#server = this.#driverOf(raft)
     this.#observer.restarted(this.id, this.disk.recover())
     this.#server.start()
-    this.#tale.begin(this.#server.state)
+    this.#snapshotReporter.begin(this.#server.state)
   }
 
   /** Simulates a loss of power. The first `keeping` batches of the save in progress are durable. */
@@ -252,19 +252,19 @@ export class ScenarioServer implements PlayServer {
 
   /** Writes one line for all entries applied in a turn, and lines about snapshots. */
   reportApplied(): void {
-    const { transcript } = this.#surroundings
-    const restored = this.#tale.takeRestored()
+    const { transcript } = this.#environment
+    const restored = this.#snapshotReporter.takeRestored()
     if (restored !== null) transcript.say(this.id, restored)
     const applied = this.#applied
     this.#applied = []
     if (applied.length > 0) transcript.say(this.id, `commits ${describeEntries(applied)}`)
     const { state } = this
     if (state === null) return
-    for (const what of this.#tale.takeOwn(state)) transcript.say(this.id, what)
+    for (const what of this.#snapshotReporter.takeOwn(state)) transcript.say(this.id, what)
   }
 
   #driverOf(raft: WatchedRaft): RaftDriver {
-    const { transcript, send } = this.#surroundings
+    const { transcript, send } = this.#environment
     const waited = new WeakSet<Uint8Array>()
     return new RaftDriver({
       raft,
@@ -287,7 +287,7 @@ export class ScenarioServer implements PlayServer {
       notice: (notice) => this.#notice(notice),
       fatal: (error) => {
         transcript.say(this.id, `stops: ${error.message}`)
-        if (!(error instanceof DiskFailure)) this.#surroundings.broken(error)
+        if (!(error instanceof DiskFailure)) this.#environment.broken(error)
       },
     })
   }
@@ -297,10 +297,10 @@ export class ScenarioServer implements PlayServer {
     const restore = (pieces: Iterable<Uint8Array>, snapshot: Snapshot): void => {
       machine.restore(pieces)
       this.#observer.restored(this.id, snapshot, machine.digest)
-      this.#tale.restored(snapshot)
+      this.#snapshotReporter.restored(snapshot)
     }
     const source = { take: () => machine.snapshot(), restore }
-    return { source, store: this.disk.snapshots, options: onlyWhenAsked }
+    return { source, store: this.disk.snapshots, options: manualSnapshotOptions }
   }
 
   #answer(answer: Answer): void {
@@ -332,15 +332,15 @@ export class ScenarioServer implements PlayServer {
   }
 
   #writeLine(what: string): void {
-    this.#surroundings.transcript.say(this.id, what)
+    this.#environment.transcript.say(this.id, what)
   }
 
   #notice(notice: Notice): void {
-    // The transcript already shows the response, and both logs.
+    // A refused vote needs no line: the transcript already shows the response.
     if (notice.kind === 'voteRefused') return
     const what = describeNotice(notice)
     this.#writeLine(what)
-    if (notice.kind === 'contradiction') this.#surroundings.contradicted(`${this.id}: ${what}`)
+    if (notice.kind === 'contradiction') this.#environment.contradicted(`${this.id}: ${what}`)
   }
 }
 
@@ -365,12 +365,12 @@ class WatchedRaft extends Raft {
   }
 }
 
-// The state machine of these servers. It keeps every command as a line, so that a scenario controls
-// the size of snapshots. The checkers compare the digests of the servers.
+// The state machine of a scenario's servers. It keeps every command as a line, so that a scenario
+// controls the size of snapshots. The checkers compare the digests of the servers.
 
 const newline = 0x0a
 
-class PlayMachine {
+class ScenarioMachine {
   #lines: Uint8Array[] = []
   #digest = 0
 

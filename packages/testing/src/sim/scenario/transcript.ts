@@ -40,7 +40,7 @@ export class Transcript<M extends Carried = Message> {
   isMuted = false
   /** Leaves out messages, and consecutive repetitions of a server's action. */
   isBrief = false
-  readonly #said = new Map<ServerId, string>()
+  readonly #lastLineOf = new Map<ServerId, string>()
 
   constructor(ids: readonly ServerId[], describe: (message: M) => string) {
     this.#describe = describe
@@ -49,8 +49,8 @@ export class Transcript<M extends Carried = Message> {
 
   /** Writes a line about a server's action. */
   say(id: ServerId, what: string): void {
-    if (this.isBrief && this.#said.get(id) === what) return
-    this.#said.set(id, what)
+    if (this.isBrief && this.#lastLineOf.get(id) === what) return
+    this.#lastLineOf.set(id, what)
     this.#line(id, what)
   }
 
@@ -116,7 +116,6 @@ export function describeDurable({ currentTerm, votedFor, entries, snapshot }: Re
   return `term ${currentTerm}, votedFor ${votedFor ?? 'none'}, ${covered}log ${terms}`
 }
 
-/** Formats a count: `1 save`, `3 saves`. */
 /** Returns what `show` writes about a server. */
 export function linesOf(sight: Exclude<Sight, 'messages'>, server: ScenarioServer): string[] {
   switch (sight) {
@@ -214,7 +213,7 @@ export class SnapshotReporter {
   #baseIndex: LogIndex = 0
   #restored: Snapshot | null = null
 
-  /** Resets the state at a start of the server. What was on the disk is not reported here. */
+  /** Starts tracking a server that has just started. Its stored snapshot is not reported. */
   begin(state: RaftState): void {
     this.#state = state
     this.#restored = null
@@ -226,24 +225,26 @@ export class SnapshotReporter {
     if (this.#state !== null) this.#restored = snapshot
   }
 
-  /** Returns the line about a restored snapshot. It belongs before the applied entries. */
+  /** Returns the line about a restored snapshot, to print before the applied entries. */
   takeRestored(): string | null {
     const restored = this.#restored
     this.#restored = null
     if (restored === null || this.#state === null) return null
     this.#rememberIndexes(this.#state)
-    return `restores the state after ${placeOf(restored)}`
+    return `restores the state after ${formatLastEntry(restored)}`
   }
 
   /**
-   * Returns the lines about new snapshots and dropped entries. They belong after the applied
+   * Returns the lines about new snapshots and dropped entries. Print them after the applied
    * entries.
    */
   takeOwn(state: RaftState): string[] {
     const { snapshot, log } = state
     const told: string[] = []
     if (snapshot !== null && snapshot.lastIndex > this.#snapshotIndex) {
-      told.push(`has taken a snapshot through ${placeOf(snapshot)}, of ${snapshot.size} bytes`)
+      told.push(
+        `has taken a snapshot through ${formatLastEntry(snapshot)}, of ${snapshot.size} bytes`,
+      )
     }
     if (log.baseIndex > this.#baseIndex) told.push(`drops its log through ${log.baseIndex}`)
     this.#rememberIndexes(state)
@@ -257,7 +258,7 @@ export class SnapshotReporter {
 }
 
 /** Formats the last entry that a snapshot covers: `5@2`. */
-function placeOf({ lastIndex, lastTerm }: Snapshot): string {
+function formatLastEntry({ lastIndex, lastTerm }: Snapshot): string {
   return `${lastIndex}@${lastTerm}`
 }
 
@@ -266,8 +267,8 @@ function placeOf({ lastIndex, lastTerm }: Snapshot): string {
 // Raft's invariants.
 
 /**
- * Is called for every event, as the checkers are. A message counts as sent even if it is lost
- * later. Forged messages are not reported.
+ * Receives every event of a scenario, with the interface of `Checkers`. A message counts as sent
+ * even if it is lost later. Forged messages are not reported.
  */
 export type ScenarioObserver = Pick<
   Checkers,

@@ -53,14 +53,14 @@ export function hunt(seed: number, options: HuntOptions): BrokenScenario | null 
 }
 
 /** A kind of command with its relative frequency. */
-interface Verb {
+interface WeightedCommand {
   readonly weight: number
-  readonly line: (dice: Dice) => string
+  readonly line: (dice: RandomArguments) => string
 }
 
-const restart: Verb = { weight: 6, line: (dice) => `restart ${dice.server()}` }
+const restart: WeightedCommand = { weight: 6, line: (dice) => `restart ${dice.server()}` }
 
-const verbs: readonly Verb[] = [
+const verbs: readonly WeightedCommand[] = [
   { weight: 40, line: (dice) => `deliver ${dice.link()} #1` },
   { weight: 10, line: (dice) => `deliver ${dice.link()} last` },
   { weight: 12, line: (dice) => `deliver ${dice.link()}` },
@@ -77,10 +77,10 @@ const verbs: readonly Verb[] = [
 ]
 
 /**
- * Not used with foreign servers. Their responses are indistinguishable, so repeated ones would be
- * credited wrongly; see legacy-peer.ts.
+ * The `repeat` command. Not used with servers of another implementation: their responses have no
+ * request id, so a duplicate would be counted wrongly; see legacy-peer.ts.
  */
-const repeat: Verb = { weight: 8, line: (dice) => `repeat ${dice.link()} #1` }
+const repeat: WeightedCommand = { weight: 8, line: (dice) => `repeat ${dice.link()} #1` }
 
 function draw(random: Random, ids: readonly ServerId[], options: HuntOptions): Player['performed'] {
   const player = new Player(ids, options.observe, options)
@@ -88,10 +88,9 @@ function draw(random: Random, ids: readonly ServerId[], options: HuntOptions): P
   // One entry in a message, and one message at a time, reveal errors that larger batches hide.
   if (random.chance(0.5)) player.line('options appendEntriesBytesMax=1')
   if (random.chance(0.3)) player.line('options inflightMessagesMax=1')
-  const dice = new Dice(random, ids)
+  const dice = new RandomArguments(random, ids)
   const known = options.foreign > 0 ? verbs : [...verbs, repeat]
-  // A server that restarts in ALPO loses its vote. Without this limit, that would always be the
-  // first violation.
+  // In ALPO a restart loses the vote. Half the runs skip restarts, to find other violations too.
   const mayRestart = options.protocol !== 'alpo' || random.chance(0.5)
   const all = mayRestart ? known : known.filter((verb) => verb !== restart)
   const weights = all.map(({ weight }) => (random.chance(0.15) ? 0 : weight * random.float()))
@@ -111,7 +110,7 @@ function pickWeighted(random: Random, weights: readonly number[]): number {
   })
 }
 
-class Dice {
+class RandomArguments {
   readonly #random: Random
   readonly #ids: readonly ServerId[]
   #commands = 0

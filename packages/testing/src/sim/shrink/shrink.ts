@@ -40,7 +40,7 @@ function withoutLines(broken: BrokenScenario, again: Replay): BrokenScenario {
     const before = linesOf(best).length
     for (let at = linesOf(best).length - stretch; at > -stretch; at -= stretch) {
       const lines = linesOf(best).filter((_, i) => i < at || i >= at + stretch)
-      best = tried(best, best.ids, lines, again)
+      best = tryCandidate(best, best.ids, lines, again)
     }
     if (stretch > 1 || linesOf(best).length === before) stretch = Math.floor(stretch / 2)
   }
@@ -54,7 +54,7 @@ function withoutServers(broken: BrokenScenario, again: Replay): BrokenScenario {
     if (best.ids.length <= 3) return best
     const ids = best.ids.filter((other) => other !== id)
     const mentions = new RegExp(`(^|[\\s→])${id}($|[\\s→])`, 'u')
-    best = tried(
+    best = tryCandidate(
       best,
       ids,
       linesOf(best).filter((line) => !mentions.test(line)),
@@ -64,13 +64,13 @@ function withoutServers(broken: BrokenScenario, again: Replay): BrokenScenario {
   return best
 }
 
-/** The lines without the first one, which names the servers. */
+/** Returns a scenario's lines without the first, which names the servers. */
 function linesOf({ performed }: BrokenScenario): readonly string[] {
   return performed.lines.slice(1)
 }
 
 /** Runs a candidate scenario. Returns it if it is shorter and violates the same guarantee. */
-function tried(
+function tryCandidate(
   best: BrokenScenario,
   ids: readonly ServerId[],
   lines: readonly string[],
@@ -92,7 +92,7 @@ interface Target {
   readonly invariant: string | null
 }
 
-const inRaft: Target = { protocol: 'raft', invariant: null }
+const defaultTarget: Target = { protocol: 'raft', invariant: null }
 
 /** The lines that were carried out, and the violation in the last one. */
 export interface PerformedLines {
@@ -103,19 +103,19 @@ export interface PerformedLines {
 /** Runs commands line by line, and stops at the first violation. */
 export class Player {
   readonly #ids: Set<ServerId>
-  readonly #performance: CommandRunner
+  readonly #runner: CommandRunner
   readonly #lines: string[] = []
-  readonly #sought: Target
+  readonly #target: Target
   #breach: Breach | null = null
 
   constructor(
     ids: readonly ServerId[],
     observe: Observe = underAllInvariants,
-    sought: Target = inRaft,
+    sought: Target = defaultTarget,
   ) {
     this.#ids = new Set()
-    this.#performance = new CommandRunner(observe, sought.protocol)
-    this.#sought = sought
+    this.#runner = new CommandRunner(observe, sought.protocol)
+    this.#target = sought
     this.line(`servers ${ids.join(' ')}`)
     for (const id of ids) this.#ids.add(id)
   }
@@ -128,18 +128,18 @@ export class Player {
   line(text: string): void {
     if (this.#breach !== null) return
     try {
-      this.#performance.perform([parseCommand(text, this.#ids)])
+      this.#runner.perform([parseCommand(text, this.#ids)])
     } catch (error) {
       if (error instanceof Problem && error.code !== 'INVARIANT') return
       this.#breach = breachOf(error)
     }
-    this.#breach ??= this.#found()
+    this.#breach ??= this.#findBreach()
     this.#lines.push(text)
   }
 
-  #found(): Breach | null {
-    const { invariant } = this.#sought
-    const { breaches } = this.#performance
+  #findBreach(): Breach | null {
+    const { invariant } = this.#target
+    const { breaches } = this.#runner
     return breaches.find((breach) => (invariant ?? breach.invariant) === breach.invariant) ?? null
   }
 }

@@ -1,8 +1,8 @@
 /**
  * Checks a server's state machine while it applies commands: its results and snapshots must equal
- * those of the other servers, one restored from its snapshot must have the same state, and a
- * snapshot must not change when commands are applied before it is read. Real servers rarely reach
- * these situations in a test.
+ * those of the other servers, a state machine restored from its snapshot must have the same state,
+ * and a snapshot must not change when commands are applied before it is read. Real servers rarely
+ * reach these situations in a test.
  */
 import {
   bytesEqual,
@@ -22,7 +22,7 @@ import {
   SessionMachine,
 } from 'kontiki/internal/state-machine'
 
-interface ExaminerParts {
+interface ExaminerOptions {
   readonly id: ServerId
   readonly machine: Runner
   /** The name of an additional state machine. */
@@ -30,7 +30,7 @@ interface ExaminerParts {
   readonly agreement: Agreement
   /** Creates a new state machine of the same kind. */
   readonly another: () => Runner
-  /** For a server that should replay its whole log: an unused state machine of its program. */
+  /** An unused state machine into which the whole log is replayed for comparison; or null. */
   readonly spare: Runner | null
   /** Number of entries between two checks of the snapshot; Infinity disables them. */
   readonly snapshotEveryEntries: number
@@ -38,7 +38,7 @@ interface ExaminerParts {
 }
 
 /** A snapshot that was taken and is read to its end at the next check. */
-interface Unread {
+interface UnreadSnapshot {
   readonly index: LogIndex
   readonly expected: Uint8Array
   readonly taken: Uint8Array[]
@@ -46,16 +46,16 @@ interface Unread {
 }
 
 export class Examiner {
-  readonly #parts: ExaminerParts
+  readonly #options: ExaminerOptions
   readonly #additional: readonly Examiner[]
-  #unread: Unread | null = null
+  #unread: UnreadSnapshot | null = null
   #snapshotChecks = 0
   #replay: Applier | null = null
 
-  constructor(parts: ExaminerParts) {
-    this.#parts = parts
+  constructor(parts: ExaminerOptions) {
+    this.#options = parts
     this.#additional = [...parts.machine.additionalMachines()].map(([name, machine]) => {
-      // The program of the other server may lack this state machine, until it is active.
+      // The other program may lack this state machine, but only until it is activated.
       const another = () => parts.another().additionalMachines().get(name) as Runner
       return new Examiner({ ...parts, machine, name, another, spare: null })
     })
@@ -70,22 +70,22 @@ export class Examiner {
   /** Checks the result of an entry. Called after each entry, before the next one is applied. */
   applied(entry: Entry, outcome: Outcome): void {
     const { index } = entry
-    const { id, agreement, snapshotEveryEntries } = this.#parts
+    const { id, agreement, snapshotEveryEntries } = this.#options
     agreement.entries.set(index, entry)
     agreement.result(id, index, outcome)
     if (index % snapshotEveryEntries === 0) this.look(index)
   }
 
-  /** Handles a restored snapshot: the state machine's earlier snapshot is not read any more. */
+  /** Handles a restore: drops the half-read snapshot, and compares the state with a replay. */
   restored(index: LogIndex): void {
     this.#unread = null
     for (const one of this.#additional) one.restored(index)
     this.#compareWithReplay(index)
   }
 
-  /** Once all servers have restored a snapshot, a wrong `restore` makes none of them differ. */
+  /** Compares a restored state with a replay, to find a `restore` bug that all servers share. */
   #compareWithReplay(index: LogIndex): void {
-    const { id, machine, spare, agreement, problem } = this.#parts
+    const { id, machine, spare, agreement, problem } = this.#options
     while (this.#replay !== null && this.#replay.lastApplied < index) {
       const entry = agreement.entries.get(this.#replay.lastApplied + 1)
       if (entry === undefined) return
@@ -108,8 +108,8 @@ export class Examiner {
   /** Checks the snapshot of a state machine that has applied the entries through `index`. */
   look(index: LogIndex): void {
     this.#finishReading()
-    const { id, machine, agreement, name } = this.#parts
-    // Equal databases can have different files, so checksums in the log compare them.
+    const { id, machine, agreement, name } = this.#options
+    // Skip databases: equal ones can have different files. They are compared by checksums.
     if (machine instanceof DiskRunner) return
     if (name !== undefined && machine.features?.active == null) return
     for (const one of this.#additional) one.look(index)
@@ -126,7 +126,7 @@ export class Examiner {
   }
 
   #restore(index: LogIndex, chunks: readonly Uint8Array[], whole: Uint8Array): void {
-    const { id, another, problem } = this.#parts
+    const { id, another, problem } = this.#options
     let again: Uint8Array
     try {
       const machine = another()
@@ -154,16 +154,16 @@ export class Examiner {
     const read = comparable(taken)
     if (bytesEqual(expected, read)) return
     const [one, other] = differenceOf(expected, read)
-    this.#parts.problem(
-      `a snapshot changed while it was read: that of ${this.#parts.id} at index ${index} was ` +
+    this.#options.problem(
+      `a snapshot changed while it was read: that of ${this.#options.id} at index ${index} was ` +
         `${one}, but ${other} after later commands were applied`,
     )
   }
 }
 
 /**
- * Joins the chunks of a snapshot. If it has a SQLite file, it clears the counters in the file's
- * header (https://sqlite.org/fileformat.html), which differ between equal databases.
+ * Joins the chunks of a snapshot. If the snapshot is a SQLite file, clears the counters in the
+ * file's header (https://sqlite.org/fileformat.html), which differ between equal databases.
  */
 function comparable(chunks: readonly Uint8Array[]): Uint8Array {
   const whole = concatBytes(chunks)
@@ -208,9 +208,9 @@ export class Agreement {
   }
 
   /**
-   * Compares a snapshot. `what` is that of a state machine that has applied everything through
-   * `index`. States with the same `digest` agree even if their bytes differ: a restored state has a
-   * copy where others have a constant of the program.
+   * Compares `what`, a server's snapshot at `index`, with the first one reported there. States with
+   * the same `digest` agree even if their bytes differ: a restore turns shared constants into
+   * copies, which encode differently.
    */
   snapshot(by: ServerId, index: LogIndex, what: Uint8Array, digest?: number, name?: string): void {
     const subject = `at index ${index} the snapshot${name === undefined ? '' : ` of ${name}`}`
@@ -231,10 +231,7 @@ export class Agreement {
   }
 }
 
-/**
- * The result as stored in the log. Session outcomes are left out: they do not come from the state
- * machine.
- */
+/** Returns an outcome's bytes for comparison; empty unless the state machine produced it. */
 function resultOf(outcome: Outcome): Uint8Array {
   if (outcome.kind === 'applied') return outcome.response
   if (outcome.kind !== 'refused' && outcome.kind !== 'failed') return noBytes
@@ -243,9 +240,9 @@ function resultOf(outcome: Outcome): Uint8Array {
 
 // Differences between two byte strings, shown as text if both are text, and shortened.
 
-/** Number of characters shown of each, and how many of them come before the first difference. */
-const shownMax = 120
-const shownBefore = 40
+/** How many characters of each value are shown, and how many precede the first difference. */
+const shownCharsMax = 120
+const shownCharsBefore = 40
 
 function differenceOf(one: Uint8Array, other: Uint8Array): [string, string] {
   const texts = [utf8Decode(one), utf8Decode(other)]
@@ -258,9 +255,9 @@ function differenceOf(one: Uint8Array, other: Uint8Array): [string, string] {
 
 function excerpt(text: string, at: number): string {
   if (text === '') return 'nothing'
-  const from = text.length <= shownMax ? 0 : Math.max(0, at - shownBefore)
-  const shown = text.slice(from, from + shownMax)
-  return `${from > 0 ? '…' : ''}${shown}${from + shownMax < text.length ? '…' : ''}`
+  const from = text.length <= shownCharsMax ? 0 : Math.max(0, at - shownCharsBefore)
+  const shown = text.slice(from, from + shownCharsMax)
+  return `${from > 0 ? '…' : ''}${shown}${from + shownCharsMax < text.length ? '…' : ''}`
 }
 
 /** Whether the text has no control characters. */
@@ -268,7 +265,7 @@ function isPlain(text: string): boolean {
   return !/\p{Cc}/u.test(text)
 }
 
-/** A long text among the bytes, such as a checksum or a message, stays readable. */
+/** Formats bytes as hexadecimal, but leaves longer runs of printable characters readable. */
 function hex(bytes: Uint8Array): string {
   return latin1Decode(bytes).replace(/[ -~]{8,1000}|./gs, (part) =>
     part.length > 1 ? `"${part}"` : part.charCodeAt(0).toString(16).padStart(2, '0'),

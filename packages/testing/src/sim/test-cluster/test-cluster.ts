@@ -32,12 +32,12 @@ export interface TestClusterOptions {
   readonly raft: Partial<RaftOptions>
   readonly service: GivenServiceOptions
   readonly snapshots: GivenSnapshotOptions
-  /** Returns the options of one server that differ from `snapshots`. */
+  /** Returns the snapshot options that override `snapshots` on one server. */
   readonly snapshotsOn?: (id: ServerId) => GivenSnapshotOptions
   readonly client: ClientOptions
   /** Number of entries between two checks of the snapshots; see Examiner. */
   readonly snapshotEveryEntries: number
-  /** The interval at which a leader checks for features to activate, if it differs from Host's. */
+  /** How often a leader checks for features to activate. Default: the interval of `Host`. */
   readonly checkEveryMs?: Milliseconds
   /** Whether connections sometimes break, and lose the messages on their way. */
   readonly isLossy: boolean
@@ -91,13 +91,13 @@ export class TestCluster extends Simulation implements HostSimulation {
     this.#agreement = new Agreement((problem) => this.problem(problem))
     this.servers = ids.map((id) => new TestServer(this, id, this.random.fork(id)))
     this.client = this.makeClient(this.makeProcess(clientHost))
-    // Real initial members wait for each other, but a test may stop a server before they have met.
+    // Bootstrap on disk: a test may stop a server before the initial members have met.
     const founders = this.servers.map((server) => server.createDirectory())
     for (const server of this.servers) server.writeRecord({ clusterId: 'test', founders })
     for (const server of this.servers) server.start()
   }
 
-  /** Runs the next event. Returns false if there is none. An error becomes the failure. */
+  /** Runs the next event. Returns false if there is none. An exception sets `failure`. */
   override step(): boolean {
     try {
       return super.step()
@@ -163,7 +163,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     })
   }
 
-  /** Creates the checks of a server that starts. */
+  /** Creates the checker for the state machine of a server that starts. */
   examine(id: ServerId, machine: ByteMachine): Examiner {
     const replays = this.options.snapshotsOn?.(id).logEntriesMax === Number.MAX_SAFE_INTEGER
     return new Examiner({

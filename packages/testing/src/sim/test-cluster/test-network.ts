@@ -2,7 +2,7 @@
 import type { Dialer } from 'kontiki/internal/ports'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 
-/** As for the TCP connections of a client. */
+/** The silence after which a connection closes, as for the TCP connections of a real client. */
 const silenceMaxMs = 15_000
 
 export class TestConnections extends SimConnections {

@@ -20,14 +20,14 @@ import type { ClusterProcess } from '../time/process.ts'
 import type { Examiner } from './examiner.ts'
 import type { TestCluster } from './test-cluster.ts'
 
-/** The program around a server. It shares the server's process, and so its faults. */
+/** The user program that embeds a server. It shares the server's process and its faults. */
 export interface ServerProgram {
   readonly emit: HostParts['emit']
   crash(kind: CrashKind): void
 }
 
 const hostOptions = {
-  /** Real clocks are more accurate. */
+  /** The largest clock drift. Real clocks are more accurate than this. */
   clockDriftMax: 0.001,
   disk: {
     syncMinMs: 0.5,
@@ -41,7 +41,7 @@ const hostOptions = {
 const segmentBytes = 256 * 1024
 
 export class TestServer extends SimHost {
-  /** Null while the server is down, or if it runs alone. */
+  /** The program that embeds the server; null while the server is down, or if there is none. */
   program: ServerProgram | null = null
   readonly #world: TestCluster
   readonly #tools: DirectoryTools
@@ -163,7 +163,7 @@ export class TestServer extends SimHost {
       raft,
       service,
       snapshots: { ...snapshots, ...snapshotsOn?.(id) },
-      // Only the members of a store send commands through the server's own client.
+      // The store's size limit, since only a store's members use the server's own client.
       client: { ...client, requestBytesMax },
     } satisfies HostPlan
   }

@@ -7,13 +7,13 @@ import { assert } from 'kontiki/internal/base/assert.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Simulation } from './simulation.ts'
 
-/** How late every alarm rings at least, in milliseconds, so that rounding never makes it early. */
+/** The minimum delay of every alarm, so that rounding never makes one ring early. */
 const latenessMs = 0.001
 
 export class SimClock {
   readonly #world: Simulation
   /** Schedules a call of `ring(at)` at world time `at`. */
-  readonly #ringAt: (at: Milliseconds) => void
+  readonly #scheduleEvent: (at: Milliseconds) => void
   /** Milliseconds of this clock per millisecond of the world. */
   #rate: number
   /** At world time `#worldBase` this clock showed `#ownBase`. */
@@ -21,10 +21,8 @@ export class SimClock {
   #worldBase: Milliseconds
   #deadline: Milliseconds = Number.POSITIVE_INFINITY
   #wake: (() => void) | null = null
-  /**
-   * World time of the earliest scheduled ring. Later deadlines are scheduled again when it comes.
-   */
-  #ringsAt: Milliseconds = Number.POSITIVE_INFINITY
+  /** World time of the earliest scheduled event. A later alarm is rescheduled from that event. */
+  #nextEventAt: Milliseconds = Number.POSITIVE_INFINITY
 
   constructor(
     world: Simulation,
@@ -33,7 +31,7 @@ export class SimClock {
     rate: number,
   ) {
     this.#world = world
-    this.#ringAt = ringAt
+    this.#scheduleEvent = ringAt
     this.#ownBase = start
     this.#worldBase = world.now
     this.#rate = rate
@@ -69,10 +67,10 @@ export class SimClock {
     this.#scheduleRing()
   }
 
-  /** Handles the ring scheduled for `at`. Returns whether the alarm went off. */
+  /** Handles the event scheduled for `at`. Returns whether the alarm was due and has fired. */
   ring(at: Milliseconds): boolean {
-    if (at !== this.#ringsAt) return false
-    this.#ringsAt = Number.POSITIVE_INFINITY
+    if (at !== this.#nextEventAt) return false
+    this.#nextEventAt = Number.POSITIVE_INFINITY
     const wake = this.#wake
     if (wake === null) return false
     if (this.now() < this.#deadline) {
@@ -87,7 +85,7 @@ export class SimClock {
   /** Clears the alarm of the previous process. */
   forget(): void {
     this.cancel()
-    this.#ringsAt = Number.POSITIVE_INFINITY
+    this.#nextEventAt = Number.POSITIVE_INFINITY
   }
 
   #rebase(rate: number, jump: Milliseconds): void {
@@ -100,8 +98,8 @@ export class SimClock {
     if (this.#deadline === Number.POSITIVE_INFINITY) return
     const wait = Math.max(0, this.#deadline - this.now()) / this.#rate
     const at = this.#world.now + wait + latenessMs
-    if (at >= this.#ringsAt) return
-    this.#ringsAt = at
-    this.#ringAt(at)
+    if (at >= this.#nextEventAt) return
+    this.#nextEventAt = at
+    this.#scheduleEvent(at)
   }
 }

@@ -19,7 +19,7 @@ export class ClusterProcess implements Clock {
 
   /**
    * `rate` is the speed of its clock relative to the world's time, `turnMs` the duration of a turn
-   * of its event loop, and `startMs` the first time that its clock shows.
+   * of its event loop, and `startMs` the initial time of its clock.
    */
   constructor(
     world: Simulation,
@@ -57,7 +57,7 @@ export class ClusterProcess implements Clock {
     this.at(this.#world.now + delayMs, callback)
   }
 
-  /** Returns a clock of this process with an alarm of its own. */
+  /** Returns a second clock for this process, with its own independent alarm. */
   anotherAlarm(): Clock {
     const ringAt = (at: Milliseconds): void => this.at(at, () => clock.ring(at))
     const clock: SimClock = new SimClock(this.#world, ringAt, this.now(), this.#rate)
@@ -81,7 +81,7 @@ export class ClusterProcess implements Clock {
     this.isPaused = true
   }
 
-  /** Begins a new process in the place of this one, on the same clock. */
+  /** Resets the process for a restart. The clock keeps running. */
   restart(): void {
     this.isPaused = false
     this.#waiting = []

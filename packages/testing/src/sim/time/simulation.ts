@@ -34,7 +34,7 @@ export class Simulation {
     return true
   }
 
-  /** Runs all events up to this time, or until `isOver` returns true, which is the result. */
+  /** Runs all events up to `until`, or until `isOver` returns true. Returns `isOver()`. */
   runUntil(until: Milliseconds, isOver: () => boolean = () => false): boolean {
     while (!isOver()) {
       if (this.agenda.nextTime > until) {

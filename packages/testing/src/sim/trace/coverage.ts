@@ -36,7 +36,7 @@ export const markNames = [
   'snapshot made unnecessary by entries',
   'log with a tail replaced by a snapshot',
   'snapshot file damaged while it was read',
-  // Promises.
+  // Proposals.
   'proposal committed',
   'proposal cut off',
   'proposal lost',
@@ -177,7 +177,7 @@ export const markNames = [
   'damage found at restart',
   'damage removed acknowledged entries',
   'damage did no harm',
-  // The world.
+  // Network and disk faults.
   'message lost',
   'message repeated',
   'message took a detour',

@@ -31,7 +31,7 @@ const kinds = [
   'client',
 ] as const
 
-/** The kind of an event, on which its details depend. */
+/** The kind of an event. It determines the types of `what` and `detail`. */
 type TraceKind = (typeof kinds)[number]
 
 export interface TraceEvent {
@@ -43,13 +43,13 @@ export interface TraceEvent {
   readonly detail: unknown
 }
 
-const keptMax = 8192
+const keptEventsMax = 8192
 const codes = new Map(kinds.map((kind, code) => [kind, code]))
 
 export class Trace {
   readonly #now: () => Milliseconds
   readonly #sink: ((event: TraceEvent) => void) | null
-  /** A ring of the last events. */
+  /** A ring buffer of the last events. */
   readonly #kept: TraceEvent[] = []
   readonly #bits = new DataView(new ArrayBuffer(8))
   #count = 0
@@ -68,23 +68,23 @@ export class Trace {
     const time = this.#now()
     const code = codes.get(kind) as number
     const event = { time, kind, server, what, detail }
-    this.#kept[this.#count % keptMax] = event
+    this.#kept[this.#count % keptEventsMax] = event
     this.#count += 1
     this.#bits.setFloat64(0, time)
-    this.#fold(this.#bits.getInt32(0))
-    this.#fold(this.#bits.getInt32(4))
-    this.#fold(code * 64 + server)
-    if (kind === 'send' || kind === 'arrive') this.#fold((what as Message).term)
+    this.#mixIntoHash(this.#bits.getInt32(0))
+    this.#mixIntoHash(this.#bits.getInt32(4))
+    this.#mixIntoHash(code * 64 + server)
+    if (kind === 'send' || kind === 'arrive') this.#mixIntoHash((what as Message).term)
     this.#sink?.(event)
   }
 
-  /** Returns the last events, oldest first, as far as they are kept. */
+  /** Returns up to `count` of the last events, oldest first. */
   last(count: number): TraceEvent[] {
-    const oldest = this.#count % keptMax
+    const oldest = this.#count % keptEventsMax
     return [...this.#kept.slice(oldest), ...this.#kept.slice(0, oldest)].slice(-count)
   }
 
-  #fold(value: number): void {
+  #mixIntoHash(value: number): void {
     const mixed = Math.imul(this.#hash ^ value, 0x9e3779b1)
     this.#hash = mixed ^ (mixed >>> 15)
   }
@@ -169,8 +169,7 @@ function messageText(message: Message): string {
       return `append t${term} ${prevLogIndex}@${prevLogTerm}${range} commit ${leaderCommit}`
     }
     case 'appendEntriesResponse':
-      // Messages without Kontiki's request id have neither matchIndex nor hint, because Listing 1
-      // lacks them.
+      // A response without a request id is from another implementation, and has no matchIndex.
       if (message.requestId === 0) return `append ${message.success ? 'ok' : 'no'} t${term}`
       if (message.success) return `append ok t${term} match ${message.matchIndex}`
       return `append no t${term} hint ${message.hintIndex}@${message.hintTerm}`
@@ -234,8 +233,7 @@ function shortEntry(entry: Entry): string {
 }
 
 // Idle events, which a report leaves out: heartbeats that equal the previous one on their link, the
-// responses to them, and of many entries applied together all but the first and the last. In a
-// quiet phase these are nine lines of ten.
+// responses to them, and all but the first and the last of the entries applied together.
 
 /** Returns the events without the idle ones. */
 export function withoutIdle(events: readonly TraceEvent[]): TraceEvent[] {

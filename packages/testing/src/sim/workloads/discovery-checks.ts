@@ -1,6 +1,6 @@
 /**
- * Checks the decisions of discovery: no second cluster is bootstrapped that the guide to deploying
- * rules out, and no voter that works loses its vote.
+ * Checks the decisions of discovery: no instance bootstraps a second cluster after its look-up has
+ * found the first, and no healthy voter loses its vote.
  */
 import { probeValidMs } from 'kontiki/internal/discovery'
 import type { Configuration, Milliseconds } from 'kontiki/internal/raft'
@@ -14,7 +14,7 @@ import type { HostWorld } from '../hosts/world.ts'
 export class DiscoveryChecks implements Workload {
   readonly #world: HostWorld
   readonly #startedAt = new Map<WorldServer, Milliseconds>()
-  /** When each instance first met a cluster. */
+  /** When each instance first learned that a cluster exists. */
   readonly #metAt = new Map<WorldServer, Milliseconds>()
   #first: { readonly clusterId: string; readonly creator: WorldServer } | null = null
   #checked: Configuration | null = null
@@ -52,7 +52,7 @@ export class DiscoveryChecks implements Workload {
     this.#checkChange(server, state.configuration)
   }
 
-  /** Called before an instance stores to which cluster it belongs. */
+  /** Checks for a second cluster. Called before an instance stores its cluster id. */
   settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
     const world = this.#world
     if (this.#first === null) {

@@ -1,7 +1,8 @@
 /**
- * A state machine on a simulated disk: a list of serial numbers. It does no more than `DiskState`
- * demands. A power failure removes any number of the batches since the last sync, and results are
- * deleted as early as allowed. Its calls are slow, hang and fail with the disk.
+ * A state machine on a simulated disk: a list of serial numbers. It gives only the minimum
+ * guarantees that `DiskState` requires. A power failure removes any number of the batches since the
+ * last sync, and results are deleted as early as allowed. Its calls are slow, hang and fail with
+ * the disk.
  */
 import { noBytes, utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { LogIndex } from 'kontiki/internal/raft'
@@ -10,8 +11,8 @@ import type { Schedule, SimDisk } from '../disk/disk.ts'
 
 type Line = readonly [index: LogIndex, serial: number]
 
-/** Ends a copy of files that have a flaw. */
-const flawLine: Line = [0, 0]
+/** A marker at the end of a snapshot, which passes hidden damage on to the receiver. */
+const hiddenDamageMarker: Line = [0, 0]
 
 export const bytesOfNumber = (number: number): Uint8Array => utf8Encode(String(number))
 
@@ -28,12 +29,12 @@ interface Opener {
 /** The files. They outlive the processes. The result of a command is the length of the list. */
 export class LedgerFiles {
   lines: Line[] = []
-  /** A fault of these files alone: batches find no space, or wait until the fault ends. */
+  /** A fault of only these files: batches fail for lack of space, or hang until it ends. */
   trouble: 'full' | 'hung' | null = null
-  /** Damage that no check finds, and that copies share. Once it appears, all results are wrong. */
+  /** Undetectable damage that snapshots pass on. Once it is `showing`, all results are wrong. */
   flaw: 'hidden' | 'showing' | null = null
-  /** The number of durable lines, followed by the number after each batch that is not durable. */
-  #ends = [0]
+  /** The lengths that the list may have after a power failure, starting with the durable one. */
+  #possibleLengths = [0]
   #forgottenIndex: LogIndex = 0
   readonly #disk: SimDisk
 
@@ -47,10 +48,10 @@ export class LedgerFiles {
     return { index: this.lines.at(-1)?.[0] ?? 0, results: kept }
   }
 
-  /** Returns the number of lost lines. */
+  /** Drops a random number of unsynced batches. Returns the number of lost lines. */
   losePower(): number {
-    const length = this.#disk.random.pick(this.#ends)
-    this.#ends = [length]
+    const length = this.#disk.random.pick(this.#possibleLengths)
+    this.#possibleLengths = [length]
     return this.lines.splice(length).length
   }
 
@@ -82,7 +83,7 @@ export class LedgerFiles {
             added(numberIn(command), version)
             return bytesOfNumber(this.flaw === 'showing' ? 0 : this.lines.length)
           })
-          this.#ends.push(this.lines.length)
+          this.#possibleLengths.push(this.lines.length)
           return results
         })
       },
@@ -91,12 +92,12 @@ export class LedgerFiles {
         const { length } = this.lines
         this.#forgottenIndex = forgetThrough
         call(disk.syncMs(), done, 512, () => {
-          this.#ends = this.#ends.filter((end) => end >= length)
+          this.#possibleLengths = this.#possibleLengths.filter((end) => end >= length)
         })
       },
       snapshot: (done) => {
         call(briefMs(), done, 0, () => {
-          const rest = this.flaw === null ? [...this.lines] : [...this.lines, flawLine]
+          const rest = this.flaw === null ? [...this.lines] : [...this.lines, hiddenDamageMarker]
           const chunk = () =>
             rest.length > 0 ? utf8Encode(JSON.stringify(rest.splice(0, 100))) : null
           return {
@@ -116,9 +117,9 @@ export class LedgerFiles {
 
   #restore(chunks: Iterable<Uint8Array>, restored: () => void): StoredCommands {
     this.lines = [...chunks].flatMap((chunk): Line[] => JSON.parse(utf8Decode(chunk) ?? ''))
-    this.flaw = this.lines.at(-1)?.[0] === flawLine[0] ? 'hidden' : null
+    this.flaw = this.lines.at(-1)?.[0] === hiddenDamageMarker[0] ? 'hidden' : null
     if (this.flaw !== null) this.lines.pop()
-    this.#ends = [this.lines.length]
+    this.#possibleLengths = [this.lines.length]
     this.#forgottenIndex = this.stored.index
     restored()
     return this.stored

@@ -22,10 +22,10 @@ import { bytesOfNumber, LedgerFiles, numberIn } from './ledger-files.ts'
 /** The name of the additional state machine. */
 const machineName = 'ledger'
 
-/** The most bytes that the sessions and the features take in a snapshot. */
+/** The maximum size of the sessions and the features in a snapshot. */
 const snapshotBaseBytes = 500
 
-/** The findings about files that are ahead of the log, or behind its snapshot. */
+/** Matches the warnings about files that are ahead of the log, or behind its snapshot. */
 const mismatchPattern = /which the log lacks|lack the result of entry|they were durable through/
 
 /** Returns the version of the ledger that a server uses; 0 if there is none. */
@@ -41,22 +41,22 @@ export function activeVersion(
   return versions.get(active) as number
 }
 
-/** The version in each set of a store's features. Checks ask for it after every event. */
+/** Caches the ledger's version for each set of active features. It is read after every event. */
 const versions = new WeakMap<object, number>()
 
 export class Ledger implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   readonly #folders: readonly SimFolders<LedgerFiles>[]
-  /** For each server: the number of the last process that has replaced its files. */
-  readonly #replacedIn = new Map<WorldServer, number>()
-  /** The bytes before each request. */
+  /** For each server, the value of `lives` when it last replaced its files. */
+  readonly #lastRepairLife = new Map<WorldServer, number>()
+  /** The prefix that routes a request to the ledger; empty if the servers have no store. */
   readonly #prefix: Uint8Array
   /** For each executed serial number: its position from 1, and the version that executed it. */
   readonly #executed = new Map<number, { readonly place: number; readonly version: number }>()
-  /** Whether an upgrade is part of the run, and its version has not executed a command yet. */
+  /** Whether the run has an upgrade whose new version has not executed a command yet. */
   #awaitsNewVersion: boolean
-  #serials = 0
+  #lastSerial = 0
   #unanswered = 0
   #acknowledged = 0
 
@@ -86,7 +86,7 @@ export class Ledger implements Workload {
       open: (files, adapt) => {
         const port = files.port({
           schedule,
-          added: (serial, version) => this.#added(server, files, serial, version),
+          added: (serial, version) => this.#checkExecution(server, files, serial, version),
           restored: () => marks.hit('files on disk installed from a snapshot'),
         })
         runner?.open(adapt(port), files.stored)
@@ -95,7 +95,7 @@ export class Ledger implements Workload {
         if (isDeleted) throw lostFiles('were deleted')
       },
       suspended: () => {
-        this.#replacedIn.set(server, server.lives)
+        this.#lastRepairLife.set(server, server.lives)
         marks.hit('files on disk replaced after damage')
       },
       quarantining: () => {
@@ -112,9 +112,9 @@ export class Ledger implements Workload {
     this.#foldersOf(server).lose()
   }
 
-  /** A process replaces its files only once. */
+  /** Whether the server may stop with this error: a process repairs its files only once. */
   excuses(server: WorldServer, error: Error): boolean {
-    return isDamage(error) && this.#replacedIn.get(server) === server.lives
+    return isDamage(error) && this.#lastRepairLife.get(server) === server.lives
   }
 
   ended(server: WorldServer, kind: CrashKind): void {
@@ -123,7 +123,7 @@ export class Ledger implements Workload {
   }
 
   warned(server: WorldServer, code: string, text: string): void {
-    // A repair would hide the mistake by which a mere crash leaves files that do not match the log.
+    // A crash alone must never need a repair. The repair would hide such a bug, so fail here.
     if (this.#world.options.kind === 'onDisk' && !server.isDamaged && mismatchPattern.test(text)) {
       this.#world.fail(
         'durable data is kept',
@@ -149,7 +149,7 @@ export class Ledger implements Workload {
     for (const server of deployment.members) {
       const { length } = this.filesOf(server).lines
       if (length !== size) return `${server.id} has ${length} of ${size} commands on disk`
-      // The files take more than 4 bytes for each command.
+      // A copy of the files takes over 4 bytes per command, so a smaller snapshot has none.
       const bytes = server.state?.snapshot?.size ?? 0
       if (options.hasStore || bytes < snapshotBaseBytes + 4 * size) continue
       return `${server.id} keeps a snapshot of ${bytes} bytes for ${size} commands on disk`
@@ -157,7 +157,7 @@ export class Ledger implements Workload {
     return null
   }
 
-  /** Stalls the leader's files alone. The other members must serve a client before its timeout. */
+  /** Stalls only the leader's files. The other members must serve a client before its timeout. */
   *afterRecovery(): Script {
     const world = this.#world
     const { leader, options, deployment } = world
@@ -166,7 +166,7 @@ export class Ledger implements Workload {
     const files = this.filesOf(leader)
     files.trouble = this.#random.pick(['full', 'hung'] as const)
     world.tell(`the ledger of ${leader.id} is ${files.trouble}`)
-    const command = concatBytes([this.#prefix, bytesOfNumber(++this.#serials)])
+    const command = concatBytes([this.#prefix, bytesOfNumber(++this.#lastSerial)])
     let isAnswered = false
     world.createClient('d3', { timeoutMs: 20_000 }).request(command, {}, ({ error }) => {
       isAnswered = true
@@ -178,10 +178,10 @@ export class Ledger implements Workload {
     yield* world.waitForRecovery('a stalled ledger')
   }
 
-  /** Adds a line, and waits for the answer, whatever it is. */
+  /** Sends one command, and waits until it succeeds or fails. */
   *addLine(client: ClientCore): Script {
     let isAnswered = false
-    client.request(concatBytes([this.#prefix, bytesOfNumber(++this.#serials)]), {}, () => {
+    client.request(concatBytes([this.#prefix, bytesOfNumber(++this.#lastSerial)]), {}, () => {
       isAnswered = true
     })
     yield* this.#world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
@@ -197,7 +197,7 @@ export class Ledger implements Workload {
 
   /** Fails the run if the server is about to discard the only files without damage. */
   #requireOtherCopy(server: WorldServer): void {
-    // The files of a former member lack the later entries, and no repair can use them.
+    // Count only voters: a former member lacks later entries, so no repair can use its files.
     const voters = this.#world.checkers?.committedConfiguration().voters ?? []
     const intact = this.#world.servers
       .filter(({ id }) => voters.includes(id))
@@ -208,7 +208,7 @@ export class Ledger implements Workload {
     this.#world.fail('last whole copy is kept', `${server.id} discards the last intact ledger`)
   }
 
-  #added(server: WorldServer, files: LedgerFiles, serial: number, version: number): void {
+  #checkExecution(server: WorldServer, files: LedgerFiles, serial: number, version: number): void {
     const place = files.lines.length
     if (place > this.#executed.size && !this.#executed.has(serial)) {
       this.#executed.set(serial, { place, version })
@@ -234,12 +234,12 @@ export class Ledger implements Workload {
 
   #ask(client: ClientCore): void {
     const world = this.#world
-    const [serial, before] = [++this.#serials, this.#acknowledged]
+    const [serial, before] = [++this.#lastSerial, this.#acknowledged]
     const isQuery = this.#random.chance(0.2)
     this.#unanswered += 1
     const done = (result: RequestResult): void => {
       this.#unanswered -= 1
-      const place = result.error === null ? this.#placeIn(result.response) : null
+      const place = result.error === null ? this.#positionIn(result.response) : null
       if (place === null) return
       this.#acknowledged = Math.max(this.#acknowledged, place)
       if (isQuery && place < before) world.fail('linearizability', `${place} read after ${before}`)
@@ -250,8 +250,8 @@ export class Ledger implements Workload {
     else client.request(concatBytes([this.#prefix, bytesOfNumber(serial)]), {}, done)
   }
 
-  /** Returns null if the state machine was not active yet. */
-  #placeIn(response: Uint8Array): number | null {
+  /** Returns the ledger position in a response; null if the state machine was not active yet. */
+  #positionIn(response: Uint8Array): number | null {
     const { hasStore } = this.#world.options
     if (hasStore && response[0] !== this.#prefix[0]) return null
     const result = response.subarray(hasStore ? 1 : 0)

@@ -41,16 +41,16 @@ export class Operator implements Deployment {
   readonly #core: ClientCore
   readonly #initialMembers: readonly WorldServer[]
   /** The address of each server in the configuration. */
-  readonly #recorded = new Map<ServerId, string>()
-  /** Servers that must join again only because they were too slow. They still have their data. */
-  readonly #late = new Set<WorldServer>()
+  readonly #configuredAddresses = new Map<ServerId, string>()
+  /** Servers that must rejoin only because their join timed out. They still have their data. */
+  readonly #timedOutJoiners = new Set<WorldServer>()
 
   constructor(world: HostWorld) {
     this.#world = world
     this.#core = world.createClient('operator')
     this.#initialMembers = world.servers.slice(0, world.options.size)
     this.wanted = new Set(this.#initialMembers.map(({ id }) => id))
-    for (const { id, address } of world.servers) this.#recorded.set(id, address)
+    for (const { id, address } of world.servers) this.#configuredAddresses.set(id, address)
   }
 
   get members(): WorldServer[] {
@@ -72,7 +72,7 @@ export class Operator implements Deployment {
 
   emptied(server: WorldServer, random: Random): void {
     server.mustRejoin = true
-    // In half of the cases it starts again with its old command line.
+    // In half of the cases, the emptied server restarts with its old command line.
     if (random.chance(0.5)) server.start()
   }
 
@@ -117,8 +117,8 @@ export class Operator implements Deployment {
   }
 
   restart(server: WorldServer): void {
-    // A late server may have become a voter, and then its own removal can need its vote.
-    const mayRun = !server.mustRejoin || this.#late.has(server)
+    // Keep running a server whose join timed out: it may be a voter that its own removal needs.
+    const mayRun = !server.mustRejoin || this.#timedOutJoiners.has(server)
     if (!server.isUp && mayRun && this.wanted.has(server.id)) server.start()
   }
 
@@ -143,7 +143,7 @@ export class Operator implements Deployment {
     world.later(world.random.between(50, 1000), () => this.begin())
   }
 
-  /** All servers must then identify themselves again. */
+  /** Breaks all connections when the faults end, so that all servers repeat their handshakes. */
   heal(): void {
     this.#world.connections.break(() => true)
   }
@@ -155,7 +155,7 @@ export class Operator implements Deployment {
   }
 
   #hasMoved({ id, address }: WorldServer): boolean {
-    return this.wanted.has(id) && this.#recorded.get(id) !== address
+    return this.wanted.has(id) && this.#configuredAddresses.get(id) !== address
   }
 
   /** Starts the next task, unless one is in progress. */
@@ -174,7 +174,7 @@ export class Operator implements Deployment {
     if (random.chance(0.3)) this.#requestInvalidMember()
     else if (!this.wanted.has(server.id)) this.#add(server)
     else if (this.#mayRemove(server)) {
-      this.#reach({ kind: 'remove', id: server.id }, () => {
+      this.#pursueGoal({ kind: 'remove', id: server.id }, () => {
         this.wanted.delete(server.id)
         server.empty()
         marks.hit('member removed and its directory emptied')
@@ -183,8 +183,8 @@ export class Operator implements Deployment {
   }
 
   /**
-   * Whether a server may be removed. The server whose disk may lose data must never be half of the
-   * voters.
+   * Whether a server may be removed. The server whose disk may lose data must stay a minority of
+   * the voters.
    */
   #mayRemove({ id }: WorldServer): boolean {
     const { frail } = this.#world
@@ -194,46 +194,46 @@ export class Operator implements Deployment {
 
   #rejoin(server: WorldServer): void {
     const { id } = server
-    this.#reach({ kind: 'remove', id }, () => {
+    this.#pursueGoal({ kind: 'remove', id }, () => {
       server.empty()
       server.mustRejoin = false
-      this.#late.delete(server)
+      this.#timedOutJoiners.delete(server)
       this.#add(server)
       this.#world.marks.hit('server without its data joined again')
     })
   }
 
   #update({ id, address }: WorldServer): void {
-    this.#recorded.set(id, address)
-    this.#reach({ kind: 'update', id, address }, () => {})
+    this.#configuredAddresses.set(id, address)
+    this.#pursueGoal({ kind: 'update', id, address }, () => {})
   }
 
   #add(server: WorldServer): void {
     const { id, address } = server
     this.wanted.add(id)
-    this.#recorded.set(id, address)
+    this.#configuredAddresses.set(id, address)
     if (!server.isUp) {
       server.startsBy = 'join'
-      // The server starts before the cluster has its name, or later.
+      // The server starts either before or after the request that adds it.
       const delayMs = this.#world.random.pick([0, 20, 200])
       this.#world.later(delayMs, () => this.restart(server))
     }
     const deadline = this.#world.now + joinTimeoutMs
-    this.#reach(
+    this.#pursueGoal(
       { kind: 'add', id, address, votes: true },
       () => {},
       () => {
-        // The name was in use, or the members mistook the server for its predecessor.
+        // The join can hang if the name was in use, or the members expect the old incarnation.
         if (this.#world.now > deadline && !server.mustRejoin) {
           server.mustRejoin = true
-          this.#late.add(server)
+          this.#timedOutJoiners.add(server)
         }
         return server.mustRejoin
       },
     )
   }
 
-  /** Requests a member that no server could connect to. The leader must refuse it. */
+  /** Asks to add a member with an invalid name or address. The leader must refuse. */
   #requestInvalidMember(): void {
     const [id, address] = this.#world.random.pick(invalidMembers)
     this.#ask({ kind: 'members' }, (view) => {
@@ -247,8 +247,8 @@ export class Operator implements Deployment {
     })
   }
 
-  /** Takes steps until the goal is reached. `givesUp` is called between two steps. */
-  #reach(goal: MembershipGoal, done: () => void, givesUp: () => boolean = () => false): void {
+  /** Requests membership changes until `goal` is reached, or `givesUp` returns true. */
+  #pursueGoal(goal: MembershipGoal, done: () => void, givesUp: () => boolean = () => false): void {
     this.isBusy = true
     this.#world.tell(`the operator begins: ${JSON.stringify(goal)}`)
     const end = (): void => {

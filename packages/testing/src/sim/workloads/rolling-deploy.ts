@@ -20,7 +20,7 @@ export class RollingDeploy implements Workload {
     const platform = world.workload(Platform) as Platform
     const old = [...platform.members]
     const surplus = old.splice(platform.size)
-    // A platform that scales down stops any instances, all at once.
+    // A platform that scales down stops arbitrary instances, all at once.
     for (const server of surplus) platform.destroy(server, 'close')
     for (const server of surplus) yield* this.#awaitEnd(server)
     for (const server of old) {

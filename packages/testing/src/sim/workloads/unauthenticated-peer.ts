@@ -28,8 +28,8 @@ import type { HostWorld } from '../hosts/world.ts'
 import { ClusterProcess } from '../time/process.ts'
 
 const everyMs: Milliseconds = 150
-/** For how long it disturbs servers that are creating their cluster. */
-const disturbedMs: Milliseconds = 1000
+/** How long the peer disturbs the servers' bootstrap before it lets them finish. */
+const bootstrapDisturbanceMs: Milliseconds = 1000
 
 const peerAddress = 'stranger:1'
 
@@ -52,10 +52,10 @@ export class UnauthenticatedPeer implements Workload {
     const clients = (): { frame(): void; closed(): void } => ({ frame() {}, closed() {} })
     const listener = world.lines.listener('stranger', (_, hello) => dialled(hello), clients)
     world.connections.listen(peerAddress, this.#process, listener)
-    this.#callLater()
+    this.#connectLater()
   }
 
-  /** An invented matchIndex is 0 or far too high, so it never claims an entry that exists. */
+  /** Sometimes forges a response to a snapshot chunk. Its matchIndex is 0 or far too high. */
   sent(request: Message): void {
     const random = this.#random
     if (request.kind !== 'installSnapshotRequest' || !random.chance(0.02)) return
@@ -72,7 +72,7 @@ export class UnauthenticatedPeer implements Workload {
     })
   }
 
-  /** A platform has many instances that never start. */
+  /** The servers to connect to. With discovery only running ones, as many never start. */
   get #targets(): readonly WorldServer[] {
     const { options, running, servers } = this.#world
     return options.kind === 'discovery' && running.length > 0 ? running : servers
@@ -83,20 +83,20 @@ export class UnauthenticatedPeer implements Workload {
   }
 
   /**
-   * Connects repeatedly until the end of the run. After `disturbedMs` it pauses until the servers
-   * have created their cluster.
+   * Connects repeatedly until the end of the run. After `bootstrapDisturbanceMs` it pauses until
+   * the servers have created their cluster.
    */
-  #callLater(): void {
+  #connectLater(): void {
     const world = this.#world
     const pauseMs = this.#isBootstrapped ? everyMs : everyMs / 5
     world.later(this.#random.between(0, 2 * pauseMs), () => {
-      if (this.#isBootstrapped || world.now < disturbedMs)
-        this.#call(this.#random.pick(this.#targets))
-      this.#callLater()
+      if (this.#isBootstrapped || world.now < bootstrapDisturbanceMs)
+        this.#connect(this.#random.pick(this.#targets))
+      this.#connectLater()
     })
   }
 
-  #call(server: WorldServer): void {
+  #connect(server: WorldServer): void {
     const from = this.#identity(server)
     const hello: Hello = {
       kind: 'hello',

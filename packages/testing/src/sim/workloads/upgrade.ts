@@ -14,7 +14,7 @@ import { activeVersion } from './ledger.ts'
 export class Upgrade implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  /** The members when the upgrade began; null before. */
+  /** The members when the upgrade began; null before the upgrade. */
   #firstMembers: readonly ServerId[] | null = null
   #isActive = false
 
@@ -35,7 +35,7 @@ export class Upgrade implements Workload {
 
   /** A server that joins with the old program after the activation must stop. */
   excuses(_: WorldServer, error: Error): boolean {
-    // The error of a log entry has that of the program as its cause.
+    // `ProgramOutdated` may be wrapped in the error for the log entry.
     const isOutdated = [error, error.cause].some((one) => one instanceof ProgramOutdated)
     return this.#isActive && isOutdated
   }
@@ -67,7 +67,7 @@ export class Upgrade implements Workload {
   #restartNext(): void {
     const world = this.#world
     const { running, deployment } = world
-    // The first activation does not wait for members that are down, so it must come before.
+    // Start only after version 1 is active: the first activation ignores members that are down.
     if (running.some((server) => activeVersion(this.#world, server) === 1))
       this.#firstMembers ??= this.#members()
     const old = running.filter(({ version, isActive }) => version === 1 && isActive)

@@ -1,6 +1,6 @@
 /**
- * Checks that a leader answers reads while a majority answers it, also if nothing can be committed.
- * The check counts exchanges with the followers instead of time, so no delay or loss can fail it.
+ * Checks that a leader serves reads while a majority responds, even if nothing can be committed.
+ * The check counts heartbeat exchanges instead of time, so no delay or loss can fail it.
  */
 import {
   hasQuorum,
@@ -14,10 +14,10 @@ import {
 import type { SimServer } from './machine.ts'
 import type { World } from './world.ts'
 
-/** A read needs three exchanges at most: two rounds before its own, which reports the disks. */
+/** Exchanges after which an unanswered read fails the run. A read needs three at most. */
 const exchangesMax = 6
 
-/** An exchange lasts at least this many turns, so that granted queries have time to begin. */
+/** The minimum length of an exchange in event loop turns, so that granted queries can begin. */
 const exchangeTurns = 50
 
 /** The leader's state when an exchange began. */
@@ -28,8 +28,8 @@ interface Exchange {
   readonly peers: ReadonlyMap<Peer, { next: RequestId; condition: Peer['condition'] }>
   /** The number of queries that the leader had answered; null if none was waiting. */
   readonly reads: number | null
-  /** The number of exchanges before this one in which queries waited, and none was answered. */
-  readonly inVain: number
+  /** The number of consecutive earlier exchanges in which queries waited and none was answered. */
+  readonly stalledExchanges: number
 }
 
 export class AnsweredReads {
@@ -51,12 +51,13 @@ export class AnsweredReads {
     if (last !== undefined && this.#world.now < last.endsFrom) return
     if (isSameState && !this.#isComplete(state, last)) return
     const { queriesWaiting: unanswered, reads = 0 } = replica.status()
-    // A long query that has begun waits only for the state machine.
+    // Leave out queries that have begun: they wait only for the state machine.
     const queriesWaiting = unanswered - (life.store?.queriesInProgress ?? 0)
     const canRead = commitIndex >= leader.firstIndexOfTerm && replica.lastApplied === commitIndex
     const isStuck = canRead && queriesWaiting > 0
-    const inVain = isSameState && isStuck && last.reads === reads ? last.inVain + 1 : 0
-    if (inVain >= exchangesMax) {
+    const stalledExchanges =
+      isSameState && isStuck && last.reads === reads ? last.stalledExchanges + 1 : 0
+    if (stalledExchanges >= exchangesMax) {
       const what = `answers none of ${queriesWaiting} reads, although a majority answers it`
       this.#world.fail('liveness', `${owner.id} ${what}`)
     }
@@ -67,14 +68,21 @@ export class AnsweredReads {
         return [peer, { next: peer.nextRequestId, condition: peer.condition }]
       }),
     )
-    const began = { leader, commitIndex, endsFrom, peers, reads: isStuck ? reads : null, inVain }
+    const began = {
+      leader,
+      commitIndex,
+      endsFrom,
+      peers,
+      reads: isStuck ? reads : null,
+      stalledExchanges,
+    }
     this.#exchanges.set(owner, began)
   }
 
   /**
-   * Whether a majority has answered new requests. Reads may wait for an offer that a follower can
-   * have used (decision 0060). So a follower with an open offer must have reported its disk, and
-   * must lack the entry.
+   * Whether a majority has answered new requests. Reads may wait for an entry that a follower may
+   * have committed early (decision 0060). So such a follower must also have reported its disk's
+   * state, and must lack the entry.
    */
   #isComplete(state: RaftState, { peers, leader }: Exchange): boolean {
     const answered = new Set([state.id])

@@ -1,6 +1,7 @@
 /**
  * Checks the results of clients: every command happens exactly once, answers are correct, and
- * leases last for their TTL. Also here: the outcomes of entries, and the state machine in use.
+ * leases last for their TTL. This file also compares the outcomes of entries, and has the runs'
+ * state machine.
  */
 
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
@@ -29,12 +30,10 @@ export type Complain = (what: string) => void
 
 const serialBytes = 4
 
-/**
- * `unknown`: the command may have been applied, or may still be. `failed`: the state machine threw.
- */
+/** The outcome of a write. `unknown`: it may be applied. `failed`: the state machine threw. */
 type WriteStatus = 'asked' | 'acknowledged' | 'notApplied' | 'unknown' | 'failed'
 
-/** A command of a client, or of the leader. */
+/** A command that a client or the leader has sent, with its outcome so far. */
 interface Write {
   /** Serial number, from 1. */
   readonly serial: number
@@ -71,7 +70,7 @@ interface StateAtIndex {
  * - A write is applied at one index or at none, and at the same one on every server.
  * - An acknowledged write was applied, and its client got the right response.
  * - A write reported as not applied is never applied, neither before nor later.
- * - A write that failed in the state machine was applied, and is one at which the machine throws.
+ * - A write reported as failed was applied, and was meant to make the state machine throw.
  * - A read returns what the store held at the index that it names. Unless the read is stale, this
  *   index is not older than anything acknowledged to any client before the read.
  */
@@ -79,15 +78,15 @@ export class SerialOracle {
   /** The store after each revision. */
   readonly history: StoreHistory = new StoreHistory()
   readonly #writes: Write[] = []
-  readonly #moments: StateAtIndex[] = [{ index: 0, state: emptyStore }]
+  readonly #states: StateAtIndex[] = [{ index: 0, state: emptyStore }]
   readonly #leases: LeaseTimes
-  readonly #complain: Complain
+  readonly #reportViolation: Complain
   /** The highest index reported to any client by a write or an up-to-date read. */
   acknowledgedTo: LogIndex = 0
 
   constructor(leases: LeaseTimes, complain: Complain) {
     this.#leases = leases
-    this.#complain = complain
+    this.#reportViolation = complain
   }
 
   get nextSerial(): number {
@@ -116,15 +115,15 @@ export class SerialOracle {
   ): void {
     const write = this.#writes[serial - 1]
     if (write === undefined) {
-      this.#complain(`${server} executes a command at ${index} that no client sent`)
+      this.#reportViolation(`${server} executes a command at ${index} that no client sent`)
     } else if (write.index === 0) {
-      this.#first(server, write, index, term, response)
+      this.#checkFirstExecution(server, write, index, term, response)
     } else if (write.index !== index) {
-      this.#complain(
+      this.#reportViolation(
         `${server} executes write ${serial} at ${index}, but it was executed at ${write.index}`,
       )
     } else if (!bytesEqual(write.response as Uint8Array, response)) {
-      this.#complain(
+      this.#reportViolation(
         `${server} has another response to write ${serial} at ${index} than the other servers`,
       )
     }
@@ -133,15 +132,17 @@ export class SerialOracle {
   acknowledged(write: Write, index: LogIndex, response: Uint8Array): void {
     write.status = 'acknowledged'
     if (write.throws) {
-      this.#complain(`write ${write.serial} is acknowledged, but the state machine threw an error`)
+      this.#reportViolation(
+        `write ${write.serial} is acknowledged, but the state machine threw an error`,
+      )
     } else if (write.index === 0) {
-      this.#complain(`write ${write.serial} is acknowledged, but no server has executed it`)
+      this.#reportViolation(`write ${write.serial} is acknowledged, but no server has executed it`)
     } else if (write.index !== index) {
-      this.#complain(
+      this.#reportViolation(
         `write ${write.serial} is acknowledged at ${index}, but was executed at ${write.index}`,
       )
     } else if (!bytesEqual(write.response as Uint8Array, response)) {
-      this.#complain(`write ${write.serial} is acknowledged with another write's response`)
+      this.#reportViolation(`write ${write.serial} is acknowledged with another write's response`)
     }
     this.acknowledgedTo = Math.max(this.acknowledgedTo, index)
   }
@@ -150,7 +151,7 @@ export class SerialOracle {
   failed(write: Write): void {
     write.status = 'failed'
     if (!write.throws || write.index === 0) {
-      this.#complain(
+      this.#reportViolation(
         `write ${write.serial} is reported as failed in the state machine, but did not fail there`,
       )
     }
@@ -161,7 +162,7 @@ export class SerialOracle {
   notApplied(write: Write): void {
     write.status = 'notApplied'
     if (write.index > 0) {
-      this.#complain(
+      this.#reportViolation(
         `write ${write.serial} is reported as not applied, but was executed at ${write.index}`,
       )
     }
@@ -169,56 +170,64 @@ export class SerialOracle {
 
   /** Checks the answer to a read. */
   read({ query, consistency, floor }: ClientRead, index: LogIndex, answer: Uint8Array): void {
-    const { state } = this.#moments.findLast((moment) => moment.index <= index) as StateAtIndex
+    const { state } = this.#states.findLast((moment) => moment.index <= index) as StateAtIndex
     const { result } = executeInModel(state, query, 0)
     if (!bytesEqual(encodeStoreResult(result), answer)) {
-      this.#complain(
+      this.#reportViolation(
         `a ${consistency} read got an answer that is wrong after ${index}: ${requestText(query)}`,
       )
     }
     if (consistency === 'stale') return
     if (index < floor) {
-      this.#complain(
+      this.#reportViolation(
         `a ${consistency} read got the state at ${index}, but ${floor} was acknowledged before`,
       )
     }
     this.acknowledgedTo = Math.max(this.acknowledgedTo, index)
   }
 
-  #first(server: string, write: Write, index: LogIndex, term: Term, response: Uint8Array): void {
+  #checkFirstExecution(
+    server: string,
+    write: Write,
+    index: LogIndex,
+    term: Term,
+    response: Uint8Array,
+  ): void {
     const { serial, request } = write
-    const before = (this.#moments.at(-1) as StateAtIndex).state
+    const before = (this.#states.at(-1) as StateAtIndex).state
     const { state, result } = executeInModel(before, request, term)
     if (state !== before) {
-      this.#moments.push({ index, state })
+      this.#states.push({ index, state })
       this.history.add(state)
     }
     write.index = index
     write.response = encodeStoreResult(result)
     if (!bytesEqual(write.response, response)) {
-      this.#complain(
+      this.#reportViolation(
         `${server} has a wrong response to write ${serial} at ${index}: ${requestText(request)}`,
       )
     }
     if (write.status === 'notApplied') {
-      this.#complain(`write ${serial} was reported as not applied, but is executed at ${index}`)
+      this.#reportViolation(
+        `write ${serial} was reported as not applied, but is executed at ${index}`,
+      )
     }
     if (result.kind === 'done') this.#leases.executed(write, term)
   }
 }
 
 /**
- * Checks that a lease lasts for its TTL: after it was granted, after each renewal that a client
- * asked for and that was confirmed, and after the election of the leader that ends it.
+ * Checks that a lease lasts for its TTL: after it was granted, after the request of each confirmed
+ * renewal, and after the election of the leader that ends it.
  */
 export class LeaseTimes {
   readonly #now: () => Milliseconds
   /** How much faster than the world's time a server's clock may run; null if clocks jump. */
   readonly #rateMax: number | null
-  readonly #complain: Complain
+  readonly #reportViolation: Complain
   readonly #electedAt = new Map<Term, Milliseconds>()
   /** The leases that exist, with the time until which each one lasts at least. */
-  readonly #until = new Map<bigint, Milliseconds>()
+  readonly #lastsUntil = new Map<bigint, Milliseconds>()
   readonly #ttlMs = new Map<bigint, Milliseconds>()
   /** When the leader revoked the expired leases. */
   readonly #expiredAt = new Map<bigint, Milliseconds>()
@@ -226,12 +235,12 @@ export class LeaseTimes {
   constructor(now: () => Milliseconds, rateMax: number | null, complain: Complain) {
     this.#now = now
     this.#rateMax = rateMax
-    this.#complain = complain
+    this.#reportViolation = complain
   }
 
   /** The leases that exist. */
   get existing(): readonly bigint[] {
-    return [...this.#until.keys()]
+    return [...this.#lastsUntil.keys()]
   }
 
   elected(term: Term): void {
@@ -242,34 +251,34 @@ export class LeaseTimes {
   executed({ request, askedAt }: Write, term: Term): void {
     if (request.kind === 'grantLease') {
       this.#ttlMs.set(request.leaseId, request.ttlSeconds * 1000)
-      this.#until.set(request.leaseId, this.#after(request.leaseId, this.#now()))
+      this.#lastsUntil.set(request.leaseId, this.#endOfTtl(request.leaseId, this.#now()))
     }
     if (request.kind !== 'revokeLease') return
     const { leaseId } = request
-    const until = this.#until.get(leaseId) ?? 0
-    this.#until.delete(leaseId)
+    const until = this.#lastsUntil.get(leaseId) ?? 0
+    this.#lastsUntil.delete(leaseId)
     if (request.term === null) return
     this.#expiredAt.set(leaseId, askedAt)
     this.#check(leaseId, until)
-    this.#check(leaseId, this.#after(leaseId, this.#electedAt.get(term) ?? 0))
+    this.#check(leaseId, this.#endOfTtl(leaseId, this.#electedAt.get(term) ?? 0))
   }
 
-  /** Records that a renewal was confirmed for which a client had asked at this time. */
+  /** Records a confirmed renewal. `askedAt` is when the client requested it. */
   renewed(leaseId: bigint, askedAt: Milliseconds): void {
-    const until = this.#after(leaseId, askedAt)
-    const before = this.#until.get(leaseId)
-    if (before !== undefined) this.#until.set(leaseId, Math.max(before, until))
+    const until = this.#endOfTtl(leaseId, askedAt)
+    const before = this.#lastsUntil.get(leaseId)
+    if (before !== undefined) this.#lastsUntil.set(leaseId, Math.max(before, until))
     else this.#check(leaseId, until)
   }
 
-  #after(leaseId: bigint, time: Milliseconds): Milliseconds {
+  #endOfTtl(leaseId: bigint, time: Milliseconds): Milliseconds {
     return time + (this.#ttlMs.get(leaseId) ?? 0) / (this.#rateMax ?? 1)
   }
 
   #check(leaseId: bigint, until: Milliseconds): void {
     const expiredAt = this.#expiredAt.get(leaseId) ?? until
     if (expiredAt >= until || this.#rateMax === null) return
-    this.#complain(
+    this.#reportViolation(
       `lease ${leaseId} was ended at ${expiredAt.toFixed(0)} ms, but it lasts at least until ` +
         `${until.toFixed(0)} ms`,
     )
@@ -297,8 +306,8 @@ export class OutcomeLedger {
     }
     if (isSame(first.outcome, outcome)) return null
     return (
-      `the outcome of entry ${index} is ${wordsFor(outcome)} on ${server}, but ` +
-      `${wordsFor(first.outcome)} on ${first.by}`
+      `the outcome of entry ${index} is ${describeOutcome(outcome)} on ${server}, but ` +
+      `${describeOutcome(first.outcome)} on ${first.by}`
     )
   }
 }
@@ -307,10 +316,10 @@ function isSame(a: Outcome, b: Outcome): boolean {
   if (a.kind === 'applied' && b.kind === 'applied') {
     return a.index === b.index && bytesEqual(a.response, b.response)
   }
-  return wordsFor(a) === wordsFor(b)
+  return describeOutcome(a) === describeOutcome(b)
 }
 
-function wordsFor(outcome: Outcome): string {
+function describeOutcome(outcome: Outcome): string {
   switch (outcome.kind) {
     case 'applied':
       return `applied at ${outcome.index}`

@@ -22,11 +22,11 @@ import {
 import type { Mark, Marks } from '../trace/coverage.ts'
 import type { World } from './world.ts'
 
-/** The state of a running server that this observer needs. */
+/** The part of a running server that `ServiceObserver` uses. */
 export interface Serving {
   readonly state: RaftState
   readonly owner: { readonly id: string }
-  /** Index of the last answer to a query. */
+  /** The highest log index at which this server has answered a query. */
   answeredTo: LogIndex
 }
 
@@ -48,7 +48,7 @@ export class ServiceObserver {
     this.#world = world
   }
 
-  /** Handles a request. Returns the reply callback to use for it. */
+  /** Observes a client's request. Returns a wrapper of `reply` that observes the response. */
   asked(serving: Serving, request: ClientRequestMessage, reply: Reply): Reply {
     if (request.kind === 'clientQueryRequest') return this.#query(serving, request, reply)
     const askedAt = this.#world.now
@@ -129,7 +129,7 @@ export class ServiceObserver {
     answeredTo: LogIndex,
   ): void {
     const { role, options, configuration } = serving.state
-    // A short query can overtake a long one, so only the answers before the request count.
+    // Compare only with answers sent before this request: a short query can overtake a long one.
     if (index < answeredTo) {
       this.#world.fail(
         'exactly once',
@@ -151,7 +151,7 @@ export class ServiceObserver {
 }
 
 // The history as clients see it, for the linearizability checker. It has every write, and every
-// read that must be up to date.
+// read except the stale ones.
 
 /** Budget of the checker, about a tenth of a second. Beyond it the verdict is unknown. */
 const stepsMax = 300_000
@@ -176,7 +176,7 @@ export class HistoryRecorder {
     }
   }
 
-  /** `changes` shows which commands without an answer took effect. */
+  /** Checks that the history is linearizable. `changes` shows which unanswered writes applied. */
   check(world: Pick<World, 'marks' | 'fail'>, changes: StoreHistory | null): void {
     if (changes !== null) {
       const id = this.#builder.call('history', { kind: 'history' })

@@ -1,7 +1,7 @@
 /**
  * The clients of the store in a run, and the checks of their results: serial numbers, outcomes on
  * all servers, and at the end the whole history. This file also has the servers' side: their
- * connections, and what a server regularly does for its store.
+ * connections, and the periodic expiry of leases and compaction.
  */
 
 import { noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
@@ -51,7 +51,7 @@ const portMax = 9
 /** One write in this many makes the state machine throw. */
 const throwsEvery = 16
 
-/** The longest time between two ticks with which leases still end in time. */
+/** The interval of the store's upkeep: the longest at which leases still end in time. */
 const tickMs: Milliseconds = 500
 
 export class Clients {
@@ -81,7 +81,7 @@ export class Clients {
     this.leases = new LeaseTimes(now, rateMax, (what) => world.fail('leases last', what))
     this.oracle = new SerialOracle(this.leases, complain)
     this.observer = new ServiceObserver(world)
-    // The heartbeats of these reads repair lost messages, which could hide other mistakes.
+    // Only in some runs: the heartbeats of these reads repair lost messages, which can hide bugs.
     const hasPromptReads = faults.includes('lags') || world.options.raft.leaseClockDriftMax != null
     const ask = ({ id }: SimServer, request: ClientRequestMessage): void => {
       const host = this.#hosts.get(id) as StoreHost & Serving
@@ -103,7 +103,7 @@ export class Clients {
   /** Creates the state machine of a server that starts. */
   machine({ id }: SimServer): NumberedMachine {
     const { sizes } = this.#options
-    // Most requests take several steps, and the servers divide them differently.
+    // Vary the work per step, so that the servers split one request into different steps.
     const stepWork = this.#random.pick([1, 8, 40])
     return new NumberedMachine(
       (serial, context, response) => this.oracle.execute(id, serial, context, response),
@@ -111,7 +111,7 @@ export class Clients {
     )
   }
 
-  /** Returns a request as it would arrive if its client were that of another server. */
+  /** Marks a request as forwarded by another server, to test early commits on followers. */
   #asForwarded(owner: SimServer, request: ClientRequestMessage): ClientRequestMessage {
     const { id: origin, ticket = 0 } = owner.originOf(request.requestId) ?? {}
     if (origin === undefined) return request
@@ -168,7 +168,7 @@ export class Clients {
     if (wrong !== null) this.#world.fail('one outcome on all servers', wrong)
   }
 
-  // The clients' work.
+  // Clients.
 
   begin(): void {
     for (let number = 1; number <= this.#options.watchers; number++) {
@@ -187,7 +187,7 @@ export class Clients {
     }
   }
 
-  /** Sends a command that must succeed, from a client used only for this. */
+  /** Sends a command that must succeed, from a separate client, to test liveness. */
   probe(): Probe {
     this.#prober ??= patientClient(this.#world, 'prober', this.#random.fork('prober'))
     this.#probes += 1
@@ -227,15 +227,14 @@ export class Clients {
     this.#trace(client, `${what}: ${requestText(request)}${hasSession ? '' : ', no session'}`)
     const recorded = this.#history.call(client, request, this.#timeText())
     const done = (result: RequestResult): StoreResult | null => {
-      this.#trace(client, `${what}: ${wordsFor(result)}`)
+      this.#trace(client, `${what}: ${describeResult(result)}`)
       this.observer.settled(result)
       const outcome = result.error?.outcome ?? 'applied'
       if (result.error === null) oracle.acknowledged(write, result.index, result.response)
       else if (outcome === 'applied') oracle.failed(write)
       else if (outcome === 'unknown') write.status = 'unknown'
       else oracle.notApplied(write)
-      // For a command at which the state machine threw, this is the result that it would have
-      // returned.
+      // If the state machine threw, the history gets the result that it computed before throwing.
       const answer = outcome === 'applied' ? decodeStoreResult(write.response ?? noBytes) : null
       recorded(result, answer, this.#timeText())
       return answer
@@ -256,7 +255,7 @@ export class Clients {
     const recorded =
       consistency === 'stale' ? null : this.#history.call(client, query, this.#timeText())
     const done = (result: RequestResult): StoreResult | null => {
-      this.#trace(client, `${what}: ${wordsFor(result)}`)
+      this.#trace(client, `${what}: ${describeResult(result)}`)
       if (result.error === null) oracle.read(read, result.index, result.response)
       const answer = result.error === null ? decodeStoreResult(result.response) : null
       recorded?.(result, answer, this.#timeText())
@@ -269,7 +268,7 @@ export class Clients {
   renew(client: string, leaseId: bigint): { readonly done: (result: RequestResult) => boolean } {
     const askedAt = this.#world.now
     const done = (result: RequestResult): boolean => {
-      this.#trace(client, `renewal of lease ${leaseId}: ${wordsFor(result)}`)
+      this.#trace(client, `renewal of lease ${leaseId}: ${describeResult(result)}`)
       const answer = result.error === null ? decodeStoreResult(result.response) : null
       if (answer?.kind === 'lease') {
         this.leases.renewed(leaseId, askedAt)
@@ -290,10 +289,10 @@ export class Clients {
       now: () => owner.clock.now(),
       after: (ms, action) => {
         process.at(world.now + ms, action)
-        // The upkeep ends only with its process.
+        // No timer is ever cancelled: the upkeep runs until its process ends.
         return () => {}
       },
-      // Later, compactions would look like progress.
+      // Stop after the safety phase, or the liveness check would count compactions as progress.
       isLeader: () => life.state.role.kind === 'leader' && world.now < world.options.safetyMs,
       propose: (request, done) => {
         this.#propose(host, request)
@@ -303,7 +302,7 @@ export class Clients {
     upkeep.start(timers, tickMs)
   }
 
-  /** Sends a command of a server to the leader, which can be another server by then. */
+  /** Sends a server's own command to the leader, after a delay in which the leader may change. */
   #propose({ owner }: StoreHost, request: StoreCommand): void {
     const world = this.#world
     if (request.kind === 'revokeLease') world.marks.hit('lease ended after its time')
@@ -325,7 +324,7 @@ export class Clients {
     const world = this.#world
     world.later(-everyMs * Math.log(1 - random.float()), () => {
       if (world.now >= world.options.safetyMs) {
-        this.#leave(client)
+        this.#closeWhenIdle(client)
         return
       }
       for (let count = random.integer(1, burstMax); count > 0; count--) client.ask()
@@ -334,9 +333,9 @@ export class Clients {
   }
 
   /** Closes the client once all its operations are settled, which their timeouts guarantee. */
-  #leave(client: SimClient): void {
+  #closeWhenIdle(client: SimClient): void {
     if (client.outstanding === 0) client.close()
-    else this.#world.later(this.#options.timeoutMs, () => this.#leave(client))
+    else this.#world.later(this.#options.timeoutMs, () => this.#closeWhenIdle(client))
   }
 
   #trace(client: string, what: string): void {
@@ -348,7 +347,7 @@ export class Clients {
   }
 }
 
-function wordsFor({ error, ...result }: RequestResult): string {
+function describeResult({ error, ...result }: RequestResult): string {
   if (error !== null) return `${error.code}, ${error.outcome}`
   return 'index' in result ? `done, at ${result.index}` : 'done'
 }
@@ -366,7 +365,7 @@ export interface ClientsOptions {
   /** How long the history of the store is kept. */
   readonly historyMs: Milliseconds
   readonly quotaBytes: number
-  /** Sizes of the parts of the store's memory. Most are small, so that they are soon full. */
+  /** The sizes of the store's blocks and tree nodes. Most are small, so that they fill soon. */
   readonly sizes: StoreSizes
   /** Largest number of bytes added to a value after its serial number. */
   readonly paddingMax: number
@@ -386,12 +385,12 @@ export interface ClientsOptions {
   readonly timeoutMs: Milliseconds
   readonly client: Partial<ClientOptions>
   readonly service: GivenServiceOptions
-  /** Chance that a connection breaks at a frame. */
+  /** The chance, for each frame, that its connection breaks. */
   readonly breakChance: number
   readonly halfOpenChance: number
 }
 
-const mixes: readonly (readonly Consistency[])[] = [
+const consistencyMixes: readonly (readonly Consistency[])[] = [
   ['linearizable'],
   ['linearizable', 'lease'],
   ['lease'],
@@ -407,9 +406,8 @@ export function drawClients(
   const clients = random.integer(1, 5)
   return {
     clients,
-    // In total from one operation in two election timeouts to 100 a second, whatever the size of
-    // the bursts. The situations to be tested last less than one election timeout while the leader
-    // changes.
+    // From one operation in two election timeouts to 100 a second, for all clients together. High
+    // rates are needed to hit the short moments of a leader change.
     everyMs: (Math.max(10, 2 * timeoutMs * 0.01 ** random.float()) * (1 + burstMax) * clients) / 2,
     burstMax,
     keys: random.integer(1, 6),
@@ -419,7 +417,7 @@ export function drawClients(
     sizes: { blockUnits: random.pick([40, 100, 8192]), leafKeys: random.pick([2, 128]) },
     paddingMax: random.pick([0, 10, 300]),
     readChance: random.pick([0.2, 0.5, 0.8]),
-    consistencies: random.pick(mixes),
+    consistencies: random.pick(consistencyMixes),
     sessionlessChance: random.pick([0, 0, 0.1, 1]),
     abortChance: random.pick([0, 0.02]),
     hurryChance: random.pick([0, 0.1, 0.5]),
@@ -435,7 +433,7 @@ export function drawClients(
 function drawClient(random: Random, timeoutMs: Milliseconds): Partial<ClientOptions> {
   const backoffFirstMs = timeoutMs * random.pick([0.01, 0.1, 0.5])
   return {
-    // Some are shorter than a response takes, so that nearly everything is sent twice.
+    // Some timeouts are shorter than a round trip, so that nearly everything is sent twice.
     attemptTimeoutMs: timeoutMs * random.pick([0.1, 1, 1, 4]),
     connectTimeoutMs: 2 * timeoutMs,
     backoffFirstMs,
@@ -511,17 +509,17 @@ export function patientClient(world: World, name: string, random: Random): Clien
       connectTimeoutMs: timeoutMs,
       backoffFirstMs: timeoutMs / 10,
       backoffMostMs: timeoutMs,
-      // Keep-alive entries would look like progress.
+      // No keep-alives: the liveness check would count their entries as progress.
       keepAliveIntervalMs: longestIntervalMs,
     }),
   })
 }
 
-/** A command that shows whether the cluster makes progress. */
+/** A command that is sent to test whether the cluster makes progress. */
 export interface Probe {
   readonly askedAt: Milliseconds
   readonly status: ProposalStatus
-  /** Index at which it was committed; 0 before. */
+  /** The index at which the command was committed; 0 until then. */
   readonly index: LogIndex
 }
 

@@ -30,9 +30,9 @@ import type { World } from './world.ts'
 export class DamagePolicy {
   readonly #frail: Set<number>
   readonly #damaged = new Set<number>()
-  readonly #liars = new Set<number>()
+  readonly #withFalseSyncs = new Set<number>()
 
-  /** `voters` is the number of servers that vote from the beginning. They are the first ones. */
+  /** `voters` is the number of initial voters, which are the first servers of the cluster. */
   constructor(voters: number, random: Random) {
     const majority = Math.floor(voters / 2) + 1
     const places = Array.from({ length: voters }, (_, place) => place)
@@ -57,23 +57,25 @@ export class DamagePolicy {
     return this.#damaged.has(place)
   }
 
-  /**
-   * Records that this server's disk is about to report false syncs, so it can no longer be rebuilt.
-   */
+  /** Records that this server's disk will acknowledge syncs falsely, which rules out a rebuild. */
   lies(place: number): void {
-    this.#liars.add(place)
+    this.#withFalseSyncs.add(place)
   }
 
   mayBeRebuilt(place: number): boolean {
-    return this.#damaged.has(place) && !this.#liars.has(place)
+    return this.#damaged.has(place) && !this.#withFalseSyncs.has(place)
   }
 }
 
-// The servers that are healed for good. After configuration changes, a majority of all servers is
-// not enough: they must include a quorum of every configuration that may be in use.
+// Selects the servers to heal for the liveness phase. After configuration changes, a majority of
+// all servers is not enough: they must include a quorum of every configuration that may be in use.
 
 /** Draws the servers to heal: at least a quorum, without the server `without` if possible. */
-export function drawCore(world: World, random: Random, without: SimServer | null): SimServer[] {
+export function drawHealedServers(
+  world: World,
+  random: Random,
+  without: SimServer | null,
+): SimServer[] {
   const { servers, damagePolicy, checkers } = world
   const sound = servers.filter(({ place }) => !damagePolicy.isDamaged(place))
   const possible = checkers.possibleConfigurations()
@@ -82,12 +84,12 @@ export function drawCore(world: World, random: Random, without: SimServer | null
     return possible.every((configuration) => isQuorum(configuration, ids))
   }
   const most = sound.filter((server) => server !== without)
-  const core: SimServer[] = []
+  const healed: SimServer[] = []
   for (const server of random.shuffle(canGoOn(most) ? most : sound)) {
-    if (canGoOn(core) && random.chance(0.5)) break
-    core.push(server)
+    if (canGoOn(healed) && random.chance(0.5)) break
+    healed.push(server)
   }
-  return core.sort((a, b) => a.place - b.place)
+  return healed.sort((a, b) => a.place - b.place)
 }
 
 /** The configuration in use: the leader's, or the newest committed one. */
@@ -96,13 +98,13 @@ export function currentConfiguration(world: World, leader: SimServer | null): Co
 }
 
 /** The healed servers that are members. Removed servers receive no more messages. */
-export function concerned(
-  core: readonly SimServer[],
+export function membersAmong(
+  healed: readonly SimServer[],
   configuration: Configuration,
 ): readonly SimServer[] {
-  return core.filter(({ id }) => isMember(configuration, id))
+  return healed.filter(({ id }) => isMember(configuration, id))
 }
 
-export function decides(servers: readonly SimServer[], configuration: Configuration): boolean {
+export function formsQuorum(servers: readonly SimServer[], configuration: Configuration): boolean {
   return isQuorum(configuration, new Set<ServerId>(servers.map(({ id }) => id)))
 }

@@ -29,7 +29,7 @@ export type Broken =
   | 'watches are complete'
   /** A lease ended before its TTL had passed, or did not end after it. */
   | 'leases last'
-  /** A program held a lock beside another one, or for too long after its key was deleted. */
+  /** Two programs held a lock at once, or one held it for too long after its key was deleted. */
   | 'one holder'
   | 'fencing tokens rise'
   /** A lock was still taken some time after its holder had closed the store. */

@@ -1,5 +1,5 @@
 /**
- * Checks which data directory a message comes from and is meant for, as real connections do
+ * Checks the incarnations of a message's sender and receiver, as real connections do
  * (docs/reference/identity.md). Every message carries the incarnation of its sender's data, the
  * sender's view of the configuration, and the incarnation expected of the receiver. Messages from
  * and to an emptied server are rejected until it has been added again.
@@ -22,7 +22,7 @@ interface Stamp {
   readonly expected: number
 }
 
-const anybody: Stamp = {
+const unknownStamp: Stamp = {
   from: { incarnation: 0, committedConfigurationIndex: 0, isCurrentMember: false },
   expected: 0,
 }
@@ -41,7 +41,7 @@ export class Identities {
   stamp({ id, incarnation, state }: SimServer, message: Message): void {
     if (state === null) return
     this.#stamps.set(message, {
-      from: standing(id, incarnation, state),
+      from: claimOf(id, incarnation, state),
       expected: incarnationOf(state.configuration, message.to) ?? 0,
     })
   }
@@ -49,8 +49,8 @@ export class Identities {
   /** Whether the receiver accepts a message. */
   admits({ id, incarnation, state }: SimServer, message: Message): boolean {
     if (!this.#isNeeded || state === null) return true
-    const { from, expected } = this.#stamps.get(message) ?? anybody
-    const us = standing(id, incarnation, state)
+    const { from, expected } = this.#stamps.get(message) ?? unknownStamp
+    const us = claimOf(id, incarnation, state)
     const wanted = incarnationOf(state.configuration, message.from) ?? 0
     return isAccepted(from, expected, us) && isAccepted(us, wanted, from)
   }
@@ -63,8 +63,8 @@ export class Identities {
     if (server.id === other.id) return server.incarnation
     const { state } = server
     if (state === null || !other.isActive || other.state === null) return null
-    const us = standing(server.id, server.incarnation, state)
-    const them = standing(other.id, other.incarnation, other.state)
+    const us = claimOf(server.id, server.incarnation, state)
+    const them = claimOf(other.id, other.incarnation, other.state)
     const wanted = incarnationOf(state.configuration, other.id) ?? 0
     const expected = incarnationOf(other.state.configuration, server.id) ?? 0
     const isConnected = isAccepted(us, wanted, them) && isAccepted(them, expected, us)
@@ -72,7 +72,7 @@ export class Identities {
   }
 }
 
-function standing(id: ServerId, incarnation: number, state: RaftState): IncarnationClaim {
+function claimOf(id: ServerId, incarnation: number, state: RaftState): IncarnationClaim {
   const { configurations, commitIndex } = state
   return {
     incarnation,
@@ -82,8 +82,8 @@ function standing(id: ServerId, incarnation: number, state: RaftState): Incarnat
 }
 
 /**
- * The first configuration. Servers that speak only Listing 1 cannot send their incarnation, so it
- * has none in that case.
+ * Returns the first configuration. It has no incarnations if a server is of another implementation,
+ * which cannot send one.
  */
 export function initialConfigurationOf(
   initialMembers: readonly SimServer[],

@@ -1,7 +1,7 @@
 /**
  * A simulated host: a disk, a clock, and, while it is up, a process that runs the real driver and
- * the real storage. It can be crashed, started and paused. Also here: how a start is judged when
- * the disk was damaged.
+ * the real storage. It can be crashed, started and paused. This file also checks each start on a
+ * damaged disk.
  */
 
 import { assert } from 'kontiki/internal/base/assert.js'
@@ -24,7 +24,7 @@ import { ServerProcess, type StartFailure } from './process.ts'
 import type { Proposal } from './workload.ts'
 import type { World } from './world.ts'
 
-/** The kinds of events, in the order in which a process takes them after a pause. */
+/** The kinds of events, in the order in which a process handles them after a pause. */
 const eventKinds = ['input', 'call', 'alarm'] as const
 
 interface ServerEvent {
@@ -34,8 +34,8 @@ interface ServerEvent {
   readonly missed?: () => void
 }
 
-/** Most events that wait for a paused process. More are dropped, as by a full socket. */
-const waitingMax = 4096
+/** The maximum number of events queued for a paused process. Further ones are dropped. */
+const queuedEventsMax = 4096
 
 export class SimServer implements CheckedServer {
   readonly id: ServerId
@@ -45,8 +45,8 @@ export class SimServer implements CheckedServer {
   readonly clock: SimClock
   readonly #world: World
   readonly #random: Random
-  /** Draws when this server notices closed connections. */
-  readonly #closings: Random
+  /** The random source for the delay with which this server notices a closed connection. */
+  readonly #disconnectRandom: Random
   life: ServerProcess | null = null
   /** Number of starts, including failed ones. */
   lives = 0
@@ -55,7 +55,7 @@ export class SimServer implements CheckedServer {
   isRetired = false
   /** Incarnation of its data directory; see identities.ts. */
   incarnation: number
-  /** Its data directory was emptied, and it waits to be added to the cluster again. */
+  /** Whether its data directory was emptied, so that it must be added to the cluster again. */
   isEmptied = false
   #waiting: ServerEvent[] = []
 
@@ -72,7 +72,7 @@ export class SimServer implements CheckedServer {
     }
     const rate = 1 + random.between(-driftMax, driftMax)
     this.clock = new SimClock(world, ringAt, random.between(0, 1e6), rate)
-    this.#closings = new Random(`${this.clock.now()}/closings`)
+    this.#disconnectRandom = new Random(`${this.clock.now()}/closings`)
   }
 
   get state(): RaftState | null {
@@ -91,7 +91,7 @@ export class SimServer implements CheckedServer {
   at(time: Milliseconds, event: ServerEvent): void {
     this.#world.at(time, () => {
       if (this.life === null || this.isPaused) {
-        if (this.isUp && this.#waiting.length < waitingMax) this.#waiting.push(event)
+        if (this.isUp && this.#waiting.length < queuedEventsMax) this.#waiting.push(event)
         return event.missed?.()
       }
       event.take(this.life)
@@ -100,8 +100,8 @@ export class SimServer implements CheckedServer {
   }
 
   /**
-   * Returns the server that is taken to have forwarded a request, so that it receives offers. The
-   * servers take turns. Other implementations forward nothing.
+   * Picks a server that counts as the forwarder of a request, so that followers commit early too.
+   * The servers take turns. Servers of another implementation forward nothing.
    */
   originOf(ticket: number): ProposalOrigin | undefined {
     const { serverIds } = this.#world
@@ -127,7 +127,8 @@ export class SimServer implements CheckedServer {
   /** Requests a membership change, without delay. */
   change(change: Omit<ChangeMembership, 'kind' | 'changeId'>): void {
     const take = (life: ServerProcess): void => {
-      // A paused server may get it only after a quorum of the current members was healed.
+      // A paused server may get the request after the safety phase. The members must not change
+      // then.
       if (this.#world.now >= this.#world.options.safetyMs) return
       life.replica.driver.changeMembership({ ...change, changeId: life.nextChangeId++ })
     }
@@ -170,7 +171,7 @@ export class SimServer implements CheckedServer {
       life.disconnected(from.id)
     }
     const { delayMinMs, delayMeanMs } = options.network
-    const delayMs = delayMinMs + this.#closings.between(0, 2 * delayMeanMs)
+    const delayMs = delayMinMs + this.#disconnectRandom.between(0, 2 * delayMeanMs)
     this.at(now + delayMs, { kind: 'input', take })
   }
 
@@ -178,7 +179,7 @@ export class SimServer implements CheckedServer {
   empty(): void {
     if (this.life !== null) this.crash('power')
     this.disk.wipe()
-    // The server's promises are gone with its data, and do not bind its next incarnation.
+    // The server's votes and acknowledgements do not bind its next incarnation.
     this.#world.identities.emptied()
     this.#world.checkers.emptied(this.id, this.incarnation)
     this.incarnation += this.#world.servers.length
@@ -226,7 +227,7 @@ export class SimServer implements CheckedServer {
     this.#world.afterEvent(this)
   }
 
-  /** Stops running the process while the rest of the world continues. */
+  /** Pauses the process. Its events wait, while the rest of the simulation continues. */
   pause(): void {
     this.isPaused = true
   }
@@ -252,9 +253,9 @@ export class SimServer implements CheckedServer {
 const identityName = 'identity.json'
 
 /**
- * Opens the log, and handles a damaged one as an operator would. If the disk has never reported
- * data as durable that was not, the server is usually started again with `rebuild`, to be rebuilt
- * from the others. Sometimes it is left down.
+ * Opens the log, and handles a damaged one as an operator would. Unless the disk has acknowledged
+ * syncs falsely, the server is usually started again with `rebuild`, to be rebuilt from the others.
+ * Sometimes it is left down.
  */
 export function openAsOperator<Log>(
   { damagePolicy, marks, trace }: World,
@@ -305,8 +306,8 @@ export function bootFailed(world: World, owner: SimServer, error: unknown): Star
   return 'refused'
 }
 
-/** Whether a server may continue with the data that its disk held. */
-export function mayBegin(
+/** Whether a server may start with the data that it recovered from its disk. */
+export function mayStartWith(
   { marks, trace, damagePolicy, checkers }: World,
   owner: SimServer,
   recovered: Recovered,
@@ -330,7 +331,7 @@ export function mayBegin(
   return false
 }
 
-// Servers that may have lost promised data because of a simulated fault.
+// Servers that may have lost acknowledged data because of a simulated fault.
 
 /** Whether a snapshot was found damaged while it was read, on a disk that was damaged. */
 export function hasLostItsSnapshot(world: World, owner: SimServer, error: Error): boolean {

@@ -12,7 +12,7 @@ import type { SimServer } from './machine.ts'
 import type { FaultKind, RunOptions, WorkloadKind } from './options.ts'
 import type { Director, World } from './world.ts'
 
-/** A row of ../faults/faults.ts, as far as the runs of the core need it. */
+/** The fields of a fault (../faults/faults.ts) that the simulation of the Raft core uses. */
 export interface CoreFault {
   readonly name: FaultKind
   readonly description: string
@@ -25,26 +25,26 @@ export interface CoreFault {
   strike?(nemesis: Nemesis, forMs: Milliseconds): void
   /** As `strike`, for faults of one server, which the nemesis selects. */
   strikeServer?(nemesis: Nemesis, server: FaultTarget, forMs: Milliseconds): void
-  /** For faults that last as long as the run: the seed draws one of these for ../swarm.ts. */
+  /** For a fault that lasts the whole run: its possible intensities. ../swarm.ts draws one. */
   readonly strengths?: readonly number[]
   /** How often the fault has happened, if the nemesis does not count it. */
   readonly count?: (world: World) => number
-  /** Whether it breaks nothing. If so, it strikes often, however many other faults there are. */
+  /** Whether the fault breaks nothing. Then it stays frequent even if a run has many faults. */
   readonly isHarmless?: boolean
-  /** Whether it is drawn after all other options of a run, which therefore do not depend on it. */
+  /** Whether the fault is drawn after all other options, so that it does not change them. */
   readonly isDrawnLast?: boolean
 }
 
 /** The properties of a run that decide which faults are possible. */
 interface RunKind {
-  /** Number of servers that speak only Listing 1: no configurations, transfers and identities. */
+  /** How many servers act as another implementation, without membership changes or transfers. */
   readonly foreign: number
   readonly workload: WorkloadKind
-  /** Leases assume that clocks do not jump. */
+  /** Whether the run uses lease reads, which assume that clocks do not jump. */
   readonly hasLeases: boolean
 }
 
-/** A server of any protocol, as far as faults need it. */
+/** The part of a server, in any protocol, that faults act on. */
 export interface FaultTarget {
   /** Index among the servers. */
   readonly place: number
@@ -59,7 +59,7 @@ export interface FaultTarget {
   unpause(): void
 }
 
-interface StruckWorld<S extends FaultTarget> {
+interface FaultWorld<S extends FaultTarget> {
   readonly options: Pick<RunOptions, 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft'>
   readonly random: Random
   readonly serverIds: readonly ServerId[]
@@ -80,16 +80,16 @@ type ChooseLinks = (
 ) => readonly Link[]
 
 export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S> {
-  readonly world: StruckWorld<S>
+  readonly world: FaultWorld<S>
   readonly random: Random
   protected readonly faultNamed: (kind: FaultKind) => CoreFault
   readonly #ambushes: readonly (CrashKind | 'pause' | 'cut')[]
   readonly #counts = new Map<FaultKind, number>()
   #isOver = false
 
-  /** With `mayEnd` false, ambushes never end a process. */
+  /** With `mayEnd` false, faults timed after an election or a proposal never end a process. */
   constructor(
-    world: StruckWorld<S>,
+    world: FaultWorld<S>,
     faultNamed: (kind: FaultKind) => CoreFault,
     mayEnd: boolean = true,
   ) {
@@ -100,15 +100,15 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     world.director = this
   }
 
-  /** How often each kind has struck. */
+  /** Returns how often this kind of fault has occurred. */
   count(kind: FaultKind): number {
     return this.#counts.get(kind) ?? 0
   }
 
-  /** Starts all kinds of faults. Each one strikes first after a random time. */
+  /** Starts all kinds of faults. Each one first occurs after a random time. */
   begin(): void {
     for (const kind of this.world.options.faults) {
-      if (this.strikes(kind)) this.#expect(kind)
+      if (this.strikes(kind)) this.#scheduleNext(kind)
     }
   }
 
@@ -152,15 +152,15 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     this.ambush(() => server)
   }
 
-  #expect(kind: FaultKind): void {
+  #scheduleNext(kind: FaultKind): void {
     const { everyMs = 0, forMs = 0 } = this.world.options.strikes[kind] ?? {}
     this.later(this.around(everyMs), () => {
       this.strike(kind, this.around(forMs))
-      this.#expect(kind)
+      this.#scheduleNext(kind)
     })
   }
 
-  /** Whether the fault strikes at random times, instead of lasting as long as the run. */
+  /** Whether the fault occurs at random times, instead of lasting as long as the run. */
   protected strikes(kind: FaultKind): boolean {
     const { strike, strikeServer } = this.faultNamed(kind)
     return strike !== undefined || strikeServer !== undefined
@@ -189,7 +189,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     })
   }
 
-  /** Cuts links for a while. One group of servers is random, or only the victim. */
+  /** Cuts links between two groups for a while. One group is random, or only the victim. */
   cut(victim: S, forMs: Milliseconds, kind: FaultKind, choose: ChooseLinks): void {
     const { random } = this
     const { network, serverIds, servers, trace } = this.world
@@ -217,7 +217,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     if (!server.isUp) server.start()
   }
 
-  /** Strikes a server at a moment that matters, such as after its election. */
+  /** Sometimes injects a fault right after a critical moment, such as a server's election. */
   protected ambush(choose: () => S): void {
     const { random } = this
     const { ambushChance, downMs, raft } = this.world.options
@@ -245,15 +245,15 @@ export class RaftNemesis extends Nemesis<SimServer> {
   declare readonly world: World
 
   override becameLeader(server: SimServer): void {
-    this.ambush(() => this.#near(server))
+    this.ambush(() => this.#pickVictimNear(server))
   }
 
   override accepted(server: SimServer): void {
-    this.ambush(() => this.#near(server))
+    this.ambush(() => this.#pickVictimNear(server))
   }
 
-  /** Usually this server, sometimes another one. */
-  #near(server: SimServer): SimServer {
+  /** Picks the victim of a timed fault: usually `server`, sometimes another server. */
+  #pickVictimNear(server: SimServer): SimServer {
     return this.random.chance(0.8) ? server : this.victim()
   }
 

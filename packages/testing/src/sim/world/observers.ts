@@ -1,5 +1,5 @@
 /**
- * Records the traffic between servers and world for the trace and the coverage marks. Observers
+ * Records the servers' messages, saves and notices for the trace and the coverage marks. Observers
  * change nothing and detect no failures; the checkers do that.
  */
 import type { SaveBatch } from 'kontiki/internal/ports'
@@ -54,17 +54,17 @@ export class TrafficObserver {
     if (state === null) return
     switch (message.kind) {
       case 'requestVoteResponse':
-        this.#voted(message.voteGranted, message)
+        this.#markVote(message.voteGranted, message)
         break
       case 'appendEntriesRequest':
         if (message.entries.length > 1) this.#marks.hit('several entries in one message')
-        if (message.entries.length > 0) this.#window(state, message.to)
+        if (message.entries.length > 0) this.#markWindow(state, message.to)
         break
       case 'installSnapshotRequest':
         this.#chunkSent(message)
         break
       case 'appendEntriesResponse':
-        if (!message.success) this.#refused(state, message.hintIndex)
+        if (!message.success) this.#markRejection(state, message.hintIndex)
         break
       default:
         break
@@ -74,7 +74,7 @@ export class TrafficObserver {
   noticed(owner: SimServer, notice: Notice): void {
     this.#trace.add('notice', owner.place, notice)
     this.#membersNoticed(owner, notice)
-    if (notice.kind === 'diskSpace') this.#space(notice.isFull)
+    if (notice.kind === 'diskSpace') this.#markDiskSpace(notice.isFull)
     if (notice.kind !== 'roleChanged') return
     const wasLeader = this.#leading.delete(owner)
     const { role, cause } = notice
@@ -127,11 +127,11 @@ export class TrafficObserver {
     }
   }
 
-  #space(isFull: boolean): void {
+  #markDiskSpace(isFull: boolean): void {
     this.#marks.hit(isFull ? 'disk found full' : 'space found on a disk that was full')
   }
 
-  #voted(voteGranted: boolean, { from, to, term }: Message): void {
+  #markVote(voteGranted: boolean, { from, to, term }: Message): void {
     if (!voteGranted) {
       this.#marks.hit('vote refused')
       return
@@ -141,14 +141,14 @@ export class TrafficObserver {
     this.#granted.add(vote)
   }
 
-  #window({ role, options }: RaftState, to: string): void {
+  #markWindow({ role, options }: RaftState, to: string): void {
     if (role.kind !== 'leader') return
     const inflight = role.peers.get(to)?.inflightMessages ?? 0
     if (inflight > 1) this.#marks.hit('several messages on their way to one peer')
     if (inflight >= options.inflightMessagesMax && inflight > 1) this.#marks.hit('window full')
   }
 
-  #refused({ log }: RaftState, hintIndex: number): void {
+  #markRejection({ log }: RaftState, hintIndex: number): void {
     this.#marks.hit('append refused')
     if (hintIndex === 0 || hintIndex + 2 > log.lastIndex) return
     if (!log.knowsTerm(hintIndex + 1)) return
@@ -235,7 +235,7 @@ export class TrafficObserver {
     if (seen.lastIndex >= lastIndex) this.#marks.hit('log with a tail replaced by a snapshot')
   }
 
-  /** Finds events that are visible only in the server's state. */
+  /** Sets the coverage marks for events that are visible only in the server's state. */
   afterEvent(owner: SimServer): void {
     const { state } = owner
     if (state === null) return

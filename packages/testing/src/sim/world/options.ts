@@ -8,7 +8,7 @@ import type { ClientsOptions } from './clients.ts'
 /** The name of a fault; see ../faults/faults.ts. */
 export type FaultKind = string
 
-/** The kinds of runs in the world of hosts; see ../hosts/options.ts. */
+/** The kinds of simulations of whole servers; see ../hosts/options.ts. */
 export const hostRunKinds = ['members', 'discovery', 'onDisk'] as const
 
 export type HostRunKind = (typeof hostRunKinds)[number]
@@ -16,7 +16,7 @@ export type HostRunKind = (typeof hostRunKinds)[number]
 /** Clients with sessions and reads, or the course's clients, which only propose commands. */
 export type WorkloadKind = 'sessions' | 'commands'
 
-/** How often a fault strikes anywhere in the cluster, and how long it lasts. */
+/** The mean time between two occurrences of a fault in the cluster, and its mean duration. */
 export interface Strike {
   readonly everyMs: Milliseconds
   readonly forMs: Milliseconds
@@ -25,14 +25,11 @@ export interface Strike {
 export interface RunOptions {
   readonly servers: number
   /**
-   * Number of servers, counted from the end, that speak only the course's Listing 1: no ids, no
-   * hints (C8).
+   * How many of the last servers act as another implementation: they send only the fields of the
+   * course's Listing 1, without request ids and hints.
    */
   readonly foreign: number
-  /**
-   * Number of servers, counted from the start, that vote from the beginning. The others wait to be
-   * added.
-   */
+  /** How many of the first servers are initial voters. The others wait to be added. */
   readonly founders: number
   readonly safetyMs: Milliseconds
   readonly raft: Partial<RaftOptions>
@@ -54,11 +51,11 @@ export interface RunOptions {
   readonly clients: ClientsOptions | null
   /** The kinds of faults that can occur in this run. */
   readonly faults: readonly FaultKind[]
-  /** Timing of the kinds that strike; the other kinds are always active. */
+  /** The timing of the faults that occur at random times. The other faults are always active. */
   readonly strikes: Readonly<Record<FaultKind, Strike>>
-  /** How long a server stays down after it went down. */
+  /** The mean time for which a crashed server stays down. */
   readonly downMs: Milliseconds
-  /** Chance that the nemesis strikes a new leader, or a server that has accepted a command. */
+  /** Chance of a fault right after a server has become leader or accepted a command. */
   readonly ambushChance: number
 }
 

@@ -17,19 +17,19 @@ import { DiskSession } from '../disk/session.ts'
 import type { SimProcess } from '../network/connections.ts'
 import { asListingOne, messageIn } from '../network/wire-format.ts'
 import type { NumberedMachine } from './client-checks.ts'
-import { bootFailed, mayBegin, openAsOperator, type SimServer } from './machine.ts'
+import { bootFailed, mayStartWith, openAsOperator, type SimServer } from './machine.ts'
 import type { Proposal } from './workload.ts'
 import type { World } from './world.ts'
 
 /**
- * Why a process did not start: it ended during the start, its disk refused, or its disk has lost
- * data that it must not lose.
+ * Why a process did not start: it ended during the start, its disk failed, or its disk has lost
+ * acknowledged data.
  */
 export type StartFailure = 'ended' | 'refused' | 'retired'
 
 export class ServerProcess {
   readonly replica: Replica
-  /** Null in a run without clients. */
+  /** The store's state machine; null in a run without clients of the store. */
   readonly store: NumberedMachine | null
   readonly state: RaftState
   nextChangeId = 0
@@ -40,7 +40,7 @@ export class ServerProcess {
   readonly #world: World
   readonly #owner: SimServer
   /** Proposals that this process has accepted and not settled, by index. */
-  readonly #promises = new Map<LogIndex, Proposal[]>()
+  readonly #acceptedProposals = new Map<LogIndex, Proposal[]>()
 
   /** Reads the disk and starts the process, unless the disk prevents it. */
   static start(world: World, owner: SimServer, random: Random): ServerProcess | StartFailure {
@@ -68,7 +68,7 @@ export class ServerProcess {
       return bootFailed(world, owner, error)
     }
     const recovered = log.recover()
-    if (mayBegin(world, owner, recovered, log.notes)) {
+    if (mayStartWith(world, owner, recovered, log.notes)) {
       return new ServerProcess(world, owner, process, random, log, recovered)
     }
     process.isGone = true
@@ -118,7 +118,7 @@ export class ServerProcess {
       incarnationOf: (id) => world.identities.connectedAs(owner, world.serverNamed(id)),
       isAdmitted: (id) => world.identities.connectedAs(owner, world.serverNamed(id)) !== null,
       raft: world.options.raft,
-      // The checkers compare the digests after every entry.
+      // No periodic comparison of digests: the checkers compare them after every entry.
       digestEveryEntries: null,
       ...(world.options.clients === null ? {} : { service: world.options.clients.service }),
       snapshots: snapshots === null ? null : { store: storage.snapshots, options: snapshots },
@@ -139,27 +139,27 @@ export class ServerProcess {
     return this.#storage.snapshots.latest?.lastIndex ?? 0
   }
 
-  /** Number of promises whose clients are still waiting. */
+  /** The number of accepted requests whose clients are still waiting. */
   get unsettled(): number {
     const { requestsWaiting, queriesWaiting } = this.replica.status()
     let count = requestsWaiting + queriesWaiting
-    for (const proposals of this.#promises.values()) {
+    for (const proposals of this.#acceptedProposals.values()) {
       for (const { status } of proposals) if (status === 'accepted') count += 1
     }
     return count
   }
 
-  /** Reports that the log was truncated here. The clients of those entries stop waiting. */
+  /** Handles a truncation of the log at `from`. The clients of those entries stop waiting. */
   cut(from: LogIndex): void {
-    for (const [index, proposals] of this.#promises) {
+    for (const [index, proposals] of this.#acceptedProposals) {
       if (index >= from) this.#world.workload.cut(proposals)
     }
   }
 
   /** Records that the process has accepted this proposal. */
   promise(proposal: Proposal): void {
-    const others = this.#promises.get(proposal.index)
-    if (others === undefined) this.#promises.set(proposal.index, [proposal])
+    const others = this.#acceptedProposals.get(proposal.index)
+    if (others === undefined) this.#acceptedProposals.set(proposal.index, [proposal])
     else others.push(proposal)
     // The entry may have been accepted and truncated within one batch of inputs; the answer comes
     // after both.
@@ -170,16 +170,16 @@ export class ServerProcess {
   end(how: CrashKind): void {
     this.#process.isGone = true
     this.#world.connections.ended(this.#process, how)
-    for (const proposals of this.#promises.values()) this.#world.workload.ended(proposals)
-    this.#promises.clear()
+    for (const proposals of this.#acceptedProposals.values()) this.#world.workload.ended(proposals)
+    this.#acceptedProposals.clear()
   }
 
   /** Entries that a snapshot covers are not applied one by one, so their clients stop waiting. */
   #restored(snapshot: Snapshot): void {
-    for (const [index, proposals] of this.#promises) {
+    for (const [index, proposals] of this.#acceptedProposals) {
       if (index > snapshot.lastIndex) continue
       this.#world.workload.cut(proposals.filter(({ status }) => status === 'accepted'))
-      this.#promises.delete(index)
+      this.#acceptedProposals.delete(index)
     }
     this.#world.checkers.restored(this.#owner.id, snapshot, this.replica.digest)
     this.#world.observer.restored(this.#owner, snapshot)
@@ -189,9 +189,9 @@ export class ServerProcess {
     const { checkers, observer, clients, workload } = this.#world
     checkers.applied(this.#owner.id, entry, this.replica.digest)
     observer.applied(this.#owner, entry)
-    if (clients === null) workload.applied(entry, this.#promises.get(entry.index) ?? [])
+    if (clients === null) workload.applied(entry, this.#acceptedProposals.get(entry.index) ?? [])
     else clients.applied(this.#owner, entry, outcome)
-    this.#promises.delete(entry.index)
+    this.#acceptedProposals.delete(entry.index)
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Reads on every server, by every route, at the moment at which a write can first be answered. The
- * other servers learn of that write a moment later, and clients rarely read within that moment.
+ * Sends reads of every kind to every server at the moment when the first server applies a write.
+ * The other servers learn of that write a moment later, and clients rarely read in between.
  */
 import type { Entry, Milliseconds, Term } from 'kontiki/internal/raft'
 import { readBarrier } from 'kontiki/internal/replica'
@@ -11,7 +11,7 @@ import type { World } from './world.ts'
 /** Passes a request to a running server, and checks its response. */
 type Ask = (server: SimServer, request: ClientRequestMessage) => void
 
-/** More frequent reads would make a run slower. */
+/** The minimum time between two sets of reads. More frequent ones would slow a run down. */
 const pauseMs: Milliseconds = 200
 
 export class PromptReads {
@@ -40,7 +40,7 @@ export class PromptReads {
   }
 
   #read(server: SimServer): void {
-    // A paused server can reach this code after the safety phase.
+    // Skip a read that a pause has delayed beyond the safety phase.
     if (this.#world.now >= this.#world.options.safetyMs) return
     this.#ask(server, clientQueryRequest(1, 'lease', readBarrier))
     if (server.state?.role.kind !== 'leader') return

@@ -1,7 +1,7 @@
 /**
  * A simulated client of the store: the real client library in its own process, which sends one
  * request after another and keeps its leases alive. Sometimes it ends, with or without closing its
- * session, and a new client replaces it. Also here: the choice of requests.
+ * session, and a new client replaces it. This file also generates the random requests.
  */
 import { latin1Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -44,7 +44,7 @@ export class SimClient {
   #lives = 0
   #process: ClusterProcess
   #core: ClientCore
-  #sight = new SeenStore()
+  #seenStore = new SeenStore()
   /** The leases that this client renews. */
   #leases = new Set<bigint>()
 
@@ -85,9 +85,9 @@ export class SimClient {
 
   #write(): void {
     const session = !this.#random.chance(this.#options.sessionlessChance)
-    const [sight, leases] = [this.#sight, this.#leases]
+    const [seenStore, leases] = [this.#seenStore, this.#leases]
     const draw = (serial: number): StoreCommand => {
-      return this.#requests.command(serial, sight, [...leases])
+      return this.#requests.command(serial, seenStore, [...leases])
     }
     const { request, command, done } = this.#clients.write(this.name, draw, session)
     const process = this.#process
@@ -95,7 +95,7 @@ export class SimClient {
     const operation = this.#core.request(command, { timeoutMs, session }, (result) => {
       const answer = done(result)
       if (answer === null || process.isGone) return
-      sight.learn(answer)
+      seenStore.learn(answer)
       if (answer.kind === 'error' && answer.code === 'leaseNotFound') leases.clear()
       if (answer.kind !== 'done') return
       if (request.kind === 'revokeLease') leases.delete(request.leaseId)
@@ -108,14 +108,14 @@ export class SimClient {
 
   #read(): void {
     const consistency = this.#random.pick(this.#options.consistencies)
-    const sight = this.#sight
-    const request = this.#requests.query(sight)
+    const seenStore = this.#seenStore
+    const request = this.#requests.query(seenStore)
     const { done } = this.#clients.read(this.name, request, consistency)
     const timeoutMs = this.#timeoutMs()
     const query = encodeStoreRequest(request)
     const operation = this.#core.query(query, { consistency, timeoutMs }, (result) => {
       const answer = done(result)
-      if (answer !== null) sight.learn(answer)
+      if (answer !== null) seenStore.learn(answer)
     })
     this.#mayAbort(operation)
   }
@@ -165,7 +165,7 @@ export class SimClient {
     this.#lives += 1
     const random = this.#random.fork(`life ${this.#lives}`)
     this.#process = clientProcess(this.#world, this.name)
-    this.#sight = new SeenStore()
+    this.#seenStore = new SeenStore()
     this.#leases = new Set()
     const servers = serverIds.map((id) => ({ id, address: addressOf(id) }))
     const { client } = this.#options
@@ -195,7 +195,7 @@ export function addressOf(id: string): string {
  */
 export class SeenStore {
   revision = 1
-  /** By their keys as text. They may be outdated. */
+  /** The entries that the client has read, by their keys as text. They may be outdated. */
   readonly #entries = new Map<string, KeyValue>()
 
   /** Draws the condition that a key is as the client has seen it, or does not exist. */
@@ -218,11 +218,11 @@ export class SeenStore {
   }
 }
 
-// The choice of requests. Every value contains the serial number of its command.
+// Generates random requests. Every value contains the serial number of its command.
 
-const everything: KeyRange = keysWithPrefix(utf8Encode('k'))
+const allKeys: KeyRange = keysWithPrefix(utf8Encode('k'))
 
-/** Most requests concern one key or two, so that clients compete for them. */
+/** The kinds of commands to draw from. Repeating a kind makes it more likely. */
 const commandKinds = [
   ...(['put', 'put', 'put', 'transaction', 'transaction', 'transaction'] as const),
   ...(['delete', 'lease', 'compact'] as const),
@@ -239,16 +239,19 @@ class Requests {
     this.#paddingMax = paddingMax
   }
 
-  /** Draws a command. `leases` are those of the client. */
-  command(serial: number, sight: SeenStore, leases: readonly bigint[]): StoreCommand {
+  /** Draws a command. `leases` are the leases that the client holds. */
+  command(serial: number, seenStore: SeenStore, leases: readonly bigint[]): StoreCommand {
     const random = this.#random
     switch (random.pick(commandKinds)) {
       case 'put':
         return this.#put(random.pick(this.#keys), `${serial},`, leases)
       case 'delete':
-        return this.#delete(random.chance(0.8) ? keyRange(random.pick(this.#keys)) : everything)
+        return this.#delete(random.chance(0.8) ? keyRange(random.pick(this.#keys)) : allKeys)
       case 'compact':
-        return { kind: 'compact', revision: Math.max(0, sight.revision - random.integer(0, 20)) }
+        return {
+          kind: 'compact',
+          revision: Math.max(0, seenStore.revision - random.integer(0, 20)),
+        }
       case 'lease': {
         const [leaseId] = leases
         const isRevoked = leaseId !== undefined && random.chance(0.5)
@@ -257,26 +260,26 @@ class Requests {
         return { kind: 'grantLease', leaseId: BigInt(serial), ttlSeconds }
       }
       default:
-        return this.#transaction(serial, sight, leases)
+        return this.#transaction(serial, seenStore, leases)
     }
   }
 
-  query(sight: SeenStore): StoreQuery {
+  query(seenStore: SeenStore): StoreQuery {
     const random = this.#random
     if (random.chance(0.05)) return { kind: 'leases' }
-    const keys = random.chance(0.7) ? keyRange(random.pick(this.#keys)) : everything
+    const keys = random.chance(0.7) ? keyRange(random.pick(this.#keys)) : allKeys
     const isOld = random.chance(0.2)
     const range: RangeRequest = {
       ...wholeRange,
       keys,
-      revision: isOld ? Math.max(0, sight.revision - random.integer(0, 10)) : 0,
+      revision: isOld ? Math.max(0, seenStore.revision - random.integer(0, 10)) : 0,
       limit: random.pick([0, 0, 1, 2]),
       sortBy: random.pick(['key', 'key', 'modRevision']),
       descending: random.chance(0.2),
       countOnly: random.chance(0.1),
     }
     if (random.chance(0.9)) return range
-    const conditions = [sight.condition(random.pick(this.#keys), random)]
+    const conditions = [seenStore.condition(random.pick(this.#keys), random)]
     return { kind: 'transaction', conditions, success: [range], failure: [] }
   }
 
@@ -297,8 +300,12 @@ class Requests {
     return { kind: 'delete', keys, withPrevious: this.#random.chance(0.3) }
   }
 
-  /** Changes keys if the client knows their latest version, as most users of etcd do. */
-  #transaction(serial: number, sight: SeenStore, leases: readonly bigint[]): TransactionRequest {
+  /** Draws a compare-and-swap transaction, as most users of etcd send. */
+  #transaction(
+    serial: number,
+    seenStore: SeenStore,
+    leases: readonly bigint[],
+  ): TransactionRequest {
     const random = this.#random
     const [first, second] = random.shuffle(this.#keys) as [Uint8Array, Uint8Array?]
     const success: Operation[] = [this.#put(first, `${serial},`, leases)]
@@ -307,16 +314,16 @@ class Requests {
       const put = this.#put(second, `${serial},2,`, leases)
       success.push(isDeletion ? this.#delete(keyRange(second)) : put)
     }
-    if (random.chance(0.2)) success.push({ ...wholeRange, keys: everything })
+    if (random.chance(0.2)) success.push({ ...wholeRange, keys: allKeys })
     const failure: Operation[] = [{ ...wholeRange, keys: keyRange(first) }]
-    const conditions = [sight.condition(first, random)]
-    if (random.chance(0.2)) conditions.push(sight.condition(random.pick(this.#keys), random))
+    const conditions = [seenStore.condition(first, random)]
+    if (random.chance(0.2)) conditions.push(seenStore.condition(random.pick(this.#keys), random))
     if (random.chance(0.9)) return { kind: 'transaction', conditions, success, failure }
     const inner: TransactionRequest = { kind: 'transaction', conditions, success, failure }
     return { kind: 'transaction', conditions: [], success: [inner], failure: [] }
   }
 
-  /** Sometimes the command becomes too large and must be refused. */
+  /** Draws the padding of a value. Rarely it makes the command too large, to test the refusal. */
   #padding(): number {
     return this.#random.chance(0.002) ? 5000 : this.#random.integer(0, this.#paddingMax)
   }

@@ -39,7 +39,7 @@ export interface StoreHost {
 interface WatchConnection {
   readonly host: StoreHost
   watch: Watch
-  /** Whether the next message will be taken in a later turn. */
+  /** Whether reading the watch's next message is already scheduled. */
   isAwake: boolean
 }
 
@@ -51,9 +51,9 @@ export class SimWatcher {
   readonly #request: WatchRequest
   readonly #check: WatchCheck
   readonly #history: StoreHistory
-  /** Time for one message. */
-  readonly #paceMs: Milliseconds
-  #visit: WatchConnection | null = null
+  /** The time that the watcher needs to process one message. */
+  readonly #processingMs: Milliseconds
+  #connection: WatchConnection | null = null
 
   constructor(
     world: World,
@@ -67,7 +67,7 @@ export class SimWatcher {
     this.#hosts = hosts
     this.#history = history
     this.#random = random
-    this.#paceMs = random.pick([0, 0, 10, 300])
+    this.#processingMs = random.pick([0, 0, 10, 300])
     this.#request = {
       keys: drawKeys(random),
       fromRevision: null,
@@ -90,41 +90,41 @@ export class SimWatcher {
   }
 
   #connect(host: StoreHost): void {
-    const visit: WatchConnection = { host, watch: this.#open(host), isAwake: false }
-    this.#visit = visit
+    const connection: WatchConnection = { host, watch: this.#open(host), isAwake: false }
+    this.#connection = connection
     this.#trace(`watches ${host.owner.id} from revision ${this.#check.nextRevision} on`)
     if (this.#check.nextRevision > 2) this.#world.marks.hit('watch continued on a server')
-    this.#wake(visit)
+    this.#wake(connection)
   }
 
   #open({ machine }: StoreHost): Watch {
     const request = { ...this.#request, fromRevision: this.#check.nextRevision }
     return machine.watches.open(request, () => {
-      if (this.#visit !== null) this.#wake(this.#visit)
+      if (this.#connection !== null) this.#wake(this.#connection)
     })
   }
 
   #leave(): void {
-    const visit = this.#visit
-    this.#visit = null
-    if (visit === null || visit.host.process.isGone) return
-    const { watch, isAwake } = visit
-    if (!isAwake && !watch.isUpToDate) this.#complain('it was not woken for a change')
+    const connection = this.#connection
+    this.#connection = null
+    if (connection === null || connection.host.process.isGone) return
+    const { watch, isAwake } = connection
+    if (!isAwake && !watch.isUpToDate) this.#reportViolation('it was not woken for a change')
     watch.close()
   }
 
-  #wake(visit: WatchConnection): void {
-    if (visit.isAwake) return
-    visit.isAwake = true
-    visit.host.process.at(this.#world.now + this.#paceMs, () => {
-      visit.isAwake = false
-      if (this.#visit === visit) this.#take(visit)
+  #wake(connection: WatchConnection): void {
+    if (connection.isAwake) return
+    connection.isAwake = true
+    connection.host.process.at(this.#world.now + this.#processingMs, () => {
+      connection.isAwake = false
+      if (this.#connection === connection) this.#take(connection)
     })
   }
 
-  #take(visit: WatchConnection): void {
-    const { watches } = visit.host.machine
-    const message = visit.watch.take()
+  #take(connection: WatchConnection): void {
+    const { watches } = connection.host.machine
+    const message = connection.watch.take()
     if (message === null) {
       this.#failOnProblem(this.#check.progressed(watches.revision))
       return
@@ -135,31 +135,31 @@ export class SimWatcher {
     } else if (message.kind === 'compacted') {
       this.#world.marks.hit('watch overtaken by a compaction')
       this.#failOnProblem(this.#check.compacted(message.compactRevision))
-      this.#readAgain(visit)
+      this.#readAgain(connection)
     }
-    this.#wake(visit)
+    this.#wake(connection)
   }
 
   /** Reads the keys, and watches from the revision after that. */
-  #readAgain(visit: WatchConnection): void {
+  #readAgain(connection: WatchConnection): void {
     const query = { ...wholeRange, keys: this.#request.keys }
-    const listed = visit.host.machine.answer(query)
+    const listed = connection.host.machine.answer(query)
     if (listed.kind !== 'range') return
     const state = this.#history.at(listed.revision)
     const expected = state === undefined ? null : executeInModel(state, query, 0).result
     const isRight =
       expected !== null && bytesEqual(encodeStoreResult(expected), encodeStoreResult(listed))
-    if (!isRight) this.#complain(`it reads wrong keys at revision ${listed.revision}`)
+    if (!isRight) this.#reportViolation(`it reads wrong keys at revision ${listed.revision}`)
     this.#check.nextRevision = listed.revision + 1
-    visit.watch = this.#open(visit.host)
+    connection.watch = this.#open(connection.host)
   }
 
   #failOnProblem(problem: string | null): void {
-    if (problem !== null) this.#complain(problem)
+    if (problem !== null) this.#reportViolation(problem)
   }
 
-  #complain(problem: string): void {
-    const where = this.#visit === null ? '' : ` on ${this.#visit.host.owner.id}`
+  #reportViolation(problem: string): void {
+    const where = this.#connection === null ? '' : ` on ${this.#connection.host.owner.id}`
     this.#world.fail('watches are complete', `${this.#name}${where}: ${problem}`)
   }
 
@@ -223,7 +223,7 @@ export class RemoteWatcher {
     if (result?.kind === 'error' && result.code === 'compacted') {
       const { compactRevision, revision } = this.#history.last
       const problem = this.#check.compacted(compactRevision)
-      // The client would read the keys now.
+      // A real client would now read the keys again, and watch from the current revision.
       this.#check.nextRevision = revision + 1
       return problem
     }

@@ -34,12 +34,12 @@ export interface Proposal {
   readonly command: Uint8Array
   readonly askedAt: Milliseconds
   status: ProposalStatus
-  /** Index at which it was accepted; 0 before. */
+  /** The index at which the proposal was accepted; 0 until then. */
   index: LogIndex
   term: Term
   /** When its client learned the result. */
   settledAt: Milliseconds
-  /** Its client has disconnected and does not learn the result. */
+  /** Whether its client has disconnected, and so never learns the result. */
   readonly isDeaf: boolean
 }
 

@@ -142,8 +142,8 @@ export class World extends CheckedSimulation {
     this.observer.noticed(owner, notice)
     this.clients?.noticed(owner, notice)
     if (notice.kind === 'forgetfulPeer' && this.isForeignLink(owner.id, notice.peer)) {
-      // The leader cannot send such a peer what it was rejecting, so this is only a guess, which
-      // costs nothing but time.
+      // A leader can only guess that a peer of another implementation has lost entries. A wrong
+      // guess costs only time.
       this.marks.hit('foreign server taken for a forgetful one')
     } else if (notice.kind === 'forgetfulPeer' && mayHaveForgotten(this, owner, notice.peer)) {
       this.marks.hit('answer of an emptied server ignored')
@@ -196,12 +196,12 @@ export class World extends CheckedSimulation {
   }
 }
 
-/** Causes faults and repairs them. The world reports events that are an opportunity for a fault. */
+/** Injects and repairs faults. The world reports the moments at which a fault matters most. */
 export interface Director<S = SimServer> {
-  /** The server went down because of an error, not because of a strike. */
+  /** Called when the server has stopped with an error, not by an injected crash. */
   wentDown(server: S): void
-  /** The server has become leader. */
+  /** Called when the server has become leader. */
   becameLeader(server: S): void
-  /** The server has accepted a proposal. */
+  /** Called when the server has accepted a proposal. */
   accepted(server: S): void
 }
