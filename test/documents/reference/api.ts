@@ -77,8 +77,10 @@ function isListed(one: Export): boolean {
 
 /** Returns a call such as `put(key, value, settings?)`, and a link to its settings. */
 function callOf(name: string, signature: ts.SignatureDeclaration): string {
-  const names = signature.parameters.map(({ name, dotDotDotToken, questionToken, initializer }) => {
-    const shown = ts.isIdentifier(name) ? name.text : 'settings'
+  // A parameter `excess` only rejects further arguments, and `given` holds unchecked settings.
+  const parameters = signature.parameters.filter(({ name }) => name.getText() !== 'excess')
+  const names = parameters.map(({ name, dotDotDotToken, questionToken, initializer }) => {
+    const shown = ts.isIdentifier(name) && name.text !== 'given' ? name.text : 'settings'
     return `${dotDotDotToken ? '...' : ''}${shown}${questionToken || initializer ? '?' : ''}`
   })
   const call = code(`${name}(${names.join(', ')})`)
