@@ -1,6 +1,10 @@
 /**
  * Writes the certificates (RFC 5280) that a cluster needs. Node.js only reads certificates.
- * docs/decisions/0022-the-codec-and-the-x509-writer-use-no-library.md has the reasons.
+ * This file parses nothing and has no cryptography: Node signs each certificate, and parses it.
+ *
+ * `@peculiar/x509` 3.1.0 would replace only a part of this file. It installs 17 packages, needs a
+ * polyfill for the global `Reflect`, and signs only asynchronously, while `--auto-tls` needs its
+ * certificate at once. Use it if Kontiki has to read signing requests or write revocation lists.
  */
 import {
   createHash,
