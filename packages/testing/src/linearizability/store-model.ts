@@ -199,14 +199,13 @@ class PendingState {
       case 'revokeLease':
         this.#requireLease(request.leaseId)
         if (request.term !== null && request.term !== term) throw new Refusal('notLeader')
-        for (const { key } of this.#entriesOfLease(request.leaseId))
-          this.#change(deletion(key, revision))
+        for (const { key } of this.#leasedBy(request.leaseId)) this.#change(deletion(key, revision))
         this.#setLease(request.leaseId, null)
         return { kind: 'done', revision: this.#revision }
       case 'lease': {
         this.#requireLease(request.leaseId)
         const ttlSeconds = this.#leases?.get(request.leaseId) ?? 0
-        const keys = this.#entriesOfLease(request.leaseId).map(({ key }) => key)
+        const keys = this.#leasedBy(request.leaseId).map(({ key }) => key)
         return { kind: 'lease', revision, ttlSeconds, remainingMs: null, keys }
       }
       case 'leases':
@@ -233,8 +232,7 @@ class PendingState {
         return { kind: 'changes', revision, changes: changesSince(this.#before, request), next }
       }
       case 'page': {
-        // The model's values are small, so a page ends only at its key limit, never at a size
-        // limit.
+        // The model's values are small, so a page ends only at its limit of keys.
         const result = this.#executeOperation({ ...wholeRange, ...request, kind: 'range' })
         return result.kind === 'range' ? { ...result, count: result.entries.length } : result
       }
@@ -328,7 +326,7 @@ class PendingState {
     return { kind: 'range', revision: this.#revision, entries, count: all.length, more }
   }
 
-  #entriesOfLease(leaseId: bigint): readonly KeyValue[] {
+  #leasedBy(leaseId: bigint): readonly KeyValue[] {
     return this.#entries.filter((entry) => entry.leaseId === leaseId)
   }
 
