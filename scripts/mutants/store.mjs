@@ -305,7 +305,7 @@ const apiOfEtcd = [
   {
     name: 'round-loses-to-compaction',
     file: watches,
-    replace: '    member.machine.watches.onCompaction.add(this.#saveWaiting)\n',
+    replace: '    member.machine.watches.onCompaction.add(this.#prefetchDelayed)\n',
     by: '',
     bug: 'a compaction ends the watches whose events wait for the next round',
     tests: ['packages/server/test/etcd/watch-rounds.test.ts'],
@@ -345,9 +345,8 @@ const apiOfEtcd = [
   {
     name: 'lease-shorter-than-an-election',
     file: leases,
-    replace:
-      'const TTL = Math.max(ttlSeconds, Math.ceil((electionTimeouts * electionTimeoutMs) / 1000))',
-    by: 'const TTL = ttlSeconds + 0 * (electionTimeouts * electionTimeoutMs)',
+    replace: 'Math.ceil((ttlMinElectionTimeouts * electionTimeoutMs) / 1000)',
+    by: '0 * ttlMinElectionTimeouts * electionTimeoutMs',
     bug: 'a lease can be so short that it ends with each election',
     tests: leasesOfEtcd,
   },

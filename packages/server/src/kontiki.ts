@@ -6,7 +6,7 @@
 import { fileURLToPath } from 'node:url'
 import { Command, CommanderError, type Option } from 'commander'
 import { releaseVersion } from 'kontiki/internal/base/versions.js'
-import { acceptDataDir, acceptDiscover, acceptSecret, acceptTypedForms } from './cli/arguments.ts'
+import { acceptDataDir, acceptDiscover, acceptSecret, normalizeInputs } from './cli/arguments.ts'
 import { reasonFor } from './cli/errors.ts'
 import { Interrupted } from './cli/signals.ts'
 
@@ -105,7 +105,7 @@ export const serverCommands: CommandGroup = {
 
 const usageStatus = 2
 
-/** The clone or the installed package. Help texts name documents by their paths in it. */
+/** The root of the git clone or the installed package. Help texts name documents relative to it. */
 const home = fileURLToPath(new URL('../../../', import.meta.url))
 
 /** Runs the command in `args` and sets the exit status. `program` is its name in messages. */
@@ -174,7 +174,7 @@ function inheritSettings(parent: Command, command: Command): Command {
   acceptDataDir(command)
   acceptDiscover(command)
   acceptSecret(command)
-  acceptTypedForms(command)
+  normalizeInputs(command)
   requireOptionsLast(command)
   for (const child of command.commands) inheritSettings(command, child)
   return command
@@ -219,7 +219,7 @@ function usageLines(
   return `${program}: ${complaint}\n${program}: see ${help}\n`
 }
 
-/** Prints the error, unless that has already happened, and returns the exit status. */
+/** Prints the error, unless commander has already done so, and returns the exit status. */
 function failed(error: unknown, args: readonly string[], program: string): number {
   if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : usageStatus
   if (error instanceof Interrupted) return error.status

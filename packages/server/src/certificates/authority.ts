@@ -46,7 +46,7 @@ export function writeCertificates(
     // A renewal changes one file, so a server never reads a certificate with the wrong key.
     const key = openKey(keyFile)
     if (!existsSync(caFile)) replace(caFile, authority.certificate)
-    const [purposes, cluster] = [purposesOf(holder.host), clusterId ?? formerCluster(certFile)]
+    const [purposes, cluster] = [purposesOf(holder.host), clusterId ?? existingClusterId(certFile)]
     replace(certFile, certificateOf(holder.name, key, until, purposes, authority.key, cluster))
     const kind = holder.host === undefined ? 'client' : 'server'
     return `${folder}: for the ${kind} ${holder.name}, until ${until.toISOString().slice(0, 10)}`
@@ -54,8 +54,8 @@ export function writeCertificates(
   return [...lines, `${join(directory, authorityFolder)}: signs certificates; keep it secret`]
 }
 
-/** Writes the TLS files that follow from a secret, for the clients of etcd and for browsers. */
-export function writeFolderOf({ rules }: TlsFiles, folder: string): void {
+/** Writes the TLS files that are derived from a secret, for etcd clients and browsers. */
+export function writeTlsFolder({ rules }: TlsFiles, folder: string): void {
   const { caFile, certFile, keyFile } = tlsFilesIn(folder)
   if (existsSync(keyFile)) throw new Error(`${keyFile} exists; use a new directory`)
   replace(caFile, String(rules?.options.ca))
@@ -63,7 +63,7 @@ export function writeFolderOf({ rules }: TlsFiles, folder: string): void {
   replace(keyFile, String(rules?.options.key))
 }
 
-/** Returns TLS with a new key that is only in memory. It encrypts, and proves nothing. */
+/** Returns self-signed TLS with an in-memory key. It encrypts, but authenticates no peer. */
 export function automaticTls(protocol: TlsOptions = {}): TlsFiles {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   const name = authorityName(privateKey)
@@ -74,7 +74,7 @@ export function automaticTls(protocol: TlsOptions = {}): TlsFiles {
   return { caFile: '', certFile: '', keyFile: '', rules: { options, checksServers: false } }
 }
 
-/** Throws if a folder belongs to another holder, or to an authority that is not there. */
+/** Throws if a folder belongs to another holder, or if the key of its authority is missing. */
 function requireOwnFolders(directory: string, holders: readonly CertificateHolder[]): void {
   const taken = new Set([authorityFolder])
   const authorityKey = join(directory, authorityFolder, 'ca.key')
@@ -93,8 +93,8 @@ function requireOwnFolders(directory: string, holders: readonly CertificateHolde
   }
 }
 
-/** A renewed certificate stays bound to its cluster. */
-function formerCluster(certFile: string): string {
+/** Returns the cluster id in an existing certificate, which a renewal keeps; '' if it has none. */
+function existingClusterId(certFile: string): string {
   if (!existsSync(certFile)) return ''
   return clusterOf(load(certFile, (pem) => new X509Certificate(pem)).toLegacyObject())
 }
@@ -130,7 +130,7 @@ function load<Content>(path: string, parse: (pem: string) => Content): Content {
   }
 }
 
-/** Writes a file that only this user can read. Readers see the old or the new one completely. */
+/** Writes a file atomically, and makes it readable only by this user. */
 function replace(path: string, text: string): void {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 })

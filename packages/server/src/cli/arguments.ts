@@ -26,7 +26,7 @@ import { secretTls } from 'kontiki/internal/transport'
 import { systemReason } from './errors.ts'
 
 /** Lets a command accept choices in any case, and `~` in each `<dir>`, `<file>` and `<path>`. */
-export function acceptTypedForms(command: Command): void {
+export function normalizeInputs(command: Command): void {
   for (const option of command.options) {
     prepareInput(option, /<(dir|file|path)>/.test(option.flags))
   }
@@ -46,9 +46,9 @@ function prepareInput(input: Option | Argument, isPath: boolean): void {
   })
 }
 
-/** Returns the problem with a value that was not saved as Unicode; null for any other. */
+/** Returns an error message if a value was not valid UTF-8, and null otherwise. */
 export function encodingProblem(value: string): string | null {
-  // A directory with such a name may hold a server's data.
+  // Accept the name of an existing directory, because it may hold a server's data.
   if (!value.includes('\ufffd') || existsSync(value)) return null
   return 'It is not valid UTF-8; save the file as UTF-8.'
 }
@@ -115,7 +115,7 @@ export interface StoreServer {
 
 const hint = 'give a file, or a list such as a=host:5001,b=host:5002,c=host:5003'
 
-/** The names that are valid in a list, a file name and a table. */
+/** Matches server names that are safe to use in a list, a file name and a table. */
 const namePattern = /^[A-Za-z0-9][\w.:[\]-]{0,99}$/
 
 /**
@@ -191,7 +191,7 @@ export function serversOption(): Option {
     .argParser(serverList)
 }
 
-/** Parses a list of servers. A file with one is read later. */
+/** Validates a list of servers. If the value is a file's path, the file is read later. */
 export function serverList(given: string): string {
   if (isList(given)) withUsageError(() => readServers(given))
   return given
@@ -204,7 +204,7 @@ export function tlsOption(): Option {
     .argParser(tlsFolder)
 }
 
-/** Gives a client the option `--discover`, which is looked up once, for a value of `--servers`. */
+/** Adds the option `--discover` to a client command. One lookup supplies `--servers`. */
 export function acceptDiscover(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
   if (!has('--servers') || !has('--tls') || has('--discover')) return
@@ -220,7 +220,7 @@ export function acceptDiscover(command: Command): void {
   })
 }
 
-/** Gives a client the option `--data-dir`, whose member supplies the value of `--servers`. */
+/** Adds the option `--data-dir` to a client command. The member there supplies `--servers`. */
 export function acceptDataDir(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
   if (!has('--servers') || !has('--tls') || has('--data-dir')) return
@@ -240,14 +240,14 @@ export function acceptDataDir(command: Command): void {
   })
 }
 
-/** Gives a client with `--tls` the option `--secret-file`, which results in a value of `--tls`. */
+/** Adds the option `--secret-file` to a command with `--tls`. The secret supplies `--tls`. */
 export function acceptSecret(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
   if (!has('--tls') || has('--secret-file')) return
   const help = 'use TLS, with the secret in this file, or else in KONTIKI_SECRET'
   command.addOption(new Option('--secret-file <file>', help).env('KONTIKI_SECRET_FILE'))
   command.hook('preAction', () => {
-    const tls = givenSecret(command.getOptionValue('secretFile'))
+    const tls = tlsFromSecret(command.getOptionValue('secretFile'))
     if (tls === undefined) return
     if (command.getOptionValue('tls') === undefined) command.setOptionValue('tls', tls)
     else command.error('error: use --tls or a secret, not both')
@@ -255,10 +255,10 @@ export function acceptSecret(command: Command): void {
 }
 
 /**
- * Returns the TLS of the secret in a file, or else in `KONTIKI_SECRET`. No argument has the secret
- * itself, because other users of the host could read it.
+ * Derives TLS files from the secret in a file, or else in `KONTIKI_SECRET`. The secret is never an
+ * argument, because other users of the host could read arguments.
  */
-export function givenSecret(file: string | undefined): TlsFiles | undefined {
+export function tlsFromSecret(file: string | undefined): TlsFiles | undefined {
   let text = process.env.KONTIKI_SECRET
   try {
     if (file !== undefined) text = readTextFile(file)
@@ -275,7 +275,7 @@ export function tlsFolder(given: string): string {
   return given
 }
 
-/** Creates the option `--user`. Other users of the host could read a password in an argument. */
+/** Creates the option `--user`. The password is in a variable, since arguments are not private. */
 export function userOption(): Option {
   return new Option('--user <name>', 'log in as this user, with the password in KONTIKI_PASSWORD')
     .env('KONTIKI_USER')

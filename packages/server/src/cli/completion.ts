@@ -83,7 +83,7 @@ function wordsOf(command: Command, last: string): Candidate[] {
   ]
 }
 
-/** A subcommand also has the options of its command. */
+/** Returns the visible options of a command, including those inherited from its parent. */
 function optionsOf(command: Command): Option[] {
   const inherited = command.parent?.parent ? command.parent.options : []
   const own = command.createHelp().visibleOptions(command)

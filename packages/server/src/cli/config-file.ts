@@ -11,7 +11,7 @@ import { encodingProblem, variableOf } from './arguments.ts'
 import { systemReason } from './errors.ts'
 
 interface ConfigEntry {
-  /** `file:line`. */
+  /** Where the entry is, as `file:line`. */
   readonly place: string
   readonly name: string
   readonly node: ParsedNode | null
@@ -56,7 +56,7 @@ function hintFor(name: string, options: readonly Option[]): string {
   return nearest === null ? '--help lists the options' : `the nearest is ${nearest}`
 }
 
-/** What usually causes an error of YAML, by its code. */
+/** Advice for common YAML errors, by error code. */
 const remedies: Readonly<Record<string, string>> = {
   BAD_DQ_ESCAPE: 'put a path with backslashes in single quotes',
   BAD_SCALAR_START: 'variables are not expanded, and such a value needs quotes',
@@ -91,7 +91,7 @@ function entriesIn(path: string): ConfigEntry[] {
   })
 }
 
-/** Returns undefined for an option that is turned off. */
+/** Parses the value of an option. Returns undefined if the option is turned off. */
 function optionValue(option: Option, node: ParsedNode | null): unknown {
   const isList = /<list>|\.\.\.>/.test(option.flags)
   const text = isList ? listText(node) : singleText(node)
@@ -111,7 +111,7 @@ function listText(node: ParsedNode | null): string {
   return node.items.map(({ key, value }) => `${singleText(key)}=${singleText(value)}`).join(',')
 }
 
-/** An item of a list may be a map with one entry: `- a: 1`. */
+/** Returns a list item as text. The item may be a map with one entry: `- a: 1`. */
 function itemText(node: ParsedNode): string {
   return isMap(node) && node.items.length === 1 ? listText(node) : singleText(node)
 }

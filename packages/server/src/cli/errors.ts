@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { AssertionError } from 'kontiki/internal/base/assert.js'
 import { printable } from 'kontiki/internal/base/printable.js'
 
-/** The program `kontiki` of this package, to run it as a process. */
+/** The path of this package's `kontiki` program, for starting it as a child process. */
 export const kontikiPath: string = fileURLToPath(new URL('../../bin/kontiki.js', import.meta.url))
 
 /** Writes `name: text` to standard error. */

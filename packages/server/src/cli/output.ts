@@ -21,18 +21,18 @@ export function paintFor(stream: NodeJS.WritableStream): Paint {
   return (format, text) => styleText(format, text, { stream })
 }
 
-/** Never colours: for files, JSON and tests. */
+/** A `Paint` that adds no colours, for files, JSON and tests. */
 export const noPaint: Paint = (_format, text) => text
 
 /**
- * Writes lines to standard output, with their control characters escaped. Lines with colours come
- * from a function. Returns false if the output is full, like `write`.
+ * Writes lines to standard output, and escapes their control characters. For coloured lines, pass a
+ * function. Like `write`, returns false if the output buffer is full.
  */
 export function printLines(lines: readonly string[] | ((paint: Paint) => string[])): boolean {
   const { stdout } = process
   const plain = typeof lines === 'function' ? lines(noPaint) : lines
   let shown = plain.map((line) => printable(line))
-  // Escapes in the text could not be distinguished from colours, so such an output has none.
+  // Use colours only if no line needs escaping, since escaping would destroy the colour codes.
   if (typeof lines === 'function' && shown.every((line, at) => line === plain[at])) {
     shown = lines(paintFor(stdout))
   }
@@ -90,7 +90,7 @@ export function wrapped(text: string, width: number, indent = ''): string[] {
 
 /**
  * Shows the progress in one line that is overwritten, on a terminal only. Returns a function that
- * ends it.
+ * stops the updates and clears the line.
  */
 export function showProgress(progress: () => string): () => void {
   const { stderr } = process

@@ -1,4 +1,4 @@
-/** The name of a request's sender in the audit log. */
+/** Returns the name under which the audit log records the sender of a request. */
 import type { Principal } from 'kontiki/internal/store'
 
 export function senderName(sender: Principal): string {

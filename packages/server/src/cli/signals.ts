@@ -6,7 +6,7 @@ import { setMaxListeners } from 'node:events'
 import { constants } from 'node:os'
 import { setTimeout as delay } from 'node:timers/promises'
 
-/** Resolves after the time. If the signal is aborted first, rejects with its reason. */
+/** Resolves after `ms`. If the signal is aborted first, rejects with the abort reason. */
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   signal?.throwIfAborted()
   try {
@@ -52,13 +52,13 @@ export function interruption(): AbortSignal {
   // The reader of our output has ended (`kontiki verify | head`), so the command stops too.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE') stop('SIGPIPE')
-    else unwritable(error)
+    else exitOnOutputError(error)
   })
   return controller.signal
 }
 
 /** Ends the process with status 1, because its output is incomplete. */
-export function unwritable(error: Error): never {
+export function exitOnOutputError(error: Error): never {
   process.stderr.write(`kontiki: cannot write the output: ${error.message}\n`)
   process.exit(1)
 }

@@ -22,7 +22,7 @@ const passwordVariable = 'KONTIKI_NEW_PASSWORD'
 const prefixHelp = 'all keys that begin with this one'
 const types = { read: 'read', write: 'write', readwrite: 'readWrite' } as const
 
-/** The first change activates access control, which takes a moment. */
+/** The first change activates access control, which takes a moment, so changes are retried. */
 const [attemptsMax, pauseMs] = [25, 200]
 
 export function accessCommand(): Command {
@@ -93,7 +93,7 @@ function keysOf(text: string, { prefix }: Flags): KeyRange {
   return prefix ? keysWithPrefix(key) : { kind: 'key', key }
 }
 
-/** Other users of the host could read a password in an argument. */
+/** Hashes the new password. It comes from a variable, since arguments are not private. */
 function newPasswordHash(): Promise<string> {
   const password = process.env[passwordVariable]
   if (!password) throw new Error(`${passwordVariable} must contain the new password`)

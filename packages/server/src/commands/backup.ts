@@ -76,11 +76,11 @@ async function backup(file: string, given: ClusterFlags): Promise<void> {
 /** Interval between two lines of progress. Most backups are complete before the first. */
 const progressMs = 2000
 
-/** Returns the size of the file. It gets its name when everything is on the disk. */
+/** Writes a backup and returns its size. The file gets its final name once it is durable. */
 async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
   await requireReplaceable(file)
-  removeAbandonedParts(file)
-  // Backups to one name may overlap, so each writes a file of its own.
+  removeAbandonedPartFiles(file)
+  // Two backups to the same path may run at once, so each writes its own temporary file.
   const partial = `${file}.${process.pid}.${randomBytes(4).toString('hex')}.part`
   let shownAt = performance.now()
   let totalBytes = 0
@@ -115,7 +115,7 @@ async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Pro
   return size
 }
 
-/** The backup replaces the name, so it would destroy a device, a pipe, or a link to one. */
+/** Throws unless the path is free or a regular file: the rename would destroy a device or pipe. */
 async function requireReplaceable(file: string): Promise<void> {
   const existing = await stat(file).catch(() => null)
   if (existing === null) return
@@ -125,8 +125,11 @@ async function requireReplaceable(file: string): Promise<void> {
   throw new Error(`${file} is not a regular file; save the backup in one, and copy that`)
 }
 
-/** A backup on another host may lose its partial file. It then fails, and damages nothing. */
-function removeAbandonedParts(file: string): void {
+/**
+ * Removes the `.part` files of processes that do not run on this host. A backup that runs on
+ * another host may lose its file; it then fails without causing damage.
+ */
+function removeAbandonedPartFiles(file: string): void {
   const prefix = basename(file)
   removeAbandoned(dirname(file), (name) => {
     const ending = name.startsWith(prefix) ? name.slice(prefix.length) : ''
@@ -134,7 +137,7 @@ function removeAbandonedParts(file: string): void {
   })
 }
 
-interface RestoreGiven {
+interface RestoreFlags {
   readonly id?: string
   readonly dataDir: string
   readonly bumpRevision?: number
@@ -155,10 +158,10 @@ export function restoreCommand(): Command {
     )
     .addOption(new Option('--data-dir <dir>', 'the directory to create').makeOptionMandatory())
     .addOption(bumpRevisionOption())
-    .action((file: string, given: RestoreGiven) => restore(file, given))
+    .action((file: string, given: RestoreFlags) => restore(file, given))
 }
 
-async function restore(name: string, given: RestoreGiven): Promise<void> {
+async function restore(name: string, given: RestoreFlags): Promise<void> {
   const { id = ownName(null), dataDir } = given
   const file = openBackupFile(name)
   try {
@@ -198,10 +201,10 @@ async function restore(name: string, given: RestoreGiven): Promise<void> {
   }
 }
 
-/** The first start writes the snapshot again, and then unpacks its databases beside it. */
+/** Warns if the disk is too full for the first start, which rewrites and unpacks the snapshot. */
 function warnOfSpaceToStart(dataDir: string, backupBytes: number): void {
   const { blocks, bavail, bsize } = statfsSync(dataDir)
-  // The segments exist already, but not the reserve. Some file systems report no size.
+  // The log's segments exist already, but not its reserved space. Some file systems report size 0.
   const neededBytes = backupBytes + emptyLogBytes / 2 + spareBytes
   if (blocks === 0 || bavail * bsize >= neededBytes - spareBytes / 2) return
   complain('kontiki restore', noSpaceText(dataDir, 'the first start', neededBytes))
@@ -211,7 +214,7 @@ function warnOfSpaceToStart(dataDir: string, backupBytes: number): void {
 export const formerMembersName = 'former-members'
 
 function writeFormerMembers(dataDir: string, voters: CheckedBackup['voters']): void {
-  // A database of etcd can still list the member that had an address before.
+  // An etcd database can list two members at one address, so keep only the last.
   const byAddress = new Map(voters.map(({ name, address }) => [address, name]))
   const lines = [...byAddress].flatMap(([address, name]) => (name ? [`${name}=${address}\n`] : []))
   if (lines.length === 0) return
@@ -256,7 +259,7 @@ interface CheckedBackup extends Pick<BackupHeader, 'lastIndex' | 'lastTerm' | 'i
   /** Describes the source of the data. */
   readonly origin: string
   readonly voters: readonly { readonly name: string; readonly address: string }[]
-  /** Reads the snapshot for the server. */
+  /** Reads the content of the snapshot that the restored server starts from. */
   readonly content: () => Iterable<Uint8Array>
   /** The SHA-256 of the file. Servers with different backups cannot create a cluster. */
   readonly digest: Buffer
@@ -289,7 +292,7 @@ export function openEtcdSnapshot(file: ReadableFile): EtcdSnapshot {
   )
 }
 
-/** Longer than any header. */
+/** Upper bound on the size of a backup's header. */
 const headerBytesMax = 16 * backupUnit
 
 /** Reads the whole file, and throws if it is not a complete and correct backup. */
@@ -328,7 +331,7 @@ interface Restoration {
 /**
  * Decides what a restored directory contains. `bumpRevision` is the number of revisions to skip, or
  * null for the default. With `mayJoin`, the snapshot keeps its index until the server bootstraps a
- * cluster, so that the server can also join one that others have bootstrapped from the same backup.
+ * cluster, so that the server can instead join a cluster that was restored from the same backup.
  */
 export function restorationOf(
   { lastIndex, lastTerm, isStore, content, digest }: Omit<CheckedBackup, 'origin' | 'voters'>,
@@ -341,7 +344,7 @@ export function restorationOf(
   const index = continuationOf(Math.max(lastIndex, revision), nowMs)
   const write = async (log: SegmentedLog): Promise<ClusterRecord> => {
     const state = { currentTerm: lastTerm, votedFor: null, truncateFrom: null }
-    // The servers that are started with the directories become the members.
+    // The configuration is empty: the servers that start from the directories become the members.
     const configuration = encodeConfiguration(emptyConfiguration)
     const raised = bump === null ? index : revision + bump
     const pieces =

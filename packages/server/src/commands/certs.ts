@@ -1,12 +1,12 @@
 /** `kontiki certs`: creates and renews the certificates of servers and clients. */
 import { Command, Option } from 'commander'
 import { parseAddress } from 'kontiki/internal/base/server-address.js'
-import { writeCertificates, writeFolderOf } from '../certificates/authority.ts'
+import { writeCertificates, writeTlsFolder } from '../certificates/authority.ts'
 import {
-  givenSecret,
   readServers,
   requireNames,
   serverName,
+  tlsFromSecret,
   wholeNumber,
 } from '../cli/arguments.ts'
 
@@ -40,8 +40,8 @@ export function certsCommand(): Command {
     .action((directory: string, options: CertsOptions, command: Command) => {
       const { fromSecret } = options
       if (fromSecret !== undefined) {
-        const tls = givenSecret(fromSecret === true ? undefined : fromSecret)
-        writeFolderOf(tls ?? command.error('error: give a file, or set KONTIKI_SECRET'), directory)
+        const tls = tlsFromSecret(fromSecret === true ? undefined : fromSecret)
+        writeTlsFolder(tls ?? command.error('error: give a file, or set KONTIKI_SECRET'), directory)
         return void process.stdout.write(`${directory}: has the same access as the secret\n`)
       }
       const servers = options.servers === undefined ? [] : readServers(options.servers)

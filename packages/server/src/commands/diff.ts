@@ -100,7 +100,7 @@ function comparisonJson(comparison: LogComparison, logs: Pair<InspectedLog>): ob
 /*
  * The comparison. By Log Matching (§3.5), two logs that have an entry of the same index and term
  * are identical up to that entry. So from the first difference on, the terms differ, and at least
- * one of the two ends was never committed. Any other difference is damage or a bug.
+ * one of the two suffixes was never committed. Any other difference is damage or a bug.
  */
 
 /** The part of a log that is compared. */

@@ -10,10 +10,10 @@ import { type ClusterView, clustersIn, viewOf } from '../diagnosis/cluster-view.
 import { type Finding, findingsOf, seconds } from '../diagnosis/findings.ts'
 import { queueFindings } from '../diagnosis/queues.ts'
 import { storeStatsOf } from '../diagnosis/resources.ts'
-import { askAll, askingCommand, clientsFor, type StatusFlags } from './status.ts'
+import { askAll, clientsFor, type StatusFlags, statusQueryCommand } from './status.ts'
 
 export function explainCommand(): Command {
-  return askingCommand('explain')
+  return statusQueryCommand('explain')
     .description(
       'Explains why a cluster has no leader, why a server is behind, and why votes were refused ' +
         'in the last minute. Exit status: 0 if there is no problem, 1 if there is one.',
@@ -24,15 +24,16 @@ export function explainCommand(): Command {
       const view = viewOf(reports)
       const found = findingsOf(clustersIn(reports), view)
       // The first finding is a fault unless one cluster has a leader with a majority.
-      if (found[0]?.weight === 'note' && storeStatsOf(view)) found.push(...(await ofQueues(given)))
+      if (found[0]?.weight === 'note' && storeStatsOf(view))
+        found.push(...(await findQueueProblems(given)))
       if (given.json) printLines([JSON.stringify({ findings: found, servers: view.servers })])
       else printLines((paint) => textOf(found, given.recent ? view : null, paint))
       process.exitCode = found.some(({ weight }) => weight === 'fault') ? 1 : 0
     })
 }
 
-/** Finds nothing if the user may not read all queues, or if the store does not answer. */
-async function ofQueues(given: StatusFlags): Promise<Finding[]> {
+/** Returns findings about queues; none if the user may not read them or the store is silent. */
+async function findQueueProblems(given: StatusFlags): Promise<Finding[]> {
   const settings = { servers: addressList(given.servers), timeoutMs: given.timeout }
   const store = new StoreClient({ ...settings, ...accessSettings(given) })
   const survey = await surveyQueues(store).catch(() => null)

@@ -24,7 +24,7 @@ import { decodeStoreCommand, decodeTransactions } from 'kontiki/internal/store'
 import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'
-import { unwritable } from '../cli/signals.ts'
+import { exitOnOutputError } from '../cli/signals.ts'
 import { checkFiles, problemsOfFiles, weights } from './recovery-files.ts'
 
 interface InspectFlags {
@@ -35,8 +35,8 @@ interface InspectFlags {
   readonly live?: true
 }
 
-/** Number of lines in one write. */
-const linesAtOnce = 1000
+/** Number of output lines that are printed with one write. */
+const linesPerWrite = 1000
 
 export function inspectCommand(): Command {
   const index = wholeNumber(1, Number.MAX_SAFE_INTEGER)
@@ -61,7 +61,7 @@ export function inspectCommand(): Command {
       const inspection = await inspect(dir, given.live ? 'show' : 'hint at --live')
       process.stdout.on('error', (error: NodeJS.ErrnoException) => {
         if (error.code === 'EPIPE') process.exit()
-        else unwritable(error)
+        else exitOnOutputError(error)
       })
       if (given.entries) await printEntries(inspection, given)
       else if (given.json) printLines([JSON.stringify(summaryJson(dir, inspection))])
@@ -83,9 +83,9 @@ export function inspectCommand(): Command {
 
 async function printEntries({ log }: Inspection, { from, to }: InspectFlags): Promise<void> {
   const wanted = (log.value?.entries ?? []).filter(({ index }) => index >= from && index <= to)
-  for (let at = 0; at < wanted.length; at += linesAtOnce) {
+  for (let at = 0; at < wanted.length; at += linesPerWrite) {
     const lines = wanted
-      .slice(at, at + linesAtOnce)
+      .slice(at, at + linesPerWrite)
       .map((entry) => JSON.stringify(entryJson(entry)))
     if (!printLines(lines)) await new Promise((resolve) => process.stdout.once('drain', resolve))
   }
@@ -204,8 +204,8 @@ function snapshotJson({ lastIndex, lastTerm, size, configuration }: Snapshot): o
 }
 
 /*
- * Log entries as JSON, decoded by their kind. A command is decoded as one of the store if
- * possible, and is otherwise shown as bytes.
+ * Log entries as JSON, decoded by their kind. A command is decoded as a store command if possible,
+ * and is otherwise shown as bytes.
  */
 
 export function entryJson(entry: Entry): object {
@@ -249,7 +249,7 @@ function commandJson(bytes: Uint8Array): unknown {
   return command === null ? bytesJson(bytes) : valueJson(command)
 }
 
-/** Replaces bytes and large numbers, which JSON does not have, in all parts of a value. */
+/** Recursively converts byte arrays and bigints, which JSON cannot represent. */
 function valueJson(value: unknown): unknown {
   if (value instanceof Uint8Array) return bytesJson(value)
   if (typeof value === 'bigint') return BigInt.asUintN(64, value).toString(16)
@@ -270,10 +270,10 @@ function bytesJson(bytes: Uint8Array): object {
  * What to do with a directory in use: reject it, with or without a hint at `--live`, or show it. If
  * it is shown, the server's current write may look incomplete.
  */
-export type InUse = 'refuse' | 'hint at --live' | 'show'
+export type InUsePolicy = 'refuse' | 'hint at --live' | 'show'
 
 /** Reads the contents of a directory. Rejects with a one-line message for users. */
-export async function inspect(path: string, inUse: InUse): Promise<Inspection> {
+export async function inspect(path: string, inUse: InUsePolicy): Promise<Inspection> {
   requireDirectory(path)
   const holder = await directoryHolder(path)
   if (holder !== null && inUse !== 'show') {

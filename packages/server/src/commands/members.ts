@@ -32,16 +32,16 @@ interface MemberFlags extends ClusterFlags {
   readonly json?: true
 }
 
-interface Named {
+interface NamedServer {
   readonly id: string
   readonly address: string
 }
 
 type Members = MembersAnswer | { readonly joinToken: string }
-type Act = (admin: Admin, settings: GuideSettings & { force: boolean }) => Promise<Members>
+type AdminAction = (admin: Admin, settings: GuideSettings & { force: boolean }) => Promise<Members>
 
 /** The longest time limit is a week. Leave the option out to wait without a limit. */
-const longestMs = 7 * 24 * 3_600_000
+const timeoutMaxMs = 7 * 24 * 3_600_000
 
 const defaultStallMs = 30_000
 
@@ -60,7 +60,7 @@ export function memberCommand(): Command {
 }
 
 export function transferCommand(): Command {
-  return guidedCommand('transfer', 'moves the leadership to another server, without an outage')
+  return multiStepCommand('transfer', 'moves the leadership to another server, without an outage')
     .argument('[server]', 'the new leader (default: the most up-to-date voter)')
     .action((to: string | undefined, given: MemberFlags) => {
       return run('transfer', given, (admin, settings) => {
@@ -84,7 +84,7 @@ function addCommand(): Command {
     .addArgument(newServer())
     .option('--learner', 'add it as a learner, without a vote (see promote)')
     .addOption(forceOption())
-    .action(({ id, address }: Named, given: MemberFlags) => {
+    .action(({ id, address }: NamedServer, given: MemberFlags) => {
       return run('member add', given, async (admin, settings) => {
         if (await needsToken(admin, id, null, given, settings)) {
           return { joinToken: await admin.inviteServer(id, address, settings) }
@@ -95,7 +95,7 @@ function addCommand(): Command {
 }
 
 function promoteCommand(): Command {
-  return guidedCommand('promote', 'makes a learner a voter, once it has caught up')
+  return multiStepCommand('promote', 'makes a learner a voter, once it has caught up')
     .argument('<server>', 'the name of the server')
     .addOption(forceOption())
     .action((id: string, given: MemberFlags) => {
@@ -104,7 +104,7 @@ function promoteCommand(): Command {
 }
 
 function removeCommand(): Command {
-  return guidedCommand('remove', 'removes a server; a leader first hands over to another one')
+  return multiStepCommand('remove', 'removes a server; a leader first hands over to another one')
     .argument('<server>', 'the name of the server')
     .addOption(forceOption())
     .action((id: string, given: MemberFlags) => {
@@ -115,7 +115,7 @@ function removeCommand(): Command {
 }
 
 function updateCommand(): Command {
-  return guidedCommand('update', 'records the new address of a server that has moved')
+  return multiStepCommand('update', 'records the new address of a server that has moved')
     .argument('<server>', 'the name of the server')
     .argument('<address>', 'its new address: host:port', addressText)
     .option('--force', 'also if the server does not answer at that address')
@@ -131,7 +131,7 @@ function replaceCommand(): Command {
     .argument('<old>', 'the name of the server to remove')
     .addArgument(newServer())
     .addOption(forceOption())
-    .action((old: string, { id, address }: Named, given: MemberFlags) => {
+    .action((old: string, { id, address }: NamedServer, given: MemberFlags) => {
       return run('member replace', given, async (admin, settings) => {
         if (await needsToken(admin, id, old, given, settings)) {
           return { joinToken: await admin.inviteServer(id, address, settings) }
@@ -149,26 +149,26 @@ function command(name: string, description: string): Command {
     .addOption(userOption())
     .addOption(
       new Option('--timeout <time>', 'time limit for the whole command') //
-        .argParser(duration(1, longestMs)),
+        .argParser(duration(1, timeoutMaxMs)),
     )
     .option('--json', 'print one JSON object')
 }
 
-function guidedCommand(name: string, description: string): Command {
+function multiStepCommand(name: string, description: string): Command {
   return command(name, description).addOption(
     new Option('--stall <time>', 'give up after this time without progress')
-      .argParser(duration(1, longestMs))
+      .argParser(duration(1, timeoutMaxMs))
       .default(defaultStallMs, durationText(defaultStallMs)),
   )
 }
 
 function addingCommand(name: string, description: string): Command {
-  return guidedCommand(name, description)
+  return multiStepCommand(name, description)
     .option('--token', 'first print a token that the server needs to join (default with TLS)')
     .option('--no-token', 'accept the server that answers at the address')
 }
 
-/** Whether this is the first of two runs of a command: it prints a token, and does nothing else. */
+/** Whether this run only prints a join token. The operator then repeats the command. */
 async function needsToken(
   admin: Admin,
   id: string,
@@ -196,7 +196,7 @@ function newServer(): Argument {
   )
 }
 
-function readServersOf(text: string): readonly Named[] {
+function readServersOf(text: string): readonly NamedServer[] {
   try {
     const servers = readServers(text)
     return servers.length === 1 ? servers : []
@@ -205,7 +205,7 @@ function readServersOf(text: string): readonly Named[] {
   }
 }
 
-async function run(name: string, given: MemberFlags, act: Act): Promise<void> {
+async function run(name: string, given: MemberFlags, act: AdminAction): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
   const admin = openAdmin({ servers, ...accessSettings(given) })
@@ -276,7 +276,7 @@ function answered({ silentMs }: Member): string {
 
 /* `kontiki snapshot`: makes servers take a snapshot now, and prints what it covers. */
 
-interface CommandGiven extends ClusterFlags {
+interface SnapshotFlags extends ClusterFlags {
   readonly timeout: number
   readonly json?: true
 }
@@ -299,10 +299,10 @@ export function snapshotCommand(): Command {
         .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
     )
     .option('--json', 'print one JSON object per server')
-    .action((names: readonly string[], given: CommandGiven) => snapshot(names, given))
+    .action((names: readonly string[], given: SnapshotFlags) => snapshot(names, given))
 }
 
-async function snapshot(names: readonly string[], given: CommandGiven): Promise<void> {
+async function snapshot(names: readonly string[], given: SnapshotFlags): Promise<void> {
   const all = readServers(given.servers)
   const chosen = names.length === 0 ? all : names.map((name) => findStoreServer(all, name))
   const signal = interruption()

@@ -1,7 +1,7 @@
 /**
  * Assembles one log from the intact entries of damaged logs. An index and a term identify an entry
- * and all entries before it (§3.5). The log ends with the latest entry (§3.6.1), and is followed
- * backwards from there.
+ * and all entries before it (§3.5). The merge starts at the most up-to-date entry (§3.6.1), and
+ * works backwards from there.
  */
 import type { Entry, LogIndex, Term } from 'kontiki/internal/raft'
 import type { SalvagedEntry, SalvagedLog } from 'kontiki/internal/storage'
@@ -15,15 +15,15 @@ interface Copy extends SalvagedEntry {
 export interface MergedLog {
   /** The entries after the snapshot, up to the first lost one. */
   readonly entries: readonly Entry[]
-  /** The directory that each range of them comes from. */
+  /** The directory that each range of `entries` comes from. */
   readonly sources: readonly { readonly path: string; readonly range: Range }[]
   /** The entries of which no directory has an intact copy. */
   readonly lost: readonly Range[]
-  /** Last entries of a term. No other entry has their index, but nothing links them to the next. */
+  /** Entries that are the only copy at their index, but not proven to precede the next term. */
   readonly assumed: readonly LogIndex[]
 }
 
-/** `logs` are by their paths. `base` is the last entry of the snapshot. */
+/** Merges the logs, which are keyed by directory. `base` is the last entry of the snapshot. */
 export function mergeLogs(
   logs: ReadonlyMap<string, Pick<SalvagedLog, 'entries' | 'commitIndex'>>,
   base: { readonly lastIndex: LogIndex; readonly lastTerm: Term },
@@ -65,7 +65,7 @@ export function mergeLogs(
 function chainOf(byIndex: ReadonlyMap<LogIndex, ReadonlyMap<Term, Copy>>): Copy[] {
   const before = ({ entry, previousTerm }: Copy): Copy | undefined => {
     const copies = byIndex.get(entry.index - 1)
-    // Each term begins with a no-op, so any other entry follows one of its own term.
+    // Each term begins with a no-op, so every other entry follows an entry of the same term.
     if (previousTerm !== null || entry.kind !== 'noop')
       return copies?.get(previousTerm ?? entry.term)
     const earlier = [...(copies?.values() ?? [])].filter((one) => one.entry.term < entry.term)

@@ -26,7 +26,7 @@ import { systemReason } from '../cli/errors.ts'
 
 interface NewDirectory {
   readonly path: string
-  /** The option with the path, for errors. */
+  /** The command-line flag that supplied `path`, for error messages. */
   readonly flag: string
   /** The server that the directory is for. */
   readonly serverId: string
@@ -36,10 +36,10 @@ interface NewDirectory {
   readonly dataBytes?: number
 }
 
-/** The log that a server creates on its first start: two segments, and a reserve of two. */
+/** The size of a new server's log on disk: two segments, and reserved space for two more. */
 export const emptyLogBytes: number = 4 * defaultSegmentBytes
 
-/** Added to each size in a message: for small files and the first writes. */
+/** Margin for small files and the first writes, added when an error states the needed space. */
 export const spareBytes: number = defaultSegmentBytes
 
 /**
@@ -95,7 +95,7 @@ async function fill(
   }
 }
 
-/** Opens or creates the log of a locked directory, for the time of `use`. */
+/** Opens or creates the log of a locked directory, calls `use`, and closes the log. */
 export async function withLog<Result>(
   disk: NodeDisk,
   { serverId, incarnation }: Pick<NewDirectory, 'serverId' | 'incarnation'>,
@@ -117,8 +117,8 @@ export async function withLog<Result>(
   }
 }
 
-/** Lists a directory without its locks and its marker. A new volume has `lost+found`. */
-function dataIn(path: string): string[] {
+/** Lists a directory without its lock files, the marker of an incomplete write and `lost+found`. */
+function listDataFiles(path: string): string[] {
   return readdirSync(path).filter((name) => {
     return name !== 'lost+found' && name !== incompleteName && !/^lock\.\d+\./.test(name)
   })
@@ -133,7 +133,7 @@ const writtenNames: readonly RegExp[] = [
 function requireUsable(flag: string, path: string): void {
   let names: string[]
   try {
-    names = existsSync(path) ? dataIn(path) : []
+    names = existsSync(path) ? listDataFiles(path) : []
   } catch (error) {
     throw new Error(`cannot use ${flag} ${path}: ${systemReason(error)}`)
   }
@@ -145,7 +145,7 @@ function requireUsable(flag: string, path: string): void {
 }
 
 function removeData(path: string): void {
-  for (const name of dataIn(path)) rmSync(join(path, name), { recursive: true, force: true })
+  for (const name of listDataFiles(path)) rmSync(join(path, name), { recursive: true, force: true })
 }
 
 type HardState = Pick<SaveBatch, 'currentTerm' | 'votedFor' | 'truncateFrom'>
@@ -176,7 +176,7 @@ function promisified(call: (done: (error: Error | null) => void) => void): Promi
 }
 
 /** Returns the size of all files in a folder, at any depth; 0 if the folder is missing. */
-export function bytesBelow(folder: string): number {
+export function folderBytes(folder: string): number {
   const names = existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: 'utf8' }) : []
   const sizes = names.map((name) => statSync(join(folder, name), { throwIfNoEntry: false })?.size)
   return sizes.reduce((sum: number, size = 0) => sum + size, 0)

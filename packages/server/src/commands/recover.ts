@@ -36,7 +36,7 @@ import { tableLines } from '../cli/output.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
 import { inspect, isBeingRebuilt } from './inspect.ts'
 import { describeRange, type MergedLog } from './merged-log.ts'
-import { bytesBelow, createDirectory, save, saveSnapshot } from './new-directory.ts'
+import { createDirectory, folderBytes, save, saveSnapshot } from './new-directory.ts'
 import { checkFiles } from './recovery-files.ts'
 import {
   type Directory,
@@ -79,8 +79,8 @@ export function recoverCommand(): Command {
       const id = given.id ?? plan.best.serverId
       const lines =
         given.confirm === undefined
-          ? [...planLines(plan), ...howLines(plan, id, given)]
-          : await carryOut(plan, id, given)
+          ? [...planLines(plan), ...instructionLines(plan, id, given)]
+          : await executePlan(plan, id, given)
       process.stdout.write(`${lines.join('\n')}\n`)
     })
 }
@@ -153,7 +153,11 @@ function votersIn(configuration: Configuration | null): string {
   return `changing from ${votersOld.join(', ')} to ${voters.join(', ')}`
 }
 
-function howLines({ confirmation, best }: RecoveryPlan, id: string, given: RecoverFlags): string[] {
+function instructionLines(
+  { confirmation, best }: RecoveryPlan,
+  id: string,
+  given: RecoverFlags,
+): string[] {
   return [
     `the new cluster will have a new id and one voter, ${id}; ${best.path} will not be changed`,
     given.bumpRevision === 0
@@ -165,7 +169,7 @@ function howLines({ confirmation, best }: RecoveryPlan, id: string, given: Recov
   ]
 }
 
-async function carryOut(plan: RecoveryPlan, id: string, given: RecoverFlags): Promise<string[]> {
+async function executePlan(plan: RecoveryPlan, id: string, given: RecoverFlags): Promise<string[]> {
   const { into, address, confirm, bumpRevision = null } = given
   if (confirm !== plan.confirmation) {
     throw new RecoveryError(`--confirm must be ${plan.confirmation}; it is ${confirm}`)
@@ -199,11 +203,11 @@ export interface OldData {
   readonly snapshot: (SnapshotPoint & { readonly content: Iterable<Uint8Array> }) | null
   /** The entries after the snapshot. */
   readonly entries: readonly Entry[]
-  /** Whether it is that of a store without additional state machines. */
+  /** Whether the data belongs to a store without additional state machines. */
   readonly isStore: boolean
   /** Whether the log of the store begins with the key-value state machine. */
   readonly isMigrated?: boolean
-  /** Higher than all terms in the remaining directories. */
+  /** The first term of the new cluster: higher than all terms in the remaining directories. */
   readonly term: number
 }
 
@@ -229,10 +233,10 @@ export async function writeDirectory(
     !hasAdditionalMachines(point && snapshotContent(disk, point, crc32), entries)
   const old = { snapshot, entries, isStore, isMigrated, term }
   const logBytes = entries.reduce((sum, { command }) => sum + command.length, point?.size ?? 0)
-  const dataBytes = logBytes + (replaysFiles ? 0 : bytesBelow(files))
+  const dataBytes = logBytes + (replaysFiles ? 0 : folderBytes(files))
   const directory = { flag: '--into', path: into, serverId: cluster.serverId, dataBytes }
   await createDirectory(directory, async (log) => {
-    // The new log of a migrated store keeps its old entries only if nothing is skipped.
+    // A migrated store is converted to a plain store, unless `--bump-revision 0` keeps its log.
     if (hasStore(best.path) || (isMigrated && cluster.bumpRevision !== 0)) markStore(into)
     await writeRecoveredState(log, old, cluster, Date.now())
     if (hasFiles && !replaysFiles) await copyDurably(files, join(into, machinesFolder))
@@ -267,7 +271,7 @@ export async function writeRecoveredState(
   if (isStore && bumpRevision !== 0) {
     const store = new MigratingStore()
     if (isMigrated) store.beginAsKeyValue()
-    // The old log may end before the conversion. A second one has no effect.
+    // The old log may lack the migration command. Applying that command twice has no effect.
     const conversion = isMigrated ? [entry(lastIndex + 1, term, 'command', migrationCommand)] : []
     const all = entries.concat(conversion)
     const content = snapshotAfter(store, snapshot?.content ?? null, all, crc32)
@@ -282,7 +286,7 @@ export async function writeRecoveredState(
     await saveSnapshot(log, state, point, snapshot.content)
   }
   for (const portion of entryBatches(entries)) {
-    await save(log, { ...state, entries: portion.map(asOfTheNewCluster) })
+    await save(log, { ...state, entries: portion.map(entryForNewCluster) })
   }
   // The server skips indexes only if the configuration is the first entry of its term.
   const last = bumpRevision === 0 ? [entry(lastIndex + 1, term, 'noop', noBytes)] : []
@@ -303,7 +307,7 @@ function withoutIncarnations(bytes: Uint8Array): Uint8Array {
   return encodeConfiguration(makeConfiguration(voters, votersOld, learners, usable))
 }
 
-function asOfTheNewCluster(old: Entry): Entry {
+function entryForNewCluster(old: Entry): Entry {
   if (old.kind !== 'configuration') return old
   return { ...old, command: withoutIncarnations(old.command) }
 }

@@ -1,4 +1,4 @@
-/** Judges the files of the on-disk state machines, for `kontiki inspect` and `recover`. */
+/** Checks the files of on-disk state machines, for `kontiki inspect` and `kontiki recover`. */
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
@@ -18,20 +18,20 @@ import { type Inspection, snapshotContent } from 'kontiki/internal/storage'
 
 export interface StoredFiles {
   readonly path: string
-  /** The state machines with files, by name. Null for one that is not a database. */
+  /** The check result of each state machine with files, by name; null if it is not a database. */
   readonly machines: ReadonlyMap<string, DatabaseCheck | null>
   /** For each state machine whose files the snapshot omits: the entry that they must contain. */
-  readonly needed: ReadonlyMap<string, Mark>
-  /** The log beside the files. Absent if it is damaged or being rebuilt, and may lack entries. */
+  readonly needed: ReadonlyMap<string, FileMark>
+  /** The directory's log. Absent if it is damaged or being rebuilt, and so may lack entries. */
   readonly intactLog?: Log | undefined
 }
 
 /** What a snapshot records about the files of a state machine. */
-interface Mark {
+interface FileMark {
   /** The last command that the files must contain. */
   readonly index: LogIndex
   readonly hasFiles: boolean
-  /** The first bytes of that command's seed. */
+  /** The first bytes of the random seed in the command at `index`, which identify that command. */
   readonly seed?: readonly number[]
 }
 
@@ -67,16 +67,16 @@ function checkMachines(path: string): StoredFiles['machines'] {
   )
 }
 
-/** The section of an on-disk state machine begins with its name, its features, and a mark. */
+/** Returns the file marks in a snapshot. Each follows the name and the features in its section. */
 function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles['needed'] {
-  const needed = new Map<string, Mark>()
+  const needed = new Map<string, FileMark>()
   const reader = new SectionReader(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
   try {
     for (let section = 0; !reader.isAtEnd; section++) {
       const head: Uint8Array[] = []
       for (const chunk of reader.section()) if (head.length < 3) head.push(chunk.slice())
       const name = section > 1 ? utf8Decode(head.shift() ?? new Uint8Array()) : 'main'
-      const mark = markIn(head)
+      const mark = decodeFileMark(head)
       if (name !== null && mark !== null && !mark.hasFiles && mark.index > 0) needed.set(name, mark)
     }
   } catch (error) {
@@ -86,12 +86,12 @@ function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles
   return needed
 }
 
-/** Returns null for any other kind of state machine. */
-function markIn(head: readonly Uint8Array[]): Mark | null {
+/** Decodes the file mark of a snapshot section; null unless the state machine is on disk. */
+function decodeFileMark(head: readonly Uint8Array[]): FileMark | null {
   try {
     const [features, mark] = head.slice(0, 2).map((chunk) => jsonCodec().decode(chunk)) as [
       { names: string[] },
-      Mark | undefined,
+      FileMark | undefined,
     ]
     return features.names.includes(diskFeature) ? (mark ?? null) : null
   } catch {
@@ -99,7 +99,7 @@ function markIn(head: readonly Uint8Array[]): Mark | null {
   }
 }
 
-/** Each kind of problem outweighs any usual number of the next kind. */
+/** The severity of each kind of problem. One problem outweighs many of the next lower kind. */
 export const weights = { unusable: 1e6, damaged: 1e4, different: 100, unchecked: 1 } as const
 
 interface FileProblem {
@@ -111,7 +111,7 @@ function fileProblem(kind: keyof typeof weights, problem: string): FileProblem {
   return { line: `${kind.toUpperCase()}: ${problem}`, weight: weights[kind] }
 }
 
-/** Returns the reasons not to take the files of a directory. */
+/** Returns the problems that make the files of a directory unsuitable for a recovery. */
 export function problemsOfFiles(files: StoredFiles, all: readonly StoredFiles[]): FileProblem[] {
   const { path, machines, needed } = files
   // A recovery can take the later entries from any directory.
@@ -142,7 +142,7 @@ export function problemsOfFiles(files: StoredFiles, all: readonly StoredFiles[])
 /** Returns why a server would refuse a database beside this log; null if the two match. */
 function mismatchOf(
   { index, seed }: Extract<DatabaseCheck, { kind: 'intact' }>,
-  mark: Mark | undefined,
+  mark: FileMark | undefined,
   { entries, lastIndex }: Log,
 ): string | null {
   if (index > lastIndex) {

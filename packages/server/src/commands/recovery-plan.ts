@@ -34,10 +34,10 @@ export interface Survivor {
   readonly inspection: Inspection
   /** The latest configuration in this directory, or null if there is none. */
   readonly configuration: Configuration | null
-  /** Whether its log or snapshot is damaged, so that its server does not vote. */
+  /** Whether the log or snapshot is damaged, so that the server cannot vote. */
   readonly isDamaged?: boolean
-  /** Whether it may have had entries after the last readable one. */
-  readonly lacksEnd?: boolean
+  /** Whether the log may have had entries after its last readable entry. */
+  readonly mayLackTail?: boolean
 }
 
 export interface Directory extends StoredFiles {
@@ -52,7 +52,7 @@ export interface RecoveryPlan {
   readonly merged?: MergedLog
   /** The problems with the files of on-disk state machines, in any directory. */
   readonly fileProblems?: readonly string[]
-  /** Whether the files of `best` are left out, because they are suspect and not needed. */
+  /** Whether the files of `best` are suspect and are rebuilt from the log instead of copied. */
   readonly replaysFiles?: boolean
   readonly survivors: readonly Survivor[]
   /** Voters without a directory. */
@@ -62,7 +62,7 @@ export interface RecoveryPlan {
    * one of them (§3.6.1, §4.3).
    */
   readonly losesNothing: boolean
-  /** Higher than all terms in the directories. */
+  /** The first term of the new cluster: higher than all terms in the directories. */
   readonly term: number
   /** The text that `--confirm` requires. It changes with the contents of the directories. */
   readonly confirmation: string
@@ -80,20 +80,20 @@ class NoRecoveryNeeded extends RecoveryError {}
 /** Plans the recovery from directories that may be damaged. Throws as {@link planRecovery} does. */
 export function planFromDirectories(directories: readonly Directory[]): RecoveryPlan {
   const byPath = new Map(directories.map((one) => [one.path, weightOfProblems(one, directories)]))
-  const weightOf: WeightOf = ({ path }) => byPath.get(path) ?? 0
+  const weightOf: ProblemWeigher = ({ path }) => byPath.get(path) ?? 0
   const weightMin = Math.min(...byPath.values())
   const fileProblems = directories.flatMap((one) => problemsOfFiles(one, directories))
   const refusalFor = (all: typeof fileProblems): RecoveryError =>
-    new RecoveryError(`${linesOf(all).join('; ')}; ${lastRemedy}`)
+    new RecoveryError(`${linesOf(all).join('; ')}; ${lastResortAdvice}`)
   let plan: RecoveryPlan | null = null
   try {
     if (!directories.some(hasDamagedLog)) {
-      plan = planRecovery(directories.map((one) => survivorAmong(one, directories)))
+      plan = planRecovery(directories.map((one) => requireSurvivor(one, directories)))
     }
     if (plan === null || weightOf(plan.best) > weightMin)
-      plan = planFromParts(directories, weightOf)
+      plan = planFromMergedLogs(directories, weightOf)
   } catch (error) {
-    // A majority of intact logs cannot repair a database that no member has.
+    // If every copy of a database is damaged, a majority of intact logs cannot repair it.
     throw error instanceof NoRecoveryNeeded && weightMin >= weights.damaged
       ? refusalFor(fileProblems)
       : error
@@ -109,20 +109,23 @@ export function planFromDirectories(directories: readonly Directory[]): Recovery
   return { ...plan, fileProblems: linesOf([...fileProblems, ...ofResult]), replaysFiles }
 }
 
-const lastRemedy = 'name another directory too, or restore a backup'
+const lastResortAdvice = 'name another directory too, or restore a backup'
 
 function linesOf(fileProblems: readonly { readonly line: string }[]): string[] {
   return [...new Set(fileProblems.map(({ line }) => line))]
 }
 
-function survivorAmong({ path, inspection }: Directory, all: readonly Directory[]): Survivor {
-  return survivorOf(path, inspection, all.length > 1 ? 'leave it out' : lastRemedy)
+function requireSurvivor({ path, inspection }: Directory, all: readonly Directory[]): Survivor {
+  return survivorOf(path, inspection, all.length > 1 ? 'leave it out' : lastResortAdvice)
 }
 
-type WeightOf = (directory: { readonly path: string }) => number
+type ProblemWeigher = (directory: { readonly path: string }) => number
 
 /** Takes the state from one directory, and each later entry from any directory. */
-function planFromParts(directories: readonly Directory[], weightOf: WeightOf): RecoveryPlan {
+function planFromMergedLogs(
+  directories: readonly Directory[],
+  weightOf: ProblemWeigher,
+): RecoveryPlan {
   const read = directories.map((one) => {
     const salvaged = salvageLog(one.disk, one.inspection.identity.value?.logId ?? '', crc32)
     const covered = one.inspection.snapshot.value?.lastIndex ?? 0
@@ -130,7 +133,7 @@ function planFromParts(directories: readonly Directory[], weightOf: WeightOf): R
     return { ...one, covered, salvaged: { ...salvaged, commitIndex } }
   })
   const survivors = read.map((one) => {
-    if (!hasDamagedLog(one)) return survivorAmong(one, directories)
+    if (!hasDamagedLog(one)) return requireSurvivor(one, directories)
     return salvagedSurvivor(
       one,
       one.salvaged,
@@ -143,12 +146,12 @@ function planFromParts(directories: readonly Directory[], weightOf: WeightOf): R
   const logs = new Map(read.map(({ path, salvaged }) => [path, salvaged]))
   const mergeAfter = ({ inspection }: Directory): MergedLog =>
     mergeLogs(logs, inspection.snapshot.value ?? { lastIndex: 0, lastTerm: 0 })
-  // The logs may no longer have the entries after the best files.
+  // Prefer the best files, unless the logs no longer have the entries that follow their snapshot.
   const base =
     read.find((one) => mergeAfter(one).lost.length === 0) ?? (read[0] as (typeof read)[number])
   const merged = mergeAfter(base)
   const best = salvagedSurvivor(base, base.salvaged, merged.entries)
-  // The files may contain the lost entries, and would not match a log that ends before them.
+  // State machine files may contain the lost entries, and would then be ahead of the new log.
   if (best.log.lastIndex === 0 || (merged.lost.length > 0 && base.machines.size > 0)) {
     const lost = merged.lost.map(describeRange).join(', ') || 'any entry'
     throw new RecoveryError(`no directory has an intact copy of ${lost}; restore a backup`)
@@ -189,10 +192,10 @@ function salvagedSurvivor(
   }
   const hasEnd = (salvaged.hasEnd || inspection.log.value !== null) && !isBeingRebuilt(mended)
   const survivor = survivorOf(path, { ...mended, starts: none, terms: none })
-  return { ...survivor, isDamaged: true, lacksEnd: !hasEnd }
+  return { ...survivor, isDamaged: true, mayLackTail: !hasEnd }
 }
 
-/** Throws if a directory cannot be used. The message then contains the `remedy`. */
+/** Describes an inspected directory. Throws, with `remedy` in the message, if it is unusable. */
 export function survivorOf(
   path: string,
   inspection: Inspection,
@@ -248,16 +251,16 @@ export function planRecovery(
   requireOneCluster(survivors)
   if (best === undefined) throw new RecoveryError('name at least one data directory')
   requireMembers(best, survivors)
-  const groups = groupsOf(best)
+  const groups = voterGroupsOf(best)
   const there = new Set(survivors.map(({ serverId }) => serverId))
   const intact = survivors.filter(({ isDamaged }) => isDamaged !== true)
-  const withEnd = survivors.filter(({ lacksEnd }) => lacksEnd !== true)
+  const withEnd = survivors.filter(({ mayLackTail }) => mayLackTail !== true)
   const among = (some: readonly Survivor[], group: readonly string[]): string[] => {
     return group.filter((id) => some.some(({ serverId }) => serverId === id))
   }
   if (groups.every((group) => among(intact, group).length >= majorityOf(group.length))) {
     const names = among(intact, groups[0] ?? []).join(', ')
-    const remedy = `start these servers${removalOf(unusableMembers(best.configuration))}`
+    const remedy = `start these servers${removalAdvice(unusableMembers(best.configuration))}`
     throw new NoRecoveryNeeded(`no recovery is needed, because ${names} are a majority; ${remedy}`)
   }
   const { lastIndex, lastTerm } = best.log
@@ -265,9 +268,9 @@ export function planRecovery(
     best,
     survivors,
     missing: [...new Set(groups.flat())].filter((id) => !there.has(id)),
-    // It is unknown whether the last configuration is committed. If it is joint, the old group may
-    // have continued without it, or the new group may have moved past it. Neither has a majority
-    // without a server whose directory is here.
+    // It is unknown whether the last configuration is committed. If it is joint, the old or the new
+    // voters may have committed entries alone. So every majority of either group must include a
+    // server whose directory is here.
     losesNothing: groups.every(
       (group) => among(withEnd, group).length > group.length - majorityOf(group.length),
     ),
@@ -282,7 +285,7 @@ function requireOneCluster(survivors: readonly Survivor[]): void {
     return clusterId === null && log.lastIndex === 0 && isDamaged !== true
   })
   if (empty !== undefined) {
-    const remedy = survivors.length > 1 ? 'leave it out' : lastRemedy
+    const remedy = survivors.length > 1 ? 'leave it out' : lastResortAdvice
     throw new RecoveryError(`${empty.path} has never received the data of a cluster; ${remedy}`)
   }
   const clusters = new Set(survivors.map(({ clusterId }) => clusterId))
@@ -298,9 +301,9 @@ function requireOneCluster(survivors: readonly Survivor[]): void {
 }
 
 /**
- * Rejects a directory from before its server was added again with a new one. Such a directory does
- * not count as a voter: entries committed since then may be missing from it, and the other servers
- * reject it.
+ * Rejects an old directory of a server that was later added again with a new directory. The old
+ * directory does not count as a voter: it may lack committed entries, and the other servers reject
+ * it.
  */
 function requireMembers({ configuration }: Survivor, survivors: readonly Survivor[]): void {
   if (configuration === null) return
@@ -314,7 +317,7 @@ function requireMembers({ configuration }: Survivor, survivors: readonly Survivo
   }
 }
 
-function groupsOf({ configuration, path }: Survivor): (readonly string[])[] {
+function voterGroupsOf({ configuration, path }: Survivor): (readonly string[])[] {
   if (configuration === null || configuration.voters.length === 0) {
     throw new RecoveryError(`${path} has no list of voters`)
   }
@@ -328,7 +331,7 @@ function unusableMembers(configuration: Configuration | null): string[] {
   return addresses.filter(([, address]) => hostAndPort(address) === null).map(([id]) => quoted(id))
 }
 
-function removalOf(members: readonly string[]): string {
+function removalAdvice(members: readonly string[]): string {
   if (members.length === 0) return ''
   const commands = members.map((id) => `kontiki member remove ${id}`).join(', ')
   return `, and remove the members whose address cannot be used: ${commands}`

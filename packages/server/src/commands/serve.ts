@@ -15,10 +15,10 @@ import {
   addressText,
   byteSize,
   duration,
-  givenSecret,
   listeningAddress,
   serverList,
   tlsFolder,
+  tlsFromSecret,
   variableOf,
   wholeNumber,
 } from '../cli/arguments.ts'
@@ -55,7 +55,7 @@ export function serveCommand(): Command {
       applyConfigFile(command, config)
     }
     if (command.getOptionValue('discover') === undefined) return
-    // These two are required only without discovery.
+    // `--id` and `--servers` are required only without discovery.
     for (const name of ['id', 'servers']) {
       if (command.getOptionValue(name) === undefined) command.setOptionValue(name, '')
     }
@@ -106,7 +106,7 @@ function optionOf(row: FlagRow): Option {
   return option.env(variable).makeOptionMandatory(row.isRequired === true)
 }
 
-/** Lets an option also be turned on, with the preset as its value, or off, like a switch. */
+/** Lets an option with a value also act as a switch: on means the preset value, off means false. */
 function usePreset(option: Option, preset: string): void {
   const parse = option.parseArg
   option.preset(preset).argParser<unknown>((text) => {
@@ -153,8 +153,8 @@ function readSwitches(command: Command): void {
 }
 
 /**
- * Rejects `--bootstrap` together with `--join`, except that a new server can join with the file of
- * the initial members. The reverse could create a second cluster.
+ * Rejects `--bootstrap` together with `--join`. As an exception, `--join` overrides `bootstrap` in
+ * the config file, so a new server can reuse that file. The reverse could create a second cluster.
  */
 function checkStart(command: Command): void {
   if (!command.getOptionValue('bootstrap') || !command.getOptionValue('join')) return
@@ -185,7 +185,7 @@ export function settingsFrom(command: Command): ServeSettings {
     const problem = '--heartbeat must be below --election-timeout'
     refuse(command, ['heartbeatMs', 'electionTimeoutMs'], problem)
   }
-  const ofSecret = givenSecret(given.secretFile)
+  const ofSecret = tlsFromSecret(given.secretFile)
   if (ofSecret !== undefined && (given.autoTls === true || given.tls !== undefined)) {
     refuse(command, ['secretFile', 'autoTls', 'tls'], 'use a secret without --tls and --auto-tls')
   }

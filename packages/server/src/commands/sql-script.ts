@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { type ScriptStatement, splitScript, tokensOf } from '@kontiki/sqlite/internal'
 
-/** Yields the statements of UTF-8 or UTF-16, with or without a byte order mark. */
+/** Yields the statements of a script in UTF-8 or UTF-16, with or without a byte order mark. */
 export async function* readScript(input: AsyncIterable<Buffer>): AsyncGenerator<ScriptStatement> {
   const splitter = new StatementSplitter()
   let lineEnd: RegExp | undefined
@@ -20,7 +20,7 @@ export async function* readScript(input: AsyncIterable<Buffer>): AsyncGenerator<
   yield* splitter.end()
 }
 
-/** Converts UTF-16. Without a byte order mark, the first character shows it: that is ASCII. */
+/** Converts UTF-16 to UTF-8. Without a byte order mark, the first character must be ASCII. */
 async function* asUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let head = Buffer.alloc(0)
   let convert: ((chunk?: Buffer) => Buffer) | undefined
@@ -36,7 +36,7 @@ async function* asUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   yield convert?.() ?? head
 }
 
-/** Returns a function from the next bytes to UTF-8. A call without bytes ends the input. */
+/** Returns a function that converts each chunk to UTF-8. A call without a chunk ends the input. */
 function converterFor(head: Buffer): (chunk?: Buffer) => Buffer {
   const start = head.toString('hex', 0, 4)
   if (head.toString('latin1', 0, 16) === 'SQLite format 3\0') {
@@ -72,7 +72,7 @@ async function* wholeLines(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer>
   yield Buffer.concat(unfinished)
 }
 
-/** A longer unfinished statement is read again only when its length has doubled. */
+/** An unfinished statement of this length or more is parsed again only after it has doubled. */
 const rereadLengthMax = 1024 * 1024
 
 /** Collects lines, and returns each statement when it is complete. */
@@ -147,7 +147,7 @@ function skipGap(text: string, from: number): number {
   return position
 }
 
-/** SQLite would read a no-break space from a web page as part of a name. Quoted text stays. */
+/** Replaces no-break spaces outside quotes, which SQLite would read as part of a name. */
 function withPlainSpaces(sql: string): string {
   if (!/[\u00a0\u202f]/.test(sql)) return sql
   let [plain, from] = ['', 0]

@@ -49,7 +49,7 @@ const queries = new Map([
   ['.tables', "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')"],
   ['.schema', 'SELECT sql FROM sqlite_schema WHERE sql NOT NULL'],
 ])
-const ofUser = "AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*'"
+const userObjectsFilter = "AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*'"
 const commands = 'the commands are .tables, .schema, .compare, .import FILE and .quit'
 
 export function sqlCommand(): Command {
@@ -136,7 +136,7 @@ async function runScript(shell: Shell, text: string | undefined): Promise<void> 
   }
 }
 
-/** Runs what is typed. An error discards the rest of the line. */
+/** Runs the interactive prompt. An error discards the rest of the line. */
 async function runPrompt(shell: Shell): Promise<void> {
   const reader = createInterface({ input: process.stdin, output: process.stdout })
   const splitter = new StatementSplitter()
@@ -175,7 +175,7 @@ async function runPrompt(shell: Shell): Promise<void> {
   if (shell.session.inTransaction) complain('kontiki sql', uncommitted)
 }
 
-/** In arguments and at a prompt, Node has already replaced bytes that are not UTF-8 by U+FFFD. */
+/** Rejects SQL with U+FFFD, which Node substitutes for invalid UTF-8 in typed text. */
 function checkTypedText(sql: string): void {
   if (!sql.includes('\ufffd') || /^select\b/i.test(sql)) return
   throw new Error('the SQL is not valid UTF-8; use a UTF-8 terminal, or char(65533) for U+FFFD')
@@ -197,7 +197,7 @@ async function execute(
   }
   const query = queries.get(statement)
   if (query === undefined && statement.startsWith('.')) throw new Error(commands)
-  const sql = query ? `${query} ${ofUser}` : statement
+  const sql = query ? `${query} ${userObjectsFilter}` : statement
   const { columns, rows, changes } = await session.execute(sql, [], settings)
   let lines: string[]
   if (json) {
@@ -222,7 +222,7 @@ function textOf(value: SqlValue): string {
 
 function jsonOf(value: SqlValue): string {
   if (typeof value === 'bigint') return String(value)
-  // As SQLite writes it in JSON.
+  // JSON has no infinity, so write 9e999, as SQLite does.
   if (value === Infinity || value === -Infinity) return `${9 * Math.sign(value)}e999`
   return JSON.stringify(value instanceof Uint8Array ? Buffer.from(value).toString('base64') : value)
 }

@@ -43,7 +43,7 @@ export interface StatusFlags extends ClusterFlags {
   readonly watch?: number | true
 }
 
-/** A healthy server answers within milliseconds. A longer wait for another one is of no use. */
+/** A healthy server answers within milliseconds, so a longer timeout would not help. */
 const defaultTimeoutMs = 2000
 
 const defaultWatchMs = 1000
@@ -52,7 +52,7 @@ const defaultWatchMs = 1000
 const clearScreen = '\u001b[H\u001b[2J'
 
 /** Creates a command that asks all servers for their status. */
-export function askingCommand(name: string): Command {
+export function statusQueryCommand(name: string): Command {
   return new Command(name)
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
@@ -66,7 +66,7 @@ export function askingCommand(name: string): Command {
 }
 
 export function statusCommand(): Command {
-  return askingCommand('status')
+  return statusQueryCommand('status')
     .description(
       'Shows the state of all servers: those listed, and the members that they report. Exit ' +
         'status: 0 if the leader answers, 1 if there is none or the servers belong to several ' +
@@ -148,14 +148,14 @@ export async function askAll(
   const reports = await ask(open, servers, timeoutMs)
   const further = unaskedMembers(reports)
   if (further.length === 0) return reports
-  return withoutRepetition([...reports, ...(await ask(open, further, timeoutMs))])
+  return withoutDuplicates([...reports, ...(await ask(open, further, timeoutMs))])
 }
 
 /**
- * Keeps one report of a server that was asked at several addresses: its answer, or the first
+ * Keeps one report for a server that was asked at several addresses: its answer, or else the first
  * failure.
  */
-function withoutRepetition(reports: readonly ServerReport[]): ServerReport[] {
+function withoutDuplicates(reports: readonly ServerReport[]): ServerReport[] {
   const answered = new Set(reports.map(({ status }) => status?.id))
   return reports.filter(({ id, status }, i) => {
     if (id === null || status !== null) return true
@@ -214,7 +214,7 @@ export function statusLines(view: ClusterView, paint: Paint): string[] {
   const rows = view.servers.map((server) => row(server, view, paint))
   const machines = summarizeMachines(view).flatMap(machineLines)
   const summary = [leaderLine(view), ...storeLines(view), ...machines, ...timeoutLines(view)]
-  return [...tableLines(columns, rows, paint), '', ...summary, ...remarkLines(view)]
+  return [...tableLines(columns, rows, paint), '', ...summary, ...problemLines(view)]
 }
 
 /** Returns a description of the problem, and the status of each cluster. */
@@ -266,7 +266,7 @@ export function leaderLine(view: ClusterView): string {
   return `${leader.id} leads in term ${leader.term}, with ${followers} of ${counted(size, 'voter')}`
 }
 
-/** Returns the size of the store, as the leader reports it. Other state machines have none. */
+/** Describes the store's size, as the leader reports it. Empty for other state machines. */
 function storeLines({ leader }: ClusterView): string[] {
   const { keys, revision, compactRevision, ...sizes } = leader?.machine ?? {}
   const { bytes, historyBytes, quotaBytes, isFull } = sizes
@@ -304,13 +304,13 @@ function machineLines(machine: MachineSummary): string[] {
   return [line, `version ${waiting.version} of ${title} is not active yet${lacking}`]
 }
 
-function remarkLines(view: ClusterView): string[] {
+function problemLines(view: ClusterView): string[] {
   const { servers, leader, votersOld, voters } = view
   const change =
     votersOld === null ? [] : [`a membership change is in progress: from ${votersOld} to ${voters}`]
   return [
     ...servers.flatMap(({ id, error }) => (error === null ? [] : [`${id}: ${error.message}`])),
-    ...servers.flatMap((server) => standingLines(server)),
+    ...servers.flatMap((server) => admissionLines(server)),
     ...servers.flatMap((server) => healthLines(server)),
     ...servers.flatMap((server) => staleLeaderLines(server, leader)),
     ...servers.flatMap((server) => unexpectedServerAt(server)),
@@ -324,7 +324,7 @@ function remarkLines(view: ClusterView): string[] {
 /** Reports the release of each server, if they differ. */
 function releaseLines({ servers }: ClusterView): string[] {
   const each = servers.flatMap(({ id, status }) => {
-    // Builds before 0.2.0 announce none.
+    // Releases before 0.2.0 do not report their version.
     return status === null ? [] : [{ id, release: status.versions?.release ?? '0.1.0' }]
   })
   if (new Set(each.map(({ release }) => release)).size < 2) return []
@@ -346,7 +346,7 @@ function deploymentLines({ servers, leader }: ClusterView): string[] {
 }
 
 /** Reports what a server waits for, and which servers reject it or are rejected by it. */
-function standingLines({ id, status }: ReportedServer): string[] {
+function admissionLines({ id, status }: ReportedServer): string[] {
   const cluster = status?.cluster ?? null
   if (cluster === null) return []
   const waiting = cluster.waiting === null ? [] : [cluster.waiting]
@@ -367,7 +367,7 @@ function staleLeaderLines({ id, status }: ReportedServer, leader: ServerStatus |
   return [`${id}: last followed ${status.leaderId}, in term ${status.term}`]
 }
 
-/** Reports a server at an address that the configuration has for another server. */
+/** Reports a server that answers at the configured address of another server. */
 function unexpectedServerAt({ address, status }: ReportedServer): string[] {
   if (status === null) return []
   const known = Object.entries(status.addresses).find(([, at]) => at === address)

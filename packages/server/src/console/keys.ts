@@ -17,14 +17,14 @@ import type { Base64, KeyDetails, KeyPage, Preview } from './messages.ts'
 
 const rowsMax = 50
 
-/** A page of long keys ends early. */
+/** A page ends early once its keys exceed this total size. */
 const keyBytesMax = 256 * 1024
 
 const previewBytes = 160
 const historyMax = 20
 const slash = '/'.charCodeAt(0)
 
-/** The store of this server, with the permissions of a user. */
+/** This server's store, and the user whose permissions apply to reads. */
 export interface StoreReader {
   readonly member: RunningStore
   readonly user: Principal
@@ -34,7 +34,7 @@ export async function readRange(
   { member, user }: StoreReader,
   query: PageRequest | RangeRequest,
 ): Promise<{ readonly entries: KeyValue[]; readonly count: number; readonly more: boolean }> {
-  // Unlike `member.read`, this does not appear in the plot of requests.
+  // Unlike `member.read`, this read is not counted in the console's plot of requests.
   const result = await member.inTurns(member.machine.answerInSteps(query, user))
   if (result.kind === 'range') return { ...result, entries: [...result.entries] }
   throw new StoreError(result.kind === 'error' ? result.code : 'malformed')
@@ -74,7 +74,7 @@ export async function listKeys(
 
 /** Returns the first key after all keys with a prefix; null if there is none. */
 function endOf(prefix: Uint8Array): Uint8Array | null {
-  // The `slice` of a Buffer is not a copy.
+  // Copy the prefix, because `slice` on a Buffer would share its memory.
   const keys = keysWithPrefix(new Uint8Array(prefix))
   return keys.kind === 'range' ? keys.end : null
 }
@@ -117,7 +117,7 @@ export function base64({ buffer, byteOffset, length }: Uint8Array): Base64 {
   return Buffer.from(buffer, byteOffset, length).toString('base64')
 }
 
-/** The preview of a text does not end within a character. */
+/** Returns the first bytes of a value and its size, without splitting a UTF-8 character. */
 export function previewOf(value: Uint8Array): Preview {
   let end = previewBytes
   while (end > previewBytes - 3 && ((value[end] ?? 0) & 0xc0) === 0x80) end -= 1

@@ -1,4 +1,4 @@
-/** Lists the leases of this server's store. Only the leader has their remaining times. */
+/** Lists the leases of this server's store. Only the leader tracks their remaining times. */
 import type { RunningStore } from 'kontiki/internal/store-api'
 import { leaseName } from './keys.ts'
 import type { LeasePage, LeaseRow, LeaseTimes } from './messages.ts'
@@ -6,7 +6,7 @@ import type { LeasePage, LeaseRow, LeaseTimes } from './messages.ts'
 const rowsMax = 50
 const keysMax = 5
 
-/** Longer keys are only counted. */
+/** A longer key is counted, but not listed. */
 const keyLengthMax = 4096
 
 const timeoutMs = 500
@@ -28,7 +28,7 @@ export async function listLeases(member: RunningStore, skip: number): Promise<Le
   return { rows: await Promise.all(rows), next: null }
 }
 
-/** Asks the leader about a lease. Resolves with null if it has ended, or without an answer. */
+/** Asks the leader for a lease's times. Resolves with null if it ended or the query fails. */
 export async function timesOf(member: RunningStore, leaseId: bigint): Promise<LeaseTimes | null> {
   const query = { kind: 'lease', leaseId, withoutKeys: true } as const
   const lease = await member.ask(query, { timeoutMs }).catch(() => null)

@@ -1,7 +1,7 @@
 /**
- * Finds locks and elections, and reports those that are stuck. The store has no list of them, but
- * the key of each candidate ends with the id of its lease. It has no times either, so a lock is
- * held "at least" since it was first seen here.
+ * Finds locks and elections, and reports those that are stuck. The store keeps no list of locks,
+ * but the key of each candidate ends with the id of its lease. The store has no timestamps either,
+ * so the console reports the time since it first saw a holder.
  */
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
@@ -23,13 +23,13 @@ const leasesMax = 100_000
 const keysOfLeaseMax = 100
 const keyLengthMax = 4096
 const locksMax = 100
-const waitersMax = 5
+const shownWaitersMax = 5
 const candidatesMax = 50
 
-/** The pause after a search is this many times as long as its work. */
+/** The pause after a search is this many times as long as the search took. */
 const pauseFactor = 20
 
-/** A wait for the same holder becomes a note after this time, and a fault after `stuckAfterMs`. */
+/** Waiting this long for one holder is reported as a note, and `stuckAfterMs` as a fault. */
 const noteAfterMs = 5000
 const stuckAfterMs = 60_000
 
@@ -43,7 +43,7 @@ export class LockSearch {
     this.#member = member
   }
 
-  /** Searches again, unless the last search was too recent for the work that it took. */
+  /** Searches again, unless the pause after the last search has not ended. */
   refresh(): Promise<void> {
     if (performance.now() < this.#nextAt) return Promise.resolve()
     this.#running ??= this.#search().finally(() => {
@@ -59,7 +59,7 @@ export class LockSearch {
     const rows: Promise<LockRow>[] = []
     for (const lock of found.slice(0, locksMax)) {
       const { entries, count } = await this.#readQueue(lock)
-      const [holder, ...waiters] = entries.slice(0, 1 + waitersMax)
+      const [holder, ...waiters] = entries.slice(0, 1 + shownWaitersMax)
       if (holder !== undefined) rows.push(this.#rowOf(lock.name, holder, waiters, count - 1))
     }
     this.#nextAt = performance.now() + pauseFactor * (performance.now() - began)
@@ -70,8 +70,8 @@ export class LockSearch {
   }
 
   /**
-   * Returns the first keys of a lock in their order. Data below the lock's name is left out, unless
-   * that data blocks the first candidate: clients of etcd and of earlier releases wait for any key.
+   * Returns the first keys of a lock, in queue order. Other keys with its prefix are left out,
+   * unless they block the first candidate: etcd clients and earlier releases wait for any key.
    */
   async #readQueue({
     name,
@@ -80,11 +80,11 @@ export class LockSearch {
   }: FoundLock): Promise<{ entries: KeyValue[]; count: number }> {
     const reader = { member: this.#member, user: clusterMember }
     const queue = new LockQueue(this.#member, name)
-    const { entries } = await readRange(reader, { ...queue.oldest, limit: 1 + waitersMax })
+    const { entries } = await readRange(reader, { ...queue.oldest, limit: 1 + shownWaitersMax })
     if (entries.every((entry) => queue.isCandidate(entry))) {
       return {
         entries,
-        count: entries.length > waitersMax ? Math.max(count, entries.length) : entries.length,
+        count: entries.length > shownWaitersMax ? Math.max(count, entries.length) : entries.length,
       }
     }
     const candidates: KeyValue[] = []
@@ -128,7 +128,7 @@ export class LockSearch {
 
 interface FoundLock {
   readonly name: Buffer
-  /** The keys of the candidates with the oldest leases, with one character for each byte. */
+  /** The keys of the candidates with the oldest leases, as Latin-1 strings. */
   readonly keys: string[]
   count: number
 }
@@ -183,12 +183,12 @@ export function lockFindings(lock: LockRow, now: number): ShownFinding[] {
   if (holder.lease === null) return found('fault', 'and the key that holds it never expires')
   const who =
     holder.instance === null ? 'the holder' : `the holder, ${instanceText(holder.instance)},`
-  // Clients renew a lease after a third of its time.
+  // Clients renew a lease after a third of its TTL, so less than half left means no renewal.
   if (times?.remainingMs != null && times.remainingMs < (times.ttlSeconds * 1000) / 2) {
     const left = Math.ceil(times.remainingMs / 1000)
     return found('fault', `and ${who} does not renew its lease, which ends in ${left} s`)
   }
-  // The other candidates of an election or a task are meant to wait.
+  // Waiting is normal for the candidates of an election or a task, so report only locks.
   const waitedMs = now - contendedSince
   if (kind !== 'lock' || waitedMs < noteAfterMs) return []
   const why = `and ${who} has kept it for at least ${Math.floor(waitedMs / 1000)} s`

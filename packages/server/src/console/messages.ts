@@ -8,7 +8,7 @@ export type Base64 = string
 
 /** Each request is a POST to `console/NAME`. */
 export interface ConsoleCalls {
-  /** Waits for a newer measurement than the one with this number. */
+  /** Waits for a measurement newer than the one whose number is `after`. */
   health(request: { readonly after: number }): Health
   keys(request: { readonly prefix: Base64; readonly from: Base64 }): KeyPage
   /** `revision` is 0 for the current value. */
@@ -32,18 +32,18 @@ export type CallName = keyof ConsoleCalls
 export type RequestOfCall<Name extends CallName> = Parameters<ConsoleCalls[Name]>[0]
 export type AnswerOfCall<Name extends CallName> = ReturnType<ConsoleCalls[Name]>
 
-/** A key that may be changed only if this is still its revision; 0 if it does not exist. */
+/** A key and the `modRevision` that it must still have; 0 means that it must not exist. */
 export interface Unchanged {
   readonly key: Base64
   readonly modRevision: number
 }
 
-/** One measurement of the cluster, as the server of the page sees it. */
+/** One measurement of the cluster, taken by the server that serves the console. */
 export interface Measurement {
   readonly number: number
   readonly at: number
   readonly server: string
-  /** The last time at which the keys on that server were current; null if they never were. */
+  /** When the store on `server` was last found up to date; null if it never was. */
   readonly currentAt: number | null
   readonly problems: readonly HealthProblem[]
   readonly findings: readonly ShownFinding[]
@@ -55,7 +55,7 @@ export interface Measurement {
 }
 
 export interface Health extends Measurement {
-  /** Null without access control. */
+  /** The name of the logged-in user; null without access control. */
   readonly user: string | null
   readonly isRoot: boolean
   /** Whether the page may only ask for the health, and transfer the leadership. */
@@ -72,7 +72,7 @@ export interface ShownFinding {
   readonly server: string | null
   readonly weight: 'fault' | 'note'
   readonly text: string
-  /** The subject of a routine note. The page folds such notes. */
+  /** The kind of a routine note. The page collapses notes that have a code. */
   readonly code?: string
   /** The lock that the finding is about. */
   readonly lock?: LockRow
@@ -88,14 +88,14 @@ export interface MemberRow {
   readonly address: string | null
   readonly unreachableSince: number | null
   readonly isLagging: boolean
-  /** From its last answer; null if it has never answered. */
+  /** The figures in the member's last answer; null if it has never answered. */
   readonly figures: MemberFigures | null
 }
 
 export interface MemberFigures {
   readonly at: number
   readonly role: string
-  /** Null without a leader, since the commit index is then unknown. */
+  /** The number of committed entries not yet applied; null without a leader. */
   readonly lag: number | null
   readonly roundTripMs: number | null
   readonly version: string
@@ -127,7 +127,7 @@ export interface MachineRow {
 
 export interface SqlResult {
   readonly columns: readonly string[]
-  /** The first rows, each with the beginning of its values. */
+  /** The first rows of the result. Long values are truncated. */
   readonly rows: readonly (readonly SqlCell[])[]
   readonly rowCount: number
   readonly tookMs: number
@@ -138,15 +138,15 @@ export interface SqlCell {
   readonly text: string
 }
 
-/** A figure is null if it could not be measured. */
+/** One point of the console's plots. A figure is null if it could not be measured. */
 export interface PlotPoint {
   readonly at: number
-  /** The writes, and the reads on all members that answer. */
+  /** The rate of writes, plus the rate of reads on all members that answer. */
   readonly requestsPerSecond: number | null
   readonly writesPerSecond: number | null
-  /** The time of a linearizable read. */
+  /** The latency of a linearizable read. */
   readonly latencyMs: number | null
-  /** The mean time of a sync, on the slowest member. */
+  /** The mean duration of a disk sync on the slowest member. */
   readonly syncMs: number | null
   readonly bytes: number | null
 }
@@ -157,14 +157,14 @@ export interface ClusterEvent {
   readonly text: string
 }
 
-/** The beginning of a value, and the size of all of it. */
+/** The first bytes of a value, and the size of the whole value. */
 export interface Preview {
   readonly start: Base64
   readonly size: number
 }
 
 export interface KeyPage {
-  /** A row without a value stands for all keys that begin with its key, which ends with `/`. */
+  /** A row with a null value is a folder: its key is a prefix that ends with `/`. */
   readonly rows: readonly { readonly key: Base64; readonly value: Preview | null }[]
   /** Where the next page begins; null on the last one. */
   readonly next: Base64 | null
@@ -189,14 +189,14 @@ export interface ShownEntry {
 
 export interface LeaseTimes {
   readonly ttlSeconds: number
-  /** Null unless the leader has answered. */
+  /** The time until the lease expires; null unless the leader has answered. */
   readonly remainingMs: number | null
 }
 
 export interface LeaseRow extends LeaseTimes {
   readonly id: string
   readonly keyCount: number
-  /** The first few. */
+  /** The first few keys that are attached to the lease. */
   readonly keys: readonly Base64[]
 }
 
@@ -213,10 +213,10 @@ export interface Instance {
 }
 
 export interface LockCandidate {
-  /** Null in an election, and for clients of etcd and of earlier releases. */
+  /** The candidate's process; null in an election, and for clients of etcd or earlier releases. */
   readonly instance: Instance | null
   readonly key: Base64
-  /** The name of a candidate in an election. */
+  /** The key's value. In an election, it is the candidate's name. */
   readonly value: Preview
   readonly createRevision: number
   readonly lease: string | null
@@ -229,9 +229,9 @@ export interface LockRow {
   /** The holder's lease. It is read only for locks with waiters. */
   readonly times: LeaseTimes | null
   readonly waiterCount: number
-  /** The first few, in their order. */
+  /** The first few waiters, in queue order. */
   readonly waiters: readonly LockCandidate[]
-  /** When the console first saw this holder, and this holder with its first waiter. */
+  /** When the console first saw this holder. `contendedSince`: when it first saw a waiter too. */
   readonly heldSince: number
   readonly contendedSince: number | null
 }
@@ -241,16 +241,16 @@ export interface LockList {
   readonly isComplete: boolean
 }
 
-/** The schedule is null while only programs of earlier releases have the task. */
+/** A task of `store.every`. `schedule` is null while only earlier releases run the task. */
 export interface TaskRow {
   readonly name: string
   readonly schedule: string | null
   readonly timeZone: string | null
   readonly nextAt: number | null
   readonly isOverdue: boolean
-  /** Whether the current run has taken much longer than a slot. */
+  /** Whether the current run has lasted much longer than the interval between two runs. */
   readonly isOverrunning: boolean
-  /** Whether a request for an extra run waits for an instance. */
+  /** Whether an extra run has been requested, and no instance has started it yet. */
   readonly isRequested: boolean
   readonly running: ShownRun | null
   readonly last: ShownResult | null
@@ -294,6 +294,6 @@ export interface FailedJob {
   readonly attempt: number
   readonly failedAt: number | null
   readonly error: string
-  /** As JSON. */
+  /** The beginning of the job's input, as JSON. */
   readonly input: Preview
 }

@@ -1,7 +1,7 @@
 /**
  * Measures the cluster for all open consoles: it asks each member for its status, and passes the
- * answers to the diagnosis of `kontiki explain`. It continues slowly while no console is open, so
- * that a new one has the last minutes.
+ * answers to the diagnosis of `kontiki explain`. It measures less often while no console is open,
+ * so that a newly opened console can still show the last minutes.
  */
 import { KontikiError, type ServerReport, type ServerStatus } from 'kontiki'
 import { noAddress, type ObservingClient } from 'kontiki/internal/library'
@@ -15,14 +15,14 @@ import {
 } from '../diagnosis/cluster-view.ts'
 import { findingsOf } from '../diagnosis/findings.ts'
 import { summarizeMachines } from '../diagnosis/machines.ts'
-import { kindOf, raisedIn } from '../etcd/index.ts'
+import { kindOf, raisedAlarms } from '../etcd/index.ts'
 import { LockSearch } from './locks.ts'
 import type { Measurement, MemberRow } from './messages.ts'
 import { Events, Plots } from './past.ts'
 import { alarmFinding, outageOf, problemsOf } from './problems.ts'
 import { TaskSearch } from './tasks.ts'
 
-/** Time between two measurements while a console is open, and otherwise. */
+/** Time between two measurements while a console is open, and while none is. */
 const watchedEveryMs = 500
 const unwatchedEveryMs = 5000
 
@@ -46,7 +46,7 @@ export class Monitor {
   #next: Promise<Measurement> | null = null
   #latencyMs: number | null = null
   #readingSince: number | null = null
-  /** The commit indexes of the last two measurements. A member lags if it is behind the first. */
+  /** The commit indexes of the last two measurements. A member behind the older one lags. */
   #commitIndexes: readonly number[] = []
 
   constructor(parts: MonitorParts) {
@@ -64,7 +64,7 @@ export class Monitor {
     measure()
   }
 
-  /** Resolves with a recent measurement that does not have this number. */
+  /** Resolves with a recent measurement whose number differs from `number`. */
   after(number: number): Promise<Measurement> {
     const latest = this.#latest
     const ageMs = latest === null ? Infinity : Math.abs(Date.now() - latest.at)
@@ -87,14 +87,14 @@ export class Monitor {
     const all = Object.entries({ ...addresses(), [own.id]: member.server.address })
     member.peers.measureRoundTrips((id, ms) => this.#roundTrips.set(id, { at: Date.now(), ms }))
     this.#measureLatency()
-    // The locks of the last search stay, and a hanging search delays nothing.
+    // Do not wait for the lock search, which may hang. Its previous result is shown until it ends.
     this.locks.refresh().catch(() => {})
     const reports = await Promise.all(all.map(([id, address]) => this.#ask(id, address, own)))
     const view = viewOf(reports)
     const members = view.servers.map((server) => {
       return this.#rowOf(view.leader === null ? { ...server, lag: null } : server, at)
     })
-    const alarms = [...new Set(raisedIn(member.machine).map(kindOf))]
+    const alarms = [...new Set(raisedAlarms(member.machine).map(kindOf))]
     const findings = [...findingsOf(clustersIn(reports), view), ...alarms.map(alarmFinding)]
     const commitIndex = highest(reports.map(({ status }) => status?.commitIndex ?? 0)) ?? 0
     this.#commitIndexes = [...this.#commitIndexes, commitIndex].slice(-2)
@@ -146,7 +146,7 @@ export class Monitor {
     return outageOf(view) === null && own.leaderId === view.leader?.id && !isLagging
   }
 
-  /** Also records the events of the member. */
+  /** Builds the table row of a member, and records the member's events. */
   #rowOf({ id, status, lag, ...server }: ReportedServer, at: number): MemberRow {
     const address = server.address === noAddress ? null : server.address
     const before = this.#latest?.members.find((one) => one.id === id)

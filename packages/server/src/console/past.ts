@@ -7,10 +7,10 @@ import type { ClusterEvent, PlotPoint } from './messages.ts'
 const plottedMs = 5 * 60_000
 const pointEveryMs = 1900
 
-/** An upper bound that no cluster reaches. */
+/** A write rate that no cluster reaches. A faster rise of the revision is not caused by writes. */
 const writesPerMsMax = 1000
 
-/** More than all servers report at once, so that no event is dropped and added again. */
+/** More events than all servers report at once, so that none is dropped and then added again. */
 const eventsKept = 500
 const eventsShown = 50
 
@@ -53,7 +53,7 @@ export class Plots {
   }
 }
 
-/** Returns nothing if the server has not synced between two reports. */
+/** Returns the mean sync time between two reports, or an empty array if there was no sync. */
 function meanSyncMs(status: ServerStatus, old: ServerStatus): number[] {
   if (status.syncs === undefined || old.syncs === undefined) return []
   const count = status.syncs.count - old.syncs.count
@@ -63,7 +63,7 @@ function meanSyncMs(status: ServerStatus, old: ServerStatus): number[] {
 export class Events {
   readonly #events = new Map<string, ClusterEvent>()
 
-  /** Adds the recent events of a server that has answered at this time. */
+  /** Adds the recent events in a server's status, which was received at the time `at`. */
   addReported({ id, recent }: ServerStatus, at: number): void {
     for (const { kind, agoMs, text, count } of recent) {
       // Refused votes are numerous, and the findings already report them.
@@ -73,7 +73,7 @@ export class Events {
     }
   }
 
-  /** An event replaces an earlier one of the same server with the same name. */
+  /** Adds an event, and replaces an earlier event with the same server and name. */
   add(at: number, server: string, text: string, name = `${at} ${text}`): void {
     const key = `${server} ${name}`
     const known = this.#events.get(key)
@@ -84,7 +84,7 @@ export class Events {
     if (this.#events.size > eventsKept) this.#events.delete(oldest)
   }
 
-  /** The newest first. */
+  /** The latest events, newest first. */
   get list(): ClusterEvent[] {
     const events = [...this.#events.values()].reverse()
     return events.sort((one, other) => other.at - one.at).slice(0, eventsShown)

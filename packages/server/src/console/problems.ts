@@ -5,7 +5,7 @@ import { type Finding, fault, leaderFindings } from '../diagnosis/findings.ts'
 import { storeStatsOf } from '../diagnosis/resources.ts'
 import type { HealthProblem, MemberRow } from './messages.ts'
 
-/** A leader's contact with a member counts for this time, if the console has none. */
+/** A member counts as reachable if the leader has heard from it within this time. */
 const contactMaxMs = 1000
 
 /** Returns why the cluster cannot commit anything; null if it can. */
@@ -24,7 +24,7 @@ export function outageOf(view: ClusterView): string | null {
   return leaderFindings(view).some(({ weight }) => weight === 'fault') ? 'No majority' : null
 }
 
-/** The status of a server lacks the alarms of etcd's API, so the diagnosis cannot report them. */
+/** Returns the finding for an etcd alarm. The diagnosis cannot, since a status lists no alarms. */
 export function alarmFinding(kind: string): Finding {
   const remedy = 'remove the cause, then run etcdctl alarm disarm'
   return fault(null, `etcd's API rejects writes, because the alarm ${kind} is raised; ${remedy}`)

@@ -59,7 +59,7 @@ export async function answerConsole(
       send(200, 'application/json', JSON.stringify(await calls[name as CallName](session, given)))
     } else send(404, 'text/plain', 'there is no such request')
   } catch (error) {
-    // The browser must not take a part of a backup for all of it.
+    // Abort the response, so that the browser does not save a partial backup as complete.
     if (response.headersSent) response.destroy()
     else send(statusOf(error), 'text/plain', reasonOf(error))
   }

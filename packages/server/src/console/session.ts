@@ -22,7 +22,7 @@ import {
   taskKeys,
   textOf,
 } from 'kontiki/internal/store-api'
-import { ownCopyOf, queueFindings, queueTitle } from '../diagnosis/queues.ts'
+import { localStoreReader, queueFindings, queueTitle } from '../diagnosis/queues.ts'
 import { listFailedJobs } from './jobs.ts'
 import { listKeys, readKey, type StoreReader } from './keys.ts'
 import { listLeases } from './leases.ts'
@@ -47,24 +47,24 @@ const timeoutMs = 5000
 const keyHasChanged = 'the key has changed in the meantime'
 const jobHasChanged = 'the queue has no failed job with that id'
 
-/** The audit log has the beginning of a longer key. */
+/** The audit log truncates keys and names to this length. */
 const auditedBytesMax = 1024
 
 /** The health line names at most this many locks, this many tasks, and this many queues. */
-const namedMax = 5
+const findingsPerKindMax = 5
 
-/** A request for a run ends after this time, so that the run cannot begin much later. */
+/** A request for an extra run expires after this time, so that the run cannot begin much later. */
 const requestTtlSeconds = 60
 
 export class ConsoleSession implements StoreReader {
   readonly member: RunningStore
   readonly user: Principal
-  /** The token of the log gives no access to keys, unless a user's roles decide on that. */
+  /** True if the browser has only the token from the server's log, and access control is off. */
   readonly isLimited: boolean
   readonly #parts: ConsoleParts
   readonly #address: string
 
-  /** `address` is that of the browser. */
+  /** `address` is the browser's address, for the audit log. */
   constructor(parts: ConsoleParts, user: Principal, address: string, hasFullToken: boolean) {
     this.member = parts.member
     this.user = user
@@ -78,15 +78,15 @@ export class ConsoleSession implements StoreReader {
     this.#require('user')
     const isCurrent = measured.currentAt === measured.at
     const [locks, tasks] = isCurrent ? [this.locks().rows, (await this.tasks()).rows] : [[], []]
-    const ofLocks = reportOn(
+    const ofLocks = summarizeFindings(
       locks,
       (lock) => lockFindings(lock, Date.now()),
       lockTitle,
       'lock',
       'stuck',
     )
-    const ofTasks = reportOn(tasks, taskFindings, taskTitle, 'task', 'failing')
-    const ofQueues = reportOn(
+    const ofTasks = summarizeFindings(tasks, taskFindings, taskTitle, 'task', 'failing')
+    const ofQueues = summarizeFindings(
       isCurrent ? (await this.queues()).rows : [],
       (queue) => queueFindings(queue).map((finding) => ({ ...finding, queue: queue.name })),
       queueTitle,
@@ -139,7 +139,7 @@ export class ConsoleSession implements StoreReader {
 
   /** Returns the queues whose keys the user may read. */
   async queues(): Promise<messages.QueueList> {
-    const { rows, isComplete } = await surveyQueues(ownCopyOf(this.member))
+    const { rows, isComplete } = await surveyQueues(localStoreReader(this.member))
     const mayRead = ({ name }: messages.QueueRow): boolean => {
       return this.#mayRead(keysWithPrefix(bytesOf(new QueueKeys(name).root)))
     }
@@ -147,7 +147,7 @@ export class ConsoleSession implements StoreReader {
   }
 
   failedJobs(queue: string): Promise<messages.FailedJob[]> {
-    const connection = ownCopyOf(this.member, this.user)
+    const connection = localStoreReader(this.member, this.user)
     return listFailedJobs({ connection, keys: new QueueKeys(queue) })
   }
 
@@ -159,19 +159,19 @@ export class ConsoleSession implements StoreReader {
     return this.#audited('retry', auditedJob(queue, job), retried)
   }
 
-  /** Deletes only a failed job: one that was retried since the page showed it stays. */
+  /** Deletes a failed job. A job that was retried since the page showed it is not deleted. */
   cancel(queue: string, job: string): Promise<null> {
     const key = new QueueKeys(queue).of('failed', job)
     const deleted = this.#change(isPresent(key), deletionOf(key), jobHasChanged)
     return this.#audited('cancel', auditedJob(queue, job), deleted)
   }
 
-  /** Asks the instances that have a task for one extra run. */
+  /** Requests one extra run from the instances that have registered the task. */
   async run(task: string): Promise<null> {
     const [status, request] = [bytesOf(taskKeys(task).status), bytesOf(taskKeys(task).request)]
     const leaseId = randomLeaseId()
     const put = putOf(request, bytesOf('true'), leaseId)
-    // A refused request must not leave a lease behind.
+    // Check the permission first, so that a refused request leaves no lease behind.
     this.#require({ ...put, leaseId: 0n })
     const grant = { kind: 'grantLease', leaseId, ttlSeconds: requestTtlSeconds } as const
     await this.member.propose(grant, { timeoutMs })
@@ -180,7 +180,7 @@ export class ConsoleSession implements StoreReader {
     return this.#audited('run', { task: task.slice(0, auditedBytesMax) }, requested)
   }
 
-  /** The store checks whether the user may read the key `machines/NAME`. */
+  /** Runs a read-only query. The store checks that the user may read the key `machines/NAME`. */
   async sql(database: string, sql: string): Promise<messages.SqlResult> {
     const { machines } = await this.#parts.monitor.after(-1)
     if (machines.some(({ name, kind }) => name === database && kind === 'database')) {
@@ -189,7 +189,7 @@ export class ConsoleSession implements StoreReader {
     throw new Error('the cluster has no database with that name')
   }
 
-  /** The key keeps its lease. With `modRevision` 0, the key is created. */
+  /** Sets a key if it still has `modRevision`, and keeps its lease. Revision 0 creates the key. */
   put(key: Uint8Array, modRevision: number, value: Uint8Array): Promise<null> {
     const isNew = modRevision === 0
     const put = putOf(key, value, isNew ? 0n : null)
@@ -206,7 +206,7 @@ export class ConsoleSession implements StoreReader {
     return this.#audited('delete', { key: auditedKey(key) }, deleted)
   }
 
-  /** Deletes the holder's key. Its lease stays, since it can have other keys. */
+  /** Releases a lock by deleting the holder's key. The lease stays: it can have other keys. */
   release(key: Uint8Array, revision: number): Promise<null> {
     const problem = 'the holder of the lock has changed in the meantime'
     const released = this.#change(exists({ key, revision }), deletionOf(key), problem)
@@ -219,7 +219,7 @@ export class ConsoleSession implements StoreReader {
     return this.#audited('transfer', { member: to }, transferred)
   }
 
-  /** The audit log has its line before the first byte leaves. */
+  /** Streams a backup. The audit log records it before the first byte is sent. */
   async *backup(): AsyncGenerator<Uint8Array, void> {
     const admin = this.#openAdmin()
     try {
@@ -241,7 +241,7 @@ export class ConsoleSession implements StoreReader {
     return this.member.actingFor(this.member.guard.access.users.size > 0 ? this.user : anonymous)
   }
 
-  /** Rejects with `problem` if the condition is false. */
+  /** Applies the operation if the condition holds, and otherwise rejects with `problem`. */
   async #change(condition: Condition, operation: Operation, problem: string): Promise<void> {
     const branches = { success: [operation], failure: [] }
     const command = { kind: 'transaction', conditions: [condition], ...branches } as const
@@ -286,7 +286,7 @@ export class ConsoleSession implements StoreReader {
 }
 
 /** Returns the findings about some locks, tasks or queues, and a few words for the health line. */
-function reportOn<Item>(
+function summarizeFindings<Item>(
   items: readonly Item[],
   findingsOf: (item: Item) => messages.ShownFinding[],
   titleOf: (item: Item) => string,
@@ -295,7 +295,9 @@ function reportOn<Item>(
 ): Pick<messages.Health, 'problems' | 'findings'> {
   const found = items.flatMap((item) => findingsOf(item).map((finding) => ({ item, finding })))
   const faults = found.filter(({ finding }) => finding.weight === 'fault')
-  const findings = [...new Set([...faults, ...found])].slice(0, namedMax).map((one) => one.finding)
+  const findings = [...new Set([...faults, ...found])]
+    .slice(0, findingsPerKindMax)
+    .map((one) => one.finding)
   if (faults[0] === undefined) return { problems: [], findings }
   const title = titleOf(faults[0].item).replace(/^t/, 'T')
   const subject = faults.length > 1 ? `${faults.length} ${noun}s are` : `${title} is`

@@ -10,11 +10,11 @@ const rowsMax = 200
 const cellLengthMax = 500
 const timeoutMs = 5000
 
-/** The client has the permissions of the user. It gets no command, so nothing can change. */
+/** Runs a query with the user's client. Proposals are rejected, so the query cannot write. */
 export async function runQuery(client: ByteClient, name: string, sql: string): Promise<SqlResult> {
   const advice = 'use kontiki sql for a statement that changes the database'
   const refusal = new SqlError('REFUSED', `the console runs only queries: ${advice}`)
-  // The trial of a write is a query too, and could keep the server busy.
+  // Reject writes here: their dry run is sent as a query, and could keep the server busy.
   if (!isRead(sql)) throw refusal
   const readOnly: ByteClient = {
     query: (query, settings) => client.query(query, settings),

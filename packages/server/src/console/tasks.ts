@@ -17,13 +17,13 @@ import {
 import { readRange } from './keys.ts'
 import type { ShownFinding, TaskList, TaskRow } from './messages.ts'
 
-/** A task has two keys, and one more for each instance that holds its lock or waits for it. */
+/** The most keys to read. A task has two, and one for each holder or waiter of its lock. */
 const keysMax = 2000
 
 /** A run may begin this late, for example while the lock of a crashed instance expires. */
 const overdueAfterMs = 15_000
 
-/** The keys of one task, by what follows its name. Those of its lock are the oldest first. */
+/** The keys of one task: `entries` by their suffix, and the lock's `candidates`, oldest first. */
 interface StoredTask {
   readonly name: string
   readonly entries: Map<string, KeyValue>
@@ -32,7 +32,7 @@ interface StoredTask {
 
 export class TaskSearch {
   readonly #member: RunningStore
-  /** The next time of a cron expression can take milliseconds to compute. */
+  /** Caches the next run times, since a cron expression can take milliseconds to evaluate. */
   readonly #nextTimes = new Map<string, number | null>()
 
   constructor(member: RunningStore) {
@@ -75,7 +75,7 @@ export class TaskSearch {
     return rows
   }
 
-  /** Returns null if another program has written a schedule that is invalid. */
+  /** Returns the next run time; null if another program has written an invalid schedule. */
   *#nextTime({ schedule, timeZone }: TaskStatus, afterMs: number): Steps<number | null> {
     const key = JSON.stringify([schedule, timeZone, afterMs])
     let time = this.#nextTimes.get(key)
@@ -109,7 +109,7 @@ function groupByTask(entries: readonly KeyValue[]): StoredTask[] {
   return [...tasks.values()]
 }
 
-/** Returns null for a key that `store.every` cannot have written. */
+/** Returns the task name in a key; null for a key that `store.every` cannot have written. */
 function nameOfTask(record: string): string | null {
   try {
     const name = decodeURIComponent(record.slice(tasksPrefix.length))
@@ -119,7 +119,7 @@ function nameOfTask(record: string): string | null {
   }
 }
 
-/** The last slot that has had a run, and the revision at which that run was claimed. */
+/** The scheduled time of the last run, and the revision at which that run was claimed. */
 interface SlotRecord {
   readonly slotAt: number
   readonly revision: number
@@ -131,7 +131,7 @@ function readRecord(entry: KeyValue | undefined): SlotRecord | null {
   return Number.isNaN(slotAt) ? null : { slotAt, revision: entry.modRevision }
 }
 
-/** Programs of earlier releases write only the record, so their runs have no result. */
+/** Returns the current and the last run. Runs by earlier releases store no result. */
 function latestRuns(
   status: TaskStatus | null,
   record: SlotRecord | null,
@@ -156,7 +156,7 @@ export function taskTitle({ name }: TaskRow): string {
   return `the task "${printable(name).replace(/^(.{60}).+/u, '$1…')}"`
 }
 
-/** An overdue task is only a note, because its program may have been removed on purpose. */
+/** Reports a task's problems. Being overdue is only a note, since its program may be retired. */
 export function taskFindings(task: TaskRow): ShownFinding[] {
   const { isOverdue, failures } = task
   const found = (weight: ShownFinding['weight'], text: string): ShownFinding[] => {

@@ -27,7 +27,7 @@ export interface ClusterView {
    * been replaced and has not noticed yet.
    */
   readonly leader: ServerStatus | null
-  /** According to the leader, or else to the server with the highest commit index. */
+  /** The voters according to the leader, or else to the server with the highest commit index. */
   readonly voters: readonly string[]
   readonly votersOld: readonly string[] | null
   readonly learners: readonly string[]

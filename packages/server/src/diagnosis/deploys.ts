@@ -2,8 +2,8 @@
 import { featuresOfMachine, neededFeatures } from 'kontiki/internal/state-machine'
 import type { ClusterView } from './cluster-view.ts'
 
-/** The features that come from a program, and not from its release of Kontiki. */
-const ofProgram = /^version |@\d+$|(^|\.)(commands|migrate)\./
+/** Matches the names of features that a user's program defines, unlike those of Kontiki itself. */
+const programFeaturePattern = /^version |@\d+$|(^|\.)(commands|migrate)\./
 
 export function deployLines({ servers, leader }: ClusterView): string[] {
   const programs = servers.flatMap(({ id, status }) =>
@@ -22,7 +22,7 @@ export function deployLines({ servers, leader }: ClusterView): string[] {
       ? name.startsWith('version ')
       : featuresOfMachine(machine, used) !== null
   }
-  const names = [...new Set(added)].filter((name) => ofProgram.test(name))
+  const names = [...new Set(added)].filter((name) => programFeaturePattern.test(name))
   if (names.length === 0) return failures
   const end = names.some(isRaised) ? 'the cluster activates' : 'the first use of'
   const shown = names.map((name) => name.replace(/\bdisk\.(?=.+@\d+$)/, 'procedures.'))

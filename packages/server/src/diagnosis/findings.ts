@@ -30,10 +30,10 @@ export function findingsOf(clusters: readonly ClusterPart[], view: ClusterView):
   return [{ server: null, weight: 'fault', text: clustersLine(clusters) }, ...each]
 }
 
-/** Older refusals are left out: they no longer explain the current state. */
+/** Refused votes older than this are not reported: they no longer explain the current state. */
 const refusalAgeMaxMs = 60_000
 
-/** A follower with a smaller lag is only waiting for the next messages. */
+/** The smallest lag, in entries, that is reported. A smaller lag is normal replication delay. */
 const reportedLagMin = 100
 
 export function findings(view: ClusterView): Finding[] {
@@ -59,7 +59,7 @@ function serverFindings(
     return [fault(id, `${what}${how}: ${error?.message ?? address}`)]
   }
   return [
-    ...standingFindings(status),
+    ...admissionFindings(status),
     ...repairs(status),
     ...damagedPages(status),
     ...membership(status),
@@ -67,7 +67,7 @@ function serverFindings(
     ...snapshots(status),
     ...slowDiskFindings(status),
     ...lagFindings(status, view),
-    ...unheardLeaderFindings(status, view),
+    ...leaderContactFindings(status, view),
   ]
 }
 
@@ -75,14 +75,14 @@ function serverFindings(
  * Reports what the server waits for before it participates, and which servers reject it or are
  * rejected by it.
  */
-function standingFindings({ id, cluster }: ServerStatus): Finding[] {
+function admissionFindings({ id, cluster }: ServerStatus): Finding[] {
   if (cluster === null) return []
   const { waiting, refusals: refused } = cluster
   const lines = waiting === null ? refused : [waiting, ...refused]
   return lines.map((line) => fault(id, `reports: ${line}`))
 }
 
-/** Reports damage of the server's files. A server that waits for the others reports that itself. */
+/** Reports repairs of a server's files, unless its `waiting` message already describes them. */
 function repairs({ id, cluster }: ServerStatus): Finding[] {
   const { count = 0, pending = null, latest = null } = cluster?.repairs ?? {}
   if (pending !== null) {
@@ -116,14 +116,14 @@ function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {
     case 'learner':
       return [note(id, 'is a learner: it receives the log, but does not vote')]
     case 'joining':
-      return [fault(id, `waits to be added to a cluster: ${heardText(voters)}`)]
+      return [fault(id, `waits to be added to a cluster: ${joinContactText(voters)}`)]
     case 'removed':
       return [note(id, 'was removed from the cluster, and can be shut down')]
   }
 }
 
-/** Describes what a server that waits to be added has heard from the cluster. */
-function heardText(voters: readonly string[]): string {
+/** Describes whether any cluster has contacted a server that waits to be added. */
+function joinContactText(voters: readonly string[]): string {
   if (voters.length === 0) return 'no server has contacted it'
   return `it is not a member of the cluster of ${voters.join(', ')}; run kontiki member add`
 }
@@ -175,7 +175,7 @@ function lagFindings(status: ServerStatus, { leader }: ClusterView): Finding[] {
 }
 
 /** Reports a server that does not hear the existing leader. */
-function unheardLeaderFindings(status: ServerStatus, { leader }: ClusterView): Finding[] {
+function leaderContactFindings(status: ServerStatus, { leader }: ClusterView): Finding[] {
   const { id, part, leaderId, role, term, leaderContactMs, electionTimeoutMs } = status
   if (leader === null || id === leader.id || part === 'joining' || part === 'removed') return []
   if (status.cluster?.repairs?.pending != null && leaderId === null) return []
@@ -240,7 +240,7 @@ function refusals({ servers }: ClusterView): Finding[] {
   )
 }
 
-/** The decisions of servers with discovery, oldest first. */
+/** Reports the decisions that servers with discovery have made about members, oldest first. */
 function decisions({ servers }: ClusterView): Finding[] {
   const all = servers.flatMap(({ id, status }) => {
     return (status?.cluster?.decisions ?? []).map((decision) => ({ id, ...decision }))
@@ -269,7 +269,7 @@ export function leaderFindings(view: ClusterView): Finding[] {
     return [fault(null, `there is no leader: too many voters have damaged data: ${names}`)]
   }
   const groups = view.votersOld === null ? [view.voters] : [view.voters, view.votersOld]
-  const missing = groups.flatMap((group) => missingIn(view, group))
+  const missing = groups.flatMap((group) => missingMajorityFindings(view, group))
   if (missing.length > 0) return missing
   const intro = fault(null, `there is no leader in term ${view.term}, though a majority answers`)
   return [intro, ...elections(view, statuses)]
@@ -292,7 +292,7 @@ function leaderFinding(view: ClusterView, leader: ServerStatus): Finding {
   )
 }
 
-function missingIn(view: ClusterView, group: readonly string[]): Finding[] {
+function missingMajorityFindings(view: ClusterView, group: readonly string[]): Finding[] {
   if (group.length === 0) {
     return [fault(null, 'there is no leader: no server that answers knows the voters')]
   }
@@ -357,7 +357,7 @@ export function diskFindings(status: ServerStatus, { leader }: ClusterView): Fin
   const { id, disk, savesPending } = status
   switch (disk) {
     case 'full':
-      return [fault(id, `disk full: ${whatFullMeans(status, leader)}; free some space`)]
+      return [fault(id, `disk full: ${fullDiskEffect(status, leader)}; free some space`)]
     case 'silent': {
       const waiting = `${counted(savesPending, 'is', 'are')} waiting`
       return [fault(id, `disk hangs: no write has completed recently, and ${waiting}`)]
@@ -367,7 +367,7 @@ export function diskFindings(status: ServerStatus, { leader }: ClusterView): Fin
   }
 }
 
-function whatFullMeans({ id }: ServerStatus, leader: ServerStatus | null): string {
+function fullDiskEffect({ id }: ServerStatus, leader: ServerStatus | null): string {
   // A new member may not know the voters yet.
   const voters = leader?.voters ?? []
   if (leader?.id === id) return 'it leads, rejects commands, and knows no server with free space'
@@ -385,7 +385,7 @@ export interface Finding {
   /** `fault`: needs attention. `note`: an explanation, or a temporary state. */
   readonly weight: 'fault' | 'note'
   readonly text: string
-  /** The subject of a routine note, which a healthy cluster has too. */
+  /** The kind of a routine note, which also appears for a healthy cluster. */
   readonly code?: 'electionTimeout' | 'voteRefused' | 'decision'
 }
 

@@ -4,12 +4,12 @@ import { diskFeature, type Features, featuresOfMachine } from 'kontiki/internal/
 import { type ClusterView, highest } from './cluster-view.ts'
 
 export interface MachineSummary {
-  /** The name of an additional state machine; null for one that is the cluster's only one. */
+  /** The name of an additional state machine; null if the cluster has only this state machine. */
   readonly name: string | null
   readonly kind: 'memory' | 'disk' | 'database'
   /** The active version; null until all members have the state machine. */
   readonly version: number | null
-  /** A version that waits for its activation, and the answering members that lack it. */
+  /** A version that is not active yet, and the reachable members that still lack it. */
   readonly waiting: { readonly version: number; readonly members: readonly string[] } | null
   readonly bytes: number | null
   /** Whether `bytes` is the size of the last snapshot, and not that of the current state. */
@@ -19,7 +19,7 @@ export interface MachineSummary {
   readonly migrations: number | null
 }
 
-/** Returns nothing for a plain store, and for a state machine without versions. */
+/** Summarizes each state machine. Empty for a plain store, or a state machine without versions. */
 export function summarizeMachines({ servers }: ClusterView): MachineSummary[] {
   const statuses = servers.flatMap(({ status }) => status ?? [])
   statuses.sort((one, other) => other.lastApplied - one.lastApplied)

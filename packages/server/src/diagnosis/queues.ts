@@ -7,13 +7,16 @@ import { clusterMember, type Principal, withArrays } from 'kontiki/internal/stor
 import type { QueueFigures, RunningStore, StoreReader } from 'kontiki/internal/store-api'
 import { type Finding, fault } from './findings.ts'
 
-/** A job may be due this long without a worker, for example while its program restarts. */
+/** A queue without a worker is reported once a job has been due this long. Restarts take less. */
 const unattendedAfterMs = 15_000
 
-/** Reads a member's own copy, also without a majority. These reads do not count as requests. */
-export function ownCopyOf(member: RunningStore, user: Principal = clusterMember): StoreReader {
+/** Returns a reader of the member's local store. It needs no majority, and counts no requests. */
+export function localStoreReader(
+  member: RunningStore,
+  user: Principal = clusterMember,
+): StoreReader {
   const ask: StoreReader['ask'] = async (query) => {
-    // A survey has one transaction for each queue. Other work can run between two queues.
+    // `surveyQueues` sends one transaction per queue, so yield to the event loop before each.
     if (query.kind === 'transaction') await nextTurn()
     const listed = await member.inTurns(member.machine.answerInSteps(query, user))
     if (listed.kind === 'error') throw new StoreError(listed.code)
@@ -27,7 +30,7 @@ export function queueTitle({ name }: QueueFigures): string {
   return `the queue "${printable(name).replace(/^(.{60}).+/u, '$1…')}"`
 }
 
-/** The jobs of a crashed worker stay `running` until another worker starts. */
+/** Reports a queue with due jobs and no worker. A crashed worker's jobs count as `running`. */
 export function queueFindings(queue: QueueFigures): Finding[] {
   const { workers, waiting, running, oldest } = queue
   const hasDueJobs = running > 0 || (oldest?.dueForMs ?? 0) > unattendedAfterMs

@@ -2,7 +2,7 @@
 import type { ServerStatus } from 'kontiki'
 import type { ClusterView } from './cluster-view.ts'
 
-/** Returns one line for each timeout in use. It names its servers, unless all have the same. */
+/** Returns one line for each election timeout in use. If there are several, names their servers. */
 export function timeoutLines({ servers }: ClusterView): string[] {
   const idsByText = new Map<string, string[]>()
   for (const { id, status } of servers) {

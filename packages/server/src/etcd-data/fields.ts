@@ -12,7 +12,7 @@ export class Fields {
     const reader = new ByteReader(bytes)
     while (reader.remaining > 0) {
       const tag = reader.number()
-      // etcd's files have only integers (0) and values with a length (2).
+      // etcd's files use only the wire types varint (0) and length-delimited (2).
       if (tag % 8 === 0) this.#values.push([tag / 8, readInteger(reader)])
       else if (tag % 8 === 2) this.#values.push([(tag - 2) / 8, reader.bytes()])
       else reader.fail()

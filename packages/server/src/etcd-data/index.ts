@@ -13,19 +13,19 @@ export interface EtcdDirectory {
   readonly clusterId: bigint
   readonly memberId: bigint
   readonly members: readonly EtcdMember[]
-  /** The end of the log. */
+  /** The term and index of the last entry in etcd's log. */
   readonly last: Position
-  /** The last entry in the database, and its revision. */
+  /** The index of the last entry that the database has applied. `revision` is the one after it. */
   readonly appliedIndex: number
   readonly revision: number
-  /** Whether it has keys of etcd's API version 2, which are not in `content`. */
-  readonly hasOldKeys: boolean
-  /** Returns the snapshot of a server with the database and the whole log, or throws. */
+  /** Whether the directory has keys of etcd's v2 API, which `content` leaves out. */
+  readonly hasV2Keys: boolean
+  /** Returns a Kontiki snapshot of the database with the whole log applied. Throws if it cannot. */
   content(): Iterable<Uint8Array>
   close(): void
 }
 
-/** Makes etcd apply its log, and record that in its database. */
+/** The advice that makes etcd apply its whole log and save the result in its database. */
 export const catchUp: string =
   'start etcd again on all members, write or delete one key, stop the clients, and stop etcd ' +
   'with SIGTERM'
@@ -33,7 +33,7 @@ export const catchUp: string =
 export interface ReadSettings {
   /** The quota of the imported store. A smaller quota could make its server compact the history. */
   readonly quotaBytes?: number | undefined
-  /** etcd's `--max-learners`. etcd has rejected the addition of further learners. */
+  /** etcd's `--max-learners`, needed to recognize the additions of learners that etcd rejected. */
   readonly learnersMax?: number | undefined
   readonly onProgress?: (step: string, doneBytes: number, totalBytes: number) => void
 }
@@ -42,10 +42,10 @@ export function databaseIn(dataDir: string): string {
   return join(dataDir, 'member', 'snap', 'db')
 }
 
-/** Contains the first two pages of a database, whatever their size. */
+/** The number of bytes to hash: enough for the database's two meta pages at any page size. */
 const fingerprintBytes = 128 * 1024
 
-/** Returns a text that changes when etcd runs, because each transaction writes a first page. */
+/** Returns a hash that changes whenever etcd runs, because each transaction writes a meta page. */
 export function fingerprintOf(dataDir: string): string {
   const file = openBackupFile(databaseIn(dataDir))
   try {
@@ -56,7 +56,7 @@ export function fingerprintOf(dataDir: string): string {
   }
 }
 
-/** Throws if a file is missing or damaged. */
+/** Opens the data directory of a stopped etcd. Throws if a file is missing or damaged. */
 export function openEtcdDirectory(
   dataDir: string,
   walDir: string,
@@ -77,7 +77,7 @@ export function openEtcdDirectory(
     const database = openEtcdSnapshot({ ...file, read })
     const isCorrupt = database.alarms().some(({ alarm }) => alarm === alarmTypes.corrupt)
     if (isCorrupt) throw new Error('it has the alarm CORRUPT')
-    // The file can have many free pages, which are not read.
+    // Estimate the progress from the bytes read so far, because free pages are never read.
     const usedBytes = Math.min(pass.bytes, file.size)
     const { lastIndex: appliedIndex, header } = database
     const snapshot = lastRaftSnapshot(join(dataDir, 'member', 'snap'), appliedIndex)
@@ -90,7 +90,7 @@ export function openEtcdDirectory(
       let bytes = 0
       for (const piece of pieces) {
         bytes += piece.length
-        // The pieces come from the database, whose reads are counted, or else from memory.
+        // Count only the bytes that `read` has not counted already.
         count(Math.max(0, bytes - pass.bytes))
         yield piece
       }
@@ -113,7 +113,7 @@ export function openEtcdDirectory(
       last,
       appliedIndex,
       revision: header.revision,
-      hasOldKeys: snapshot?.hasOldKeys === true || wal.hasOldKeys,
+      hasV2Keys: snapshot?.hasV2Keys === true || wal.hasV2Keys,
       content,
       close: () => file.close(),
     }

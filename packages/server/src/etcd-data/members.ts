@@ -1,8 +1,8 @@
 /**
- * Determines the members of a stopped cluster of etcd. Its database describes them, but can lack
- * the last changes, and can list members of an earlier cluster (etcd's issue 13196). Versions 3.5.1
- * to 3.5.19 never save a promotion or a new address in it (issue 19557). So the last snapshot of
- * Raft, and the log after it, take precedence.
+ * Determines the members of a stopped etcd cluster. The database describes them, but can lack the
+ * last changes, and can list members of an earlier cluster (etcd's issue 13196). Versions 3.5.1 to
+ * 3.5.19 never save a promotion or a new address in the database (issue 19557). So the last Raft
+ * snapshot, and the log after it, take precedence.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,13 +14,13 @@ export type EtcdMember = ReturnType<EtcdSnapshot['members']>[number]
 
 export interface RaftSnapshot {
   readonly index: number
-  /** They have no names. Without the tree of API version 2, they have no addresses either. */
+  /** The members, without names. They have addresses only if the snapshot has etcd's v2 tree. */
   readonly members: readonly EtcdMember[]
-  /** Whether it has keys of etcd's API version 2. */
-  readonly hasOldKeys: boolean
+  /** Whether the snapshot has keys of etcd's v2 API. */
+  readonly hasV2Keys: boolean
 }
 
-/** Returns the last intact snapshot that the database has applied. Its name has term and index. */
+/** Returns the last intact Raft snapshot that the database has applied, or null. */
 export function lastRaftSnapshot(directory: string, appliedIndex: number): RaftSnapshot | null {
   const names = readdirSync(directory).filter((name) => /^[\da-f-]{33}\.snap$/.test(name))
   for (const name of names.sort().reverse()) {
@@ -30,23 +30,23 @@ export function lastRaftSnapshot(directory: string, appliedIndex: number): RaftS
     const index = metadata.number(2)
     if (crc32c(file.bytes(2), 0) !== file.number(1) || index === 0 || index > appliedIndex) continue
     const [voters, learners] = [metadata.message(1).ids(1), metadata.message(1).ids(2)]
-    const root: OldNode | undefined = JSON.parse(`${Buffer.from(snapshot.bytes(1))}` || '{}').Root
+    const root: V2Node | undefined = JSON.parse(`${Buffer.from(snapshot.bytes(1))}` || '{}').Root
     const members = [...voters, ...learners].map((id) => {
       const json = nodeAt(root, `0/members/${id.toString(16)}/raftAttributes`)?.Value ?? '{}'
       return { ...EtcdSnapshot.memberIn(id, Buffer.from(json)), isLearner: learners.includes(id) }
     })
-    return { index, members, hasOldKeys: Object.keys(nodeAt(root, '1')?.Children ?? {}).length > 0 }
+    return { index, members, hasV2Keys: Object.keys(nodeAt(root, '1')?.Children ?? {}).length > 0 }
   }
   return null
 }
 
-/** A snapshot contains the tree of etcd's API version 2. `0` has the members, and `1` the keys. */
-interface OldNode {
+/** A node of etcd's v2 tree in a snapshot. The subtree `0` has the members, and `1` the keys. */
+interface V2Node {
   readonly Value?: string
-  readonly Children?: Readonly<Record<string, OldNode>> | null
+  readonly Children?: Readonly<Record<string, V2Node>> | null
 }
 
-function nodeAt(root: OldNode | undefined, path: string): OldNode | undefined {
+function nodeAt(root: V2Node | undefined, path: string): V2Node | undefined {
   return path.split('/').reduce((node, name) => node?.Children?.[name], root)
 }
 
@@ -58,15 +58,15 @@ interface Change {
   readonly given: EtcdMember
 }
 
-function changeIn({ index, data }: WalEntry): Change {
+function decodeMemberChange({ index, data }: WalEntry): Change {
   const fields = new Fields(data)
   const json = fields.bytes(4).length > 0 ? fields.bytes(4) : Buffer.from('{}')
   return { index, type: fields.number(2), given: EtcdSnapshot.memberIn(fields.id(3), json) }
 }
 
 /**
- * Returns the members after all entries. The log also has the changes that etcd has rejected, so
- * each change is checked as in etcd, against the members at its time.
+ * Returns the members after all entries. The log also contains the changes that etcd rejected, so
+ * each change is validated as in etcd, against the members at that point in the log.
  */
 export function membersOf(
   database: Pick<EtcdSnapshot, 'members' | 'lastIndex'>,
@@ -75,11 +75,13 @@ export function membersOf(
   learnersMax: number,
 ): EtcdMember[] {
   const stored = new Map(database.members().map((member) => [member.id, member]))
-  const changes = entries.filter(({ isOfMembers }) => isOfMembers).map(changeIn)
+  const changes = entries
+    .filter(({ isMembershipChange }) => isMembershipChange)
+    .map(decodeMemberChange)
   const isWhole = changes[0]?.index === 1
   const first = snapshot?.members ?? (isWhole ? [] : [...stored.values()])
   const members = new Map(first.map((one) => [one.id, withAddress(one, stored, changes)]))
-  // Without the earlier addresses, a rejected update cannot be recognized, so the database counts.
+  // Without the earlier addresses, a rejected update is not recognizable, so trust the database.
   const knowsPast = snapshot === null ? isWhole : first.some(({ address }) => address !== '')
   const removed = changes.filter(({ type }) => type === changeTypes.remove)
   const accepted = new Set([...stored.keys(), ...removed.map(({ given }) => given.id)])
@@ -111,7 +113,7 @@ export function membersOf(
   })
 }
 
-/** `etcdctl snapshot restore` of etcd 3.4 describes the members only in the log. */
+/** Fills in a member's name and address. After a restore, etcd 3.4 has them only in its log. */
 function withAddress(
   member: EtcdMember,
   stored: ReadonlyMap<bigint, EtcdMember>,

@@ -17,7 +17,7 @@ import { decode, type EtcdSnapshot, operationOf } from '../etcd/index.ts'
 import { Fields } from './fields.ts'
 import type { WalEntry } from './wal.ts'
 
-/** The fields of a request. It has a header, and one of the others. */
+/** The protobuf field numbers of a request, which has a header and one of the other fields. */
 const fieldOf = {
   id: 1,
   version2: 2,
@@ -33,11 +33,11 @@ const fieldOf = {
   disableAccess: 1011,
 } as const
 
-/** Reads, logins, checkpoints of leases, and the versions and client URLs of members. */
-const withoutChange = [3, 11, 1012, 1013, 1102, 1106, 1107, 1202, 1300, 1301, 1302, 9900]
+/** Fields of requests to skip: reads, logins, lease checkpoints, members' versions and URLs. */
+const skippedFields = [3, 11, 1012, 1013, 1102, 1106, 1107, 1202, 1300, 1301, 1302, 9900]
 
-/** etcd rejects a request in the same cases. */
-const commonErrors: readonly StoreErrorCode[] = [
+/** Errors that etcd returns in the same cases, so the replay skips a request that causes one. */
+const errorsSharedWithEtcd: readonly StoreErrorCode[] = [
   'keyNotFound',
   'leaseNotFound',
   'leaseExists',
@@ -54,10 +54,10 @@ const alarmActions = { activate: 1, deactivate: 2 } as const
 
 type Database = Pick<EtcdSnapshot, 'header' | 'content' | 'alarms'>
 
-/** A command with its sender, or what an entry has that cannot be applied here. */
+/** A command with its sender, or a description of an entry that cannot be replayed. */
 type Step = { readonly command: StoreCommand; readonly by: Principal } | string
 
-/** Returns the snapshot of a server after the entries, or what they have that it would lack. */
+/** Returns a snapshot with the entries applied, or a description of one that cannot be applied. */
 export function replay(
   database: Database,
   entries: readonly WalEntry[],
@@ -76,7 +76,7 @@ export function replay(
   for (const step of steps) {
     if (typeof step === 'string') return step
     const result = store.execute(step.command, 1, step.by)
-    if (result.kind !== 'error' || commonErrors.includes(result.code)) continue
+    if (result.kind !== 'error' || errorsSharedWithEtcd.includes(result.code)) continue
     return `a request that Kontiki rejects (${result.code})`
   }
   store.execute({ kind: 'setQuota', quotaBytes }, 1, clusterMember)
@@ -92,7 +92,7 @@ function needsSpace(step: Step): boolean {
   return parts.some(({ kind }) => kind === 'put' || kind === 'grantLease')
 }
 
-/** Records which members have the alarm NOSPACE after a request for alarms. */
+/** Applies an alarm request to `fullMembers`, the members that have the alarm NOSPACE. */
 function applyAlarm(bytes: Uint8Array, fullMembers: Set<bigint>): Step | null {
   const { action, alarm, memberID } = decode('AlarmRequest', bytes)
   const isRaised = action === alarmActions.activate
@@ -103,21 +103,21 @@ function applyAlarm(bytes: Uint8Array, fullMembers: Set<bigint>): Step | null {
   return null
 }
 
-/** Returns null if an entry changes nothing. */
+/** Translates an entry into a step. Returns null if the entry changes nothing. */
 function stepOf(
-  { isOfMembers, data }: WalEntry,
+  { isMembershipChange, data }: WalEntry,
   { header: { access } }: Database,
   fullMembers: Set<bigint>,
 ): Step | null {
-  if (isOfMembers) return null
+  if (isMembershipChange) return null
   const request = new Fields(data)
   const field = request.present.find((one) => one !== fieldOf.id && one !== fieldOf.header)
-  if (field === undefined || field === fieldOf.version2 || withoutChange.includes(field))
+  if (field === undefined || field === fieldOf.version2 || skippedFields.includes(field))
     return null
   const bytes = request.bytes(field)
   const isEnabled = access?.isEnabled === true
   if (field === fieldOf.alarm) return applyAlarm(bytes, fullMembers)
-  // This request has already taken effect.
+  // Access control is already in the state that this request asks for.
   if (field === (isEnabled ? fieldOf.enableAccess : fieldOf.disableAccess)) return null
   if (field >= fieldOf.enableAccess) return 'a change of users or roles'
   if (field === fieldOf.compaction) {
@@ -131,7 +131,7 @@ function stepOf(
   }
   const command = changeOf(field, bytes)
   if (command === null) return `an unknown request (${field})`
-  // etcd rejects a sender that it has checked before the last change of users and roles.
+  // etcd rejects a sender that was authenticated before the last change of users or roles.
   const sender = request.message(fieldOf.header)
   const name = Buffer.from(sender.bytes(2)).toString()
   const isCurrent = sender.number(3) > (access?.revision ?? 0)

@@ -13,20 +13,20 @@ export interface Position {
 }
 
 export interface WalEntry extends Position {
-  /** Whether it changes the members. Otherwise it is a request, or empty. */
-  readonly isOfMembers: boolean
+  /** Whether the entry is a membership change. Otherwise it is a request, or empty. */
+  readonly isMembershipChange: boolean
   readonly data: Uint8Array
 }
 
 export interface Wal {
   readonly memberId: bigint
   readonly clusterId: bigint
-  /** The last entry, or a later snapshot. */
+  /** The position of the last entry, or of a snapshot that is later than all entries. */
   readonly last: Position
-  /** The changes of the members, and all entries that the database has not applied. */
+  /** All membership changes, and all entries that the database has not applied. */
   readonly entries: readonly WalEntry[]
   /** Whether an entry writes a key of etcd's API version 2. */
-  readonly hasOldKeys: boolean
+  readonly hasV2Keys: boolean
 }
 
 const recordTypes = { identity: 1, entry: 2, checksum: 4, snapshot: 5 } as const
@@ -46,7 +46,7 @@ export function readWal(
   let identity: Fields | null = null
   let last: Position = { term: 0, index: 0 }
   let entries: WalEntry[] = []
-  let hasOldKeys = false
+  let hasV2Keys = false
   for (const [type, data] of recordsIn(paths, onRead)) {
     if (type === recordTypes.identity) identity = data
     else if (type === recordTypes.snapshot) {
@@ -57,20 +57,20 @@ export function readWal(
       entries = []
     } else if (type === recordTypes.entry) {
       last = { term: data.number(2), index: data.number(3) }
-      // An entry replaces those from its index on.
+      // An entry overwrites all earlier-written entries with the same or a higher index.
       while ((entries.at(-1)?.index ?? -1) >= last.index) entries.pop()
-      const isOfMembers = data.number(1) !== 0
-      hasOldKeys ||= !isOfMembers && writesOldKey(data.message(4))
-      if (!isOfMembers && last.index <= appliedIndex) continue
-      entries.push({ ...last, isOfMembers, data: Buffer.from(data.bytes(4)) })
+      const isMembershipChange = data.number(1) !== 0
+      hasV2Keys ||= !isMembershipChange && writesV2Key(data.message(4))
+      if (!isMembershipChange && last.index <= appliedIndex) continue
+      entries.push({ ...last, isMembershipChange, data: Buffer.from(data.bytes(4)) })
     }
   }
   if (identity === null) throw new Error(`${directory} has no write-ahead log`)
-  return { memberId: identity.id(1), clusterId: identity.id(2), last, entries, hasOldKeys }
+  return { memberId: identity.id(1), clusterId: identity.id(2), last, entries, hasV2Keys }
 }
 
-/** Such a request has a method in field 2, and a path in field 3. */
-function writesOldKey(request: Fields): boolean {
+/** Whether a request writes a v2 key. A v2 request has a method in field 2, a path in field 3. */
+function writesV2Key(request: Fields): boolean {
   return request.bytes(2).length > 0 && Buffer.from(request.bytes(3)).indexOf('/1/') === 0
 }
 
@@ -92,10 +92,10 @@ function* recordsIn(
       const next = end + Number((frame >> 56n) & 7n)
       const record = new Fields(file.subarray(start, end))
       const [type, stored, data] = [record.number(1), record.number(2), record.bytes(3)]
-      // A record of this type begins a file, with the checksum of the file before.
+      // Each file begins with a record that holds the last checksum of the previous file.
       checksum = type === recordTypes.checksum ? (checksum ?? stored) : crc32c(data, checksum ?? 0)
       if (!record.isValid || type === 0 || checksum !== stored) {
-        if (path === paths.at(-1) && isUnfinished(file, at, next)) return
+        if (path === paths.at(-1) && isTornWrite(file, at, next)) return
         throw new Error(`${path} is damaged at byte ${at}`)
       }
       yield [type, new Fields(data)]
@@ -106,10 +106,10 @@ function* recordsIn(
   }
 }
 
-/** Whether a record lacks a sector, as after a crash. No later record was acknowledged. */
-function isUnfinished(file: Buffer, start: number, end: number): boolean {
+/** Whether a record is a torn write: a crash left one of its sectors empty. */
+function isTornWrite(file: Buffer, start: number, end: number): boolean {
   const nextSector = (at: number): number => at - (at % sectorBytes) + sectorBytes
-  // A file can end in a record, but only a damaged length is larger than any request.
+  // The record exceeds the file. That is a torn write, unless no request can be that long.
   if (end > file.length) return end - start < 2 ** 24
   for (let at = start; at < end; at = nextSector(at)) {
     if (isZero(file.subarray(at, nextSector(at)))) return true
@@ -127,7 +127,7 @@ const crcTable = Uint32Array.from({ length: 256 }, (_, byte) => {
   return value
 })
 
-/** Castagnoli's CRC, which Node.js does not have. */
+/** Computes CRC-32C (Castagnoli), which Node.js does not provide. */
 export function crc32c(bytes: Uint8Array, before: number): number {
   let value = ~before
   for (let at = 0; at < bytes.length; at++) {

@@ -1,4 +1,4 @@
-/** Values that etcd accepts, and that this program cannot follow exactly. Each has a warning. */
+/** Adjusts flag values that etcd accepts but this program cannot honour, with a warning each. */
 import { parseDuration, parseSize, parseWholeNumber } from 'kontiki/internal/base/quantities.js'
 import { rangesMax, transactionPartsMax } from 'kontiki/internal/store'
 import { bcryptCosts } from '../etcd/index.ts'
@@ -6,16 +6,16 @@ import type { GeneralFlag } from './flag-table.ts'
 
 type Flags = ReadonlyMap<string, string>
 
-/** Returns the value that is used, and the warning. */
+/** Returns the value to use instead and the warning, or false if the value needs no change. */
 type Rule = (text: string, flags: Flags) => readonly [value: string, effect: string] | false
 
 /** A larger request does not fit into a message between the servers. */
 const largestRequestBytes = 15 * 1024 * 1024
 
-/** A timer of Node.js with more than about 24.8 days would fire at once. */
+/** The longest interval in days. A Node.js timer of more than about 24.8 days fires at once. */
 const intervalDaysMax = 24
 
-/** etcd uses its default in place of a cost that bcrypt does not have. */
+/** etcd's highest bcrypt cost, and the default that etcd uses if a cost is out of range. */
 const etcdCosts = { max: 31, usual: 10 } as const
 
 const rules: Readonly<Partial<Record<GeneralFlag, Rule>>> = {
@@ -41,7 +41,7 @@ const rules: Readonly<Partial<Record<GeneralFlag, Rule>>> = {
     const used = isInvalid ? etcdCosts.usual : Math.min(cost, bcryptCosts.max)
     return used !== cost && [`${used}`, `new passwords have the cost ${used}`]
   },
-  // In this mode, etcd reads the nanoseconds of a time as a number of revisions.
+  // In the mode `revision`, etcd reads the nanoseconds of a duration as a number of revisions.
   'auto-compaction-retention': (text, flags) => {
     const ms = parseWholeNumber(text) === null ? (parseDuration(text, Number.NaN) ?? 0) : 0
     if (ms === 0 || flags.get('auto-compaction-mode') !== 'revision') return false

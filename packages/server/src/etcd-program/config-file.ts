@@ -25,7 +25,7 @@ const sections: ReadonlyMap<string, string> = new Map([
   ['discovery-client', 'discovery-'],
 ])
 
-/** Names in these sections that differ from their flags. */
+/** Maps the keys in those sections to their flags, where the names differ. */
 const flagOfKey: ReadonlyMap<string, string> = new Map([
   ['allowed-cn', 'client-cert-allowed-cn'],
   ['allowed-hostname', 'client-cert-allowed-hostname'],
@@ -33,7 +33,7 @@ const flagOfKey: ReadonlyMap<string, string> = new Map([
   ['peer-allowed-hostname', 'peer-cert-allowed-hostname'],
 ])
 
-/** In the file, a number for one of these counts nanoseconds. */
+/** Matches the flags for which a plain number in the file means nanoseconds. */
 const durations = /(notify|keepalive)-interval$|-check-time$/
 
 /** Returns the flags in a file's first document. As in etcd, the last duplicate wins. */
@@ -59,7 +59,7 @@ export function readEtcdFile(path: string): FileFlag[] {
   const flagsOf = (keys: string[], name: string, given: unknown): FileFlag[] => {
     const prefix = keys.length === 0 ? '' : sections.get(name)
     if (prefix === undefined || !(given instanceof Map)) return flagOf(keys, name, given)
-    // As in etcd, names may have capitals.
+    // As in etcd, names are case-insensitive.
     return [...given].flatMap(([key, one]) => {
       return flagsOf([...keys, key], `${prefix}${key}`.toLowerCase(), one)
     })
@@ -81,8 +81,8 @@ function load(path: string, lineCounter: LineCounter) {
 }
 
 /**
- * Returns a value as on the command line. YAML turns `01` into the number 1, and etcd makes that
- * the name `1`. A name or directory stays as written, unless that other one is already in use.
+ * Converts a YAML value to command-line text. YAML parses `01` as the number 1, so etcd uses the
+ * name `1`. A name or directory stays as written, unless etcd's form of it is already in use.
  */
 function textOf(
   name: string,
@@ -93,7 +93,7 @@ function textOf(
   const text = `${value}`
   if (typeof value === 'number' && durations.test(name)) return `${text}ns`
   if (typeof value === 'string' || written === undefined) return text
-  // The YAML of etcd has octal numbers, such as `010`.
+  // etcd's YAML parser reads `010` as octal, so keep the leading zero.
   if (isInteger(name) && /^0\d+$/.test(written)) return written
   if (name === 'data-dir') return existsSync(text) ? text : written
   if (name !== 'name') return text

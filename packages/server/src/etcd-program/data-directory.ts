@@ -6,42 +6,44 @@ import { clusterRecordName, copyNames } from 'kontiki/internal/storage'
 import { systemReason } from '../cli/errors.ts'
 
 /** The file of an imported directory with the fingerprint of etcd's files. */
-export const sourceName = 'etcd-source'
+export const fingerprintFileName = 'etcd-source'
 
 export function hasEtcdFiles(dataDir: string): boolean {
   return existsSync(join(dataDir, 'member'))
 }
 
 /** Returns the directory for Kontiki's files beside those of etcd. */
-export function importedIn(dataDir: string): string {
+export function importDirectoryIn(dataDir: string): string {
   return join(dataDir, 'kontiki')
 }
 
-/** Returns the directory with Kontiki's files. It stays the same when those of etcd are deleted. */
+/** Returns the directory with Kontiki's files, also after etcd's imported files were deleted. */
 export function ownDirectoryIn(dataDir: string): string {
-  const isImported = existsSync(join(importedIn(dataDir), sourceName))
-  return isImported && contentOf(dataDir) === 'nothing' ? importedIn(dataDir) : dataDir
+  const isImported = existsSync(join(importDirectoryIn(dataDir), fingerprintFileName))
+  return isImported && contentOf(dataDir) === 'nothing' ? importDirectoryIn(dataDir) : dataDir
 }
 
-/** `backup`: the directory was restored, and has not bootstrapped its cluster yet. */
+/** Classifies a directory. `backup` means restored, but its cluster is not bootstrapped yet. */
 export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
   if (pathsOf(dataDir, clusterRecordName).length === 0) {
-    // A member that has lost these files must not import etcd's older data again.
-    const names = existsSync(join(dataDir, sourceName)) ? readdirSync(dataDir) : []
+    // A member that has lost its cluster record must not import etcd's older data again.
+    const names = existsSync(join(dataDir, fingerprintFileName)) ? readdirSync(dataDir) : []
     return names.some((name) => name.endsWith('.snap')) ? 'member' : 'nothing'
   }
-  return textIn(dataDir, clusterRecordName, 'backup') === null ? 'member' : 'backup'
+  return readJsonField(dataDir, clusterRecordName, 'backup') === null ? 'member' : 'backup'
 }
 
-/** Whether a directory determines the members. The flags for a first start then have no effect. */
+/** Whether a directory has a member's data, so that the flags for a first start are ignored. */
 export function hasData(dataDir: string): boolean {
   const own = ownDirectoryIn(dataDir)
-  return hasEtcdFiles(dataDir) || contentOf(own) === 'member' || existsSync(join(own, placeName))
+  return (
+    hasEtcdFiles(dataDir) || contentOf(own) === 'member' || existsSync(join(own, identityFileName))
+  )
 }
 
 /** Returns the id of the server that a directory belongs to. */
 export function storedIdIn(dataDir: string): string | null {
-  return textIn(dataDir, 'identity.json', 'serverId')
+  return readJsonField(dataDir, 'identity.json', 'serverId')
 }
 
 /** Returns the paths of a file and of its second copy, as far as they exist. */
@@ -49,7 +51,7 @@ function pathsOf(dataDir: string, file: string): string[] {
   return [file, copyNames.get(file) ?? file].map((name) => join(dataDir, name)).filter(existsSync)
 }
 
-function textIn(dataDir: string, file: string, field: string): string | null {
+function readJsonField(dataDir: string, file: string, field: string): string | null {
   for (const path of pathsOf(dataDir, file)) {
     try {
       const value: unknown = JSON.parse(readTextFile(path))[field]
@@ -62,20 +64,20 @@ function textIn(dataDir: string, file: string, field: string): string | null {
 }
 
 /** The id of a server in the configuration of Raft, and where the other servers reach it. */
-export interface OwnPlace {
+export interface MemberIdentity {
   readonly id: string
   readonly address: string
   readonly isRemoved?: true
 }
 
-const placeName = 'etcd-member.json'
+const identityFileName = 'etcd-member.json'
 
-export function readPlace(dataDir: string): OwnPlace | null {
-  const path = join(dataDir, placeName)
+export function readMemberIdentity(dataDir: string): MemberIdentity | null {
+  const path = join(dataDir, identityFileName)
   if (!existsSync(path)) return null
-  let place: Partial<OwnPlace> | null = null
+  let place: Partial<MemberIdentity> | null = null
   try {
-    place = JSON.parse(readTextFile(path)) as Partial<OwnPlace> | null
+    place = JSON.parse(readTextFile(path)) as Partial<MemberIdentity> | null
   } catch {
     // The error is reported below.
   }
@@ -89,8 +91,8 @@ export function readPlace(dataDir: string): OwnPlace | null {
   return { id, address }
 }
 
-export function writePlace(dataDir: string, place: OwnPlace): void {
-  const path = join(dataDir, placeName)
+export function writeMemberIdentity(dataDir: string, place: MemberIdentity): void {
+  const path = join(dataDir, identityFileName)
   try {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 })
     writeFileSync(`${path}.new`, `${JSON.stringify(place)}\n`, { mode: 0o600, flush: true })

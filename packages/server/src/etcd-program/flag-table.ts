@@ -1,6 +1,6 @@
 /** The flags that `kontiki-etcd` accepts, and its help. A flag with an effect has one row. */
 
-/** A switch has no placeholder. A help with parentheses describes a default that is computed. */
+/** One flag. A switch has no placeholder. Parentheses in `help` describe a computed default. */
 type Row = readonly [placeholder: string, help: string, defaultValue?: string]
 
 const generalRows = {
@@ -124,7 +124,7 @@ export const discoveryFlags: readonly string[] = words(`
   discovery discovery-srv discovery-token discovery-endpoints
 `)
 
-/** Flags without an effect, because the purpose does not exist here or is always fulfilled. */
+/** Flags that are accepted but ignored, because they do not apply here or are always satisfied. */
 const withoutEffect = words(`
   snapshot-count max-snapshots max-wals backend-bbolt-freelist-type
   backend-batch-interval backend-batch-limit grpc-keepalive-min-time grpc-keepalive-timeout
@@ -142,7 +142,7 @@ const withoutEffect = words(`
   snapshot-catchup-entries snapshot-catch-up-entries peer-local-addr wait-cluster-ready-timeout
 `)
 
-/** Further flags that need no value. Like all programs in Go, etcd takes one only after `=`. */
+/** Further flags that need no value. As in all Go programs, they take a value only after `=`. */
 const otherSwitches = words(`
   help h socket-reuse-port socket-reuse-address
   pre-vote enable-v2 enable-pprof enable-log-rotation debug

@@ -59,7 +59,7 @@ function fail(error: unknown): void {
   process.exit(error instanceof UsageError ? 2 : 1)
 }
 
-/** Adds file and line to an error that begins with a flag. */
+/** Starts from a configuration file. An error about a flag gets that flag's file and line. */
 async function startFromFile(path: string, unused: readonly string[]): Promise<void> {
   const flags = await flagsInFile(path)
   try {
@@ -86,10 +86,10 @@ async function start(flags: ReadonlyMap<string, string>, unused: readonly string
   await startMember(settings, flags)
 }
 
-/** Images set the first two, and Kubernetes sets the others for a service with the name `etcd`. */
+/** `ETCD_` variables that are not flags: container images and Kubernetes services set them. */
 const foreignVariables = /^ETCD_(VERSION$|UNSUPPORTED_ARCH$|(\w+_)?(PORT|SERVICE)(_|$))/
 
-/** Returns warnings about flags and variables that are not read. They contain no values. */
+/** Returns warnings about flags and variables that are ignored. The warnings show no values. */
 export function unusedInput(args: readonly string[], environment: NodeJS.ProcessEnv): string[] {
   const [flags, known] = [parse(args), variables(environment)]
   const all = Object.keys(environment).filter((variable) => {
@@ -120,7 +120,7 @@ export function flagsFrom(
   return withGates(new Map(given.map(([name, value]) => [name, plainValue(name, value)])))
 }
 
-/** Replaces `--feature-gates` by its switches. Any other gate gets a name for its warning. */
+/** Expands `--feature-gates` into switches. An unknown gate is kept by name, for a warning. */
 function withGates<Flags extends Map<string, string>>(flags: Flags): Flags {
   for (const gate of listOf(flags.get('feature-gates'))) {
     const [name = '', value = ''] = gate.split('=').map((part) => part.trim())
@@ -132,7 +132,7 @@ function withGates<Flags extends Map<string, string>>(flags: Flags): Flags {
   return flags
 }
 
-/** Returns a value in the one form that the other functions expect. */
+/** Normalizes the value of a flag: quotes, paths, integers and upper case. */
 function plainValue(name: string, given: string): string {
   if (/-(dir|file)$/.test(name)) return userPath(given)
   const value = unquoted(given)
@@ -143,8 +143,8 @@ function plainValue(name: string, given: string): string {
 }
 
 /**
- * Returns an integer of Go in decimal; null for any other text. In Go and in etcd's YAML, `010` is
- * 8. A number beyond the safe integers is a way to turn a limit off.
+ * Converts a Go integer literal to decimal; null for other text. In Go and in etcd's YAML, `010` is
+ * 8. Huge numbers, which operators use to turn a limit off, are capped at the largest safe integer.
  */
 function goInteger(text: string): string | null {
   const [, sign, digits] = /^([+-]?)(\d(?:_?[\da-fox])*)$/i.exec(text) ?? []
@@ -168,14 +168,14 @@ function parse(args: readonly string[]): Map<string, string> {
       value = args[at]
     }
     if (value === undefined) throw new UsageError(`--${name} needs a value`)
-    // As in etcd, several lists of gates are merged. Of any other flag, the last value counts.
+    // As in etcd, repeated `--feature-gates` are merged. For any other flag, the last value wins.
     const earlier = name === 'feature-gates' ? flags.get(name) : undefined
     flags.set(name, earlier === undefined ? value : `${unquoted(earlier)},${unquoted(value)}`)
   }
   return flags
 }
 
-/** Many flags lost their prefix in etcd 3.6, and one got a suffix in 3.4. */
+/** Maps an old flag name to the current one: etcd 3.6 dropped `experimental-` from many flags. */
 function currentName(name: string): string {
   return name.replace(/^experimental-/, '').replace(/^log-output$/, 'log-outputs')
 }
@@ -184,7 +184,7 @@ function flagOfVariable(variable: string): string {
   return currentName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
 }
 
-/** Returns the flags in the environment. Those of other programs also begin with `ETCD_`. */
+/** Returns the flags that `ETCD_` variables set. Unknown variables are skipped. */
 function variables(environment: NodeJS.ProcessEnv): Map<string, string> {
   const flags = new Map<string, string>()
   for (const [variable, value] of Object.entries(environment)) {

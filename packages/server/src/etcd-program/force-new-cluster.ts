@@ -13,20 +13,20 @@ import { save, withLog } from '../commands/new-directory.ts'
 import { survivorOf } from '../commands/recovery-plan.ts'
 import { clusterIdOf, nameOf, tagOf } from '../etcd/index.ts'
 import type { ServerLog } from '../service/log.ts'
-import { isLeftOver } from './peer-urls.ts'
+import { isOutdatedAddress } from './peer-urls.ts'
 
 /** Returns the id for a new cluster, which etcd's clients see as `etcdId`. */
-export function successorOf(etcdId: bigint): string {
+export function successorClusterId(etcdId: bigint): string {
   return randomBytes(8).toString('hex') + tagOf(etcdId.toString(16), true)
 }
 
-/** Returns the warning of a start with the flag. `without` names the members that are left out. */
-export function forcedLine(without: string): string {
+/** Returns the warning for `--force-new-cluster`. `without` names the members that are dropped. */
+export function forceNewClusterWarning(without: string): string {
   const advice = 'remove this flag, or each start removes all other members'
   return `--force-new-cluster continues without ${without}; ${advice}`
 }
 
-/** Changes a directory in place. After a crash it can be repeated. */
+/** Makes a member the only voter, by changing its directory. Safe to repeat after a crash. */
 export async function forceNewCluster(
   dataDir: string,
   advertised: string,
@@ -45,12 +45,12 @@ export async function forceNewCluster(
     }
     const others = serversOf(configuration).filter((id) => id !== serverId)
     const without = others.map((id) => nameOf(id) || id).join(', ') || 'other members'
-    serverLog.write('warn', 'flags', forcedLine(without))
+    serverLog.write('warn', 'flags', forceNewClusterWarning(without))
     const stored = configuration.addresses.get(serverId) ?? advertised
-    const address = (await isLeftOver(advertised, stored, listeners)) ? stored : advertised
+    const address = (await isOutdatedAddress(advertised, stored, listeners)) ? stored : advertised
     if (others.length === 0 && address === stored) return
-    // This comes first. With the old id, a majority of the others could replace this log.
-    const clusterId = successorOf(clusterIdOf(survivor.clusterId ?? ''))
+    // Change the cluster id first. With the old id, the other members could overwrite this log.
+    const clusterId = successorClusterId(clusterIdOf(survivor.clusterId ?? ''))
     const founders = inspection.cluster.value?.founders ?? null
     writeClusterRecord(disk, logId, { clusterId, founders }, crc32)
     const addresses = new Map([[serverId, address]])
@@ -58,7 +58,7 @@ export async function forceNewCluster(
     const alone = makeConfiguration([serverId], null, [], addresses, incarnations)
     const { lastIndex } = survivor.log
     const currentTerm = survivor.log.currentTerm + 1
-    // There are two entries, because a server also connects to the previous configuration.
+    // Append the configuration twice, because a server also connects to the previous one's members.
     const entries = [1, 2].map((more) => {
       return entry(lastIndex + more, currentTerm, 'configuration', encodeConfiguration(alone))
     })

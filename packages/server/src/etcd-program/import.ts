@@ -1,8 +1,8 @@
 /**
- * Moves a stopped cluster of etcd into Kontiki. Each member first waits to be added to a cluster,
- * and shows in its status where its log of etcd ends. The voter with the most up-to-date log has
- * every committed entry (§3.6.1). It creates the cluster from its data, and the others receive that
- * as a snapshot. See docs/decisions/0026-the-newest-member-of-etcd-bootstraps-the-cluster.md.
+ * Moves a stopped etcd cluster into Kontiki. Each member first waits to be added to a cluster, and
+ * reports in its status where its etcd log ends. The voter with the most up-to-date log has every
+ * committed entry (§3.6.1). It creates the cluster from its data, which the others receive as a
+ * snapshot. See docs/decisions/0026-the-newest-member-of-etcd-bootstraps-the-cluster.md.
  */
 import { renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,7 +14,7 @@ import { encodeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
 import { incarnationOfLog } from 'kontiki/internal/storage'
 import { markStore, openStoreMember } from 'kontiki/internal/store-api'
 import { reasonFor } from '../cli/errors.ts'
-import { bytesBelow, createDirectory, saveSnapshot } from '../commands/new-directory.ts'
+import { createDirectory, folderBytes, saveSnapshot } from '../commands/new-directory.ts'
 import { idOf, nameOf, readMembers, tagOf, wantsVote } from '../etcd/index.ts'
 import {
   catchUp,
@@ -27,11 +27,17 @@ import type { ServerLog } from '../service/log.ts'
 import type { EarlyProbes } from '../service/probes.ts'
 import { Progress } from '../service/progress.ts'
 import type { ServeSettings } from '../service/settings.ts'
-import { contentOf, importedIn, readPlace, sourceName, writePlace } from './data-directory.ts'
-import { successorOf } from './force-new-cluster.ts'
+import {
+  contentOf,
+  fingerprintFileName,
+  importDirectoryIn,
+  readMemberIdentity,
+  writeMemberIdentity,
+} from './data-directory.ts'
+import { successorClusterId } from './force-new-cluster.ts'
 import { compareWithSource, recordSource } from './import-source.ts'
 import { listenerFor } from './peer-urls.ts'
-import { refuseBesideEtcd } from './running-etcd.ts'
+import { requireEtcdStopped } from './running-etcd.ts'
 
 const pollIntervalMs = 250
 const statusTimeoutMs = 2000
@@ -48,7 +54,7 @@ export interface ImportSettings extends ServeSettings {
 /** A member of etcd that waits for the import. */
 interface Candidate extends EtcdMember {
   readonly serverId: string
-  /** Null for this member, whose directory is written again. */
+  /** Identifies the member's directory; null for this member, whose directory will be rewritten. */
   readonly incarnation: number | null
   readonly progress: Position
 }
@@ -58,10 +64,10 @@ const progressNames = ['etcdTerm', 'etcdIndex', 'etcdApplied', 'etcdRevision'] a
 
 type Position = Readonly<Record<(typeof progressNames)[number], number>>
 
-/** Resolves when the directory for Kontiki beside etcd's files belongs to a cluster. */
+/** Imports etcd's data, if needed. Resolves when the imported directory belongs to a cluster. */
 export async function importEtcd(settings: ImportSettings, log: ServerLog): Promise<void> {
   const { dataDir } = settings
-  const into = importedIn(dataDir)
+  const into = importDirectoryIn(dataDir)
   if (contentOf(dataDir) !== 'nothing')
     throw divergedHistoriesError(dataDir, `all other files of ${dataDir}`)
   if (contentOf(into) !== 'nothing') {
@@ -107,7 +113,7 @@ function divergedHistoriesError(
 
 async function readDirectory(settings: ImportSettings, progress: Progress): Promise<EtcdDirectory> {
   const { dataDir, walDir, listen = '', tls, etcd: { quotaBytes, learnersMax } = {} } = settings
-  await refuseBesideEtcd([{ address: listen }], tls)
+  await requireEtcdStopped([{ address: listen }], tls)
   try {
     return openEtcdDirectory(dataDir, walDir, {
       quotaBytes,
@@ -135,15 +141,15 @@ async function participate(
   }
   const kept = etcd.members.filter((one) => one === listed || !isForced)
   checkAddresses(kept, log)
-  await refuseBesideEtcd(kept, tls)
+  await requireEtcdStopped(kept, tls)
   const [advertised] = readMembers(settings.servers).filter(({ id }) => id === name)
   const address = listed?.address ?? advertised?.address ?? ''
   const isLearner = listed?.isLearner === true && !isForced
-  const into = importedIn(dataDir)
+  const into = importDirectoryIn(dataDir)
   const isResumed = compareWithSource(dataDir) === 'same'
-  // The member that bootstraps may have recorded the id and the directory with which this member
-  // has waited.
-  const waiting = isResumed && !isForced ? readPlace(into) : null
+  // When resuming, keep the earlier id: the member that bootstraps may already have recorded it,
+  // together with this directory's incarnation.
+  const waiting = isResumed && !isForced ? readMemberIdentity(into) : null
   const serverId = waiting?.id ?? name + tagOf(etcd.memberId.toString(16), !isLearner)
   const progress = {
     etcdTerm: etcd.last.term,
@@ -152,7 +158,7 @@ async function participate(
     etcdRevision: etcd.revision,
   }
   const own = { id: etcd.memberId, name, address, isLearner, serverId, incarnation: null, progress }
-  if (etcd.hasOldKeys) log.write('warn', 'import', "keys of etcd's API version 2 are not imported")
+  if (etcd.hasV2Keys) log.write('warn', 'import', "keys of etcd's API version 2 are not imported")
   let members: readonly Candidate[] | null = [own]
   if (!isForced && etcd.members.length > 1) {
     if (!isResumed) {
@@ -180,7 +186,7 @@ function checkAddresses(members: readonly EtcdMember[], log: ServerLog): void {
   }
 }
 
-/** Returns all members if this one is the newest, or null when it has joined the newest. */
+/** Returns all members if this member has the newest data, or null once it has joined another. */
 async function waitForOthers(
   own: Candidate,
   etcd: EtcdDirectory,
@@ -191,7 +197,7 @@ async function waitForOthers(
   const { server, machine } = await openStoreMember({
     id: own.serverId,
     servers: `${own.serverId}=${own.address}`,
-    dataDir: importedIn(dataDir),
+    dataDir: importDirectoryIn(dataDir),
     join: true,
     tls,
     listen: await listenerFor(own.address, listeners),
@@ -199,7 +205,7 @@ async function waitForOthers(
   server.on('warning', ({ code, text }) => {
     if (code !== 'WAITING') log.write('warn', 'warning', text, { code })
   })
-  // The status of a server includes the numbers that its state machine reports.
+  // Publish this member's etcd progress in its status, through the state machine's figures.
   const etcdCluster = etcd.clusterId.toString(16)
   const describe = machine.describe.bind(machine)
   machine.describe = () => ({ ...describe(), ...own.progress, etcdCluster })
@@ -214,7 +220,7 @@ async function waitForOthers(
       const [newest] = [own, ...waiting].sort(byProgress)
       if (missing.length === 0 && newest === own) return [own, ...waiting]
       const silent = others.filter((_, at) => statuses[at] === null)
-      await refuseBesideEtcd(silent, tls)
+      await requireEtcdStopped(silent, tls)
       const line = waitingLine(missing, newest as Candidate)
       if (line !== shown) log.write('info', 'import', line)
       shown = line
@@ -227,7 +233,7 @@ async function waitForOthers(
   }
 }
 
-/** Returns null unless the status is that of the member, while it waits for the import. */
+/** Returns the member as a candidate if `status` shows that it waits for the import; else null. */
 function candidateOf(
   member: EtcdMember,
   status: ServerStatus | null | undefined,
@@ -240,7 +246,7 @@ function candidateOf(
   return { ...member, serverId: status.id, incarnation, progress }
 }
 
-/** The newest comes first. All members get the same order, so it uses only what each reports. */
+/** Sorts the newest data first. It uses only reported values, so all members get the same order. */
 function byProgress(a: Candidate, b: Candidate): number {
   const differences = progressNames.map((name) => b.progress[name] - a.progress[name])
   const voterFirst = Number(wantsVote(b.serverId)) - Number(wantsVote(a.serverId))
@@ -257,7 +263,7 @@ function waitingLine(missing: readonly EtcdMember[], newest: Candidate): string 
   )
 }
 
-/** Writes the directory of the first of the members. It gets its name when it is complete. */
+/** Writes the directory of `members[0]` under a temporary name, and renames it when complete. */
 async function bootstrap(
   members: readonly Candidate[],
   etcd: EtcdDirectory,
@@ -270,11 +276,11 @@ async function bootstrap(
     throw new Error(`the database of ${ahead.name} has changes that no log has; ${catchUp}`)
   }
   const content = etcd.content()
-  const into = importedIn(dataDir)
+  const into = importDirectoryIn(dataDir)
   const path = `${into}.new`
   const [own] = members as [Candidate]
   discard(path)
-  const dataBytes = bytesBelow(join(dataDir, 'member', 'snap'))
+  const dataBytes = folderBytes(join(dataDir, 'member', 'snap'))
   const directory = { flag: '--data-dir', path, serverId: own.serverId, dataBytes }
   await createDirectory(directory, async (log) => {
     const incarnation = incarnationOfLog(log.logId)
@@ -295,7 +301,7 @@ async function bootstrap(
       content,
     )
     prepare(path, own, dataDir, source)
-    return { clusterId: successorOf(etcd.clusterId), founders: null }
+    return { clusterId: successorClusterId(etcd.clusterId), founders: null }
   })
   if (fingerprintOf(dataDir) !== source) throw new Error(`etcd still runs in ${dataDir}; stop it`)
   discard(into)
@@ -304,13 +310,13 @@ async function bootstrap(
 }
 
 function prepare(directory: string, own: Candidate, dataDir: string, source: string): void {
-  writePlace(directory, { id: own.serverId, address: own.address })
+  writeMemberIdentity(directory, { id: own.serverId, address: own.address })
   markStore(directory)
   recordSource(directory, dataDir, source)
 }
 
-/** Removes a directory that belongs to no cluster. Without its source, no remains are reused. */
+/** Removes an unfinished import. The fingerprint goes first, so that no leftovers are reused. */
 function discard(directory: string): void {
-  rmSync(join(directory, sourceName), { force: true })
+  rmSync(join(directory, fingerprintFileName), { force: true })
   rmSync(directory, { recursive: true, force: true })
 }

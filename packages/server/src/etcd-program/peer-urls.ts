@@ -1,4 +1,4 @@
-/** A member of etcd can have several peer URLs. A server has one address, and listens at one. */
+/** Matches addresses: an etcd member can have several peer URLs, but a Kontiki server only one. */
 import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
@@ -16,7 +16,7 @@ async function isSameEndpoint(one: string, other: string): Promise<boolean> {
   return ofA.some((address) => ofB.includes(address))
 }
 
-/** Returns the first candidate that is one of the addresses, or else another name for one. */
+/** Returns the first candidate that equals one of the addresses, or else resolves to the same. */
 export async function findEndpoint(
   candidates: readonly string[],
   addresses: readonly string[],
@@ -29,11 +29,11 @@ export async function findEndpoint(
   return undefined
 }
 
-const everyHost = /^(0\.0\.0\.0|\[::\]):/
+const wildcardHostPattern = /^(0\.0\.0\.0|\[::\]):/
 
 /** Returns the address at which a server reaches its own listener. */
 export function dialable(listener: string): string {
-  return listener.replace(everyHost, '127.0.0.1:')
+  return listener.replace(wildcardHostPattern, '127.0.0.1:')
 }
 
 /** Whether a connection to an address arrives at one of the listeners, without a proxy. */
@@ -41,14 +41,14 @@ async function arrivesAt(address: string, listeners: readonly string[]): Promise
   const local = Object.values(networkInterfaces()).flatMap((all) => all ?? [])
   const hosts = local.map((one) => (one.family === 'IPv6' ? `[${one.address}]` : one.address))
   const places = listeners.flatMap((listener) => {
-    if (!everyHost.test(listener)) return listener
-    return hosts.map((host) => listener.replace(everyHost, `${host}:`))
+    if (!wildcardHostPattern.test(listener)) return listener
+    return hosts.map((host) => listener.replace(wildcardHostPattern, `${host}:`))
   })
   return (await findEndpoint(places, [address])) !== undefined
 }
 
-/** Whether `address` is left over from before a move: the server listens only at `stored`. */
-export async function isLeftOver(
+/** Whether `address` is outdated: this server listens at `stored`, but not at `address`. */
+export async function isOutdatedAddress(
   address: string,
   stored: string,
   listeners: readonly string[],

@@ -8,7 +8,7 @@ import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
 const answerTimeoutMs = 2000
 
 /** Throws if etcd answers at the peer address of one of the members. */
-export async function refuseBesideEtcd(
+export async function requireEtcdStopped(
   members: readonly { readonly address: string }[],
   tls: TlsSetting | undefined,
 ): Promise<void> {
@@ -21,7 +21,7 @@ export async function refuseBesideEtcd(
   )
 }
 
-/** etcd has `/version` at its peer URLs. The port of a Kontiki server has no HTTP. */
+/** Whether etcd answers `/version` at a peer address. A Kontiki server serves no HTTP there. */
 function runsEtcd(address: string, tls: TlsSetting | undefined): Promise<boolean> {
   const target = hostAndPort(address)
   if (target === null) return Promise.resolve(false)

@@ -25,9 +25,9 @@ import {
 import { isEncrypted, isOff, isOn, listOf, tlsFrom, tlsWarnings } from './tls.ts'
 
 /** The largest number of streams in HTTP/2, which is the default of etcd. */
-const noStreamsMax = 2 ** 32 - 1
+const http2StreamsMax = 2 ** 32 - 1
 
-/** Returns what an operator should know about the flags. */
+/** Returns warnings about flags that are ignored, adjusted or unsafe. */
 export function warnings(flags: ReadonlyMap<string, string>): string[] {
   const lines: string[] = []
   const ignored = [...flags.keys()].filter((name) => !hasEffect(name) && !(name in unsupported))
@@ -59,7 +59,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   return [...lines, ...adjust(flags).warnings]
 }
 
-/** Returns where the log goes. A file that etcd would rotate could fill the disk. */
+/** Returns the log targets. Files are not rotated here, so with rotation the log goes to stderr. */
 export function logOutputsFrom(flags: ReadonlyMap<string, string>): string[] {
   const asked = askedLogOutputs(flags)
   if (!isOn(flags, 'enable-log-rotation')) return asked
@@ -92,7 +92,7 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
   }
   const [ownAddress = ''] = addressesOf(flags, 'initial-advertise-peer-urls')
   const [listen = ''] = peerListeners(flags)
-  const clients = placesOf('listen-client-urls', given).filter((one) => typeof one !== 'string')
+  const clients = endpointsOf('listen-client-urls', given).filter((one) => typeof one !== 'string')
   const electionTimeoutMs = timeoutOf('election-timeout', given('election-timeout'), 1)
   const heartbeatMs = timeoutOf('heartbeat-interval', given('heartbeat-interval'), 1)
   if (electionTimeoutMs < 5 * heartbeatMs) {
@@ -103,7 +103,7 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
     servers: serversFrom(flags, id, ownAddress),
     dataDir,
     listen,
-    // As in etcd, URLs with http:// request connections without TLS.
+    // As in etcd, an http:// URL is enough to allow connections without TLS.
     insecure: true,
     etcdListen: clients.map(({ host, port }) => formatAddress(host, port)).join(','),
     tls: peerTlsFrom(flags, given),
@@ -114,7 +114,7 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
       ...featuresFrom(flags),
     },
     ...loginsFrom(given),
-    ...slotsFrom(given),
+    ...connectionLimitsFrom(given),
     logFormat: given('log-format') === 'json' ? 'json' : 'text',
     logLevel: logLevelOf(given('log-level')),
     ...(state === 'new' ? { bootstrap: true } : { join: true }),
@@ -136,8 +136,8 @@ export function advertisedAddresses(flags: ReadonlyMap<string, string>): string[
 }
 
 /**
- * Returns the addresses of `--listen-peer-urls`. The first is the one to use by default: an
- * advertised one, or else the only one that other hosts reach.
+ * Returns the addresses of `--listen-peer-urls`, with the default first: an advertised address, or
+ * else the only address that other hosts can reach.
  */
 export function peerListeners(flags: ReadonlyMap<string, string>): string[] {
   const all = [...new Set(addressesOf(flags, 'listen-peer-urls').map(listeningAddress))]
@@ -210,7 +210,7 @@ function featuresFrom(flags: ReadonlyMap<string, string>): EtcdOptions {
   }
 }
 
-function slotsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
+function connectionLimitsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
   const [all, perAddress] = [given('clients-max'), given('clients-per-address')]
   return {
     ...(all && { clientsMax: numberOf('clients-max', all) }),
@@ -225,7 +225,7 @@ function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings
   }
   const isJwt = /^jwt$/i.test(type)
   const option = (name: string) => options.find((one) => one.startsWith(`${name}=`))?.split('=')[1]
-  // In etcd, this turns off logins with passwords.
+  // In etcd, a public key without a private key turns off password logins.
   if (isJwt && option('pub-key') && !option('priv-key')) {
     throw new Error('--auth-token without priv-key is not supported: only members can issue tokens')
   }
@@ -240,14 +240,14 @@ function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings
 }
 
 function httpFrom(given: (name: GeneralFlag) => string): EtcdOptions {
-  const httpOnly = placesOf('listen-client-http-urls', given)
-  const ofGrpc = placesOf('listen-client-urls', given)
+  const httpOnly = endpointsOf('listen-client-http-urls', given)
+  const ofGrpc = endpointsOf('listen-client-urls', given)
   if (httpOnly.some((place) => ofGrpc.some((one) => isDeepStrictEqual(one, place)))) {
     throw new Error('--listen-client-http-urls must not have a URL of --listen-client-urls')
   }
   return {
     httpOnly,
-    metrics: placesOf('listen-metrics-urls', given),
+    metrics: endpointsOf('listen-metrics-urls', given),
     hasGateway: !isOff(given('enable-grpc-gateway')),
     allowed: { hosts: listOf(given('host-whitelist')), origins: listOf(given('cors')) },
   }
@@ -259,7 +259,7 @@ function optionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
   const numberFrom = (name: GeneralFlag): number => numberOf(name, given(name))
   return {
     clientUrls: [...new Set(listOf(given('advertise-client-urls') || given('listen-client-urls')))],
-    sockets: placesOf('listen-client-urls', given).filter((one) => typeof one === 'string'),
+    sockets: endpointsOf('listen-client-urls', given).filter((one) => typeof one === 'string'),
     silentMs: intervalOf('grpc-keepalive-interval', given('grpc-keepalive-interval')) || Infinity,
     ...historyOf(given('auto-compaction-mode'), given('auto-compaction-retention')),
     ...(['', '0'].includes(quota) ? {} : { quotaBytes: bytesOf('quota-backend-bytes', quota) }),
@@ -269,7 +269,9 @@ function optionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
     ),
     requestBytesMax: bytesOf('max-request-bytes', given('max-request-bytes')),
     checksChanges: !isOff(given('strict-reconfig-check')),
-    ...(hasCallsMax && { callsMax: Math.min(numberFrom('max-concurrent-streams'), noStreamsMax) }),
+    ...(hasCallsMax && {
+      callsMax: Math.min(numberFrom('max-concurrent-streams'), http2StreamsMax),
+    }),
     learnersMax: /^(0|-\d+)$/.test(given('max-learners')) ? 0 : numberFrom('max-learners'),
     operationsMax: given('max-txn-ops') === '0' ? 0 : numberFrom('max-txn-ops'),
   }
@@ -303,7 +305,7 @@ function serversFrom(flags: ReadonlyMap<string, string>, id: string, ownAddress:
 }
 
 /** Returns the addresses and Unix sockets of a flag, each of them once. */
-function placesOf(
+function endpointsOf(
   name: GeneralFlag,
   given: (name: GeneralFlag) => string,
 ): (HostAndPort | string)[] {
@@ -314,7 +316,7 @@ function placesOf(
 }
 
 function placeOf(flag: GeneralFlag, url: string): HostAndPort | string {
-  return socketOf(url) ?? partsOf(listeningAddress(addressOf(flag, url)))
+  return socketOf(url) ?? splitHostAndPort(listeningAddress(addressOf(flag, url)))
 }
 
 /** The longest path of a Unix socket on all systems. Node.js would truncate a longer one. */
@@ -335,14 +337,14 @@ function addressOf(flag: string, url: string): string {
 }
 
 /**
- * Clients of etcd expect IPv4 at `localhost`, and Node may select IPv6. In etcd, `0.0.0.0` has the
- * addresses of IPv6 too.
+ * Returns the address to bind. etcd clients expect IPv4 at `localhost`, where Node may select IPv6.
+ * In etcd, `0.0.0.0` includes the IPv6 addresses.
  */
 function listeningAddress(address: string): string {
   return bindable(address.replace(/^localhost:/, '127.0.0.1:').replace(/^0\.0\.0\.0:/, '[::]:'))
 }
 
-function partsOf(address: string): HostAndPort {
+function splitHostAndPort(address: string): HostAndPort {
   const colon = address.lastIndexOf(':')
   const host = address.slice(0, colon).replace(/^\[(.*)\]$/, '$1')
   return { host, port: Number(address.slice(colon + 1)) }
@@ -372,7 +374,7 @@ function historyOf(mode: string, text: string): EtcdOptions {
   if (!['', 'periodic', 'revision'].includes(mode)) {
     throw new Error(`--auto-compaction-mode must be periodic or revision; it is '${mode}'`)
   }
-  // Unlike Infinity, a finite time lets a store that is short of space compact.
+  // Keep all history by default. Unlike Infinity, a finite time still lets a full store compact.
   if (text === '') return { historyMs: Number.MAX_SAFE_INTEGER }
   if (mode === 'revision' && (parseWholeNumber(text) ?? 0) > 0) {
     return { historyRevisions: numberOf('auto-compaction-retention', text) }
@@ -381,7 +383,7 @@ function historyOf(mode: string, text: string): EtcdOptions {
   return { historyMs: ms === 0 ? Infinity : ms }
 }
 
-/** Returns milliseconds. Without `bareUnitMs`, a number other than 0 needs a unit. */
+/** Parses a duration into milliseconds. Without `bareUnitMs`, only 0 may omit the unit. */
 function durationOf(flag: GeneralFlag, text: string, bareUnitMs = Number.NaN): number {
   const ms = /^[+-]?0$/.test(text) ? 0 : parseDuration(text, bareUnitMs)
   if (ms !== null) return ms
@@ -394,7 +396,7 @@ function intervalOf(flag: GeneralFlag, text: string): number {
   return isNegative ? 0 : durationOf(flag, text)
 }
 
-/** Returns the milliseconds of a flag that is a whole number in etcd, or of a time with a unit. */
+/** Parses a timeout into milliseconds: a whole number of `unitMs`, or a time with a unit. */
 function timeoutOf(flag: GeneralFlag, text: string, unitMs: number): number {
   const ms = (parseWholeNumber(text) ?? 0) * unitMs || (parseDuration(text, Number.NaN) ?? 0)
   if (ms >= 1) return ms

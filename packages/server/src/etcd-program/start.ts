@@ -25,19 +25,19 @@ import type { ServeSettings } from '../service/settings.ts'
 import {
   contentOf,
   hasEtcdFiles,
-  type OwnPlace,
+  type MemberIdentity,
   ownDirectoryIn,
-  readPlace,
+  readMemberIdentity,
   storedIdIn,
-  writePlace,
+  writeMemberIdentity,
 } from './data-directory.ts'
 import { discoveryFlags } from './flag-table.ts'
-import { forcedLine, forceNewCluster } from './force-new-cluster.ts'
+import { forceNewCluster, forceNewClusterWarning } from './force-new-cluster.ts'
 import { importEtcd } from './import.ts'
-import { dialable, findEndpoint, isLeftOver, listenerFor } from './peer-urls.ts'
-import { refuseBesideEtcd } from './running-etcd.ts'
+import { dialable, findEndpoint, isOutdatedAddress, listenerFor } from './peer-urls.ts'
+import { requireEtcdStopped } from './running-etcd.ts'
 import { advertisedAddresses, initialMembers, peerListeners } from './settings.ts'
-import { takeVote } from './take-vote.ts'
+import { promoteUntilVoter } from './take-vote.ts'
 import { isOn, listOf } from './tls.ts'
 
 type Flags = ReadonlyMap<string, string>
@@ -45,12 +45,12 @@ type Flags = ReadonlyMap<string, string>
 /** How long a new server looks for the leader of its cluster. */
 const joinTimeoutMs = 30_000
 
-/** A removed server has this time to answer the request that has removed it. */
+/** How long a removed server keeps running, so that it can answer the removal request. */
 const stopAfterRemovalMs = 2000
 
 /** Runs the server. */
 export async function startMember(given: ServeSettings, flags: Flags): Promise<void> {
-  // The steps below change the directory, and may change the members of a cluster.
+  // Check this first: the steps below change the directory, and may change a cluster's members.
   requireComplete(given.dataDir)
   const log = new ServerLog(given.logFormat, given.id, given.logLevel)
   const isForced = isOn(flags, 'force-new-cluster')
@@ -70,13 +70,13 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
   const servers = readMembers(settings.servers)
   const { address } = findStoreServer(servers, name)
   const others = servers.filter(({ id }) => id !== name)
-  let known = readPlace(dataDir)
+  let known = readMemberIdentity(dataDir)
   if (content === 'member') known ??= await identityInLog(dataDir, address)
-  else await refuseBesideEtcd(others, settings.tls)
+  else await requireEtcdStopped(others, settings.tls)
   if (known === null && settings.join === true) {
     known = await claimMember(settings, address, flags)
     await renameBlankLog(dataDir, name, known.id)
-    writePlace(dataDir, known)
+    writeMemberIdentity(dataDir, known)
   }
   const place = known === null ? { id: name, address } : await moved(known, flags, log)
   if (!hasName(place, name)) checkOtherName(place, settings, flags, log)
@@ -91,29 +91,29 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
     bootstrap: false,
     join: true,
   }
-  // Until the cluster exists, an initial member needs the list of the others.
+  // Store the identity only when ready. Until then, a restart needs the list of initial members.
   const onReady = (): void => {
-    if (readPlace(dataDir)?.address !== place.address) writePlace(dataDir, place)
+    if (readMemberIdentity(dataDir)?.address !== place.address) writeMemberIdentity(dataDir, place)
   }
   const listen = await listenerFor(place.address, listeners)
-  // The advertised address may be out of date, but a certificate need not be valid for another.
+  // The advertised address may be outdated, but with TLS the certificate may fit no other.
   const ownAddress = settings.tls === undefined ? dialable(listen) : place.address
   const etcd = { ...settings.etcd, ownAddress }
   const own = { ...(known === null ? {} : alone), listen, etcd, onReady, stopAfterRemovalMs }
   const member = await serve({ ...settings, ...own }, probes)
-  member.server.on('removed', () => writePlace(dataDir, { ...place, isRemoved: true }))
+  member.server.on('removed', () => writeMemberIdentity(dataDir, { ...place, isRemoved: true }))
   if (!wantsVote(place.id)) return
   const ofMember = new ServerLog(settings.logFormat, place.id, settings.logLevel)
-  await takeVote(
+  await promoteUntilVoter(
     () => member.server.status(),
     () => promote(member, { ...settings, etcd }, ofMember),
   )
 }
 
 /**
- * Returns the settings with which a restored directory bootstraps its cluster. The flags of a
- * member list only those that existed when it was added. So if all listed servers are members of
- * the backup, the others of those are initial members too.
+ * Returns the settings with which a restored directory bootstraps its cluster. A member's
+ * `--initial-cluster` lists only the members that existed when it was added. So if all listed
+ * servers are in the backup, the backup's remaining members become initial members too.
  */
 function asInitialMember(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
   const listed = readMembers(settings.servers).map(({ id, address }) => `${id}=${address}`)
@@ -122,7 +122,7 @@ function asInitialMember(settings: ServeSettings, flags: Flags, log: ServerLog):
   let founders = listed
   if (isOn(flags, 'force-new-cluster')) {
     founders = listed.filter((one) => one.startsWith(`${settings.id}=`))
-    log.write('warn', 'flags', forcedLine('the other members of the backup'))
+    log.write('warn', 'flags', forceNewClusterWarning('the other members of the backup'))
   } else if (!listed.every((one) => former.includes(one))) {
     const discovery = discoveryFlags.find((name) => isOn(flags, name))
     if (discovery !== undefined)
@@ -136,7 +136,7 @@ function asInitialMember(settings: ServeSettings, flags: Flags, log: ServerLog):
 }
 
 /** Returns the id and address of a member whose directory another program has written. */
-async function identityInLog(dataDir: string, listed: string): Promise<OwnPlace | null> {
+async function identityInLog(dataDir: string, listed: string): Promise<MemberIdentity | null> {
   const id = storedIdIn(dataDir)
   if (id === null) return null
   const configuration = configurationIn(await inspect(dataDir, 'refuse'))
@@ -144,26 +144,31 @@ async function identityInLog(dataDir: string, listed: string): Promise<OwnPlace 
 }
 
 /**
- * An advertised address replaces the stored one, unless it is only another name for that. etcd
- * ignores the flag once it has data, so the flag may also be left over from before a move.
+ * Returns the identity with its current address. An advertised address replaces the stored one,
+ * unless both are the same endpoint, or the flag is outdated (etcd ignores it once it has data).
  */
-async function moved(place: OwnPlace, flags: Flags, log: ServerLog): Promise<OwnPlace> {
+async function moved(place: MemberIdentity, flags: Flags, log: ServerLog): Promise<MemberIdentity> {
   const advertised = advertisedAddresses(flags)
   const [address] = advertised
   if (address === undefined || (await findEndpoint(advertised, [place.address]))) return place
-  if (!(await isLeftOver(address, place.address, peerListeners(flags))))
+  if (!(await isOutdatedAddress(address, place.address, peerListeners(flags))))
     return { ...place, address }
   const line = `this member keeps the address ${place.address} of its data`
   log.write('warn', 'flags', `${line}, despite --initial-advertise-peer-urls`)
   return place
 }
 
-function hasName({ id }: OwnPlace, name: string): boolean {
+function hasName({ id }: MemberIdentity, name: string): boolean {
   return nameOf(id) === name || id === name
 }
 
 /** As in etcd, another `--name` is accepted, unless the flags show that this is another member. */
-function checkOtherName(place: OwnPlace, given: ServeSettings, flags: Flags, log: ServerLog): void {
+function checkOtherName(
+  place: MemberIdentity,
+  given: ServeSettings,
+  flags: Flags,
+  log: ServerLog,
+): void {
   const name = nameOf(place.id)
   const urls = listOf(flags.get('initial-cluster')).filter((one) => one.startsWith(`${name}=`))
   if (urls.length > 0 && !urls.some((url) => url.includes(`//${place.address}`))) {
@@ -176,7 +181,7 @@ function checkOtherName(place: OwnPlace, given: ServeSettings, flags: Flags, log
 /** Whether a data directory is that of the server with this name. */
 export function belongsTo(dataDir: string, name: string): boolean {
   try {
-    const place = readPlace(ownDirectoryIn(dataDir))
+    const place = readMemberIdentity(ownDirectoryIn(dataDir))
     return place !== null && hasName(place, name)
   } catch {
     return false
@@ -184,8 +189,8 @@ export function belongsTo(dataDir: string, name: string): boolean {
 }
 
 /**
- * Changes the server's id in a directory from a start without `--initial-cluster-state existing`.
- * That start has created a log for the name without a tag, but has saved nothing in it.
+ * Renames the server in an empty log. A start without `--initial-cluster-state existing` creates
+ * such a log under the plain name, which lacks the tag of the added member.
  */
 async function renameBlankLog(dataDir: string, name: string, serverId: string): Promise<void> {
   if (!existsSync(join(dataDir, 'identity.json'))) return
@@ -206,7 +211,7 @@ async function claimMember(
   { id: name, tls }: ServeSettings,
   listed: string,
   flags: Flags,
-): Promise<OwnPlace> {
+): Promise<MemberIdentity> {
   const urls = initialMembers(flags)
   const own = urls.flatMap((one) => (one.name === name ? one.address : []))
   const others = [...new Set(urls.flatMap((one) => (one.name === name ? [] : one.address)))]
@@ -220,14 +225,14 @@ async function claimMember(
     const added = (await step(() => ({ kind: 'done' }))).members.map((one) => one.address)
     const address = (await findEndpoint(added, own)) ?? listed
     const scheme = tls ? 'https' : 'http'
-    const { members } = await step((view) => namingStep(view, name, address, scheme))
+    const { members } = await step((view) => nextRenameStep(view, name, address, scheme))
     return { id: members.find((one) => one.address === address)?.id ?? name, address }
   } catch (error) {
     throw new Error(`cannot join the cluster of --initial-cluster: ${reasonFor(error)}`)
   }
 }
 
-function namingStep(
+function nextRenameStep(
   view: MembersAnswer,
   name: string,
   address: string,

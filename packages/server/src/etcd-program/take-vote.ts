@@ -7,9 +7,9 @@ const voteRetryMs = 1000
 
 /**
  * Calls `promote` until the server is a voter, or has stopped. After a crash, the next start
- * continues. A server that is really removed stops soon.
+ * resumes the attempts. A server that was really removed stops soon, which ends the loop.
  */
-export async function takeVote(
+export async function promoteUntilVoter(
   status: () => Pick<ServerStatus, 'part' | 'role'>,
   promote: () => Promise<unknown>,
   retryMs: number = voteRetryMs,

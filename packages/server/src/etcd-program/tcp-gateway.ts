@@ -47,9 +47,9 @@ function flagsIn(args: readonly string[]): { 'listen-addr': string; endpoints: s
   const options = {
     'listen-addr': { type: 'string', default: '127.0.0.1:23790' },
     endpoints: { type: 'string', multiple: true, default: ['127.0.0.1:2379'] as string[] },
-    // Has no effect: each connection can try every member.
+    // Accepted but ignored: each connection can try every member.
     'retry-delay': { type: 'string' },
-    // Has no effect without discovery, as in etcd.
+    // Accepted but ignored, as in etcd without discovery.
     'insecure-discovery': { type: 'boolean' },
   } as const
   let problem = ''
@@ -57,7 +57,7 @@ function flagsIn(args: readonly string[]): { 'listen-addr': string; endpoints: s
     const { values, positionals } = parseArgs({ args: [...args], allowPositionals: true, options })
     if (positionals.join() === 'start') return values
   } catch (error) {
-    // Only the parser's first sentence is about the flag.
+    // Keep only the first sentence of the parser's error, which names the flag.
     problem = `${(error as Error).message.split('. ', 1)[0]}; `
   }
   throw new Error(`${problem}usage: ${gatewayUsage}`)

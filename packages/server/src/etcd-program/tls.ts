@@ -64,7 +64,7 @@ export function isEncrypted(url: string): boolean {
   return /^(https|unixs):/.test(url)
 }
 
-/** Returns where the URLs to listen on protect less than an operator may expect. */
+/** Returns warnings about listen URLs that are less protected than an operator may expect. */
 export function tlsWarnings(flags: Flags, side: TlsSide, urls: readonly string[]): string[] {
   const flag = Object.values(sides[side]).find((name) => isOn(flags, name))
   if (flag === undefined) {
@@ -80,7 +80,7 @@ export function tlsWarnings(flags: Flags, side: TlsSide, urls: readonly string[]
   })
 }
 
-/** Returns the TLS for the URLs to listen on, if one needs it. Throws if a file is not usable. */
+/** Returns the TLS files if any of the listen URLs needs TLS. Throws if a file is not usable. */
 export function tlsFrom(
   flags: Flags,
   side: TlsSide,
@@ -109,7 +109,7 @@ export function tlsFrom(
   const ofPeers = side === 'peer' ? peerRulesOf(flags) : {}
   const rules = { options, checksServers: true, ...checksOf(flags, side), ...ofPeers }
   const files = { caFile, certFile, keyFile, rules }
-  // Fails before the data directory is created.
+  // Load the files now, so that a bad file fails before the data directory is created.
   new Credentials(files, null)
   return files
 }
@@ -126,7 +126,7 @@ function protocolOf(flags: Flags): TlsOptions {
   const maxVersion = versionOf('tls-max-version', 'TLS1.3')
   if (minVersion > maxVersion) throw new Error('--tls-min-version is above --tls-max-version')
   const ciphers = listOf(flags.get('cipher-suites')).map(cipherOf).join(':')
-  // In a second handshake, a client could change its certificate after the checks.
+  // Forbid renegotiation, in which a client could swap its certificate after the checks.
   const secureOptions = constants.SSL_OP_NO_RENEGOTIATION
   return { minVersion, maxVersion, secureOptions, ...(ciphers === '' ? {} : { ciphers }) }
 }
@@ -141,7 +141,7 @@ function cipherOf(name: string): string {
   throw new Error(`--cipher-suites has ${name}, which is unknown or too weak; remove it`)
 }
 
-/** Returns the checks of a certificate that a trusted authority has signed. */
+/** Returns the further checks of a signed certificate: allowed names and hosts, and revocation. */
 function checksOf(flags: Flags, side: TlsSide): Rules {
   const names = listOf(flags.get(sides[side].names))
   const hosts = listOf(flags.get(sides[side].hosts))
@@ -154,7 +154,7 @@ function checksOf(flags: Flags, side: TlsSide): Rules {
     }
     if (
       hosts.length > 0 &&
-      !hosts.some((host) => isFor(host, new X509Certificate(certificate.raw)))
+      !hosts.some((host) => matchesHost(host, new X509Certificate(certificate.raw)))
     ) {
       return `has no host of --${sides[side].hosts}`
     }
@@ -177,30 +177,30 @@ function peerRulesOf(flags: Flags): Rules {
   }
 }
 
-/** Whether a certificate has no hosts, or one that is an IP address or belongs to it in the DNS. */
+/** Whether a certificate fits the peer's IP address, directly or by DNS, or names no host. */
 async function allowsSource(certificate: X509Certificate, address: string): Promise<boolean> {
-  // Node.js escapes a comma within a name.
+  // Splitting at commas is safe, because Node.js escapes a comma within a name.
   const entries = certificate.subjectAltName?.split(', ') ?? []
   if (!entries.some((one) => /^(DNS|IP Address):/.test(one))) return true
   if (isIP(address) === 0) return false
-  if (isFor(address, certificate)) return true
+  if (matchesHost(address, certificate)) return true
   const names = entries.flatMap((one) => /^DNS:([^*]+)$/.exec(one)?.[1] ?? [])
   for (const name of names) {
     const found = await lookup(name, { all: true }).catch(() => [])
     if (found.some((one) => one.address === address)) return true
   }
   if (!entries.some((one) => one.startsWith('DNS:'))) return false
-  return (await reverse(address).catch(() => [])).some((name) => isFor(name, certificate))
+  return (await reverse(address).catch(() => [])).some((name) => matchesHost(name, certificate))
 }
 
-function isFor(host: string, certificate: X509Certificate): boolean {
+function matchesHost(host: string, certificate: X509Certificate): boolean {
   if (isIP(host) !== 0) return certificate.checkIP(host) !== undefined
   return certificate.checkHost(host, { subject: 'never' }) !== undefined
 }
 
 /*
- * Lists of revoked certificates (RFC 5280, 5.1). As in etcd, the file is read for each connection,
- * and only its serial numbers count. OpenSSL would refuse all clients once the list is out of date.
+ * Certificate revocation lists (RFC 5280, 5.1). As in etcd, the file is read for each connection,
+ * and only its serial numbers are checked. OpenSSL would refuse all clients once the list expires.
  */
 
 function revocationOf(certificate: DetailedPeerCertificate, path: string): string | null {
@@ -240,7 +240,7 @@ function serialNumbersOf(list: Buffer): bigint[] {
   return elementsOf(entries.content).map((one) => BigInt(`0x${first(one.content).toString('hex')}`))
 }
 
-/** Splits bytes in the encoding DER. Throws a RangeError if they are incomplete. */
+/** Splits DER bytes into their elements. Throws a RangeError if the bytes are incomplete. */
 function elementsOf(bytes: Buffer): { tag: number; content: Buffer }[] {
   const elements = []
   for (let at = 0; at < bytes.length; ) {

@@ -15,7 +15,7 @@ import { type AllowedRequests, onlyAllowed } from './http/allowed.ts'
 import { Gateway } from './http/gateway.ts'
 import { httpListener } from './http/http.ts'
 import { type CountedCalls, Metrics } from './http/metrics.ts'
-import { monitoringPlaces } from './http/monitoring.ts'
+import { monitoringConnectionSlots } from './http/monitoring.ts'
 import { authMethods } from './services/auth.ts'
 import { EtcdBackend, type Methods } from './services/backend.ts'
 import { clusterMethods } from './services/cluster.ts'
@@ -29,7 +29,7 @@ import { watchMethods } from './services/watches.ts'
 export type { CountedCalls } from './http/metrics.ts'
 export { serveMonitoring } from './http/monitoring.ts'
 export { isBolt } from './protocol/bbolt.ts'
-export { kindOf, raisedIn } from './services/alarms.ts'
+export { kindOf, raisedAlarms } from './services/alarms.ts'
 export { bcryptCosts, bcryptHashes, isBcrypt } from './services/bcrypt.ts'
 export {
   clusterIdOf,
@@ -44,15 +44,15 @@ export { operationOf } from './services/key-values.ts'
 export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'
 
-/** Options with the defaults of etcd. The last two are also those of the member. */
+/** Options of etcd's API, with etcd's defaults. The last two also apply to the member itself. */
 export interface EtcdOptions extends HashChecks {
   /** The URLs at which clients reach this member. Default: the addresses for clients. */
   readonly clientUrls?: readonly string[]
-  /** Where this member reaches its own port for servers. Default: the address of the server. */
+  /** The address at which this member reaches its own peer port. Default: the server's address. */
   readonly ownAddress?: string
   /** The paths of Unix sockets for clients. */
   readonly sockets?: readonly string[]
-  /** Addresses and sockets for HTTP alone. If there are any, the others serve only gRPC. */
+  /** Addresses and sockets for HTTP only. If there are any, `clients` serve only gRPC. */
   readonly httpOnly?: readonly (HostAndPort | string)[]
   /** Whether the JSON gateway is served. Default: true. */
   readonly hasGateway?: boolean
@@ -61,17 +61,17 @@ export interface EtcdOptions extends HashChecks {
   readonly silentMs?: number
   /** Further addresses, which serve only metrics and the state of this member. */
   readonly metrics?: readonly (HostAndPort | string)[]
-  /** TLS for these addresses and sockets. Default: that of the member. */
+  /** TLS for the client, HTTP and metrics listeners. Default: the member's TLS. */
   readonly clientTls?: TlsSetting | undefined
-  /** Whether the name in a client's certificate is a user. Default: true. */
+  /** Whether the common name in a client's certificate identifies a user. Default: true. */
   readonly certifiesUsers?: boolean
-  /** Those of the addresses and sockets that have no TLS. */
+  /** The addresses and sockets that are served without TLS. */
   readonly unencrypted?: readonly (HostAndPort | string)[]
   /** Interval at which idle watches report their progress. Default: 10 minutes. */
   readonly progressMs?: number
   /** How long changes can be read and watched. All of them are in memory. Default: 5 minutes. */
   readonly historyMs?: number
-  /** This number of recent revisions is kept even after that time. */
+  /** The number of recent revisions that are kept even after `historyMs`. */
   readonly historyRevisions?: number
   /** Maximum size of the store. Default: 2 GiB, or less with little memory. */
   readonly quotaBytes?: number
@@ -81,7 +81,7 @@ export interface EtcdOptions extends HashChecks {
   readonly callsMax?: number
   /** Maximum number of watches on this server. Default: 250,000. */
   readonly watchesMax?: number
-  /** Activates the checkpoints of leases, for ever. Default: false. */
+  /** Activates lease checkpoints, which cannot be turned off again. Default: false. */
   readonly hasCheckpoints?: boolean
   /** Maximum number of learners. Default: 1. */
   readonly learnersMax?: number
@@ -95,13 +95,13 @@ export interface EtcdSettings extends EtcdOptions {
   /** The addresses for clients. Port 0 selects a free one. */
   readonly clients: readonly HostAndPort[]
   /**
-   * The address is a default on loopback. It is not stored in the cluster, so `onReady` is called
-   * at once, and the member stays open if the port is not available.
+   * Whether the client address is the loopback default. Such an address is not stored in the
+   * cluster, so `onReady` is called at once. The member stays open if the port is not available.
    */
   readonly isDefault?: boolean
   /** The files for TLS with which the member was opened. Clients then need certificates. */
   readonly tls?: TlsSetting | undefined
-  /** The map in which calls are counted, if other metrics need it too. */
+  /** The map for the call counters, if `serveMonitoring` reports them too. */
   readonly calls?: CountedCalls
   /** Receives unexpected errors of the API. */
   readonly onError: (error: unknown) => void
@@ -109,22 +109,22 @@ export interface EtcdSettings extends EtcdOptions {
   readonly onWarning?: (line: string) => void
   /** Called when the cluster serves requests, and has stored the URLs for clients. */
   readonly onReady?: (clientUrls: readonly string[]) => void
-  /** Clients of gRPC get no answer until then, so that they use other members. */
+  /** Whether gRPC clients get no answer until `onReady`, so that they use other members. */
   readonly holdsClients?: boolean
-  /** Receives a function that takes no more clients, and resolves when their calls have ended. */
+  /** Receives `drain`, which stops accepting clients and resolves when their calls have ended. */
   readonly beforeStop?: (drain: () => Promise<void>) => void
 }
 
 const defaultProgressMs = 10 * 60 * 1000
 
-/** etcd has no limit. Its client for Java needs a call for each of its watches. */
+/** The default limit of calls per connection. It is high: jetcd uses one call for each watch. */
 const defaultCallsMax = 65_536
 
-/** The pause after a read has failed at the start. */
+/** The pause before a failed readiness read is retried. */
 const retryMs = 100
 
-/** Requests that exceed the limit by this much are rejected before they are complete. */
-const messageBytesMore = 512 * 1024
+/** How far a message may exceed the request limit before it is rejected without being read. */
+const messageOverheadBytes = 512 * 1024
 
 /**
  * Serves etcd's API on ports of its own, until the member closes. Resolves with the port at the
@@ -134,12 +134,12 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   const { callsMax, silentMs, httpOnly = [], allowed = {}, hasGateway = true, onError } = settings
   const { server } = member
   const etcd = backendOf(member, settings)
-  const at = placesOf(member, settings)
+  const at = listenerOptionsFactory(member, settings)
   const endless = new EndlessCalls()
   const methods = endless.track(methodsOf(etcd, settings))
   const counts = settings.calls ?? new Map()
   const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)
-  const messageBytesMax = (settings.requestBytesMax ?? store.requestBytesMax) + messageBytesMore
+  const messageBytesMax = (settings.requestBytesMax ?? store.requestBytesMax) + messageOverheadBytes
   const limits = { messageBytesMax, ...(callsMax && { callsMax }), ...(silentMs && { silentMs }) }
   const gateway = hasGateway ? new Gateway(methods, { ...limits, onError }) : undefined
   const http = onlyAllowed(allowed, httpListener(etcd, measured, gateway))
@@ -180,7 +180,7 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
     })
     const forMetrics = {
       methods: {},
-      places: monitoringPlaces(),
+      places: monitoringConnectionSlots(),
       http: httpListener(etcd, measured),
     }
     for (const address of settings.metrics ?? []) await open(address, { ...common, ...forMetrics })
@@ -190,7 +190,7 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
       if (settings.holdsClients && !(await catchUp(etcd, member.closed))) return
       settings.onReady?.(urls)
     }
-    startUpkeep(etcd, settings)
+    startBackgroundChecks(etcd, settings)
     becomeReady().catch(onError).finally(admitClients)
     return listeners[0]?.port ?? 0
   } catch (error) {
@@ -199,7 +199,7 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   }
 }
 
-function startUpkeep(etcd: EtcdBackend, settings: EtcdSettings): void {
+function startBackgroundChecks(etcd: EtcdBackend, settings: EtcdSettings): void {
   if (settings.hasCheckpoints) etcd.machine.features.want(checkpointsFeature)
   void new HashComparison(etcd, settings).run(settings.onError)
 }
@@ -222,7 +222,7 @@ function methodsOf(etcd: EtcdBackend, settings: EtcdSettings): Methods {
   }
 }
 
-/** Resolves when the member can answer a linearizable read; with false if it closes first. */
+/** Resolves with true once a linearizable read succeeds, or false if the member closes first. */
 async function catchUp(etcd: EtcdBackend, closed: AbortSignal): Promise<boolean> {
   while (!closed.aborted) {
     try {
@@ -236,8 +236,8 @@ async function catchUp(etcd: EtcdBackend, closed: AbortSignal): Promise<boolean>
 }
 
 /**
- * A member that lists its URLs only to its own clients. At the clients of other members, a URL on
- * loopback would lead to another host, and perhaps to another cluster.
+ * A backend that reports its client URLs only to its own clients. For a client of another member, a
+ * loopback URL would lead to the wrong host, and perhaps to another cluster.
  */
 class UnpublishedBackend extends EtcdBackend {
   #urls: readonly string[] = []
@@ -252,13 +252,13 @@ class UnpublishedBackend extends EtcdBackend {
   }
 }
 
-/** Returns a function that has the options of the listener at an address or a Unix socket. */
-function placesOf(
+/** Returns a function that builds the listener options for an address or a Unix socket. */
+function listenerOptionsFactory(
   { server }: RunningStore,
   { tls, clientTls, unencrypted = [], onError }: EtcdSettings,
 ): (place: HostAndPort | string) => Omit<GrpcServerOptions, 'methods'> {
   const credentials = credentialsOf(clientTls ?? tls, server.id)
-  // The member watches its own certificate.
+  // Watch only a separate client certificate for expiry. The member already watches its own.
   if (credentials !== null && clientTls) server.on('closed', credentials.watchExpiry())
   if (credentials !== null) credentials.warn = (text) => onError(new Error(text))
   return (place) => {
@@ -271,7 +271,7 @@ function placesOf(
   }
 }
 
-/** Removes the socket that a killed server has left. A socket in use and any other file stay. */
+/** Removes a Unix socket left by a killed server. Keeps a socket in use, and any other file. */
 async function removeDeadSocket(path: string): Promise<void> {
   if (lstatSync(path, { throwIfNoEntry: false })?.isSocket() !== true) return
   const socket = connect({ path })
@@ -281,7 +281,7 @@ async function removeDeadSocket(path: string): Promise<void> {
   socket.destroy()
 }
 
-/** Returns where clients reach this member. It can listen on all addresses of its host. */
+/** Returns the client URL of a listener. A wildcard host is replaced by the member's own host. */
 function urlOf({ host, port }: HostAndPort, { scheme, server }: EtcdBackend): string {
   const { address } = server
   const isEverywhere = host === '0.0.0.0' || host === '::'

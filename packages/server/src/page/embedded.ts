@@ -60,7 +60,7 @@ export async function serveConsole<Value>(
   }
   member.closed.throwIfAborted()
   const routes = packageFile(import.meta.url, './store.js', 'serveConsole')
-  // The member can be in another thread.
+  // Audit events arrive over a channel, because the member can run in another thread.
   const channel = randomUUID()
   const events = new BroadcastChannel(channel)
   events.onmessage = (message) => onAudit?.((message as { data: ConsoleAuditEvent }).data)
@@ -70,7 +70,7 @@ export async function serveConsole<Value>(
     return (await member.extend(routes.href, { port, channel })) as string
   } catch (error) {
     events.close()
-    // Workers do not await this call, so a rejection at their shutdown would end the process.
+    // Never settle if the store closes: an unhandled rejection would crash a stopping worker.
     if (error === member.closed.reason) return new Promise(() => {})
     throw error
   }

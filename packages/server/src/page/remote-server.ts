@@ -7,7 +7,7 @@ import type { ShownServer } from './server.ts'
 /** The interval at which a server is polled. */
 const pollEveryMs = 100
 
-/** The answers of all servers arrive within this time. */
+/** How long reports are buffered, so that those of all servers can be sorted by time. */
 export const sortingMs = 300
 
 /** A server whose activity is polled over the network. */
@@ -16,13 +16,13 @@ export class RemoteServer implements ShownServer {
   readonly name: string
   isRunning = true
   readonly #client: ObservingClient
-  /** Its current address, which changes if the server is moved. */
+  /** Returns the server's current address, which changes if the server is moved. */
   readonly #address: () => string
   #observer: ((observation: Observation) => void) | null = null
   #isAsking = false
   /** The number of the last observation; 0 to begin with the whole state. */
   #last = 0
-  /** How far the server's clock is ahead, and the precision: the round trip of that measurement. */
+  /** The offset of the server's clock. The precision is the measurement's round-trip time. */
   #clock = { aheadMs: 0, precisionMs: Number.POSITIVE_INFINITY }
 
   constructor(client: ObservingClient, id: string, address: () => string) {
@@ -32,7 +32,7 @@ export class RemoteServer implements ShownServer {
     this.#address = address
   }
 
-  /** The disk of another host cannot be read. */
+  /** Returns null, because the disk of another host cannot be read. */
   disk(): null {
     return null
   }
@@ -69,7 +69,7 @@ export class RemoteServer implements ShownServer {
     this.#clock = { aheadMs: time - sentAt - tookMs / 2, precisionMs: tookMs }
   }
 
-  /** Converts the time to that of this host, if the clocks differ measurably. */
+  /** Passes an observation on. If the clocks differ measurably, corrects its time first. */
   #report(observation: Observation): void {
     const { aheadMs, precisionMs } = this.#clock
     const shift = Math.abs(aheadMs) > precisionMs ? aheadMs : 0

@@ -28,22 +28,22 @@ import {
 } from 'kontiki/internal/transport'
 import { end, Site } from './site.ts'
 
-/** Unauthenticated peers must not use up the files that the server may open. */
+/** The connection limit, so that unauthenticated peers cannot use up the file descriptors. */
 const connectionsMax = 128
 
-/** Time between two events of the stream. An event has everything that was reported since then. */
+/** Time between two events of the stream. Each event carries all reports since the previous one. */
 const streamEveryMs = 50
 
 /**
- * Time between two reports of the whole state of all servers. A recording whose beginning was
- * deleted starts with the next one.
+ * Time between two reports of the whole state of all servers. If the beginning of the recording was
+ * deleted, a viewer starts from the next such report.
  */
 const fullStateEveryMs = 30_000
 
 /** The interval of the checks for servers that have joined or left the cluster. */
 const membersEveryMs = 1000
 
-/** How long the servers still report after the last page was closed. It may connect again. */
+/** How long the servers keep reporting after the last page has closed, in case it reconnects. */
 const graceMs = 10_000
 
 const viewersMax = 16
@@ -53,14 +53,14 @@ const lineLengthMax = 4096
 
 /** A server on the page. */
 export interface ShownServer {
-  /** Its id in messages. */
+  /** The server's id in Raft messages. */
   readonly id: string
-  /** Its name on the page. */
+  /** The name that the page shows for the server. */
   readonly name: string
   readonly isRunning: boolean
-  /** What its disk contains while it does not run; null if that cannot be read. */
+  /** Returns what the disk of the stopped server contains; null if it cannot be read. */
   disk(): DiskView | null
-  /** Calls `observer` with what the server does, beginning with its whole state. Null ends that. */
+  /** Calls `observer` with the server's whole state, then with each change. Null stops that. */
   observe(observer: ((observation: Observation) => void) | null): void
 }
 
@@ -76,7 +76,7 @@ export interface PageParts {
   /** Executes a line that the page has sent. Rejects with the reason if that is impossible. */
   readonly perform: (line: string, request: IncomingMessage) => Promise<void>
   /**
-   * Answers a POST to `console/NAME`. With this part, the page opens with the console.
+   * Answers a POST to `console/NAME`. If this handler is set, the page opens with the console.
    * `hasFullToken` is false for the token of `limitedAddress`.
    */
   readonly console?: (
@@ -85,9 +85,9 @@ export interface PageParts {
     response: ServerResponse,
     hasFullToken: boolean,
   ) => unknown
-  /** Reports of several servers arrive in any order. They are sorted, and sent after this time. */
+  /** How long reports are buffered for sorting, since they arrive out of order. */
   readonly sortingMs: number
-  /** Access control, in addition to the token. Resolves with whether a request is still allowed. */
+  /** Access control besides the token. Resolves with a check of whether the request is allowed. */
   readonly admit?: (request: IncomingMessage, path: string) => Promise<() => boolean>
   /** Encrypts the page with this certificate. */
   readonly tls?: Credentials | null
@@ -101,16 +101,16 @@ export class ClusterPage {
   readonly #stream = new EventStream()
   readonly #http: Server
   readonly #scheme: 'http' | 'https'
-  /** The addresses of this page in a browser; null if the server listens on all addresses. */
+  /** The accepted `Host` headers; null if the server listens on all addresses. */
   #hosts: readonly string[] | null = null
   #servers: readonly ShownServer[] = []
   #reports: Report[] = []
   readonly #admitted = new Map<ServerResponse, () => boolean>()
-  /** Servers that have ended, which the stream has reported. */
+  /** The stopped servers whose stop has already been reported on the stream. */
   readonly #ended = new Set<ShownServer>()
   #timer: NodeJS.Timeout | null = null
   #lastViewerAt = 0
-  #lastWholeAt = 0
+  #lastFullStateAt = 0
   #lastMembersAt = 0
 
   constructor(parts: PageParts) {
@@ -151,7 +151,8 @@ export class ClusterPage {
     response.setHeader('content-security-policy', "frame-ancestors 'none'")
     response.setHeader('referrer-policy', 'no-referrer')
     response.setHeader('x-content-type-options', 'nosniff')
-    if (!this.#isOwn(request, path)) return end(response, 403, 'Open the address that was printed.')
+    if (!this.#isSameOrigin(request, path))
+      return end(response, 403, 'Open the address that was printed.')
     const isAdmitted = (await this.#parts.admit?.(request, path)) ?? (() => true)
     if (request.socket.destroyed) return
     this.#admitted.set(response, isAdmitted)
@@ -171,11 +172,10 @@ export class ClusterPage {
   }
 
   /**
-   * Returns whether a request comes from this page, or from the address bar. A name of another host
-   * that leads here is rejected, as is any request of another web page. Only a link may lead to the
-   * page itself.
+   * Returns whether a request comes from this page, or from the address bar. An unknown `Host` is
+   * rejected, and so is any request from another web page, except a link to the page itself.
    */
-  #isOwn({ headers }: IncomingMessage, path: string): boolean {
+  #isSameOrigin({ headers }: IncomingMessage, path: string): boolean {
     const { host = '', origin, 'sec-fetch-site': site = 'none' } = headers
     const isHere =
       this.#hosts === null
@@ -186,7 +186,7 @@ export class ClusterPage {
     return path === '/' || site === 'none' || site === 'same-origin'
   }
 
-  /** Returns whether the request has the token. If not, it is answered. */
+  /** Returns whether the token is valid. If not, responds with status 401. */
   #isAllowed(token: string, response: ServerResponse): boolean {
     if (isSame(token, this.#token) || isSame(token, limitedToken(this.#token))) return true
     end(response, 401, 'Open the whole address that was printed: it ends with a token.')
@@ -225,7 +225,7 @@ export class ClusterPage {
 
   /** Asks for the whole state of all servers, and for what they do from now on. */
   #observe(): void {
-    this.#lastWholeAt = now()
+    this.#lastFullStateAt = now()
     this.#ended.clear()
     for (const server of this.#servers) this.#observeOne(server)
   }
@@ -240,9 +240,9 @@ export class ClusterPage {
     const ids = new Set(members.map(({ id }) => id))
     for (const server of this.#servers.filter(({ id }) => !ids.has(id))) {
       server.observe(null)
-      // Its clock may be ahead, and a report after the removal would bring it back.
+      // A fast clock can date reports after the removal. Drop them, or the server would reappear.
       this.#reports = this.#reports.filter((one) => one.server !== server.name || one.at <= time)
-      this.#reports.push({ ...endOf(server, time), isRemoved: true })
+      this.#reports.push({ ...stoppedReport(server, time), isRemoved: true })
     }
     this.#servers = this.#servers.filter(({ id }) => ids.has(id))
   }
@@ -262,7 +262,7 @@ export class ClusterPage {
       this.#stopReports()
       return
     }
-    if (time - this.#lastWholeAt > fullStateEveryMs) this.#observe()
+    if (time - this.#lastFullStateAt > fullStateEveryMs) this.#observe()
     if (time - this.#lastMembersAt > membersEveryMs) {
       this.#lastMembersAt = time
       const members = this.#parts.servers()
@@ -273,7 +273,7 @@ export class ClusterPage {
       if (server.isRunning) this.#ended.delete(server)
       else if (!this.#ended.has(server)) {
         this.#ended.add(server)
-        this.#reports.push(endOf(server, time))
+        this.#reports.push(stoppedReport(server, time))
       }
     }
     this.#reports.sort((one, other) => one.at - other.at)
@@ -282,7 +282,7 @@ export class ClusterPage {
     if (ready.length > 0) this.#stream.send(this.#withNames(JSON.stringify(ready)))
   }
 
-  /** Replaces the servers' ids by their names, if these differ. No command contains such an id. */
+  /** Replaces the servers' ids in JSON by their names. No command contains such an id. */
   #withNames(text: string): string {
     return this.#servers.reduce((result, { id, name }) => {
       return id === name ? result : result.replaceAll(`"${id}"`, `"${name}"`)
@@ -298,7 +298,7 @@ export class ClusterPage {
   }
 }
 
-/** Returns the address of a page with a second token, which does not reveal the first. */
+/** Returns the page's address with the limited token, which is a hash of the full token. */
 export function limitedAddress(url: string): string {
   return url.replace(/\w+$/, limitedToken)
 }
@@ -312,13 +312,13 @@ function isSame(token: string, other: string): boolean {
   return given.length === needed.length && timingSafeEqual(given, needed)
 }
 
-/** The page sends its token in the address, since a browser needs the header for a password. */
+/** Returns the request's token. The page sends it in the URL, since the header holds a password. */
 function tokenOf({ url = '', headers }: IncomingMessage): string {
   const inAddress = new URLSearchParams(url.split('?')[1]).get('token')
   return inAddress ?? headers.authorization?.replace(/^Bearer /, '') ?? ''
 }
 
-/** A browser needs no certificate, because it has the token. A valid one names its user. */
+/** Creates the HTTPS server. A client certificate is optional, and identifies the user if valid. */
 function encryptedServer(tls: Credentials, answer: RequestListener): Server {
   let options = tls.serverOptions
   const forBrowsers = { rejectUnauthorized: false, handshakeTimeout: 10_000 }
@@ -333,12 +333,12 @@ function encryptedServer(tls: Credentials, answer: RequestListener): Server {
   })
 }
 
-/** The time of the servers' clocks. */
+/** Returns the wall-clock time with the precision that the servers' reports use. */
 function now(): number {
   return performance.timeOrigin + performance.now()
 }
 
-function endOf(server: ShownServer, at: number): Report {
+function stoppedReport(server: ShownServer, at: number): Report {
   const { changed, log } = server.disk() ?? { changed: {}, log: null }
   const nothing = { isFirst: false, received: [], sent: [], timeLeft: null }
   return { ...nothing, log, server: server.name, at, changed: { ...changed, status: 'stopped' } }
@@ -368,12 +368,12 @@ export function diskView(dataDir: string): DiskView | null {
 /** Maximum length of the recent events: some minutes of a quiet cluster. */
 const recentLengthMax = 8 * 1024 * 1024
 
-/** A viewer that leaves more than this unread is disconnected. It continues when it returns. */
+/** A viewer with more unread bytes than this is disconnected. It resumes when it reconnects. */
 const unreadBytesMax = 2 * recentLengthMax
 
 class EventStream {
   readonly #viewers = new Set<ServerResponse>()
-  /** Part of all ids, since a browser may return to the stream of an earlier demo. */
+  /** A random prefix of all event ids. A browser may reconnect with an id of an earlier run. */
   readonly #name = randomBytes(4).toString('hex')
   #recent: { readonly id: string; readonly text: string }[] = []
   #recentLength = 0
@@ -384,9 +384,8 @@ class EventStream {
   }
 
   /**
-   * Adds a viewer. It first receives the events after `lastId`. If these are no longer known, it
-   * receives the event `start` with the data `start` and then all recent events, and the result is
-   * false.
+   * Adds a viewer, and sends it the events after `lastId`. If that id is no longer kept, sends an
+   * event `start` with the given data and then all recent events, and returns false.
    */
   add(response: ServerResponse, lastId: unknown, start: string): boolean {
     const last = this.#recent.findIndex(({ id }) => id === lastId)

@@ -36,17 +36,17 @@ export class Site {
   #build: ChildProcess | null = null
   #problem: string | null = null
   #isChecked = false
-  /** Attributes of the page's root element, from which it learns what its server offers. */
+  /** Attributes of the page's root element, which list the features that this server offers. */
   readonly #attributes: string
 
-  /** `words`: what the page can do to the servers. */
+  /** `words` are the commands that the page can send, such as `kill`. */
   constructor(words: readonly string[], hasConsole: boolean) {
     this.#attributes = `data-cluster="${words.join(' ')}"${hasConsole ? ' data-console' : ''}`
-    // Several instances of a program serve a console, and most of them are never opened.
-    if (!hasConsole) this.#buildIfOld()
+    // A console is built only on its first request, since most consoles are never opened.
+    if (!hasConsole) this.#buildIfOutdated()
   }
 
-  #buildIfOld(): void {
+  #buildIfOutdated(): void {
     if (!isClone || this.#isChecked) return
     this.#isChecked = true
     const codeBuiltAt = timeOf(join(repository, 'course/dist/.built'))
@@ -55,7 +55,7 @@ export class Site {
 
   async #buildFiles(): Promise<void> {
     const vite = join(repository, 'node_modules/vite/bin/vite.js')
-    // Another demo may be building too, so the finished folder is moved to its place.
+    // Build in a temporary folder and rename it, because another demo may be building too.
     const output = `${sitePath}-${process.pid}`
     const options = ['--outDir', output, '--emptyOutDir', '--logLevel', 'error']
     try {
@@ -68,7 +68,7 @@ export class Site {
         },
       )
       this.#build = build.child
-      // The raftservers have priority for the CPU.
+      // Lower the build's priority, so that it does not slow down the Raft servers.
       if (build.child.pid !== undefined) setPriority(build.child.pid, 19)
       await build
       rmSync(sitePath, { recursive: true, force: true })
@@ -81,7 +81,7 @@ export class Site {
   }
 
   async answer(path: string, response: ServerResponse): Promise<void> {
-    this.#buildIfOld()
+    this.#buildIfOutdated()
     if (this.#problem !== null) return end(response, 500, this.#problem)
     if (this.#build !== null) return end(response, 200, waitingPage, 'text/html')
     const name = path === '/' ? '/index.html' : path

@@ -35,7 +35,7 @@ export async function openStorePage(
   const client = new ObservingClient([server.address], tls, guard.memberProof)
   const addresses = (): Readonly<Record<string, string>> => {
     const members = Object.entries(server.status().addresses).filter(([, one]) => one !== '')
-    // A listed server may have been removed.
+    // Prefer the configured members, because a listed server may have been removed.
     const known = members.length > 0 ? members : listed.map(({ id, address }) => [id, address])
     return Object.fromEntries(known)
   }
@@ -61,7 +61,7 @@ export async function openStorePage(
       answerConsole(sessionOf(request, hasFullToken), name, request, response),
     sortingMs,
     admit: async (request, path) => {
-      // A server that waits to join has no proof of a member, and thus sees only what is public.
+      // A joining server has no member credentials, so it shows only public data and need not wait.
       const mustWait = guard.mustWait(request.method === 'GET' ? 'user' : 'root')
       if (mustWait && server.status().part !== 'joining') return () => false
       const user = await userOf(member, request)
@@ -104,7 +104,7 @@ async function userOf(
   return guard.passwords.check(name, rest.join(':'), address).catch(() => anonymous)
 }
 
-/** The console needs some role. The animation needs root, since it shows the entries of the log. */
+/** Whether a user may open a path. The console needs any role, and the animation needs root. */
 function isAdmitted({ guard: { access } }: RunningStore, user: Principal, path: string): boolean {
   if (access.refusalOf(user, 'root') === null) return true
   const roles = user.kind === 'user' ? (access.users.get(user.name)?.roles ?? []) : []

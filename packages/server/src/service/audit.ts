@@ -8,7 +8,7 @@ import type { EventFields, LogEvent, ServerLog } from './log.ts'
 
 type Log = Pick<ServerLog, 'write'>
 
-/** The name in a failed login can be any text. */
+/** A user name in a failed login is truncated to this length, since it can be any text. */
 const nameLengthMax = 100
 
 /** Returns the settings of a guard that logs changes of the members, and failed logins. */
@@ -50,7 +50,7 @@ function write(
   log.write('info', event, `audit: ${action} ${details.join(' ')}`, { action, by, ...fields })
 }
 
-/** The secret and the hashes of passwords are left out. */
+/** Returns the log fields of an access change, without the secret and password hashes. */
 function fieldsOf(change: AccessChange): EventFields {
   return {
     ...('user' in change ? { user: change.user } : {}),

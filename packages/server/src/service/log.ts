@@ -13,7 +13,7 @@ export const logFormats = ['text', 'json', 'auto'] as const
 
 export type LogFormat = (typeof logFormats)[number]
 
-/** The numbers are those of pino. `warn` needs an operator. `error` stops the server. */
+/** The log levels, with pino's numbers. `warn` needs an operator. `error` stops the server. */
 export const logLevels = { info: 30, warn: 40, error: 50 } as const
 
 export type LogLevel = keyof typeof logLevels
@@ -63,10 +63,10 @@ export function logTo(targets: readonly string[]): void {
   outputs = targets
 }
 
-/** A file is opened for each line, so that a program such as logrotate can move it. */
+/** Writes to a log target. A file is reopened for each line, so that logrotate can move it. */
 function writeTo(target: string, text: string): void {
   if (target !== 'stderr' && target !== 'stdout') appendFileSync(target, text, { mode: 0o640 })
-  // On a terminal, the line replaces a bar of progress.
+  // On a terminal, erase the progress bar first.
   else process[target].write(process[target].isTTY ? `\x1b[K${text}` : text)
 }
 
@@ -85,7 +85,7 @@ export class ServerLog {
 
   /** Writes one line. `event` and `fields` are for programs, `line` is for people. */
   write(level: LogLevel, event: LogEvent, line: string, fields: EventFields = {}): void {
-    // Only the log has the address of the page, with its token.
+    // Write audit lines at any level, and the page's address, which is shown nowhere else.
     const isNeeded = event === 'page' || event.startsWith('audit')
     if (logLevels[level] < this.#levelMin && !isNeeded) return
     const msg = line.replace(/\s*\n\s*/g, ' ').replace(/\p{Cc}/gu, ' ')
@@ -93,7 +93,7 @@ export class ServerLog {
     const text = this.#isText
       ? `${new Date(head.time).toISOString()} ${level.padEnd(5)} ${msg}`
       : JSON.stringify({ ...head, ...fields, msg })
-    // The line and the fields can contain text from the network.
+    // Escape control characters, because the line and the fields can contain text from the network.
     const safe = `${printable(text)}\n`
     for (const target of outputs) {
       try {
@@ -118,13 +118,13 @@ type RoleEvent = ServerEvents['role']
  */
 const candidaciesLoggedInFull = 4
 
-const againAfterMs = 10_000
+const repeatAfterMs = 10_000
 
 export class ElectionLines {
   /** Number of candidacies since a leader was last known. */
   #count = 0
   #firstAt = 0
-  #saidAt = 0
+  #loggedAt = 0
 
   /** Resets the count: a leader is known, so the next election is logged in full. */
   leaderIsKnown(): void {
@@ -144,11 +144,11 @@ export class ElectionLines {
     this.#count += 1
     if (this.#count === 1) this.#firstAt = nowMs
     if (this.#count <= candidaciesLoggedInFull) {
-      this.#saidAt = nowMs
+      this.#loggedAt = nowMs
       return line
     }
-    if (nowMs - this.#saidAt < againAfterMs) return null
-    this.#saidAt = nowMs
+    if (nowMs - this.#loggedAt < repeatAfterMs) return null
+    this.#loggedAt = nowMs
     const seconds = Math.round((nowMs - this.#firstAt) / 1000)
     return `${line} (no leader for ${seconds} s, ${this.#count} elections started)`
   }

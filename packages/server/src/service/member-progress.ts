@@ -20,9 +20,9 @@ const pollIntervalMs = 250
 export class MemberProgress {
   readonly #log: Pick<ServerLog, 'write'>
   readonly #settings: ProgressSettings
-  /** Null while there is no long work. */
+  /** The current progress display; null while there is no long work. */
   #progress: Progress | null
-  /** Whether the data directory has reported since the last check. */
+  /** Whether the storage has reported progress in reading its files since the last poll. */
   #isReading = false
   /** The size of the log at the start. */
   #logBytes = 0
@@ -42,7 +42,7 @@ export class MemberProgress {
     })
   }
 
-  /** Follows the member from now on. */
+  /** Starts to poll the opened member for long work. */
   follow(member: { readonly replica: Running | null }): void {
     this.#end()
     setInterval(() => this.look(member.replica), pollIntervalMs).unref()
@@ -68,7 +68,7 @@ export class MemberProgress {
 
   #workOf({ state, lastApplied }: Running): Work | null {
     const { log, role, commitIndex, now, options } = state
-    /** Entries on disk have no known size, so each counts as an average one. */
+    /** Estimates the progress through the log, assuming that all entries have the average size. */
     const inLog = (step: string, index: number): Work => {
       const totalBytes = this.#logBytes + (log.stored?.bytes ?? 0)
       const share = (index - log.baseIndex) / (log.lastIndex - log.baseIndex)

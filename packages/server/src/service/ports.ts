@@ -16,7 +16,7 @@ import type { ServeSettings } from './settings.ts'
 import type { Shutdown } from './shutdown.ts'
 import { notifySystemd } from './systemd.ts'
 
-/** The default of etcd. Other hosts cannot reach it. */
+/** etcd's default client address, which other hosts cannot reach. */
 const defaultEtcd = { host: '127.0.0.1', port: 2379 }
 const defaultEtcdAddress = `${defaultEtcd.host}:${defaultEtcd.port}`
 
@@ -69,7 +69,7 @@ export async function openDefaultPort(
     const line = `the clients of etcd are not served: ${defaultEtcdAddress} ${problem}; ${remedy}`
     log.write('warn', 'etcdPort', line)
   }
-  // A listed server on this host may start later.
+  // Leave the port free if a listed server uses it: that server may start later on this host.
   const isListed = readServers(servers).some((one) => one.address.endsWith(`:${defaultEtcd.port}`))
   if (isListed) return warn('has the port of a server in --servers')
   if (await acceptsConnections(defaultEtcd)) return warn('is in use')
@@ -100,8 +100,8 @@ async function acceptsConnections(address: HostAndPort): Promise<boolean> {
 }
 
 /**
- * Without its page, the server still works. Logs are sent elsewhere, so the address that opens the
- * keys is written to the data directory, whose readers have the keys anyway.
+ * Opens the console. A failure is only logged. Logs are often shipped elsewhere, so the address
+ * with the full token goes only to the data directory, whose readers can read the keys anyway.
  */
 export async function openPage(
   address: string,
@@ -144,8 +144,8 @@ export function isPublic(address: string): boolean {
 }
 
 /**
- * Returns the problem if other hosts could connect without TLS, and that is not allowed. The
- * server's own port is checked only if its address is given.
+ * Returns an error message if other hosts could connect without TLS, and `--insecure` is not set.
+ * The server's own port is checked only if its address is in `own`.
  */
 export function encryptionProblem(settings: ServeSettings, ...own: string[]): string | null {
   const { etcdListen, page, tls, insecure } = settings

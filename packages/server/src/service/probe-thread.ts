@@ -22,7 +22,7 @@ function answer({ url = '' }: IncomingMessage, response: ServerResponse): void {
     response.writeHead(status, { 'content-type': type, connection: 'close' })
     response.end(isText ? `${body}\n` : JSON.stringify(body))
   }
-  // Before etcd had /livez, this form of /health was the liveness probe of kubeadm.
+  // Before etcd had /livez, kubeadm used `/health?serializable=true` as its liveness probe.
   const isLocal = new URLSearchParams(query).get('serializable') === 'true'
   if (/^\/livez(\/|$)/.test(path)) send(200, 'ok')
   else if (path === '/health' && isLocal) send(200, { health: 'true', reason: '' })

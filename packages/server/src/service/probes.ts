@@ -19,17 +19,17 @@ export class EarlyProbes {
     this.#settings = settings
   }
 
-  /** Starts to answer. Does nothing at a second call, or after `close`. */
+  /** Starts to answer probes. Does nothing at a second call, or after `close`. */
   readonly open = (): void => {
     if (this.#thread !== null || this.#isClosed) return
     const workerData = portsOf(this.#settings)
     const program = new URL('./probe-thread.js', import.meta.url)
     this.#thread = new Worker(program, { workerData })
-    // The server can start without these answers.
+    // Ignore errors of the thread: the server can start without early probes.
     this.#thread.on('error', () => {}).unref()
   }
 
-  /** Resolves when the ports are free for the server. */
+  /** Stops answering probes, and resolves when their ports are free for the server. */
   async close(): Promise<void> {
     this.#isClosed = true
     await this.#thread?.terminate()

@@ -34,13 +34,13 @@ export class Progress {
     this.#nextBarAt = this.#now() + slowMs
   }
 
-  /** Can be called very often. `step` is a text such as "loading the snapshot". */
+  /** Reports progress; cheap enough to call very often. `step` is like "loading the snapshot". */
   readonly report = (step: string, doneBytes: number, totalBytes: number): void => {
     const now = this.#now()
     if (now < this.#nextBarAt) return
     this.#nextBarAt = now + barIntervalMs
     if (this.#shownStep === null) this.#onSlow?.()
-    // The total can be an estimate.
+    // Cap the count, because the total can be an estimate.
     const bytes = Math.min(doneBytes, totalBytes)
     const share = bytes / Math.max(1, totalBytes)
     const amount = `${Math.floor(100 * share)}% of ${sizeText(totalBytes)}`
@@ -58,7 +58,7 @@ export class Progress {
     if (this.#shownStep !== null) this.#draw('')
   }
 
-  /** The cursor returns to the first column, so the next line of the log replaces the bar. */
+  /** Draws the bar, and returns the cursor to column 1, so that the next log line overwrites it. */
   #draw(text: string): void {
     const { isTTY, columns } = this.#terminal
     if (isTTY) this.#terminal.write(`${text.slice(0, (columns || 80) - 1)}\x1b[K\r`)

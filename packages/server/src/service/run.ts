@@ -29,20 +29,20 @@ const adaptiveTimeoutMaxMs = 5000
 
 /** Flags for V8 in Node.js 20. Later versions gain nothing from them. */
 const node20Flags = [
-  // Otherwise functions that run once for many requests stay unoptimized for minutes.
+  // Optimize sooner: functions that run once per batch would stay unoptimized for minutes.
   '--interrupt-budget=20000',
-  // Each new kind of request makes V8 compile large parts of the server again.
+  // Compile less code, because each new kind of request makes V8 recompile much of the server.
   '--max-inlined-bytecode-size-cumulative=300',
   '--no-turbo-loop-peeling',
-  // Few young objects survive, so waking other threads costs more than their help saves.
+  // Collect garbage on one thread: few young objects survive, so helper threads cost more.
   '--no-parallel-scavenge',
   '--no-concurrent-array-buffer-sweeping',
 ]
 
 /**
- * The heap may grow to three times its size before its old part is collected. V8 also counts the
- * log and the store, which are outside of the heap, and would otherwise do this several times a
- * second under load.
+ * V8 flags. The heap may grow to three times its size before a full garbage collection. V8 also
+ * counts the log and the store, which are outside of the heap, and would otherwise collect several
+ * times a second under load.
  */
 const engineFlags = [
   '--heap-growing-percent=200',
@@ -66,7 +66,7 @@ export async function serve(
     const { server } = member
     settings = { ...settings, servers: settings.servers || `${server.id}=${server.address}` }
     auditAccess(member.guard, log)
-    // The server is running, and can be elected or warn during the next two steps.
+    // Subscribe now: the server already runs, and can be elected or warn during the next two steps.
     logEventsOf(server, log)
     await probes.close()
     await openPorts(member, settings, calls, log, shutdown)
@@ -76,15 +76,15 @@ export async function serve(
       address: settings.listen ?? server.address,
     })
     if (settings.page !== undefined) await openPage(settings.page, settings, member, log)
-    // This is the last port, because an option may have selected its number for another one.
+    // Open the default port last, because a flag may have assigned its number to another listener.
     if (settings.etcdListen === undefined) {
       await openDefaultPort(member, settings, calls, log, shutdown)
     }
-    // Like etcd, `kontiki-etcd` does this only when the cluster serves its clients.
+    // Like etcd, `kontiki-etcd` notifies systemd later, when the cluster serves its clients.
     if (settings.etcd === undefined) notifySystemd(log)
     return member
   } catch (error) {
-    return shutdown.failed(inFlags(error, settings))
+    return shutdown.failed(toFlagError(error, settings))
   }
 }
 
@@ -104,8 +104,8 @@ function locationOf(settings: ServeSettings, log: ServerLog): Partial<StoreMembe
   const { address } = findStoreServer(servers, id)
   const problem = encryptionProblem(settings, listen ?? address)
   if (problem !== null) {
-    // The release that wrote such a directory had no TLS, and its command line must still work.
-    // It had no other port than the server's own.
+    // The first release had no TLS, and its command line must still work on its directories. So for
+    // those, only warn about the server's own port, the only one that the release had.
     const refusal = isMigratedDirectory(dataDir) ? encryptionProblem(settings) : problem
     if (refusal !== null) throw new Error(refusal)
     log.write('warn', 'flags', problem)
@@ -125,7 +125,7 @@ export function raftOptionsOf(settings: ServeSettings): NonNullable<StoreMemberS
     leaseClockDriftMax: leaseClockDrift ?? null,
     offerCommits: settings.disableCommitOffers !== true,
     diskStallTimeoutMs: settings.diskStallTimeoutMs ?? null,
-    ...trailing(settings.snapshotLogBytes),
+    ...trailingLogOptions(settings.snapshotLogBytes),
   }
 }
 
@@ -165,8 +165,8 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
   )
 }
 
-/** Returns an error about an option of the library as one about the flag of this program. */
-function inFlags(error: unknown, { id, dataDir, discover, placeOf }: ServeSettings): unknown {
+/** Rewrites an error about a library option so that it names the corresponding flag. */
+function toFlagError(error: unknown, { id, dataDir, discover, placeOf }: ServeSettings): unknown {
   if (!(error instanceof OptionError)) return error
   if (error.option === 'bootstrap' && discover === undefined) {
     return new Error(
@@ -183,17 +183,14 @@ function inFlags(error: unknown, { id, dataDir, discover, placeOf }: ServeSettin
   return new Error(`${place === undefined ? '--' : `${place}: `}${name} ${error.problem}`)
 }
 
-/**
- * Returns the snapshot options for a log limit. The log size from which snapshots are taken must
- * not be above that limit.
- */
+/** Returns the snapshot options for a limit of the log's size. `logBytesMin` must not exceed it. */
 function snapshotBounds(logBytesMax: number | undefined): GivenSnapshotOptions | undefined {
   if (logBytesMax === undefined) return undefined
   return { logBytesMax, logBytesMin: Math.min(logBytesMax, defaultSnapshotOptions.logBytesMin) }
 }
 
-/** The part of the log that stays for slow followers is at most a quarter of the limit. */
-function trailing(logBytesMax: number | undefined): { trailingBytesMax?: number } {
+/** Returns the size of the log that is kept for slow followers: at most a quarter of the limit. */
+function trailingLogOptions(logBytesMax: number | undefined): { trailingBytesMax?: number } {
   if (logBytesMax === undefined) return {}
   const { trailingBytesMax } = defaultOptions
   return { trailingBytesMax: Math.min(trailingBytesMax, Math.floor(logBytesMax / 4)) }
@@ -229,7 +226,7 @@ function logEventsOf(server: ByteServer, log: ServerLog): void {
   })
 }
 
-/** From then on, `/readyz` succeeds. */
+/** Logs a line when the server becomes ready, which is when `/readyz` begins to succeed. */
 async function logReady(server: ByteServer, log: ServerLog): Promise<void> {
   while (server.status().role !== 'stopped') {
     try {

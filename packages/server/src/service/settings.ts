@@ -11,22 +11,22 @@ import type { LogFormat, LogLevel } from './log.ts'
 export interface FlagTypes {
   switch: boolean
   text: string
-  /** Without quotes and spaces around it. */
+  /** A string with surrounding quotes and spaces removed. */
   word: string
-  /** Without spaces around it. */
+  /** A string with surrounding spaces removed. */
   clusterId: string
   /** A list of servers, or the path of a file with one. */
   servers: string
   tls: TlsSetting | undefined
   address: string
-  /** Port 0 selects a free one. */
+  /** An address in which port 0 selects a free port. */
   listeningAddress: string
-  /** With commas between them, or `off`. */
+  /** Addresses with commas between them, or `off`. */
   addresses: string
   fraction: number
-  /** In milliseconds. */
+  /** A duration, in milliseconds. */
   time: number
-  /** In bytes. */
+  /** A size, in bytes. */
   size: number
   count: number
   logFormat: LogFormat
@@ -36,7 +36,7 @@ export interface FlagTypes {
 export interface FlagRow {
   /** The flag and its placeholder. `--data-dir <dir>` has the variable `KONTIKI_DATA_DIR`. */
   readonly flag: string
-  /** Its former name, which still works and is not in the help. */
+  /** The flag's old name, which still works but is hidden in the help. */
   readonly alias?: string
   /** The heading in the help. */
   readonly group: string
@@ -46,11 +46,11 @@ export interface FlagRow {
   readonly isRequired?: true
   /** The value if the flag is not given. */
   readonly default?: string
-  /** Describes the default, if the code that uses the setting selects it. */
+  /** The help's description of the default, if the code that uses the setting computes it. */
   readonly otherwise?: string
   /** The value if the flag is given without one, or turned on like a switch. */
   readonly preset?: string
-  /** Line breaks count as spaces, also in `details`. */
+  /** The help text. Line breaks count as spaces, here and in `details`. */
   readonly help: string
   /** Further sentences for the reference. */
   readonly details?: string
@@ -59,8 +59,8 @@ export interface FlagRow {
 }
 
 /**
- * The flags, by the names of their settings. If the library has an option of the same name, its
- * errors name the flag. The rows are literals, because `isolatedDeclarations` infers no other type.
+ * The flags, by the names of their settings. Errors about a library option of the same name show
+ * the flag. The rows are literals, because `isolatedDeclarations` infers no other type.
  */
 const rows = {
   id: {
@@ -266,7 +266,7 @@ const rows = {
     group: 'Timing',
     type: 'time',
     range: ['50ms', '1m'],
-    // As in openServer: longer than a network round trip, even if the host does other work.
+    // The default of `openServer`: longer than a network round trip, even on a busy host.
     default: '200ms',
     help: 'T: elections start after T to 2T without a leader; the same on all servers',
     details: `Without this flag, T grows up to 5s while the server measures long delays. Lease reads
@@ -396,10 +396,10 @@ type AlwaysSet = {
 /** The values of the flags. */
 export type FlagSettings = Pick<Values, AlwaysSet> & Partial<Values>
 
-/** What a reader of flags passes to the service. */
+/** The settings that `kontiki serve` and `kontiki-etcd` pass to the service. */
 export type ServeSettings = FlagSettings & {
   readonly heartbeatMs: number
-  /** No election timeout was given, so it grows with the measured delays. */
+  /** Whether the election timeout grows with the measured delays. Set if no timeout was given. */
   readonly adaptsTimeout?: boolean
   /** The first election after a start does not wait for the election timeout. */
   readonly campaignsEarly?: boolean
@@ -409,7 +409,7 @@ export type ServeSettings = FlagSettings & {
   readonly etcd?: EtcdOptions
   /** Called when the cluster serves the clients of etcd. */
   readonly onReady?: () => void
-  /** The process ends this time after the server was removed. Default: it continues. */
+  /** The delay between the server's removal and the process's exit. Default: it keeps running. */
   readonly stopAfterRemovalMs?: number
   /** Returns `file:line` for a setting from `--config`. */
   readonly placeOf?: (name: SettingName) => string | undefined

@@ -24,13 +24,13 @@ export class Shutdown {
   constructor(log: ServerLog, settings: ServeSettings) {
     this.#log = log
     this.#settings = settings
-    const ignored = outlivesHangup(settings) ? 'SIGHUP' : null
+    const ignored = ignoresHangup(settings) ? 'SIGHUP' : null
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
       process.on(signal, () => signal === ignored || void this.#stop(signal, { signal }))
     }
   }
 
-  /** Adds work that ends before the server closes. It must limit its own time. */
+  /** Registers a function to await before the server closes. It must limit its own time. */
   readonly beforeStop = (drain: () => Promise<void>): void => {
     this.#drains.push(drain)
   }
@@ -78,11 +78,11 @@ export class Shutdown {
 }
 
 /**
- * Whether SIGHUP is ignored. `nohup` asks for that, but Node.js resets the request at its start.
- * The other effect of `nohup` remains: the output goes to no terminal. A `kontiki serve` whose log
- * goes to another program, such as systemd, can be stopped with SIGHUP.
+ * Whether SIGHUP is ignored. `nohup` ignores the signal, but Node.js resets that at its start. So
+ * `nohup` is recognized by output that goes to no terminal. A `kontiki serve` whose log goes to
+ * another program, such as systemd, can still be stopped with SIGHUP.
  */
-function outlivesHangup({ etcd }: ServeSettings): boolean {
+function ignoresHangup({ etcd }: ServeSettings): boolean {
   if (isatty(1) || isatty(2)) return false
   const output = fstatSync(2)
   return etcd !== undefined || !(output.isFIFO() || output.isSocket())

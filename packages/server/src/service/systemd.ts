@@ -4,8 +4,8 @@ import { systemReason } from '../cli/errors.ts'
 import type { ServerLog } from './log.ts'
 
 /**
- * The message is a datagram on a Unix socket, which Node.js cannot send. So systemd's own program
- * sends it. Only for root can that program do so in the name of this process.
+ * Notifies systemd by running `systemd-notify`, because Node.js cannot send a datagram on a Unix
+ * socket. That program can send in the name of this process only if it runs as root.
  */
 export function notifySystemd(log: ServerLog): void {
   if (!process.env.NOTIFY_SOCKET) return

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { expect, onTestFinished, test } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
-import { acceptTypedForms, addressList } from '../../src/cli/arguments.ts'
+import { addressList, normalizeInputs } from '../../src/cli/arguments.ts'
 
 function newFolder(): string {
   const workplace = new Workplace()
@@ -37,7 +37,7 @@ test('arguments that are paths may have a tilde, and other arguments stay as the
     .argument('<dir...>')
     .addOption(new Option('--format <format>').choices(['json']))
     .action(() => {})
-  acceptTypedForms(command)
+  normalizeInputs(command)
   const existing = join(newFolder(), 'data ')
   mkdirSync(existing)
   command.parse([' ~/a', '~/b', existing, '--format', 'JSON'], { from: 'user' })

@@ -4,7 +4,7 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../../../../test/harness/running.ts'
-import { acceptTypedForms } from '../../src/cli/arguments.ts'
+import { normalizeInputs } from '../../src/cli/arguments.ts'
 import { serveCommand } from '../../src/commands/serve.ts'
 
 /** Returns the options of the command, without starting a server. */
@@ -17,7 +17,7 @@ async function optionsWith(
   const path = join(workplace.folder, 'k.yaml')
   writeFileSync(path, text)
   const command = serveCommand().action(() => {})
-  acceptTypedForms(command)
+  normalizeInputs(command)
   for (const option of command.options) option.makeOptionMandatory(false)
   return (await command.parseAsync(['--config', path, ...args], { from: 'user' })).opts()
 }

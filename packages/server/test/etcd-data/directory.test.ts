@@ -220,6 +220,6 @@ test('promotions and new addresses count, which the database of etcd 3.5 lacks',
     members: [1n, 2n, 3n].map((id) => {
       return { id, address: id === 3n ? 'h:3' : `moved:${id}`, isLearner: false }
     }),
-    hasOldKeys: false,
+    hasV2Keys: false,
   })
 })

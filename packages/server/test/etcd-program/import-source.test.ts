@@ -12,7 +12,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { databaseIn, fingerprintOf } from '../../src/etcd-data/index.ts'
-import { contentOf, importedIn, sourceName } from '../../src/etcd-program/data-directory.ts'
+import {
+  contentOf,
+  fingerprintFileName,
+  importDirectoryIn,
+} from '../../src/etcd-program/data-directory.ts'
 import { compareWithSource, recordSource } from '../../src/etcd-program/import-source.ts'
 
 function restoredDirectory(): string {
@@ -20,7 +24,7 @@ function restoredDirectory(): string {
   onTestFinished(() => rmSync(folder, { recursive: true }))
   const dataDir = join(folder, 'data')
   mkdirSync(join(dataDir, 'member', 'snap'), { recursive: true })
-  mkdirSync(importedIn(dataDir))
+  mkdirSync(importDirectoryIn(dataDir))
   writeFileSync(databaseIn(dataDir), 'pages')
   utimesSync(databaseIn(dataDir), 100, 100)
   return dataDir
@@ -35,7 +39,7 @@ function restoreAgain(dataDir: string, seconds: number): void {
 
 test('a second restore is recognized, also in a copy of the data directory', () => {
   const dataDir = restoredDirectory()
-  recordSource(importedIn(dataDir), dataDir, fingerprintOf(dataDir))
+  recordSource(importDirectoryIn(dataDir), dataDir, fingerprintOf(dataDir))
   const [moved, copy] = [`${dataDir}.moved`, `${dataDir}.copy`]
   renameSync(dataDir, moved)
   cpSync(moved, copy, { recursive: true })
@@ -50,7 +54,7 @@ test('a second restore is recognized, also in a copy of the data directory', () 
 
 test('a restore into a copy is recognized before the copy has ever been started', () => {
   const dataDir = restoredDirectory()
-  recordSource(importedIn(dataDir), dataDir, fingerprintOf(dataDir))
+  recordSource(importDirectoryIn(dataDir), dataDir, fingerprintOf(dataDir))
   const copy = `${dataDir}.copy`
   cpSync(dataDir, copy, { recursive: true })
   restoreAgain(copy, Date.now() / 1000 + 60)
@@ -63,7 +67,7 @@ test.each([
   ['does not hide a later restore', 300, 'replaced'],
 ])('an import that has recorded only the fingerprint %s', (_, restoredAt, expected) => {
   const dataDir = restoredDirectory()
-  const source = join(importedIn(dataDir), sourceName)
+  const source = join(importDirectoryIn(dataDir), fingerprintFileName)
   writeFileSync(source, fingerprintOf(dataDir))
   utimesSync(source, 200, 200)
   restoreAgain(dataDir, restoredAt)
@@ -71,14 +75,14 @@ test.each([
 })
 
 test('the copy of cluster.json shows that a directory is that of a member', () => {
-  const into = importedIn(restoredDirectory())
+  const into = importDirectoryIn(restoredDirectory())
   writeFileSync(join(into, 'cluster.copy'), '{}')
   expect(contentOf(into)).toBe('member')
 })
 
 test('an imported directory without its cluster.json is not imported again', () => {
   const dataDir = restoredDirectory()
-  const into = importedIn(dataDir)
+  const into = importDirectoryIn(dataDir)
   recordSource(into, dataDir, fingerprintOf(dataDir))
   expect(contentOf(into)).toBe('nothing')
   writeFileSync(join(into, 'snapshot-12.snap'), '')

@@ -1,6 +1,6 @@
 /** When a member that was added as a voter asks for its vote. */
 import { expect, test } from 'vitest'
-import { takeVote } from '../../src/etcd-program/take-vote.ts'
+import { promoteUntilVoter } from '../../src/etcd-program/take-vote.ts'
 
 /** Returns the parts in which the server has asked. After the last part, the server stops. */
 async function askedIn(...parts: ('joining' | 'learner' | 'removed' | 'voter')[]) {
@@ -10,7 +10,7 @@ async function askedIn(...parts: ('joining' | 'learner' | 'removed' | 'voter')[]
     const part = parts[++at]
     return { part: part ?? 'removed', role: part === undefined ? 'stopped' : 'follower' } as const
   }
-  await takeVote(status, async () => asked.push(parts[at]), 0)
+  await promoteUntilVoter(status, async () => asked.push(parts[at]), 0)
   return asked
 }
 

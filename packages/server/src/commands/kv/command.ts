@@ -1,6 +1,6 @@
 /**
- * `kontiki kv`: reads and changes a replicated store, with one subcommand per operation. Those that
- * hold something, such as a lock, are in locks.ts.
+ * `kontiki kv`: reads and changes a replicated store, with one subcommand per operation. The
+ * subcommands for leases, locks and elections are in locks.ts.
  */
 import { Command, InvalidArgumentError, Option } from 'commander'
 import type { Consistency } from 'kontiki'
@@ -25,7 +25,7 @@ import { base, type KvReply, type KvSettings, run, say } from './run.ts'
 import { parseTransaction, transact } from './transaction.ts'
 import { readValue } from './values.ts'
 
-const anyCount = wholeNumber(0, Number.MAX_SAFE_INTEGER)
+const nonNegativeInteger = wholeNumber(0, Number.MAX_SAFE_INTEGER)
 
 const valueArgument = 'the value, or - to read it from standard input'
 
@@ -68,8 +68,8 @@ function readCommands(): Command[] {
     base('watch', 'Prints each change of a key, one per line, until it is interrupted.', false)
       .argument('<key>')
       .option('--prefix', 'watch all keys that begin with this one')
-      .option('--from-revision <number>', 'begin with an earlier change', anyCount)
-      .addOption(formerOption('--from-index <number>').conflicts('fromRevision'))
+      .option('--from-revision <number>', 'begin with an earlier change', nonNegativeInteger)
+      .addOption(deprecatedOption('--from-index <number>').conflicts('fromRevision'))
       .action((key, given: KvSettings & WatchOptions) =>
         run(given, 'watch', key, false, (context) => watch(context, key, given)),
       ),
@@ -142,7 +142,7 @@ function deleteCommand(): Command {
     })
 }
 
-/** The transaction has the form of `store.transaction`, in JSON. */
+/** Creates `kv txn`, which takes the argument of `store.transaction` as JSON. */
 function transactionCommand(): Command {
   return base('txn', 'Carries out several operations at once, if all conditions hold.')
     .argument('<transaction>', 'JSON as in the example, or - to read it from standard input')
@@ -186,20 +186,20 @@ function withExpectOptions(command: Command): Command {
         '--expect-version <number>',
         'only if the key has this version; 0: if it does not exist',
       )
-        .argParser(anyCount)
+        .argParser(nonNegativeInteger)
         .conflicts(['expectRevision', 'expectIndex']),
     )
     .option(
       '--expect-revision <number>',
       'only if its last change has this revision; 0: if it does not exist',
-      anyCount,
+      nonNegativeInteger,
     )
-    .addOption(formerOption('--expect-index <number>').conflicts('expectRevision'))
+    .addOption(deprecatedOption('--expect-index <number>').conflicts('expectRevision'))
 }
 
-/** Creates a hidden option with the former name of a revision. */
-function formerOption(flags: string): Option {
-  return new Option(flags).argParser(anyCount).hideHelp()
+/** Creates a hidden option for an old flag name that says "index" instead of "revision". */
+function deprecatedOption(flags: string): Option {
+  return new Option(flags).argParser(nonNegativeInteger).hideHelp()
 }
 
 function integer(text: string): number {

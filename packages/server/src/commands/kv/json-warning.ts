@@ -8,7 +8,7 @@ import { type OperationContext, say } from './run.ts'
 
 const json = jsonCodec()
 
-/** Programs read an empty value as `undefined`. */
+/** Whether a program's JSON codec can decode the value. An empty value decodes as `undefined`. */
 function isReadable(value: Uint8Array): boolean {
   try {
     json.decode(value)
@@ -18,7 +18,7 @@ function isReadable(value: Uint8Array): boolean {
   }
 }
 
-/** Warns if a change from one value to another loses JSON. Returns whether it has warned. */
+/** Warns if a JSON value is replaced by one that is not JSON. Returns whether it warned. */
 export function warnOfLostJson(key: string, before: Uint8Array | null, after: Uint8Array): boolean {
   if (before === null || before.length === 0 || isReadable(after) || !isReadable(before)) {
     return false
@@ -30,7 +30,7 @@ export function warnOfLostJson(key: string, before: Uint8Array | null, after: Ui
   return true
 }
 
-/** Reads the current value, but only if the new value is not JSON. */
+/** Warns if a put would replace JSON. Reads the key only if the new value is not JSON. */
 export async function warnBeforePut(
   { store, settings }: OperationContext,
   key: string,

@@ -1,6 +1,6 @@
 /**
- * `kontiki kv lease`, `lock` and `elect`: commands that hold something in the store, often while
- * they run another program.
+ * `kontiki kv lease`, `lock` and `elect`: commands that hold a lease, a lock or the leadership of
+ * an election, often while they run another program.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -127,11 +127,11 @@ function noLease(id: bigint): KvReply {
 
 /* Locks and elections. */
 
-interface HoldingSettings extends KvSettings {
+interface LockSettings extends KvSettings {
   readonly ttl: number
 }
 
-function holdingCommand(name: string, what: string): Command {
+function lockingCommand(name: string, what: string): Command {
   return base(name, what, false)
     .argument('<name>')
     .argument('[command...]', 'after --: a program with its arguments')
@@ -143,7 +143,7 @@ function holdingCommand(name: string, what: string): Command {
 }
 
 export function lockCommand(): Command {
-  return holdingCommand(
+  return lockingCommand(
     'lock',
     'Waits for a lock, and holds it while a command runs, or until it is interrupted. The exit ' +
       'status is that of the command, which finds the fencing token in KONTIKI_FENCING_TOKEN.',
@@ -152,7 +152,7 @@ export function lockCommand(): Command {
       new Option('--timeout <time>', 'how long to wait for the lock (default: without limit)') //
         .argParser(duration(1, 24 * hourMs)),
     )
-    .action((name: string, command: string[], given: HoldingSettings) =>
+    .action((name: string, command: string[], given: LockSettings) =>
       run(given, 'lock', name, false, (context) => lock(context, name, command, given)),
     )
 }
@@ -161,7 +161,7 @@ async function lock(
   context: OperationContext,
   name: string,
   command: readonly string[],
-  { ttl, timeout }: HoldingSettings,
+  { ttl, timeout }: LockSettings,
 ): Promise<KvReply> {
   const ended = context.signal
   const limit = timeout === undefined ? undefined : AbortSignal.timeout(timeout)
@@ -183,7 +183,7 @@ async function lock(
 }
 
 export function electCommand(): Command {
-  return holdingCommand(
+  return lockingCommand(
     'elect',
     'Participates in an election. Runs a command while it is the leader, or leads until it is ' +
       'interrupted. If it is no longer the leader, it stops the command, and starts it again ' +
@@ -205,7 +205,7 @@ export function electCommand(): Command {
     )
 }
 
-interface ElectionSettings extends HoldingSettings {
+interface ElectionSettings extends LockSettings {
   readonly candidate?: string
   readonly observe?: true
 }
@@ -219,7 +219,7 @@ async function observe({ store, isJson, signal }: OperationContext, name: string
   throw signal.reason
 }
 
-/** Runs a program while something is held. Without one, waits for an interruption. */
+/** Runs a program while a lock or leadership is held. Without a program, waits for a signal. */
 async function hold(
   { isJson, signal }: OperationContext,
   what: string,
@@ -255,7 +255,7 @@ async function runProgram(
     const name = reason instanceof Interrupted ? reason.signal : 'SIGTERM'
     // Windows cannot send this signal, but ends all programs of a console that is closed.
     if (name === 'SIGHUP' && isWindows()) return
-    // A terminal sends Ctrl-C to both programs.
+    // A terminal already sends Ctrl-C to the child too.
     if (name !== 'SIGINT' || !process.stdin.isTTY) child.kill(name)
   }
   if (ended.aborted) stop()

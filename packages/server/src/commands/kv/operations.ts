@@ -1,6 +1,6 @@
 /**
  * The operations on keys. Each one calls the store and formats the result. Earlier releases call a
- * revision an index. That name stays where scripts use it: in flags, in pipes, and in JSON.
+ * revision an "index". That name stays where scripts use it: in flags, piped output and JSON.
  */
 
 import type { Consistency, StoreChange, StoreEntry } from 'kontiki'
@@ -80,7 +80,7 @@ export async function list(
   return done(lines.join(''), { kind: 'page', entries: shown, next })
 }
 
-/** Returns the keys with a prefix that come after another key. */
+/** Returns the range of the keys that have the prefix and sort after `after`. */
 function keysAfter(prefix: string, after: string): KeyRange {
   const keys = keysWithPrefix(bytesOf(prefix))
   if (keys.kind === 'key' || compareBytes(bytesOf(after), bytesOf(prefix)) < 0) return keys
@@ -177,7 +177,7 @@ export async function increment(
   return done(`${sum}\n`, { kind: 'incremented', key, value: sum, ...revisionsOf(entry) })
 }
 
-/** Adds to an integer in decimal digits. A missing value counts as 0. */
+/** Adds `by` to a value that holds a decimal integer. A missing value counts as 0. */
 function sumOf(value: Uint8Array | null, by: number): number {
   const text = value === null ? '0' : Buffer.from(value).toString('latin1')
   const before = Number(text)
@@ -214,21 +214,19 @@ export async function removePrefix(
   })
 }
 
-/** The result of a change: the key after a put, but before a deletion; null if it did not exist. */
-interface Changed {
+/** The result of a change. `entry` is the key after a put or before a delete; null if absent. */
+interface ChangeResult {
   readonly succeeded: boolean
   readonly entry: StoreEntry<Uint8Array> | null
 }
 
-/**
- * Makes a change if the conditions hold. The returned entry has its value only if they do not hold.
- */
+/** Makes a change if the conditions hold. The returned entry has a value only if they failed. */
 async function changeIf(
   { connection, settings }: OperationContext,
   key: string,
   conditions: readonly Condition[],
   change: Operation,
-): Promise<Changed> {
+): Promise<ChangeResult> {
   const look = { ...wholeRange, keys: keyRange(key), keysOnly: true }
   const failure = [{ ...look, keysOnly: false }]
   const success = change.kind === 'put' ? [change, look] : [look, change]
@@ -241,8 +239,8 @@ async function changeIf(
 }
 
 /**
- * Changes a value depending on the current one, which is null if the key does not exist. The key
- * keeps its lease.
+ * Replaces a value with `changeOf(value)`, and retries on a conflict. A missing key is passed as
+ * null. The key keeps its lease.
  */
 async function update(
   context: OperationContext,
@@ -279,7 +277,7 @@ function entryOf({ key, ...entry }: KeyValue): StoreEntry<Uint8Array> {
   return { ...entry, key: textOf(key) }
 }
 
-function changed(key: string, { succeeded, entry }: Changed): KvReply {
+function changed(key: string, { succeeded, entry }: ChangeResult): KvReply {
   if (!succeeded || entry === null) return conflict(key, entry)
   return done(`${revisionText(entry, process.stdout)}\n`, {
     kind: 'changed',

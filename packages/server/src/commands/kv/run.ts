@@ -24,19 +24,19 @@ import { type Encoding, encodings, forTerminal } from './values.ts'
 
 /** Time for about ten elections, in case the leader fails during the operation. */
 const defaultTimeoutMs = 5000
-const timeoutMostMs = 60 * 60_000
+const timeoutMaxMs = 60 * 60_000
 
-/** Creates a command with the options that all have. `isBrief`: it has a time limit. */
-export function base(name: string, what: string, isBrief = true): Command {
+/** Creates a `kv` subcommand with the shared options. `hasTimeout` adds `--timeout`. */
+export function base(name: string, what: string, hasTimeout = true): Command {
   const command = new Command(name)
     .description(what)
     .addOption(serversOption().makeOptionMandatory())
     .addOption(tlsOption())
     .addOption(userOption())
-  if (isBrief) {
+  if (hasTimeout) {
     command.addOption(
       new Option('--timeout <time>', 'time limit for the operation')
-        .argParser(duration(1, timeoutMostMs))
+        .argParser(duration(1, timeoutMaxMs))
         .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
     )
   }
@@ -59,7 +59,7 @@ export interface KvSettings extends ClusterFlags {
 }
 
 /** The name and key of an operation, for messages. */
-interface Naming {
+interface OperationLabel {
   readonly name: string
   readonly key: string
   readonly isChange: boolean
@@ -110,23 +110,23 @@ function answer({ json }: KvSettings, { output, json: object, complaint, status 
  * Reports a failure of the cluster or the store, and returns the exit status. Rethrows other
  * errors.
  */
-function failed({ json }: KvSettings, naming: Naming, error: unknown): number {
+function failed({ json }: KvSettings, naming: OperationLabel, error: unknown): number {
   const isKnown = error instanceof KontikiError || error instanceof NumberError
   if (!isKnown) throw error
   const { code, outcome } = error
-  const message = withoutSubject(reasonFor(error), naming.key)
+  const message = withoutCallPrefix(reasonFor(error), naming.key)
   say(`${naming.name} ${naming.key} failed${effect(naming, outcome)}: ${message}`)
   if (json) printLines([JSON.stringify({ error: { code, outcome, message } })])
   return error.cause instanceof Interrupted ? error.cause.status : 1
 }
 
-/** The library begins its messages with the call and the key, which the command names itself. */
-function withoutSubject(message: string, key: string): string {
+/** Removes the leading call and key from a library message, since the command prints them too. */
+function withoutCallPrefix(message: string, key: string): string {
   const subject = `${message.split(' ', 1)[0]} ${quoted(key)}: `
   return message.startsWith(subject) ? message.slice(subject.length) : message
 }
 
-function effect({ isChange }: Naming, outcome: KontikiError['outcome']): string {
+function effect({ isChange }: OperationLabel, outcome: KontikiError['outcome']): string {
   if (!isChange) return ''
   if (outcome === 'applied') return ' after it was applied'
   return outcome === 'notApplied'
@@ -142,13 +142,11 @@ export function say(line: string): void {
 export interface KvReply {
   /** For standard output: raw bytes, or lines. */
   readonly output: Uint8Array | string
-  /** Null if there is nothing to print. */
+  /** The output for `--json`; null if there is nothing to print. */
   readonly json: object | null
-  /**
-   * Why the exit status is 3: the key is missing or not as expected. Null: the exit status is 0.
-   */
+  /** The error text if a key is missing or not as expected (exit status 3); null on success. */
   readonly complaint: string | null
-  /** Another exit status, such as that of a program. */
+  /** Overrides the exit status, for example with that of a child program. */
   readonly status?: number
 }
 
@@ -163,7 +161,7 @@ export interface OperationContext {
   readonly settings: () => { readonly timeoutMs: number; readonly signal: AbortSignal }
 }
 
-/** `incr` cannot change this value. */
+/** Thrown if `incr` finds a value that is not an integer, or the sum is out of range. */
 export class NumberError extends Error {
   override readonly name = 'NumberError'
   readonly code: 'notANumber' | 'outOfRange'
@@ -175,7 +173,7 @@ export class NumberError extends Error {
   }
 }
 
-/** The reply if something does not exist. */
+/** Returns the reply for a key or lease that does not exist. */
 export function missing(what: string, json: object): KvReply {
   return { output: '', json, complaint: `${what} does not exist` }
 }

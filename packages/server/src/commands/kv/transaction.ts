@@ -55,7 +55,7 @@ export function parseTransaction(bytes: Uint8Array, encoding: Encoding): Transac
 
 function parseCondition(item: unknown, encoding: Encoding): StoreCondition<Uint8Array> {
   const given = fieldsOf(item, 'a condition', ['key', 'version', 'modRevision', 'value', 'index'])
-  // "index" is the former name.
+  // "index" is the old name of "modRevision".
   const { key, version, index, modRevision = index, value } = given
   if (typeof key === 'string') {
     if (typeof version === 'number') return { key, version }
@@ -80,7 +80,7 @@ function parseOperation(item: unknown, encoding: Encoding): StoreOperation<Uint8
   throw new ValueError('an operation needs "get", "delete", or "put" and "value", with a text')
 }
 
-/** Returns the fields of an object that has no others. */
+/** Returns the fields of an object. Throws if it has a field that is not in `names`. */
 function fieldsOf(
   given: unknown,
   what: string,

@@ -40,7 +40,7 @@ async function readInput(input: Readable): Promise<Uint8Array> {
 export function decode(text: string, encoding: Encoding): Uint8Array {
   if (encoding === 'text') return Buffer.from(text, 'utf8')
   const bytes = Buffer.from(text, encoding)
-  // Buffer ignores characters that it cannot decode.
+  // Buffer ignores characters that it cannot decode, so check that the bytes encode back.
   const whole = encoding === 'hex' ? text.toLowerCase() : text.replace(/=+$/, '')
   if (bytes.toString(encoding).replace(/=+$/, '') === whole) return bytes
   throw new ValueError(`${JSON.stringify(text)} is not valid ${encoding}`)
@@ -64,7 +64,7 @@ export function jsonValue(
 
 const named: Readonly<Record<string, string>> = { '\\': '\\\\', '\t': '\\t', '\n': '\\n' }
 
-/** Formats a value in one line and column, without control characters. `printf %b` restores it. */
+/** Escapes tabs, line feeds and other control characters in a value. `printf %b` restores it. */
 export function onOneLine(value: Uint8Array, encoding: Encoding): string {
   if (encoding !== 'text') return Buffer.from(value).toString(encoding)
   const text = utf8Decode(value)

@@ -1,15 +1,15 @@
 /** `--host-whitelist` and `--cors`: which requests over HTTP a member answers. */
 import type { IncomingMessage, RequestListener } from 'node:http'
 
-/** An empty list, or one with `*`, allows all. */
+/** The hosts and origins that may send HTTP requests. An empty list, or `*`, allows all. */
 export interface AllowedRequests {
-  /** The names in the header `Host` of requests without TLS, against DNS rebinding. */
+  /** The allowed `Host` headers of requests without TLS. The check prevents DNS rebinding. */
   readonly hosts?: readonly string[]
   /** The origins of web pages that may read the version, the health and the metrics. */
   readonly origins?: readonly string[]
 }
 
-/** Returns a listener that refuses other requests, and forwards the allowed ones. */
+/** Returns a listener that passes allowed requests to `answer`, and refuses all others. */
 export function onlyAllowed(
   { hosts = [], origins = [] }: AllowedRequests,
   answer: RequestListener,

@@ -1,6 +1,6 @@
 /**
- * etcd's JSON gateway: each gRPC method as a POST request below `/v3/`. The paths and the messages
- * follow from the names of the methods, and the same handlers answer.
+ * etcd's JSON gateway: each gRPC method as a POST request below `/v3/`. The paths and message types
+ * are derived from the method names, and the gRPC handlers answer the requests.
  */
 import { once } from 'node:events'
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
@@ -27,7 +27,7 @@ import type { Methods } from '../services/backend.ts'
 const prefix = /^\/v3(beta)?\//
 
 /** The methods whose paths do not follow from their names. */
-const otherPaths: Readonly<Record<string, readonly string[]>> = {
+const irregularPaths: Readonly<Record<string, readonly string[]>> = {
   RangeStream: [],
   Compact: ['kv/compaction'],
   LeaseRevoke: ['lease/revoke', 'kv/lease/revoke'],
@@ -42,8 +42,11 @@ const otherPaths: Readonly<Record<string, readonly string[]>> = {
   Watch: ['watch'],
 }
 
-/** The methods whose messages have another name. */
-const otherMessages: Readonly<Record<string, string>> = { Compact: 'Compaction', Observe: 'Leader' }
+/** The methods whose message names differ from the method name. */
+const irregularMessageNames: Readonly<Record<string, string>> = {
+  Compact: 'Compaction',
+  Observe: 'Leader',
+}
 
 interface Route {
   /** The path in gRPC. */
@@ -59,14 +62,14 @@ function routesOf(methods: Methods): ReadonlyMap<string, Route> {
   for (const [path, method] of Object.entries(methods)) {
     const [, service, name] = /^\/\w+pb\.(\w+)\/(\w+)$/.exec(path) ?? []
     if (name === undefined) continue
-    const messages = otherMessages[name] ?? name.replace(/^(User|Role)/, 'Auth$1')
+    const messages = irregularMessageNames[name] ?? name.replace(/^(User|Role)/, 'Auth$1')
     const request = `${messages}Request`
     const own = `${messages}Response`
     const response = isMessageName(own) ? own : 'AuthChangeResponse'
     const route = { path, method, request: isMessageName(request) ? request : null, response }
     const action = name.replace(/^(Lease|Auth)(?=[A-Z])/, '').replace(/^(Member|User|Role)/, '$1/')
     const usual = `${service}/${action}`
-    for (const one of otherPaths[name] ?? [usual.toLowerCase()]) routes.set(one, route)
+    for (const one of irregularPaths[name] ?? [usual.toLowerCase()]) routes.set(one, route)
   }
   return routes
 }
@@ -104,7 +107,7 @@ export class Gateway {
 
   async answer(path: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const route = this.#routes.get(path.replace(prefix, ''))
-    // Browsers add this header to every POST. Any web page could otherwise change the store.
+    // Browsers add `Origin` to every POST. Reject it, or any web page could change the store.
     if (request.headers.origin !== undefined) {
       const problem = 'web pages cannot use this API: send the request without the header Origin'
       sendError(response, new GrpcError(Status.PERMISSION_DENIED, problem))
@@ -131,7 +134,7 @@ export class Gateway {
   }
 }
 
-/** Limits the calls that run. In etcd, the whole gateway has the limit of one connection. */
+/** Limits the concurrent calls. As in etcd, the whole gateway has the limit of one connection. */
 class CallQueue {
   readonly #waiting = new Set<() => void>()
   #free: number
@@ -164,7 +167,7 @@ class CallQueue {
   }
 }
 
-/** Counts the memory of calls. Above the limit, those that hold most lose their connections. */
+/** Tracks the memory of calls. Above the limit, the calls that hold the most are disconnected. */
 class CallMemory {
   readonly #held = new Map<JsonCall, number>()
   #freeBytes: number
@@ -189,17 +192,17 @@ class CallMemory {
   }
 }
 
-/** Precedes the name of a header that is metadata of the call. */
+/** The prefix of HTTP headers that carry gRPC metadata. */
 const metadataPrefix = 'grpc-metadata-'
 
-/** Above this size of waiting responses, `write` asks the handler to wait. */
+/** Once this many response bytes are queued, `write` returns false to apply backpressure. */
 const waitingBytesMax = 64 * 1024
 
-/** Longer responses are split. Some clients need each message of a stream in one chunk of HTTP. */
+/** The largest HTTP chunk. It is larger for streams: some clients need one message per chunk. */
 const chunkBytesMax = { unary: 256 * 1024, stream: 8 * 1024 * 1024 }
 
 /** How many pieces of JSON are written in one turn of the event loop. */
-const piecesMax = 2000
+const piecesPerTurn = 2000
 
 /** A client loses its connection if it does not read a chunk in this time. */
 const stalledMs = 60_000
@@ -209,7 +212,7 @@ const silentMs = 120_000
 
 const callEnded = new GrpcError(Status.CANCELLED, 'the call has ended')
 
-/** A request over HTTP, as the handlers of gRPC see it. */
+/** Adapts an HTTP request to the call interface of the gRPC handlers. */
 class JsonCall implements BidirectionalCall {
   readonly path: string
   readonly headers: readonly HeaderField[]
@@ -287,7 +290,7 @@ class JsonCall implements BidirectionalCall {
     const { method } = this.#route
     const [request = noBytes] = this.#requests
     this.#isStreaming = !('unary' in method)
-    // After a restart, a watch has no message until there is a leader.
+    // Send the headers early: after a restart, a watch has no message until there is a leader.
     if (this.path.endsWith('/Watch')) setImmediate(() => this.#response.flushHeaders())
     if ('unary' in method) this.write(await method.unary(request, this))
     else if ('bidirectional' in method) await method.bidirectional(this)
@@ -319,7 +322,7 @@ class JsonCall implements BidirectionalCall {
     this.signal.throwIfAborted()
   }
 
-  /** Ends the response after the messages that wait. */
+  /** Sends the queued messages, and then ends the response. */
   async end(error: GrpcError | null): Promise<void> {
     this.#isEnding = true
     await this.#sent
@@ -341,11 +344,11 @@ class JsonCall implements BidirectionalCall {
     this.#abort.abort(callEnded)
   }
 
-  /** A body that is too long is still read to its end, so that the client receives the error. */
+  /** Reads the body. An oversized body is still drained, so the client receives the error. */
   async #readBody(bytesMax: number): Promise<string> {
     let body = Buffer.alloc(0)
     let length = 0
-    // One buffer, because a client can send each byte as a chunk of its own.
+    // Copy into one growing buffer, because a client could send each byte as a separate chunk.
     this.#request.on('data', (chunk: Buffer) => {
       length += chunk.length
       if (length > bytesMax) return
@@ -384,7 +387,7 @@ class JsonCall implements BidirectionalCall {
         heldBytes = 0
       }
       pieces += 1
-      if (pieces % piecesMax === 0 || heldBytes === 0) await nextTurn()
+      if (pieces % piecesPerTurn === 0 || heldBytes === 0) await nextTurn()
     }
     if (this.#isStreaming) text += '}\n'
     else if (!this.#response.headersSent) {

@@ -27,7 +27,7 @@ function plain(status: number, text: string): Page {
   return { status, type: 'text/plain; charset=utf-8', text }
 }
 
-/** The addresses for metrics have no gateway. */
+/** Returns the handler of HTTP requests. `gateway` is omitted at the addresses for metrics. */
 export function httpListener(
   member: EtcdBackend,
   metrics: Metrics,
@@ -63,7 +63,12 @@ async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams)
       const alarm = alarmsOf(member)
         .map(kindOf)
         .find((kind) => !excluded.includes(kind))
-      const reason = alarm !== undefined ? `ALARM ${alarm}` : isLocal ? '' : await illness(member)
+      const reason =
+        alarm !== undefined
+          ? `ALARM ${alarm}`
+          : isLocal
+            ? ''
+            : await linearizableReadProblem(member)
       return json(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
     }
     default:
@@ -71,8 +76,8 @@ async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams)
   }
 }
 
-/** Returns why the cluster does not answer, or ''. */
-async function illness(member: EtcdBackend): Promise<string> {
+/** Returns why a linearizable read fails, or '' if it succeeds. */
+async function linearizableReadProblem(member: EtcdBackend): Promise<string> {
   if (member.leaderId === null) return 'RAFT NO LEADER'
   try {
     await member.confirm()
@@ -82,7 +87,7 @@ async function illness(member: EtcdBackend): Promise<string> {
   }
 }
 
-/* Probes, which containers use to restart a server, or to send it no clients for some time. */
+/* Liveness and readiness probes, by which an orchestrator restarts a server or routes around it. */
 
 const probes: ReadonlyMap<string, readonly string[]> = new Map([
   ['livez', ['serializable_read']],
@@ -106,9 +111,9 @@ async function probe(
   return plain(200, query.has('verbose') ? `${lines.join('')}ok\n` : 'ok\n')
 }
 
-/** Returns why a check fails, or ''. A server that answers can read its own data. */
+/** Returns why a check fails, or ''. `serializable_read` always passes on a running server. */
 async function problemOf(member: EtcdBackend, check: string): Promise<string> {
-  if (check === 'linearizable_read') return illness(member)
+  if (check === 'linearizable_read') return linearizableReadProblem(member)
   const isCorrupt = alarmsOf(member).map(kindOf).includes('CORRUPT')
   if (check === 'data_corruption' && isCorrupt) return 'alarm activated: CORRUPT'
   if (check !== 'non_learner') return ''

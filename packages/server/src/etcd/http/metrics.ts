@@ -7,12 +7,12 @@ import { type CallCounts, type Durations, Status } from '@kontiki/grpc'
 import type { ServerStatus } from 'kontiki'
 import { type QueueSurvey, queueGauges, surveyQueues } from 'kontiki/internal/store-api'
 import type { Credentials } from 'kontiki/internal/transport'
-import { ownCopyOf } from '../../diagnosis/queues.ts'
+import { localStoreReader } from '../../diagnosis/queues.ts'
 import type { EtcdBackend } from '../services/backend.ts'
 import { idOf } from '../services/ids.ts'
 import { minorVersion, version } from '../services/status.ts'
 
-/** What follows the name in a line, such as labels, and the value. */
+/** One line of a metric: the text after its name, such as labels, and the value. */
 type Sample = readonly [suffix: string, value: number]
 
 /** The description and the values of metrics, by their names. */
@@ -47,16 +47,16 @@ function samplesOf({ buckets, seconds }: Durations, label?: string): Sample[] {
   return [...counts, [`_sum${only}`, seconds], [`_count${only}`, buckets.at(-1)?.count ?? 0]]
 }
 
-/** The calls of etcd's API over gRPC, by the paths of their methods. */
+/** Counters of the gRPC calls to etcd's API, by method path. */
 export type CountedCalls = Map<string, CallCounts>
 
 export class Metrics {
   readonly #member: EtcdBackend
   readonly #credentials: Credentials | null
   readonly #calls: CountedCalls
-  /** As in etcd: 1 ms to 8 s. */
+  /** The durations of log writes, with etcd's buckets from 1 ms to 8 s. */
   readonly #saves = new Histogram(0.001, 14)
-  /** By the ids of the other servers. */
+  /** The round-trip times to the other servers, by server id. */
   readonly #roundTrips = new Map<string, Histogram>()
 
   constructor(member: EtcdBackend, credentials: Credentials | null, calls: CountedCalls) {
@@ -69,9 +69,9 @@ export class Metrics {
   /** Returns the metrics, and measures the round trips for the next call. */
   async text(): Promise<string> {
     const member = this.#member
-    // The other metrics must not depend on the keys of queues.
-    const queues = await surveyQueues(ownCopyOf(member.store)).catch(() => null)
-    // Later, so that the time for this response does not count.
+    // If the queues cannot be read, still report the other metrics.
+    const queues = await surveyQueues(localStoreReader(member.store)).catch(() => null)
+    // Ping after this turn, so that the time to build this response does not inflate the result.
     setImmediate(() => this.#measureRoundTrips())
     const status = member.server.status()
     const gauges = { ...raftGauges(status), ...storeGauges(member), ...processGauges(status) }
@@ -92,7 +92,7 @@ export class Metrics {
 
   #measureRoundTrips(): void {
     this.#member.peers.measureRoundTrips((id, durationMs) => {
-      // As in etcd: 0.1 ms to 3 s.
+      // etcd's buckets: 0.1 ms to 3 s.
       const histogram = this.#roundTrips.get(id) ?? new Histogram(0.0001, 16)
       this.#roundTrips.set(id, histogram)
       histogram.add(durationMs)
@@ -105,7 +105,7 @@ export class Metrics {
       return this.#roundTrips.get(id)?.samples(`To="${idOf(id).toString(16)}"`) ?? []
     })
     const saves = this.#saves.samples()
-    // Most methods are never called, and each would add fourteen lines.
+    // Leave out methods that were never called, since each would add fourteen lines.
     const calls = [...this.#calls].flatMap(([path, counts]) => {
       return counts.started === 0 ? [] : samplesOf(counts.durations, labelsOf(path, counts))
     })
@@ -180,7 +180,7 @@ function queueTable(survey: QueueSurvey | null): Table {
   return Object.fromEntries(gauges)
 }
 
-/** The texts must have no control characters: Prometheus lacks most escapes of JSON. */
+/** Formats labels. Values must have no control characters: Prometheus lacks most JSON escapes. */
 function labelText(labels: Readonly<Record<string, string>>): string {
   const pairs = Object.entries(labels).map(([name, text]) => `${name}=${JSON.stringify(text)}`)
   return pairs.length === 0 ? '' : `{${pairs}}`

@@ -15,21 +15,21 @@ import { httpListener } from './http.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'
 
 export interface MonitoringSettings extends HostAndPort {
-  /** The files for TLS with which the member was opened. A metric has their expiry. */
+  /** The member's TLS files, for the metric that reports when the certificate expires. */
   readonly tls?: TlsSetting | undefined
-  /** The same map as that of `serveEtcd`. */
+  /** The call counters, shared with `serveEtcd`. */
   readonly calls: CountedCalls
   readonly onError: (error: unknown) => void
 }
 
-/** Beyond this number, the oldest connection is closed. So idle ones cannot lock out a probe. */
+/** The connection limit. The oldest connection is closed, so idle ones cannot block a probe. */
 export const connectionsMax = 64
 
 /**
  * Returns connection slots for the metrics ports. They are separate from those of clients, so that
  * a full server still answers its probes.
  */
-export function monitoringPlaces(): ConnectionPlaces {
+export function monitoringConnectionSlots(): ConnectionPlaces {
   const max = Math.min(
     connectionsMax,
     Math.ceil((defaultTcpListenerOptions.openFilesMax() ?? assumedFilesMax) / 32),
@@ -64,7 +64,7 @@ export async function serveMonitoring(
   })
   // Otherwise one connection could start any number of checks at the same time.
   http.maxRequestsPerSocket = 1
-  http.on('connection', monitoringPlaces().add)
+  http.on('connection', monitoringConnectionSlots().add)
   member.server.on('closed', () => http.close().closeAllConnections())
   try {
     await once(http.listen(port, host), 'listening')

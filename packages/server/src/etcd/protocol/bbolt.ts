@@ -18,7 +18,7 @@ const magic = 0xed0cdaed
 const formatVersion = 2
 const kinds = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const
 
-/* The positions of fields. `key` is the distance from an element to its key. */
+/* The byte offsets of fields. The field `key` holds the distance from an element to its key. */
 const headerAt = { page: 0, kind: 8, count: 10, morePages: 12 } as const
 const leafAt = { isBucket: 0, key: 4, keyLength: 8, valueLength: 12 } as const
 const branchAt = { key: 0, keyLength: 4, page: 8 } as const
@@ -36,10 +36,10 @@ const metaAt = {
 const headerBytes = 16
 const elementBytes = 16
 const metaBytes = 80
-/** The value of a bucket: the page of its root, and a counter. If the page is 0, a leaf follows. */
+/** The size of a bucket's value: root page and counter. With page 0, a leaf follows inline. */
 const bucketBytes = 16
 
-/** Returns FNV-1a with 64 bits. */
+/** Returns the checksum of a meta page: 64-bit FNV-1a. */
 function checksumOf(meta: Buffer): bigint {
   let hash = 0xcbf29ce484222325n
   for (const byte of meta.subarray(metaAt.magic, metaAt.checksum)) {
@@ -109,7 +109,7 @@ function pagesFor(itemBytes: number): number {
   return Math.ceil((headerBytes + itemBytes) / pageBytes)
 }
 
-/** Divides items among nodes. Only a root has less than two, because bbolt relies on that. */
+/** Divides items among nodes. bbolt requires at least two items in every node except a root. */
 function* groupsOf(items: Iterable<BoltItem>): Generator<BoltItem[]> {
   let full: BoltItem[] = []
   let group: BoltItem[] = []
@@ -128,7 +128,7 @@ function* groupsOf(items: Iterable<BoltItem>): Generator<BoltItem[]> {
   else yield [...full, ...group]
 }
 
-/** Yields the bytes of a file. They begin with the place of `root`, from an earlier `layOut`. */
+/** Yields the bytes of a file. The meta pages come first, so `root` is from an earlier `layOut`. */
 export function* writeBolt(buckets: Buckets, root: BoltNode): Generator<Buffer> {
   yield encodeMeta(0, root)
   yield encodeMeta(1, root)
@@ -186,7 +186,7 @@ export function isBolt(file: ReadableFile): boolean {
   return file.size >= metaBytes && file.read(metaAt.magic, 4).readUInt32LE() === magic
 }
 
-/** More than the levels of any tree whose branches have two children. */
+/** The depth limit, which no valid tree reaches, since every branch has at least two children. */
 const depthMax = 64
 
 /** Reads the buckets of a file, and throws at the first part that is damaged. */

@@ -35,7 +35,7 @@ export const enums: Readonly<Record<string, Readonly<Record<string, readonly str
   DowngradeRequest: { action: ['VALIDATE', 'ENABLE', 'CANCEL'] },
 }
 
-/** Returns an integer in the range of its field. Only ids of members and clusters have no sign. */
+/** Wraps an integer to its field's 64-bit range. Only member and cluster ids are unsigned. */
 function inRange(message: MessageName, { name, type }: Field, value: bigint): bigint {
   const hasSign = type !== 'id' || name === 'lease' || message.startsWith('Lease')
   return hasSign ? BigInt.asIntN(64, value) : BigInt.asUintN(64, value)
@@ -46,14 +46,14 @@ function inRange(message: MessageName, { name, type }: Field, value: bigint): bi
 /** The maximum number of requests in one body. */
 const requestsMax = 1000
 
-/** Integers with more characters can be too large for a number. */
+/** An integer with more characters than this may not fit exactly into a JavaScript number. */
 const exactDigitsMax = 15
 
 function invalid(problem: string): GrpcError {
   return new GrpcError(Status.INVALID_ARGUMENT, problem)
 }
 
-/** Returns the objects in a text, which follow each other, in protobuf. */
+/** Converts a sequence of JSON objects into protobuf messages. */
 export function requestsFromJson(name: MessageName, text: string): Uint8Array[] {
   return objectTexts(text).map((one) => encode(name, messageOf(name, parse(one), depthMax)))
 }
@@ -98,7 +98,7 @@ function endOfString(text: string, start: number): number {
   return at + 1
 }
 
-/** Unknown fields are ignored. `prev_kv` can also be written as `prevKv`. */
+/** Converts JSON to a message. Ignores unknown fields, and accepts `prevKv` for `prev_kv`. */
 function messageOf(name: MessageName, json: unknown, depthLeft: number): Record<string, unknown> {
   if (depthLeft === 0) throw invalid('the request is nested too deeply')
   if (typeof json !== 'object' || json === null || Array.isArray(json)) {
@@ -140,7 +140,7 @@ function scalarOf(message: MessageName, field: Field, json: unknown): unknown {
   }
 }
 
-/** Node's decoder skips what it cannot read. The program `base64` writes several lines. */
+/** Validates base64, since Node's decoder skips invalid characters. Line breaks are allowed. */
 function isBase64(text: string): boolean {
   const digits = text.replace(/[\r\n]/g, '').replace(/==?$/, '')
   return digits.length % 4 !== 1 && !/[^\w+/-]/.test(digits)
@@ -159,15 +159,15 @@ function integerOf(message: MessageName, field: Field, json: unknown): bigint {
 /* Responses. */
 
 /**
- * Yields a response of this server as JSON, in pieces, because a range can exceed the maximum
- * string length. The items of a repeated field must follow each other.
+ * Yields a response as JSON, in chunks, because a range can exceed the maximum string length. The
+ * items of a repeated field must be adjacent in the message.
  */
 export function* responseAsJson(
   name: MessageName,
   message: Uint8Array | Fields,
 ): Generator<string> {
   let values = message instanceof Uint8Array ? fieldsIn(name, message) : valuesOf(name, message)
-  // The revision is encoded last, and scripts may depend on the order of etcd.
+  // Kontiki encodes the revision last, so restore etcd's field order, on which scripts may depend.
   if (name === 'ResponseHeader') values = [...values].sort(([a], [b]) => a.tag - b.tag)
   let text = '{'
   let last: Field | undefined
@@ -191,7 +191,7 @@ function scalarAsJson(message: MessageName, field: Field, value: unknown): strin
     return `"${Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64')}"`
   }
   if (typeof value === 'bigint') return `"${inRange(message, field, value)}"`
-  // Checksums are the only numbers of 32 bits.
+  // 64-bit numbers are JSON strings. `hash` is the only 32-bit field, so it stays a number.
   if (typeof value !== 'number' || field.name === 'hash') return JSON.stringify(value)
   return `"${enums[message]?.[field.name]?.[value] ?? value}"`
 }

@@ -15,9 +15,9 @@ interface Scalars {
   readonly bytes: Uint8Array
   readonly text: string
   readonly flag: boolean
-  /** An integer or an enum. Numbers beyond 2^53 are received as that limit. */
+  /** An integer or an enum. A received value is clamped to the range of safe integers. */
   readonly number: number
-  /** An integer that needs all of its 64 bits, with a sign. */
+  /** A signed integer that needs all of its 64 bits. */
   readonly id: bigint
 }
 
@@ -453,7 +453,7 @@ type GivenField<Field> = Field extends readonly [number, infer Type, 'repeated']
     ? GivenValue<Type> | null
     : never
 
-/** A message to send. A message in it can also be given as its bytes. */
+/** A message to send. A nested message can also be passed already encoded. */
 export type Given<Name extends MessageName> = {
   readonly [Field in keyof Table[Name]]?: GivenField<Table[Name][Field]>
 }
@@ -463,7 +463,7 @@ export type Fields = Record<string, unknown>
 export interface Field {
   readonly name: string
   readonly type: string
-  /** The field's number and how it is encoded, as it precedes each value. */
+  /** The protobuf tag that precedes each value: the field number and the wire type. */
   readonly tag: number
   /** Whether a length follows the tag. */
   readonly hasLength: boolean
@@ -472,29 +472,31 @@ export interface Field {
   readonly missing: unknown
 }
 
-interface Plan {
+interface MessageSchema {
   readonly fields: readonly Field[]
   readonly byTag: ReadonlyMap<number, Field>
-  /** The message without any field. */
+  /** A message in which every field has its default value. */
   readonly empty: Readonly<Fields>
 }
 
-/** The encodings of protobuf, which are the lowest three bits of a tag. */
+/** The wire types of protobuf, which are the lowest three bits of a tag. */
 const encodings = { varint: 0, eightBytes: 1, withLength: 2, fourBytes: 5 } as const
 
 const nothing: Readonly<Fields> = { bytes: noBytes, text: '', flag: false, number: 0, id: 0n }
 
-/** Shared by all messages: it is replaced when the first item is read. */
+/** The shared default of repeated fields. The decoder replaces it when it reads the first item. */
 const noItems: readonly unknown[] = []
 
-/** A message can contain others up to this depth: 128 nested transactions have two each. */
+/** The maximum nesting depth of messages. 128 nested transactions need two levels each. */
 export const depthMax = 300
 
-const plans: ReadonlyMap<string, Plan> = new Map(
-  Object.entries(messages).map(([name, fields]) => [name, planOf(fields)]),
+const schemas: ReadonlyMap<string, MessageSchema> = new Map(
+  Object.entries(messages).map(([name, fields]) => [name, schemaOf(fields)]),
 )
 
-function planOf(table: Readonly<Record<string, readonly [number, string, 'repeated'?]>>): Plan {
+function schemaOf(
+  table: Readonly<Record<string, readonly [number, string, 'repeated'?]>>,
+): MessageSchema {
   const fields = Object.entries(table).map(([name, [number, type, repeated]]): Field => {
     const hasLength = type !== 'number' && type !== 'id' && type !== 'flag'
     const tag = 8 * number + (hasLength ? encodings.withLength : encodings.varint)
@@ -503,7 +505,7 @@ function planOf(table: Readonly<Record<string, readonly [number, string, 'repeat
     return { name, type, tag, hasLength, isRepeated, missing }
   })
   const byTag = new Map(fields.map((field) => [field.tag, field]))
-  // Repeated numbers usually have a common length instead of a tag each.
+  // Repeated numbers are usually packed: one tag and one length for all of them.
   for (const field of fields) {
     if (field.isRepeated && field.type === 'number') {
       byTag.set(field.tag + encodings.withLength, field)
@@ -518,7 +520,7 @@ export function encode<Name extends MessageName>(name: Name, message: Given<Name
 }
 
 function writeFields(writer: ByteWriter, name: string, message: Fields): ByteWriter {
-  for (const field of (plans.get(name) as Plan).fields) {
+  for (const field of (schemas.get(name) as MessageSchema).fields) {
     const value = message[field.name]
     if (isDefaultValue(field, value)) continue
     if (!field.isRepeated) writeField(writer, field, value)
@@ -527,7 +529,7 @@ function writeFields(writer: ByteWriter, name: string, message: Fields): ByteWri
   return writer
 }
 
-/** Yields the values in a message to send, one by one. `writeFields` is faster without it. */
+/** Yields each field and value of a message to send. `writeFields` inlines this loop for speed. */
 export function* valuesOf(name: MessageName, message: Fields): Iterable<[Field, unknown]> {
   for (const field of fieldsOf(name)) {
     const value = message[field.name]
@@ -537,7 +539,7 @@ export function* valuesOf(name: MessageName, message: Fields): Iterable<[Field, 
   }
 }
 
-/** Whether a field has the value of a missing one, and is left out. An empty message is sent. */
+/** Whether a value is the field's default, which is not encoded. An empty message is encoded. */
 export function isDefaultValue({ missing }: Field, value: unknown): boolean {
   if (value === undefined || value === null || value === missing) return true
   return missing === noBytes && (value as Uint8Array).length === 0
@@ -563,7 +565,7 @@ function writeInteger(writer: ByteWriter, value: bigint): void {
   writer.byte(Number(rest))
 }
 
-/** Decodes a message. Bytes in it are views. Throws the error of etcd if it is malformed. */
+/** Decodes a message. Byte fields are views of `bytes`. Throws etcd's error if it is malformed. */
 export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array): Message<Name> {
   const message = decodeFields(name, bytes, depthMax)
   if (message !== null) return message as Message<Name>
@@ -573,8 +575,8 @@ export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array):
 function decodeFields(name: string, bytes: Uint8Array, depthLeft: number): Fields | null {
   if (depthLeft === 0) return null
   const reader = new ByteReader(bytes)
-  const plan = plans.get(name) as Plan
-  // Missing fields are inherited. Copying objects of many shapes would take four times as long.
+  const plan = schemas.get(name) as MessageSchema
+  // Missing fields inherit defaults from the prototype. Copying them would be four times slower.
   const message = Object.create(plan.empty) as Fields
   while (reader.remaining > 0) {
     const tag = reader.number()
@@ -624,7 +626,7 @@ function readNumber(reader: ByteReader): number {
   return Math.min(Math.max(value, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER)
 }
 
-/** Reads an integer of 64 bits with a sign. Small ones, which are nearly all, need no BigInt. */
+/** Reads a signed 64-bit varint. Small values, the usual case, are returned without a BigInt. */
 function readInteger(reader: ByteReader): number | bigint {
   let low = 0
   for (let weight = 1; weight < 2 ** 49; weight *= 128) {
@@ -642,17 +644,17 @@ function readInteger(reader: ByteReader): number | bigint {
 }
 
 export function isMessageName(name: string): name is MessageName {
-  return plans.has(name)
+  return schemas.has(name)
 }
 
 export function fieldsOf(name: MessageName): readonly Field[] {
-  return (plans.get(name) as Plan).fields
+  return (schemas.get(name) as MessageSchema).fields
 }
 
-/** Yields the values in a message of this server one by one. Messages among them remain bytes. */
+/** Yields each field and value of a message that this server encoded. Nested ones stay encoded. */
 export function* fieldsIn(name: MessageName, bytes: Uint8Array): Iterable<[Field, unknown]> {
   const reader = new ByteReader(bytes)
-  const { byTag } = plans.get(name) as Plan
+  const { byTag } = schemas.get(name) as MessageSchema
   while (reader.remaining > 0) {
     const field = byTag.get(reader.number()) as Field
     yield [field, isMessageName(field.type) ? reader.bytes() : readField(reader, field, 0)]

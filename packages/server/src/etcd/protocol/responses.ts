@@ -20,32 +20,32 @@ import {
   writeField,
 } from './messages.ts'
 
-/** The limit of protobuf, and of etcd. */
+/** The largest response that protobuf and etcd allow. */
 const responseBytesMax = 2 ** 31 - 1
 
-/** The largest message that is encoded at once, and about the size of a part. */
+/** The largest message that is encoded in one step. Larger ones are sent in parts of this size. */
 const partBytes = 32 * 1024
 
-/** The memory that a list of the store needs for each key. */
+/** The approximate memory that a list of results holds for each key. */
 const itemBytes = 12
 
 /** The approximate memory of one {@link Layout}. */
 const layoutBytes = 300
 
-/** A response whose bytes are made from `message` when they are needed. */
+/** A large response, which is encoded from `message` part by part as the client reads it. */
 export interface LargeResponse extends MessageInParts {
   readonly message: Fields
   readonly heldBytes: number
 }
 
-/** Returns the bytes of a small response, or a large one. Throws if it exceeds the limit. */
+/** Returns a small response as bytes, or else a `LargeResponse`. Throws above the size limit. */
 export function* responseOf<Name extends MessageName>(
   name: Name,
   message: Given<Name>,
 ): Steps<Uint8Array | LargeResponse> {
   const small = smallResponseOf(name, message)
   if (small !== null) return small
-  const measure = new Measure()
+  const measure = new LengthCalculator()
   const layout = yield* measure.large(name, message, new Pace())
   const { length } = layout
   if (length > responseBytesMax) {
@@ -62,14 +62,14 @@ export function smallResponseOf<Name extends MessageName>(
   name: Name,
   message: Given<Name>,
 ): Uint8Array | null {
-  return new Measure().small(name, message) <= partBytes ? encode(name, message) : null
+  return new LengthCalculator().small(name, message) <= partBytes ? encode(name, message) : null
 }
 
 export function isLarge(answer: Answer): answer is LargeResponse {
   return 'message' in answer
 }
 
-/** Returns some items of a list for a repeated field. They are converted when they are read. */
+/** Returns a slice of a list as a repeated field, whose items are converted lazily. */
 export function listed<Item, Converted>(
   items: List<Item>,
   convert: (item: Item) => Converted,
@@ -89,7 +89,7 @@ function* converted<Item, Converted>(
   for (let at = start; at < end; at++) yield convert(items.at(at) as Item)
 }
 
-/** Returns the end of the items from `start` on that fit into `bytesMax`. The first always does. */
+/** Returns the end index of the items from `start` that fit into `bytesMax`; at least one item. */
 export function* endOfMessage<Item>(
   items: List<Item>,
   start: number,
@@ -105,21 +105,21 @@ export function* endOfMessage<Item>(
   return items.length
 }
 
-/** What the second visit of a large message needs to know. */
+/** The measured lengths of a large message, which the encoding pass needs. */
 interface Layout {
   readonly length: number
-  /** The values that exceed a part, by their positions: the layout of a message, null for bytes. */
-  readonly apart: ReadonlyMap<number, Layout | null>
+  /** The values above `partBytes`, by position: a nested message's layout, or null for bytes. */
+  readonly largeValues: ReadonlyMap<number, Layout | null>
 }
 
-/** Finds the lengths of messages. */
-class Measure {
+/** Computes the encoded lengths of messages. */
+class LengthCalculator {
   /** How many items of repeated fields were visited. */
   items = 0
   /** How many large messages were measured. */
   layouts = 0
 
-  /** Returns the length of a message, or Infinity as soon as that exceeds a part. */
+  /** Returns the encoded length of a message, or Infinity as soon as it exceeds `partBytes`. */
   small(name: MessageName, message: Fields): number {
     let length = 0
     for (const field of fieldsOf(name)) {
@@ -150,7 +150,7 @@ class Measure {
 
   /** Measures a large message. */
   *large(name: MessageName, message: Fields, pace: Pace): Steps<Layout> {
-    const apart = new Map<number, Layout | null>()
+    const largeValues = new Map<number, Layout | null>()
     let [length, position] = [0, 0]
     for (const [field, value] of valuesOf(name, message)) {
       const before = this.items++
@@ -158,14 +158,14 @@ class Measure {
       if (pace.spend(2 * (this.items - before))) yield
       if (own === Infinity) {
         const inner = yield* this.large(field.type as MessageName, value as Fields, pace)
-        apart.set(position, inner)
+        largeValues.set(position, inner)
         own = inner.length
-      } else if (own > partBytes && field.type !== 'text') apart.set(position, null)
+      } else if (own > partBytes && field.type !== 'text') largeValues.set(position, null)
       length += fieldLength(field, own)
       position += 1
     }
     this.layouts += 1
-    return { length, apart }
+    return { length, largeValues }
   }
 }
 
@@ -175,11 +175,15 @@ function fieldLength({ tag, hasLength }: Field, length: number): number {
 }
 
 /** Yields the bytes of a large message. Large keys and values are not copied. */
-function* partsOf(name: MessageName, message: Fields, { apart }: Layout): Generator<Uint8Array> {
+function* partsOf(
+  name: MessageName,
+  message: Fields,
+  { largeValues }: Layout,
+): Generator<Uint8Array> {
   let position = 0
   let writer = new ByteWriter()
   for (const [field, value] of valuesOf(name, message)) {
-    const inner = apart.get(position++)
+    const inner = largeValues.get(position++)
     const isApart = inner !== undefined
     if (!isApart) writeField(writer, field, value)
     else writer.number(field.tag).number((inner ?? (value as Uint8Array)).length)

@@ -22,18 +22,18 @@ export type Alarm = Message<'AlarmMember'>
 const actions = { get: 0, activate: 1, deactivate: 2 } as const
 const kinds = { any: 0, noSpace: 1, corrupt: 2 } as const
 
-/** Precedes the kind of an alarm and the id of its member. */
+/** The prefix of an alarm's name, which continues with the alarm's kind and the member's id. */
 const prefix = 'alarm '
 
-/** The name of an alarm stays after its end, so their number is limited. */
+/** The maximum number of alarm names. A name stays in the store after its alarm is cleared. */
 const namesMax = 1000
 
-/** Returns the alarms that this member has applied. `isFull` is that of the store. */
+/** Returns the alarms that this member has applied. `isFull`: the store has reached its quota. */
 export function alarmsOf(
   { machine, leaderId, server }: EtcdBackend,
   isFull: boolean = machine.describe().isFull,
 ): Alarm[] {
-  const raised = raisedIn(machine)
+  const raised = raisedAlarms(machine)
   // Alarms of etcd belong to members, so the quota's alarm is attributed to the leader.
   const ofQuota = { memberID: idOf(leaderId ?? server.id), alarm: kinds.noSpace }
   const isListed = raised.some((one) => nameOf(one) === nameOf(ofQuota))
@@ -48,12 +48,12 @@ export function kindOf({ alarm }: Alarm): string {
 /** Throws if a raised alarm, or this member's own quota, forbids the command. */
 export function checkAlarms({ machine, ownQuotaBytes }: EtcdBackend, command: StoreCommand): void {
   if (ownQuotaBytes < Infinity) {
-    // The store itself checks the quota of the leader.
+    // Only a smaller local quota is checked here. The store itself enforces the leader's quota.
     const { bytes, quotaBytes } = machine.describe()
     const needed = ownQuotaBytes < quotaBytes ? spaceFor(command) : 0
     if (needed > 0 && bytes + needed > ownQuotaBytes) throwEtcdError(new StoreError('noSpace'))
   }
-  for (const { alarm } of raisedIn(machine)) {
+  for (const { alarm } of raisedAlarms(machine)) {
     if (alarm === kinds.noSpace && spaceFor(command) > 0) throwEtcdError(new StoreError('noSpace'))
     if (alarm === kinds.corrupt && changesData.has(command.kind)) {
       throw etcdError(Status.DATA_LOSS, 'corrupt cluster')
@@ -97,7 +97,7 @@ function nameOf({ alarm, memberID }: Alarm): string {
   return `${prefix}${alarm} ${BigInt.asUintN(64, memberID)}`
 }
 
-export function raisedIn({ clientUrls }: StoreMachine): Alarm[] {
+export function raisedAlarms({ clientUrls }: StoreMachine): Alarm[] {
   const raised: Alarm[] = []
   for (const [name, list] of clientUrls) {
     if (list.length === 0 || !name.startsWith(prefix)) continue

@@ -1,4 +1,4 @@
-/** etcd's service `Auth`: logins, users and roles. `member.ts` has the checks of all methods. */
+/** etcd's service `Auth`: logins, users and roles. `backend.ts` has the checks of all methods. */
 import { type Method, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
@@ -30,7 +30,7 @@ function queryMethods(member: EtcdBackend): Methods {
   }
   return {
     Authenticate: member.unary('AuthenticateRequest', async ({ name, password }, call) => {
-      // Without a majority, an operator still needs the status and a snapshot.
+      // Allow a login without a leader, since an operator still needs the status and a snapshot.
       if (member.leaderId !== null) await member.confirm()
       // Clients continue without a token after this error.
       if (!access.isEnabled) {
@@ -121,13 +121,13 @@ function changeMethods(member: EtcdBackend): Methods {
 }
 
 async function propose(by: Requester, change: AccessChange): Promise<number> {
-  const result = await by.proposeNew({ kind: 'access', change }, 'done')
+  const result = await by.proposeWithFeature({ kind: 'access', change }, 'done')
   if (result !== null) return result.revision
   const problem = 'for the first user or role, all members must run a version that has them'
   throw etcdError(Status.FAILED_PRECONDITION, `${problem}: start or upgrade them`)
 }
 
-/** In place of a password, a client can send its hash: bcrypt in base64. */
+/** Returns the password hash to store. A client can send a bcrypt hash in base64 instead. */
 async function hashOf(
   { guard }: EtcdBackend,
   { password, hashedPassword }: Message<'AuthUserChangePasswordRequest'>,
@@ -138,13 +138,13 @@ async function hashOf(
   throw new StoreError('invalidAccessChange')
 }
 
-/** Unlike in requests for keys, the first key can be empty. */
+/** Returns the keys of a permission. Unlike in key-value requests, the first key can be empty. */
 function rangeOf({ key, range_end: end }: Omit<Message<'Permission'>, 'permType'>): KeyRange {
   if (end.length === 0) return { kind: 'key', key }
   return { kind: 'range', first: key, end: end.length === 1 && end[0] === 0 ? null : end }
 }
 
-/** Returns null if the type is unknown. */
+/** Converts etcd's permission message. Returns null if its type is unknown. */
 export function permissionOf(message: Message<'Permission'>): Permission | null {
   const type = permissionTypes[message.permType]
   return type === undefined ? null : { type, keys: rangeOf(message) }

@@ -31,19 +31,19 @@ import { Requester } from './requester.ts'
 export type Methods = Readonly<Record<string, Method>>
 
 /** As in etcd, a request waits for the cluster for this time and two election timeouts. */
-const waitingMs = 5000
+const baseTimeoutMs = 5000
 
 /** The methods that a learner serves. Ranges must also be serializable. */
 const learnerMethods = /\/(Range|RangeStream|Status|Snapshot|Authenticate)$/
 
-/** The methods that any user can call. Their handlers check more. All others need the role root. */
+/** The methods that any user may call, subject to their handlers. All others need the role root. */
 const userMethods =
   /\.(KV|Lease|Lock|Election)\/|\/(Status|Alarm|MemberList|AuthStatus|UserGet|RoleGet)$/
 
 /** The methods whose handlers decide whether they need a user. */
 const openMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
 
-/** Beyond this number of users with requests, all of them are forgotten. */
+/** The maximum size of the cache of requesters. A full cache is cleared. */
 const requestersMax = 10_000
 
 function neededFor({ path }: Call): 'user' | 'root' {
@@ -54,25 +54,25 @@ function tokenOf(call: Call): string {
   return (call.header('token') ?? call.header('authorization'))?.replace(/^Bearer /, '') ?? ''
 }
 
-/** How long a member waits for an entry that is on its way. The member may have been cut off. */
-const arrivalMs = 1000
+/** How long a member waits to receive an entry. The limit matters if it is partitioned. */
+const entryWaitMs = 1000
 
-/** Resolves when an entry has arrived at this member, or after {@link arrivalMs} without it. */
+/** Resolves when an entry has arrived at this member, or after {@link entryWaitMs} without it. */
 export async function waitBriefly(hasArrived: () => boolean): Promise<void> {
-  const deadline = performance.now() + arrivalMs
+  const deadline = performance.now() + entryWaitMs
   while (!hasArrived() && performance.now() < deadline) await delay(5)
 }
 
-/** Precedes the header in a response: field 1, with a length. */
+/** The protobuf tag of the header in a response: field 1, length-delimited. */
 const headerTag = 0x0a
 
-/** Precedes the revision in a header: field 3, a varint. */
+/** The protobuf tag of the revision in a header: field 3, a varint. */
 const revisionTag = 0x18
 
-/** After this many election timeouts without a leader, streams that need one end. */
-const electionTimeouts = 3
+/** After this many election timeouts without a leader, streams that require a leader are ended. */
+const leaderlessTimeoutsMax = 3
 
-/** The cluster's member that serves the API. */
+/** Adapts one member of the store for the services of etcd's API. */
 export class EtcdBackend {
   readonly server: ByteServer
   readonly machine: StoreMachine
@@ -81,37 +81,37 @@ export class EtcdBackend {
   readonly guard: StoreGuard
   readonly peers: RunningStore['peers']
   readonly #operationsMax: number | undefined
-  /** Makes the requests of this member, which are always allowed. */
+  /** The requester for this member's own requests, which pass every access check. */
   readonly itself: Requester
   readonly #anonymous: Requester
-  /** One for each user, so that the puts of its clients share batches. */
+  /** One cached requester per user, so that the puts of that user's clients share batches. */
   readonly #requesters = new Map<string, Requester>()
-  /** Where this member reaches its own port for servers. */
+  /** The address at which this member reaches its own peer port. */
   ownAddress: string
   readonly #tls: TlsSetting | undefined
   readonly scheme: 'http' | 'https'
   readonly store: RunningStore
   /** How often this member has learned of a new leader. */
   leaderChanges = 0
-  /** Whether the name in a client's certificate is a user. */
+  /** Whether the common name in a client's certificate identifies a user. */
   certifiesUsers = true
-  /** As in etcd, it limits this member's clients even if the leader has a larger one. */
+  /** This member's quota. As in etcd, it applies to its clients even if the leader's is larger. */
   ownQuotaBytes: number = Infinity
   #clientUrls: readonly string[] = []
   #leaderId: string | null
   #term: number
-  /** A voter stays a voter. Caching that saves each request a call of `status`. */
+  /** Caches that this member is a voter, which saves a call of `status` for each request. */
   #isVoter = false
-  /** Ends the streams whose clients need a leader, after some time without one. */
-  #leaderless: NodeJS.Timeout | undefined
-  readonly #ledCalls = new Set<(error: GrpcError) => void>()
-  /** The fields of a header that rarely change; null if they have to be encoded. */
+  /** The timer that ends the streams that require a leader, after some time without a leader. */
+  #leaderlessTimer: NodeJS.Timeout | undefined
+  readonly #callsRequiringLeader = new Set<(error: GrpcError) => void>()
+  /** The encoded header fields that rarely change; null if they must be encoded again. */
   #headerStart: Uint8Array | null = null
-  /** The query that reads wait for, until it is sent. */
+  /** The read-index request that new reads share; null once it has been sent. */
   #confirmation: Promise<void> | null = null
-  /** The wait that the writes of one turn share, until it begins. */
+  /** The `catchUp` promise that the writes of one event-loop turn share; null once it has begun. */
   #catchingUp: Promise<void> | null = null
-  /** The end of the log at the start; 0 once it is applied. */
+  /** The last log index when this member started; 0 once that entry is applied. */
   #replayIndex: number
 
   constructor(member: RunningStore, tls?: TlsSetting, operationsMax?: number) {
@@ -124,7 +124,7 @@ export class EtcdBackend {
     this.store = member
     const { leaderId, term, electionTimeoutMs, lastLogIndex } = server.status()
     this.#replayIndex = lastLogIndex
-    this.timeoutMs = waitingMs + 2 * electionTimeoutMs[0]
+    this.timeoutMs = baseTimeoutMs + 2 * electionTimeoutMs[0]
     this.guard = member.guard
     this.peers = member.peers
     this.#operationsMax = operationsMax
@@ -142,7 +142,7 @@ export class EtcdBackend {
     })
   }
 
-  /** How administrative requests reach the cluster. This member's address may be out of date. */
+  /** The settings of an admin client. Both addresses are listed, since either may be outdated. */
   get admin(): AdminSettings {
     const { configuredAddress = this.ownAddress } = this.server.status()
     return { servers: [...new Set([this.ownAddress, configuredAddress])], tls: this.#tls }
@@ -161,7 +161,7 @@ export class EtcdBackend {
     const { id, part, cluster } = this.server.status()
     // With discovery, any instance can be a learner, and clients cannot choose a voter.
     this.#isVoter = part === 'voter' || wantsVote(id) || cluster?.discovers === true
-    // A server with a tag was added, even if its log does not contain that yet.
+    // An id with a tag shows that the server was added, even if its log lacks that entry so far.
     return !this.#isVoter && (part === 'learner' || (part === 'joining' && nameOf(id) !== id))
   }
 
@@ -177,7 +177,7 @@ export class EtcdBackend {
     return this.#replayIndex > 0
   }
 
-  /** The store's revision, as far as this member knows it. */
+  /** The highest revision of the store that this member has seen. */
   get revision(): number {
     return this.store.revision
   }
@@ -195,10 +195,10 @@ export class EtcdBackend {
     return new ByteWriter().raw(start).byte(revisionTag).number(revision).finish()
   }
 
-  /** Returns a response with nothing but a header, faster than `encode`. The revision is not 0. */
+  /** Encodes a response with only a header, faster than `encode`. `revision` must not be 0. */
   plainResponse(revision: number): Uint8Array {
     const start = this.#headerStart ?? this.#encodeHeaderStart()
-    // A header has fewer than 128 bytes, so its length needs only one.
+    // A header has fewer than 128 bytes, so its length fits into one byte.
     const length = start.length + 1 + varintLength(revision)
     const response = new Uint8Array(2 + length)
     response[0] = headerTag
@@ -209,7 +209,7 @@ export class EtcdBackend {
     return response
   }
 
-  /** Encodes a response that can be large. Only a long one returns a promise. */
+  /** Encodes a response that can be large. Returns a promise only if that takes several turns. */
   respond<Name extends MessageName>(
     call: Call,
     name: Name,
@@ -231,8 +231,8 @@ export class EtcdBackend {
   }
 
   /**
-   * Stores in the cluster where clients reach this member. Returns false if it closes or is removed
-   * first.
+   * Stores this member's client URLs in the cluster. Returns false if the member closes or is
+   * removed first.
    */
   async publish(urls: readonly string[]): Promise<boolean> {
     this.#clientUrls = urls
@@ -246,7 +246,7 @@ export class EtcdBackend {
     }
   }
 
-  /** Stores a list of strings under a name in the cluster, and waits for it on this member. */
+  /** Stores a list of strings under a name in the cluster, and waits briefly to see it here. */
   async publishList(
     name: string,
     urls: readonly string[],
@@ -306,7 +306,8 @@ export class EtcdBackend {
         this.#admit(call)
         const served = this.#authorize(call).then((first) => {
           let by = first
-          // A stream keeps its user when the token expires. It can be older than access control.
+          // A stream keeps its user when the token expires. An anonymous stream is identified again
+          // each time, because access control may have been enabled since it began.
           return handle(call, () => {
             if (by === this.#anonymous) by = this.requesterOf(call)
             // As in etcd, each renewal and each new watch is a use of the token.
@@ -349,7 +350,7 @@ export class EtcdBackend {
     return by
   }
 
-  /** Only the status is harmless while this member's users may be outdated. */
+  /** Whether a call must wait until this member's users are up to date. `Status` never waits. */
   #mustWait(call: Call): boolean {
     return this.guard.mustWait(neededFor(call)) && !call.path.endsWith('/Status')
   }
@@ -367,7 +368,7 @@ export class EtcdBackend {
     this.requireLeader(call)
   }
 
-  /** Throws on a learner. Clients then try another member, if the code is that of their version. */
+  /** Throws on a learner, with the code that makes the client's version try another member. */
   requireVoter(call: Call): void {
     if (!this.isLearner) return
     const isOld = /^3\.[45](\.|$)/.test(call.header('client-api-version') ?? '')
@@ -412,7 +413,7 @@ export class EtcdBackend {
     if (!(await this.guard.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
   }
 
-  /** Resolves when this member has applied every change that its clients know. */
+  /** Resolves when this member has applied every change that its clients have seen. */
   catchUp(): Promise<void> {
     this.#catchingUp ??= Promise.resolve().then(async () => {
       this.#catchingUp = null
@@ -431,46 +432,46 @@ export class EtcdBackend {
     while (this.machine.watches.compactRevision < revision) await this.#whenCompacted()
   }
 
-  /** Rejects if there is no leader for some time, and the client needs one. */
+  /** Waits for `served`. Rejects if the client requires a leader, and none is found in time. */
   async #rejectIfLeaderless(call: Call, served: Promise<void>): Promise<void> {
     if (call.header('hasleader') !== 'true') return served
     const { promise, reject } = promiseParts()
-    this.#ledCalls.add(reject)
+    this.#callsRequiringLeader.add(reject)
     try {
       await Promise.race([served, promise])
     } finally {
-      this.#ledCalls.delete(reject)
+      this.#callsRequiringLeader.delete(reject)
     }
   }
 
   #leaderChanged(leaderId: string | null): void {
     this.#leaderId = leaderId
-    clearTimeout(this.#leaderless)
+    clearTimeout(this.#leaderlessTimer)
     if (leaderId !== null) {
       this.leaderChanges += 1
       return
     }
     const [, electionTimeoutMs] = this.server.status().electionTimeoutMs
-    this.#leaderless = setTimeout(() => {
-      for (const end of this.#ledCalls) end(noLeader())
-    }, electionTimeouts * electionTimeoutMs).unref()
+    this.#leaderlessTimer = setTimeout(() => {
+      for (const end of this.#callsRequiringLeader) end(noLeader())
+    }, leaderlessTimeoutsMax * electionTimeoutMs).unref()
   }
 
   /** Resolves when this member, which is a follower, has applied a change. */
   async #whenApplied(revision: number): Promise<void> {
     const wait = promiseParts()
     const watch = this.machine.watches.open({ ...wholeWatch, fromRevision: revision }, wait.resolve)
-    await this.#inTime(wait).finally(() => watch.close())
+    await this.#withTimeout(wait).finally(() => watch.close())
   }
 
   /** Resolves when this member has applied its next compaction. */
   async #whenCompacted(): Promise<void> {
     const wait = promiseParts()
     const listeners = this.machine.watches.onCompaction.add(wait.resolve)
-    await this.#inTime(wait).finally(() => listeners.delete(wait.resolve))
+    await this.#withTimeout(wait).finally(() => listeners.delete(wait.resolve))
   }
 
-  async #inTime({ promise, reject }: PromiseParts): Promise<void> {
+  async #withTimeout({ promise, reject }: PromiseParts): Promise<void> {
     const timer = setTimeout(() => reject(notApplied()), this.timeoutMs)
     await promise.finally(() => clearTimeout(timer))
   }

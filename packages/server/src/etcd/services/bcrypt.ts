@@ -1,10 +1,10 @@
-/** bcrypt, the hash that etcd stores for a password. Users keep it when they move here, or back. */
+/** bcrypt, etcd's password hash. It lets passwords survive a move from etcd to Kontiki, or back. */
 import { on } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
 import type { OtherHashes } from 'kontiki/internal/store-api'
 
-/** Each higher cost doubles the time. The highest takes seconds, during which other logins wait. */
+/** The accepted costs. Each step doubles the time; the highest delays other logins by seconds. */
 export const bcryptCosts = { min: 4, max: 15 } as const
 
 /** The length of the version, the cost and the salt at the beginning of a hash. */
@@ -15,7 +15,7 @@ export function isBcrypt(hash: string): boolean {
   return cost >= bcryptCosts.min && cost <= bcryptCosts.max
 }
 
-/** With a cost, new passwords get a hash of bcrypt too. */
+/** Returns the functions that check bcrypt hashes. With a `cost`, new passwords use bcrypt too. */
 export function bcryptHashes(cost?: number): OtherHashes {
   return {
     accepts: isBcrypt,
@@ -28,7 +28,7 @@ const program = `
   const { parentPort, workerData: { library, password, salt } } = require('node:worker_threads')
   parentPort.postMessage({ bcryptHash: require(library).hashSync(password, salt) })`
 
-/** The library is JavaScript, so it needs its own thread. A number is the cost of a new salt. */
+/** Hashes in a worker thread, since bcryptjs blocks. A numeric `salt` is the cost of a new salt. */
 async function compute(password: string, salt: string | number): Promise<string> {
   const library = createRequire(import.meta.url).resolve('bcryptjs')
   const workerData = { library, password, salt }

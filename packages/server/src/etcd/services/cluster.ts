@@ -51,7 +51,7 @@ export function clusterMethods(
   rules: MembershipRules,
   warn: (line: string) => void = () => {},
 ): Methods {
-  member.guard.allow((question) => isOfNewServer(member, question))
+  member.guard.allow((question) => isNewServerRequest(member, question))
   const changed = async (id: bigint, next: NextStep, call: Call, by: Requester) => {
     const members = await change(member, await by.admin('root'), next, call.signal)
     const details = { address: call.remoteAddress, member: BigInt.asUintN(64, id).toString(16) }
@@ -76,14 +76,14 @@ export function clusterMethods(
       'MemberAddRequest',
       async (request, call, by) => {
         if (rules.provesNames) {
-          // The id of such a member is not the name in its certificate.
+          // An added member's id is a random tag, which cannot match the name in its certificate.
           throw etcdError(Status.UNIMPLEMENTED, 'with TLS, add members by kontiki member add')
         }
         const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
         const addresses = addressesOf(request.peerURLs)
         const added = { id, address: addresses[0], part: 'learner' } as const
         const list = await changed(idOf(id), addition(added, addresses, rules), call, by)
-        warnOfUrls(member, request.peerURLs, warn)
+        warnIfUrlsDiffer(member, request.peerURLs, warn)
         return encode('MemberAddResponse', { ...list, member: describe(member, added) })
       },
     ),
@@ -98,7 +98,7 @@ export function clusterMethods(
       async (request, call, by) => {
         const addresses = addressesOf(request.peerURLs)
         const list = await changed(request.ID, update(request.ID, addresses), call, by)
-        warnOfUrls(member, request.peerURLs, warn)
+        warnIfUrlsDiffer(member, request.peerURLs, warn)
         return answer(list)
       },
     ),
@@ -111,8 +111,8 @@ export function clusterMethods(
   }
 }
 
-/** Warns if a member has not received exactly the peer URLs of a request. */
-function warnOfUrls(
+/** Warns if the member's stored peer URL differs from the URLs in the request. */
+function warnIfUrlsDiffer(
   member: EtcdBackend,
   urls: readonly string[],
   warn: (line: string) => void,
@@ -129,10 +129,10 @@ function warnOfUrls(
 }
 
 /**
- * Whether a request is one that the server of an added member makes, before it can prove that it is
- * a member: it lists the members, and puts its name before its tag. Nothing else may change.
+ * Whether a request is one that a newly added server makes before it can prove its membership: it
+ * lists the members, or prepends its name to its tag without changing anything else.
  */
-function isOfNewServer({ server, machine }: EtcdBackend, question: AdminQuestion): boolean {
+function isNewServerRequest({ server, machine }: EtcdBackend, question: AdminQuestion): boolean {
   const { voters, learners, addresses } = server.status()
   if (question.kind === 'members') {
     return learners.some((id) => nameOf(id) !== id && !machine.clientUrls.has(id))
@@ -173,8 +173,8 @@ export function votersOf(member: EtcdBackend): StoredMember[] {
 }
 
 /**
- * Clients expect the URLs of every member that is ready. A follower can have them in its log, and
- * learn only from the next heartbeat that they are committed.
+ * Waits briefly for the client URLs of all members, which clients expect. A follower can have them
+ * in its log, and learn only from the next heartbeat that they are committed.
  */
 async function waitForUrls({ server, machine }: EtcdBackend): Promise<void> {
   const { voters, learners, lastLogIndex, leaderId } = server.status()
@@ -203,7 +203,7 @@ function isLearner({ id, part }: ListedMember): boolean {
 
 type Addresses = readonly [string, ...string[]]
 
-/** Returns the different addresses in peer URLs. All must be valid. */
+/** Returns the distinct addresses in peer URLs. Throws if a URL is invalid. */
 function addressesOf(urls: readonly string[]): Addresses {
   const addresses = urls.map((url) => /^https?:\/\/([^/?#@]+)$/.exec(url.trim())?.[1] ?? '')
   const [first, ...others] = new Set(addresses)
@@ -213,7 +213,7 @@ function addressesOf(urls: readonly string[]): Addresses {
   return [first, ...others]
 }
 
-/** Performs a change. Returns the members after it. */
+/** Performs a membership change, and returns the resulting members. */
 async function change(
   { server, ownAddress, timeoutMs }: EtcdBackend,
   admin: AdminSettings,
@@ -225,7 +225,7 @@ async function change(
   const servers = [...new Set([ownAddress, ...known])]
   try {
     const { members, index } = await takeSteps({ ...admin, servers }, next, { timeoutMs, signal })
-    // The client may list the members next.
+    // Wait for the new configuration to arrive here, since the client may list the members next.
     await waitBriefly(() => server.status().lastLogIndex >= index)
     return members
   } catch (error) {
@@ -236,18 +236,18 @@ async function change(
 }
 
 /*
- * The changes, with the checks of etcd. The leader takes a step only if the members are still those
- * for which it was planned. So the checks also hold for requests that arrive at the same time.
+ * The membership changes, with etcd's checks. The leader accepts a step only if the members are
+ * still those for which it was planned. So the checks also hold for concurrent requests.
  */
 
 function addition(added: ListedMember, addresses: Addresses, rules: MembershipRules): NextStep {
   const { id, address } = added
   return (view): MembershipStep => {
     const known = find(view, idOf(id))
-    // Its server may have started already, and changed the id.
+    // The member was added. Its server may already have started and prepended its name to the id.
     if (known !== undefined && view.isSettled) return { kind: 'done' }
     if (view.isSettled) {
-      requireFree(view, id, addresses)
+      requireUnusedAddresses(view, id, addresses)
       checkAddition(view, added, rules)
     }
     return nextMembershipStep({ kind: 'add', id, address, votes: false }, view, false)
@@ -260,7 +260,7 @@ function checkAddition(view: MembersAnswer, added: ListedMember, rules: Membersh
   if (isLearner(added) && members.length - voters.length >= rules.learnersMax) {
     throw refusal('tooManyLearners')
   }
-  // A single voter can always get a second one.
+  // A cluster of one voter may always add a second member.
   if (!rules.checksChanges || voters.length === 1) return
   if (!isLearner(added) && !isMajority([...voters, added], hasStarted)) {
     throw refusal('tooFewStarted')
@@ -270,7 +270,11 @@ function checkAddition(view: MembersAnswer, added: ListedMember, rules: Membersh
   if (2 * answering.length <= voters.length + 1) throw refusal('unhealthy')
 }
 
-function requireFree({ members }: MembersAnswer, id: string, addresses: Addresses): void {
+function requireUnusedAddresses(
+  { members }: MembersAnswer,
+  id: string,
+  addresses: Addresses,
+): void {
   const isTaken = members.some((one) => one.id !== id && addresses.includes(one.address))
   if (isTaken) throw refusal('urlExists')
 }
@@ -286,26 +290,26 @@ function removal(memberId: bigint, rules: MembershipRules): NextStep {
   }
 }
 
-/** A removal that would stop the cluster is refused even without `checksChanges`. */
+/** Throws if a removal would cost the majority. Most checks apply even without `checksChanges`. */
 function checkRemoval(view: MembersAnswer, leaving: Member, rules: MembershipRules): void {
   const staying = view.members.filter((one) => one !== leaving && !isLearner(one))
   const voters = staying.filter(({ part }) => part === 'voter')
   if (voters.length === 0 || (rules.checksChanges && !isMajority(staying, hasStarted))) {
     throw refusal('tooFewStarted')
   }
-  // In etcd, a voter counts before it has started.
+  // As in etcd, a member that was added as a voter counts even before it has started.
   const counted = rules.checksChanges && isResponsive(view, leaving) ? staying : voters
   const isHealthy = (group: readonly Member[]) =>
     isMajority(group, (one) => isResponsive(view, one))
   if (!isHealthy(voters) || !isHealthy(counted)) throw refusal('unhealthy')
 }
 
-/** The server need not answer at the address: operators of etcd move it after the update. */
+/** Plans an address change. The new address need not answer yet: the server is moved afterwards. */
 function update(memberId: bigint, addresses: Addresses): NextStep {
   return (view) => {
     const { id, address: current } = requireMember(view, memberId)
-    requireFree(view, id, addresses)
-    // A member that only gets a further URL stays where it listens.
+    requireUnusedAddresses(view, id, addresses)
+    // If the new URLs include the current address, the member keeps that address.
     const address = addresses.includes(current) ? current : addresses[0]
     return nextMembershipStep({ kind: 'update', id, address }, view, false)
   }

@@ -16,7 +16,7 @@ import { keyValueOf } from './key-values.ts'
 import { grantLease } from './leases.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
-/** The time to live of a lock without a lease of its client. */
+/** The TTL of the lease that this member grants for a candidate that brings no lease. */
 const ttlSeconds = 60
 const ttlMs = ttlSeconds * 1000
 
@@ -68,7 +68,7 @@ export function electionMethods(member: EtcdBackend): Methods {
   }
 }
 
-/** Yields each value of each leader with a revision. A compaction can skip some. */
+/** Yields each leader's key, with the revision, whenever it changes. A compaction can skip some. */
 async function* leaders(
   { store }: Requester,
   name: Uint8Array,
@@ -85,7 +85,7 @@ async function* leaders(
         reported = leader.modRevision
         yield [leader, revision]
       }
-      const watched = leader === undefined ? keys : keyAlone(leader.key)
+      const watched = leader === undefined ? keys : singleKey(leader.key)
       revision = await store.changed(watched, revision, signal)
     } catch (error) {
       if (!(error instanceof StoreError && error.code === 'compacted')) throw error
@@ -94,12 +94,12 @@ async function* leaders(
   }
 }
 
-function keyAlone(key: Uint8Array): KeyRange {
+function singleKey(key: Uint8Array): KeyRange {
   return { kind: 'key', key }
 }
 
 function deletionOf(key: Uint8Array): Operation {
-  return { kind: 'delete', keys: keyAlone(key), withPrevious: false }
+  return { kind: 'delete', keys: singleKey(key), withPrevious: false }
 }
 
 interface Candidacy {
@@ -116,7 +116,7 @@ interface Winner extends Omit<Candidacy, 'value'> {
   readonly revision: number
 }
 
-/** Waits until a candidate wins. If it has no lease, this member keeps one for it until then. */
+/** Waits until a candidate wins. If it has no lease, this member grants one and renews it. */
 async function win(
   member: EtcdBackend,
   by: Requester,
@@ -142,8 +142,8 @@ async function win(
     signal.throwIfAborted()
     return winner
   } catch (error) {
-    // This also removes a key whose put has an unknown outcome. No other call uses the lease, so
-    // the revocation can wait for the next leader.
+    // Revoking the lease also removes a key whose put has an unknown outcome. No other call uses
+    // the lease, so the revocation can wait for the next leader.
     const revocation = { kind: 'revokeLease', leaseId, term: null } as const
     itself.store.propose(revocation, { timeoutMs: ttlMs }).catch(() => {})
     throw error
@@ -167,7 +167,7 @@ async function compete(
   }
   const over = new AbortController()
   try {
-    // A candidate whose lease has ended learns that at once, and can ask again.
+    // Also watch the candidate's own key, so that it fails at once if its lease ends.
     const revision = await withFirstOf([signal, over.signal], (ended) => {
       const gone = queue.waitForEnd(place, ended).then(() => null)
       return Promise.race([queue.waitForTurn(place, ended), gone]).finally(() => over.abort())
@@ -175,7 +175,7 @@ async function compete(
     if (revision !== null) return { ...winner, revision }
     throw new GrpcError(Status.UNKNOWN, 'mutex: session is expired')
   } catch (error) {
-    // A client that does not wait any more must not win later. The deletion is not repeated: by
+    // Delete the key, so that a client that gave up cannot win later. Do not retry the deletion: by
     // then, the client may have won with the same key in another call.
     await change(by, place, deletionOf(place.key)).catch(() => {})
     throw error

@@ -3,7 +3,7 @@ import { GrpcError, Status } from '@kontiki/grpc'
 import { KontikiError, type KontikiErrorCode, StoreError } from 'kontiki'
 import type { StoreErrorCode } from 'kontiki/internal/store'
 
-/** An error with a text of etcd, which has a prefix on the wire. */
+/** Creates a gRPC error with etcd's text, which begins with `etcdserver: `. */
 export function etcdError(code: Status, text: string): GrpcError {
   return new GrpcError(code, `etcdserver: ${text}`)
 }
@@ -39,7 +39,7 @@ const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> =
   rootUserMissing: [Status.FAILED_PRECONDITION, 'root user does not exist'],
   rootRoleMissing: [Status.FAILED_PRECONDITION, 'root user does not have root role'],
   invalidAccessChange: [Status.INVALID_ARGUMENT, 'invalid auth management'],
-  // etcd's API has no request that causes these two.
+  // No request of etcd's API can cause the next two errors.
   notInteger: [Status.FAILED_PRECONDITION, 'value is not an integer'],
   unsafeSum: [Status.OUT_OF_RANGE, 'sum is out of range'],
   accessLimit: [
@@ -48,12 +48,12 @@ const storeErrors: Readonly<Record<StoreErrorCode, readonly [Status, string]>> =
   ],
 }
 
-/** Clients of etcd read this as an unknown outcome. */
+/** The error for a timeout, which etcd clients treat as an unknown outcome. */
 export const timedOut: readonly [Status, string] = [Status.UNAVAILABLE, 'request timed out']
 
 export const tooLarge: readonly [Status, string] = [Status.INVALID_ARGUMENT, 'request is too large']
 
-/** Errors of the cluster. Those without an entry do not occur, and are reported. */
+/** Maps errors of the cluster to etcd's errors. Any other code is unexpected, and is logged. */
 const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status, string]>>> = {
   TIMEOUT: timedOut,
   CLOSED: [Status.UNAVAILABLE, 'server stopped'],
@@ -65,7 +65,7 @@ const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status,
   DENIED: storeErrors.permissionDenied,
 }
 
-/** Returns an error of the store or the cluster as etcd reports it, and any other unchanged. */
+/** Translates an error of the store or the cluster to etcd's. Returns any other error unchanged. */
 export function etcdErrorOf(error: unknown): unknown {
   if (error instanceof StoreError) return etcdError(...storeErrors[error.code])
   const known =

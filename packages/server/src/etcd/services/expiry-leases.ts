@@ -5,11 +5,11 @@
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { KeyValue, SnapshotHeader } from 'kontiki/internal/store'
 
-/** The ids of the added leases begin here. Those that are in use are skipped. */
+/** The first id to try for the added leases. Ids that are in use are skipped. */
 const firstLeaseId = 1n << 62n
 
 export class ExpiryLeases {
-  /** The leases of the store, and one for each number of seconds that some key has left. */
+  /** The store's leases, plus one new lease for each distinct remaining time of expiring keys. */
   readonly leases: SnapshotHeader['leases']
   readonly #leaseIdsByKey = new Map<string, bigint>()
 
@@ -28,7 +28,7 @@ export class ExpiryLeases {
     this.leases = [...leases, ...added]
   }
 
-  /** Attaches the puts of keys that expire to their leases. Only a key's last put has an effect. */
+  /** Yields the changes, with each put of an expiring key attached to that key's new lease. */
   *attach(changes: Iterable<KeyValue>): Generator<KeyValue> {
     const leaseIds = this.#leaseIdsByKey
     for (const change of changes) {

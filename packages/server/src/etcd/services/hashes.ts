@@ -19,13 +19,13 @@ import { keyValueOf } from './key-values.ts'
 
 /**
  * Returns a checksum of the history up to a revision. It is equal on all members that have the same
- * last compaction, but it is not that of etcd.
+ * last compaction, but differs from the checksum that etcd computes.
  */
 export function* hashOf({ machine }: EtcdBackend, revision: number): Steps<number> {
   const { records, revision: current, compactRevision } = machine.watches
   if (revision > current) throw new StoreError('futureRevision')
   if (revision < compactRevision) throw new StoreError('compacted')
-  // Clients take 0 for a missing checksum.
+  // Start at 1, because clients treat 0 as a missing checksum.
   let hash = 1
   const pace = new Pace()
   for (const change of records.capture(compactRevision)) {
@@ -36,22 +36,22 @@ export function* hashOf({ machine }: EtcdBackend, revision: number): Steps<numbe
   return hash
 }
 
-/** The list with the id, the revision and the last compaction of the current round. */
+/** The name of the published list that announces a comparison: id, revision and last compaction. */
 const roundName = 'hash round'
 
-/** The list with the id of a round, and the checksum of a member. */
+/** The name of the published list with a member's answer: the comparison's id and its checksum. */
 const answerName = (serverId: string): string => `hash of ${serverId}`
 
-/** How often a member polls for a new round, and for answers. */
+/** How often a member polls for a new comparison, and for the answers to its own. */
 const pollMs = 500
 
-/** How long members without an answer are awaited, if the others differ and have no majority. */
+/** How long a comparison waits for missing answers before it counts as complete. */
 const answerTimeoutMs = 60_000
 
 export interface HashChecks {
   /** The leader compares the checksums at this interval. Default: never. */
   readonly hashCheckMs?: number
-  /** Whether this member compares them after its start. */
+  /** Whether this member compares the checksums once after its start. */
   readonly checksHashAtStart?: boolean
 }
 
@@ -59,9 +59,9 @@ interface Round {
   readonly id: string
   readonly revision: number
   readonly beganMs: number
-  readonly isOfStart: boolean
-  /** The ids in the alarms that this round has raised. A disarmed one is not raised again. */
-  readonly blamed: Set<bigint>
+  readonly isStartupCheck: boolean
+  /** The members for which this round has raised an alarm, so that it raises each only once. */
+  readonly alarmedMembers: Set<bigint>
 }
 
 export class HashComparison {
@@ -78,7 +78,7 @@ export class HashComparison {
     this.#isFirstDue = checksHashAtStart
   }
 
-  /** Participates until the member closes. `report` receives each difference, and any bug. */
+  /** Runs the comparisons until the member closes. `report` receives each mismatch, and any bug. */
   async run(report: (error: unknown) => void): Promise<void> {
     const { store } = this.#member
     for (;;) {
@@ -90,7 +90,7 @@ export class HashComparison {
         await this.#raiseAlarms(report)
         await this.#begin()
       } catch (error) {
-        // Without a majority, the next attempt follows.
+        // Ignore cluster errors, such as a missing majority: the next iteration tries again.
         if (!(error instanceof KontikiError) || error instanceof StoreError) report(error)
       }
     }
@@ -99,19 +99,26 @@ export class HashComparison {
   async #begin(): Promise<void> {
     const { machine, leaderId, server } = this.#member
     const elapsedMs = performance.now() - this.#beganMs
-    // A large store can need longer than the interval.
+    // Wait for the previous round, which can take longer than the interval on a large store.
     const isOver = this.#round === null || this.#isComplete(this.#round)
     const isDue = leaderId === server.id && elapsedMs >= this.#everyMs && isOver
-    // A compaction has left a member without a checksum. The start has no next interval.
-    const lacksOne = this.#round?.isOfStart && this.#answersIn(this.#round).some(([, one]) => !one)
-    const isOfStart = this.#isFirstDue || lacksOne === true
-    if (!isDue && !isOfStart) return
+    // Repeat the startup check now if a compaction left a member without a checksum.
+    const lacksOne =
+      this.#round?.isStartupCheck && this.#answersIn(this.#round).some(([, one]) => !one)
+    const isStartupCheck = this.#isFirstDue || lacksOne === true
+    if (!isDue && !isStartupCheck) return
     const { revision, compactRevision } = machine.watches
     const id = randomUUID()
     await this.#member.publishList(roundName, [id, `${revision}`, `${compactRevision}`])
     this.#isFirstDue = false
     this.#beganMs = performance.now()
-    this.#round = { id, revision, beganMs: this.#beganMs, isOfStart, blamed: new Set() }
+    this.#round = {
+      id,
+      revision,
+      beganMs: this.#beganMs,
+      isStartupCheck,
+      alarmedMembers: new Set(),
+    }
   }
 
   async #answer(): Promise<void> {
@@ -120,7 +127,7 @@ export class HashComparison {
     const [id, revision, compactRevision] = lists.get(roundName) ?? []
     const name = answerName(member.server.id)
     if (id === undefined || lists.get(name)?.[0] === id) return
-    // A later compaction has changed the checksum.
+    // After another compaction the checksums are not comparable, so answer without one.
     const isComparable = watches.compactRevision === Number(compactRevision)
     if (!isComparable || watches.revision < Number(revision)) return member.publishList(name, [id])
     const hash = await member.store.inTurns(hashOf(member, Number(revision)))
@@ -143,7 +150,7 @@ export class HashComparison {
     return hasAll || performance.now() - round.beganMs > answerTimeoutMs
   }
 
-  /** As in etcd, the alarm is for each member that differs from a majority, or else for id 0. */
+  /** Raises CORRUPT for each member that differs from the majority, or for id 0 without one. */
   async #raiseAlarms(report: (error: unknown) => void): Promise<void> {
     const round = this.#round
     if (round === null) return
@@ -158,9 +165,9 @@ export class HashComparison {
     if (right === undefined && !this.#isComplete(round)) return
     const others = answers.filter(([, hash]) => hash !== right)
     for (const memberId of right === undefined ? [0n] : others.map(([id]) => idOf(id))) {
-      if (round.blamed.has(memberId)) continue
+      if (round.alarmedMembers.has(memberId)) continue
       await raiseCorrupt(this.#member, memberId)
-      round.blamed.add(memberId)
+      round.alarmedMembers.add(memberId)
       const all = answers.map(([id, hash]) => `${id} has ${hash}`).join(', ')
       report(new Error(`alarm CORRUPT: the hashes at revision ${round.revision} differ: ${all}`))
     }

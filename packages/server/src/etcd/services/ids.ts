@@ -9,7 +9,7 @@ import {
   serversMax,
 } from 'kontiki/internal/base/server-address.js'
 
-/** The end of the id of an added or imported server: voter or learner, and etcd's id. */
+/** Matches the tag that ends an added or imported server's id: `v`oter or `l`earner, etcd's id. */
 const tagPattern = /\.([vl])([0-9a-f]{16})$/
 
 export function tagOf(hexId: string, votes: boolean): string {
@@ -50,8 +50,8 @@ export function idOf(name: string): bigint {
 }
 
 /**
- * A cluster with a tag continues an earlier one, and has its id. Other ids have 16 digits, because
- * etcdctl pads shorter ones with spaces, which scripts do not expect.
+ * Returns etcd's id of a cluster. A cluster with a tag keeps the id of its predecessor. Other ids
+ * get 16 hex digits, because etcdctl pads shorter ones with spaces, which scripts do not expect.
  */
 export function clusterIdOf(name: string): bigint {
   const id = idOf(name)

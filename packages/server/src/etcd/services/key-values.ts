@@ -24,7 +24,7 @@ import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdError, throwEtcdError } from './errors.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
-/** A request that changes something may have `requestBytesMax`. */
+/** Returns the `KV` handlers. `requestBytesMax` limits puts, deletions and transactions. */
 export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): Methods {
   return {
     '/etcdserverpb.KV/Range': member.unary('RangeRequest', async (request, call, by) => {
@@ -78,7 +78,7 @@ export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): M
   }
 }
 
-/** A message in a stream of keys has about this size, or a thousand keys. */
+/** The approximate size of each message of a `RangeStream`, which has at most about 1,000 keys. */
 const streamedBytes = 1024 * 1024
 
 /** Sends a range in several messages, no faster than the client reads them. */
@@ -111,7 +111,7 @@ async function put(
   return member.respond(call, 'PutResponse', putResponse(result, member.header(result.revision)))
 }
 
-/** A transaction that only reads does not go through the log. */
+/** Executes a transaction. If it only reads, it does not go through the log. */
 async function transact(
   member: EtcdBackend,
   by: Requester,
@@ -124,7 +124,7 @@ async function transact(
   return by.read(transaction, 'transaction')
 }
 
-/** Uses etcd's special rules only where they matter, because earlier releases lack them. */
+/** Proposes a transaction. Uses etcd's laxer rules only if needed: earlier releases lack them. */
 async function proposeTransaction(
   by: Requester,
   transaction: TransactionRequest,
@@ -135,10 +135,10 @@ async function proposeTransaction(
     if (!(error instanceof StoreError && error.code === 'duplicateKey')) throw error
   }
   const lax = { ...transaction, isLax: true } as const
-  // An invalid number would be taken for a missing feature.
+  // Validate first: `proposeWithFeature` would mistake a malformed request for an inactive feature.
   const problem = problemOf(lax, by.store.operationsMax)
   if (problem !== null) throw new StoreError(problem)
-  const result = await by.proposeNew(lax, 'transaction')
+  const result = await by.proposeWithFeature(lax, 'transaction')
   return result ?? by.propose(withoutEtcdRules(transaction), 'transaction')
 }
 
@@ -158,7 +158,7 @@ function withoutEtcdRules(operation: Operation): Operation {
 
 /* Requests, as the store understands them. */
 
-/** Returns the keys from `key` to `end`, as all requests of etcd describe them. */
+/** Converts etcd's `key` and `range_end` to a key range. */
 export function keysOf(key: Uint8Array, end: Uint8Array): KeyRange {
   if (key.length === 0) throw new StoreError('keyEmpty')
   if (end.length === 0) return { kind: 'key', key }
@@ -188,7 +188,7 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
   if (sortBy === undefined || ![0, ascending, descending].includes(order)) {
     throw invalid('invalid sort option')
   }
-  // No revision is below a negative maximum. For the store, that is a minimum that no key reaches.
+  // A negative maximum matches no key. Express that as a minimum that no key reaches.
   const hasNone = request.max_mod_revision < 0 || request.max_create_revision < 0
   const range: RangeRequest = {
     kind: 'range',
@@ -225,11 +225,11 @@ function putOf(request: Message<'PutRequest'>): PutRequest {
   }
 }
 
-/* What precedes the key and the value of a put: fields 1 and 2, each with a length. */
+/* The protobuf tags of a put's key and value: fields 1 and 2, length-delimited. */
 const keyTag = 0x0a
 const valueTag = 0x12
 
-/** Reads a put of only a key and a value, faster than `decode`. Returns null for any other. */
+/** Decodes a put with only a key and a value, faster than `decode`. Returns null for other puts. */
 export function plainPutOf(bytes: Uint8Array): PutRequest | null {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== keyTag) return null
@@ -244,7 +244,7 @@ function deletionOf(request: Message<'DeleteRangeRequest'>): Operation {
   return { kind: 'delete', keys, withPrevious: request.prev_kv }
 }
 
-/** Reports the first fault in the order of etcd's checks. */
+/** Converts a transaction. Checks it in etcd's order, so that the first error is the same. */
 function transactionOf(
   { compare, success, failure }: Message<'TxnRequest'>,
   operationsMax: number,
@@ -262,7 +262,7 @@ function transactionOf(
 export function operationOf(operation: Message<'RequestOp'>, left: number = Infinity): Operation {
   if (operation.request_range !== null) {
     const [range, { revision }] = [rangeOf(operation.request_range), operation.request_range]
-    // Only in a transaction does etcd compare it with the last compaction, which is -1 at first.
+    // In a transaction, etcd compares a negative revision with the last compaction (initially -1).
     return revision < 0 ? { ...range, negativeRevision: Math.max(revision, -2) } : range
   }
   if (operation.request_put !== null) return putOf(operation.request_put)
@@ -274,7 +274,7 @@ export function operationOf(operation: Message<'RequestOp'>, left: number = Infi
 function conditionOf(compare: Message<'Compare'>): Condition {
   const keys = keysOf(compare.key, compare.range_end)
   const comparison = comparisons[compare.result] ?? 'equal'
-  // Adding properties to a copy of an object would take much longer.
+  // Each case builds a whole object, because extending a shared copy is much slower.
   switch (compare.target) {
     case 1:
       return { keys, comparison, target: 'createRevision', operand: compare.create_revision }
@@ -335,7 +335,7 @@ function responseOf(result: ListedResult): Given<'ResponseOp'> {
     case 'transaction':
       return { response_txn: txnResponse(result, {}) }
     default:
-      // The results of a transaction are those of its operations.
+      // Unreachable: the operations of a transaction return no other kind of result.
       return {}
   }
 }

@@ -9,7 +9,7 @@ import type { EtcdBackend, Methods } from './backend.ts'
 import type { Requester, ResultOf } from './requester.ts'
 
 /** A lease lasts at least this many election timeouts, so that it survives an election. */
-const electionTimeouts = 1.5
+const ttlMinElectionTimeouts = 1.5
 
 export function leaseMethods(member: EtcdBackend): Methods {
   return {
@@ -41,7 +41,7 @@ export function leaseMethods(member: EtcdBackend): Methods {
         const header = member.header(lease?.revision ?? member.revision)
         if (lease === null) return encode('LeaseTimeToLiveResponse', { header, ID, TTL: -1 })
         by.require('user')
-        // The server that has answered does not lead any more.
+        // Only a leader has the remaining time, so the answering server no longer leads.
         if (lease.remainingMs === null) throw new StoreError('notLeader')
         return member.respond(call, 'LeaseTimeToLiveResponse', {
           header,
@@ -70,13 +70,13 @@ export async function grantLease(
 ): Promise<{ readonly revision: number; readonly ID: bigint; readonly TTL: number }> {
   const ID = id === 0n ? randomLeaseId() : id
   const { electionTimeoutMs } = member.store
-  const TTL = Math.max(ttlSeconds, Math.ceil((electionTimeouts * electionTimeoutMs) / 1000))
+  const TTL = Math.max(ttlSeconds, Math.ceil((ttlMinElectionTimeouts * electionTimeoutMs) / 1000))
   const grant = { kind: 'grantLease', leaseId: ID, ttlSeconds: TTL } as const
   const { revision } = await by.propose(grant, 'done')
   return { revision, ID, TTL }
 }
 
-/** The pause while the leader removes the checkpoint of a lease. */
+/** The pause before a renewal is retried, while the leader removes the lease's checkpoint. */
 const retryMs = 50
 
 async function renew(
@@ -94,15 +94,15 @@ async function renew(
   }
 }
 
-/** More ids would take too long to encode and decode in one message between servers. */
-const askedLeasesMax = 10_000
+/** The most lease ids to fetch from the leader. More would take too long to encode and decode. */
+const leaseIdsFromLeaderMax = 10_000
 
-/** A long list is that of this member, as in etcd. On a follower it can lack the newest grants. */
+/** Lists the leases. A long list is read locally, as in etcd, and can lack the newest grants. */
 async function leaseIdsOf(
   member: EtcdBackend,
   by: Requester,
 ): Promise<Omit<ResultOf<'leases'>, 'kind'>> {
-  const isShort = member.machine.describe().leases <= askedLeasesMax
+  const isShort = member.machine.describe().leases <= leaseIdsFromLeaderMax
   if (isShort) return by.store.leaseIds({ timeoutMs: member.timeoutMs })
   await member.confirm()
   return by.read({ kind: 'leases' }, 'leases')
@@ -114,7 +114,7 @@ async function timeOf({ itself }: EtcdBackend, leaseId: bigint): Promise<ResultO
     return await find(itself, { kind: 'lease', leaseId, withoutKeys: true })
   } catch (error) {
     if (!(error instanceof StoreError && error.code === 'malformed')) throw error
-    // The leader runs an earlier release.
+    // The leader runs an earlier release, which lacks `withoutKeys`.
     return await find(itself, { kind: 'lease', leaseId })
   }
 }
@@ -131,7 +131,7 @@ async function keysOf(
   return lease.kind === 'lease' ? lease.keys : []
 }
 
-/** Returns null if the lease does not exist, which is not an error here. */
+/** Asks the leader about a lease. Returns null if the lease does not exist. */
 async function find(by: Requester, query: StoreQuery): Promise<ResultOf<'lease'> | null> {
   try {
     return await by.ask(query, 'lease')

@@ -16,7 +16,7 @@ import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf, throwEtcdError } from './errors.ts'
 
-/** A command can change every key. Its timeout allows for this speed, that of a busy host. */
+/** The keys per millisecond that a busy host changes. Timeouts grow with the store at this rate. */
 const keysPerMs = 25
 
 /** The pauses while the leader activates a feature. `etcdctl` waits for five seconds. */
@@ -29,7 +29,7 @@ type Kind = Success['kind']
 /** A result of the store that is not an error. */
 export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
 
-/** The result is of the right kind, unless another state machine has answered. */
+/** Returns the result if it has the expected kind. Throws for an error, or for any other kind. */
 function checked<K extends Kind>(result: ListedResult, kind: K): ResultOf<K> {
   if (result.kind === kind) return result as ResultOf<K>
   if (result.kind === 'error') throw new StoreError(result.code)
@@ -50,17 +50,17 @@ export class Requester {
     this.name = principal.kind === 'user' ? principal.name : ''
     this.store = store
     this.#member = member
-    // A session would resend a command whose answer was lost. etcd's clients decide on retries.
+    // Use no session, which would resend a command whose answer was lost: etcd's clients do that.
     this.proposeSettings = { timeoutMs: member.timeoutMs, session: false }
   }
 
-  /** Throws unless this member's users and roles allow it. */
+  /** Throws unless the sender has this permission, according to this member's users and roles. */
   require(needed: StoreQuery | 'user' | 'root'): void {
     const refusal = this.#member.machine.access.refusalOf(this.principal, needed)
     if (refusal !== null) throw new StoreError(refusal)
   }
 
-  /** Returns how requests for administration reach the leader. Anonymous ones stay anonymous. */
+  /** Returns the settings of an admin client. An authorized user gets the member's login. */
   async admin(needed: 'user' | 'root'): Promise<AdminSettings> {
     const { admin, guard } = this.#member
     if (this.principal.kind === 'anonymous') return admin
@@ -75,7 +75,7 @@ export class Requester {
    */
   async propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
     const member = this.#member
-    // The log can contain an alarm.
+    // The unapplied log can contain an alarm, so apply it first.
     if (member.isReplaying) await member.confirm()
     checkAlarms(member, command)
     const workMs = Math.floor(member.machine.describe().keys / keysPerMs)
@@ -87,10 +87,13 @@ export class Requester {
   }
 
   /**
-   * Replicates a command that needs a feature. The first one in a cluster is refused, and makes the
-   * leader activate it. Returns null if that fails, because a member is down or too old.
+   * Replicates a command that needs a feature. The first such command is refused, and makes the
+   * leader activate the feature, so this retries. Returns null if a member is down or too old.
    */
-  async proposeNew<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K> | null> {
+  async proposeWithFeature<K extends Kind>(
+    command: StoreCommand,
+    kind: K,
+  ): Promise<ResultOf<K> | null> {
     for (const pauseMs of [...activationPausesMs, 0]) {
       try {
         return await this.propose(command, kind)
@@ -104,7 +107,7 @@ export class Requester {
 
   /**
    * Replicates a put that does not return the previous value. Resolves with etcd's response, or
-   * rejects with its error. Each further promise would add to the time of the most frequent call.
+   * rejects with etcd's error. Puts are the most frequent call, so this avoids extra promises.
    */
   put(put: PutRequest): Promise<Uint8Array> {
     if (this.#member.isReplaying)
@@ -119,7 +122,7 @@ export class Requester {
     })
   }
 
-  /** Asks the leader. */
+  /** Sends a query to the leader. */
   async ask<K extends Kind>(
     query: StoreQuery,
     kind: K,
@@ -128,7 +131,7 @@ export class Requester {
     return checked(await this.store.ask(query, { timeoutMs }), kind)
   }
 
-  /** Reads this member's store as it is. The result contains views of the store's memory. */
+  /** Reads the local store, which may be stale. The result contains views of the store's memory. */
   read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> | Promise<ResultOf<K>> {
     const problem = problemOf(query, this.store.operationsMax)
     if (problem !== null) throw new StoreError(problem)

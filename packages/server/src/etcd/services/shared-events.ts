@@ -12,24 +12,24 @@ import { keyValueOf } from './key-values.ts'
 /** A watch, with what its responses need. */
 export interface Subscriber {
   readonly watch: Watch
-  /** The keys of the watch and the options that select its events, as a text. */
+  /** The watch's keys and filters as a string. Watches with equal subjects get equal events. */
   readonly subject: string
-  /** A response with only the id of the watch. */
+  /** The encoded field `watch_id`, for insertion into a shared response. */
   readonly idField: Uint8Array
 }
 
 type Taken = WatchMessage<List<Change>>
 
-/** A small message that a watch has taken. */
+/** A small watch message, cached with its encoding for other watches with the same subject. */
 interface Encoded {
   readonly message: Taken
   /** The `nextRevision` of the watch before and after it took the message. */
   readonly from: number
   readonly to: number
   readonly bytesWanted: number
-  /** The revision of the store at that time. */
+  /** The store's revision when the message was taken. */
   readonly storeRevision: number
-  /** The fields of the response before and after the id of the watch. */
+  /** The encoded fields before the watch id. `events` are the fields after it. */
   readonly start: Uint8Array
   readonly events: Uint8Array
 }
@@ -43,7 +43,7 @@ export class SharedEvents {
     this.#member = member
   }
 
-  /** Like `takeListed` of the watch. */
+  /** Takes a watch's next message, like `takeListed`, but reuses a cached one if possible. */
   take({ watch, subject }: Subscriber, bytesWanted: number): Taken | null {
     if (watch.isUpToDate) return null
     const from = watch.nextRevision

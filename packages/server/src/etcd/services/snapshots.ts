@@ -48,13 +48,13 @@ import { permissionMessage, permissionOf } from './auth.ts'
 import { ExpiryLeases } from './expiry-leases.ts'
 import { keyValueOf } from './key-values.ts'
 
-/** A revision as a key: eight bytes, `_`, and eight bytes for the number of the change. */
+/** The length of a revision key: eight bytes, `_`, and eight bytes for the number of the change. */
 const revisionBytes = 17
 
-/** Follows the revision of a deletion. */
+/** The suffix of the revision key of a deletion (a tombstone). */
 const deletionMark = 't'
 
-/** etcd deletes the history in steps. Clients cannot read it once that is scheduled. */
+/** The `meta` keys of the last compaction. Clients cannot read history once that is scheduled. */
 const compactionKeys = ['finishedCompactRev', 'scheduledCompactRev']
 
 const indexKey = 'consistent_index'
@@ -63,13 +63,13 @@ const accessRevisionKey = 'authRevision'
 
 /** A member in the database of etcd. */
 export interface StoredMember {
-  /** Without a sign. */
+  /** etcd's id of the member, unsigned. */
   readonly id: bigint
-  /** Empty until its server has started. */
+  /** The member's name; empty until its server has started. */
   readonly name: string
   /** The `host:port` of its first peer URL. */
   readonly address: string
-  /** Those of its other peer URLs, if it has any. */
+  /** The addresses of its other peer URLs, if it has any. */
   readonly otherAddresses?: readonly string[]
   readonly isLearner: boolean
 }
@@ -82,14 +82,14 @@ const turnBytes = 64 * 1024
 /** The storage version of the server, as in `Status`. The file has the layout of etcd 3.4. */
 const version = '3.6.0'
 
-/** Sends the store as it is now. It can change meanwhile, and is not copied. */
+/** Streams a snapshot of the current store, without copying it. Writes can continue meanwhile. */
 export async function sendSnapshot(
   machine: StoreMachine,
   lastIndex: number,
   call: Pick<ServerStreamingCall, 'write' | 'drained'>,
   members: readonly StoredMember[] = [],
 ): Promise<void> {
-  // A command in progress has changed the expiries already, but its records are not visible yet.
+  // Wait for a running command: it has changed the expiries, but its records are not visible yet.
   while (machine.isExecuting) await nextTurn()
   const header = machine.snapshotHeader()
   const expiring = new ExpiryLeases(header, Date.now())
@@ -102,7 +102,7 @@ export async function sendSnapshot(
       members,
     )
   }
-  // A file begins with its size, so the changes are read twice.
+  // A bbolt file begins with its size, so read the changes twice: to measure, and to write.
   const [measured, written] = [capture(), capture()]
   const pause = (): Promise<void> => call.drained().then(() => nextTurn())
   const root = await rootOf(measured, pause)
@@ -147,7 +147,7 @@ function* batchesOf<Item>(
   if (batch.length > 0) yield batch
 }
 
-/** These are the buckets of etcd 3.4. Its tools replace the members when they restore the file. */
+/** Returns the buckets of etcd 3.4. etcd's tools replace the members when they restore the file. */
 function bucketsOf(
   header: SnapshotHeader,
   lastIndex: number,
@@ -170,7 +170,7 @@ function bucketsOf(
   }
 }
 
-/** etcd keeps a hash of scrypt, but accepts no password for it. */
+/** Returns the buckets of users and roles. etcd keeps an scrypt hash, but cannot log in with it. */
 function accessBuckets(access: AccessState | undefined): Buckets {
   if (access === undefined) return { auth: [], authRoles: [], authUsers: [] }
   const users = [...access.users].map(([name, { passwordHash: password, roles }]) => {
@@ -194,7 +194,7 @@ function accessBuckets(access: AccessState | undefined): Buckets {
   }
 }
 
-/** JSON.stringify cannot write a number with 64 bits. */
+/** Encodes a member as JSON. The id is inserted by hand, since JSON.stringify rejects bigints. */
 function memberItem({ id, name, address, isLearner }: StoredMember): BoltItem {
   const others = JSON.stringify({ peerURLs: [`http://${address}`], isLearner, name }).slice(1)
   return { key: Buffer.from(id.toString(16)), value: Buffer.from(`{"id":${id},${others}`) }
@@ -235,7 +235,7 @@ function* changeItems(changes: Iterable<KeyValue>): Generator<BoltItem> {
 
 function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
   const seconds = new Map(leases.map(({ leaseId, ttlSeconds }) => [leaseId, ttlSeconds]))
-  // The keys are in the order of ids without a sign.
+  // bbolt needs the keys in ascending byte order, so sort the ids as unsigned numbers.
   for (const ID of new BigInt64Array(BigUint64Array.from(seconds.keys()).sort())) {
     yield { key: eightBytes(ID), value: encode('StoredLease', { ID, TTL: seconds.get(ID) ?? 0 }) }
   }
@@ -243,12 +243,12 @@ function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
 
 /* From a file to a store. */
 
-/** Leaves half of the safe integers for later changes. */
+/** The largest accepted revision or index. Half of the safe integers remain for later changes. */
 const numberMax = 2 ** 52
 
 /** A snapshot or a database of etcd that was checked completely. */
 export class EtcdSnapshot {
-  /** False for the database of a data directory, which ends with its last page. */
+  /** Whether the file ends with a SHA-256. The database of a data directory does not. */
   readonly hasChecksum: boolean
   readonly header: SnapshotHeader
   readonly lastIndex: number
@@ -287,7 +287,7 @@ export class EtcdSnapshot {
     return this.#checkedDigest ?? hashOf('', this.#file)
   }
 
-  /** Yields the snapshot of a server with this store, and without sessions. */
+  /** Yields a Kontiki snapshot that contains this store and no client sessions. */
   *content(quotaBytes: number = this.header.quotaBytes): Generator<Uint8Array> {
     const empty = new SectionReader(new SessionMachine(new StoreMachine()).snapshot())
     yield* writeSection(empty.section())
@@ -299,7 +299,7 @@ export class EtcdSnapshot {
     return Array.from(this.#bolt.items('alarm'), ({ key }) => this.#decode('AlarmMember', key))
   }
 
-  /** Before etcd 3.6, this can include members of an earlier cluster that was restored. */
+  /** Returns the stored members. Before etcd 3.6, some can be left from before a restore. */
   members(): StoredMember[] {
     return Array.from(this.#bolt.items('members'), ({ key, value }) => {
       try {

@@ -1,4 +1,4 @@
-/** The state of the cluster: etcd's service `Maintenance`, and that of gRPC. */
+/** etcd's service `Maintenance`, and gRPC's service `Health`. */
 import { once } from 'node:events'
 import { type Call, GrpcError, type ServerStreamingCall, Status } from '@kontiki/grpc'
 import { KontikiError, openAdmin } from 'kontiki'
@@ -12,14 +12,14 @@ import { idOf } from './ids.ts'
 import type { Requester } from './requester.ts'
 import { sendSnapshot } from './snapshots.ts'
 
-/** The version of etcd whose API this is. Clients use it to select features. */
+/** The etcd version that this API reports. Clients use it to select features. */
 export const version = '3.6.14'
 export const minorVersion = '3.6.0'
 
-/** A status of gRPC's service `Health`. */
+/** The encoded response `SERVING` of gRPC's service `Health`. */
 const serving = encode('HealthCheckResponse', { status: 1 })
 
-/** What clients and load balancers ask when they connect. */
+/** Returns the handlers of gRPC's `Health`, which clients and load balancers call. */
 function connectionMethods(): Methods {
   return {
     '/grpc.health.v1.Health/Check': {
@@ -51,7 +51,7 @@ export function statusMethods(member: EtcdBackend): Methods {
       return encode('StatusResponse', {
         header: member.header(revision),
         version,
-        // etcdctl 3.6 divides by the size.
+        // Never report 0, because etcdctl 3.6 divides by this size.
         dbSize: Math.max(heldBytes, bytes, 1),
         dbSizeInUse: Math.max(bytes, 1),
         dbSizeQuota: quotaBytes,
@@ -115,8 +115,8 @@ const notLoaded =
   "start the other members, or use 'kontiki recover' if they are lost"
 
 /**
- * Resolves when this member has every completed change. Without a majority, the data that it has
- * applied is enough, because etcd's recovery relies on that.
+ * Resolves when this member has applied every completed change. Without a leader, the applied data
+ * is accepted as it is, because etcd's disaster recovery takes snapshots without a majority.
  */
 async function requireNewestData(member: EtcdBackend): Promise<void> {
   const isLoaded = (): boolean => !member.isReplaying && member.server.status().lastApplied > 0
@@ -130,10 +130,10 @@ async function requireNewestData(member: EtcdBackend): Promise<void> {
   }
 }
 
-/** A transfer ends after this share of the client's time, so that the client gets the reason. */
+/** The fraction of the client's timeout that a transfer gets, so that its error arrives in time. */
 const transferShare = 0.9
 
-/** Resolves when the server with this id is the leader. */
+/** Transfers the leadership to the member with this id, and resolves when that member leads. */
 async function moveLeader(
   { server, guard }: EtcdBackend,
   id: bigint,
@@ -155,7 +155,7 @@ async function moveLeader(
     if (!(error instanceof KontikiError)) throw error
     if (error.code === 'REFUSED') throw etcdError(Status.FAILED_PRECONDITION, error.message)
     if (error.code !== 'TIMEOUT') throw error
-    // The code and the first words are etcd's. After UNAVAILABLE, its client would try again.
+    // Use etcd's code and first words. After UNAVAILABLE, etcd's client would try again.
     const text = `request timed out, leader transfer took too long: ${error.message}`
     throw etcdError(Status.UNKNOWN, text)
   } finally {
@@ -165,7 +165,7 @@ async function moveLeader(
 
 const cancelDowngrade = 2
 
-/** No version of etcd can continue with the data of these servers. */
+/** Refuses a downgrade with etcd's errors: no etcd version can read Kontiki's data. */
 async function refuseDowngrade(request: Message<'DowngradeRequest'>): Promise<never> {
   if (request.action === cancelDowngrade) {
     throw etcdError(Status.FAILED_PRECONDITION, 'no inflight downgrade job')

@@ -1,6 +1,6 @@
 /**
- * etcd's service `Watch`: a stream with any number of watches. Each of them takes its changes from
- * the history of the store when the client can receive them. So a slow client holds one message.
+ * etcd's service `Watch`: a stream with any number of watches. Each watch reads its changes from
+ * the store's history only when the client can receive them. So a slow client buffers one message.
  */
 import { once } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -23,13 +23,13 @@ import { keysOf } from './key-values.ts'
 import type { Requester } from './requester.ts'
 import { eventOf, SharedEvents, type Subscriber, subjectOf } from './shared-events.ts'
 
-/** An idle watch reports its progress at this interval, if the client asks for that. */
+/** Returns the `Watch` handler. An idle watch can report its progress every `progressMs`. */
 export function watchMethods(
   member: EtcdBackend,
   progressMs: number,
   watchesMax: number = defaultWatchesMax,
 ): Methods {
-  const places: WatchPlaces = {
+  const places: WatchLimits = {
     free: watchesMax,
     largeSender: null,
     turnWork: 0,
@@ -50,16 +50,16 @@ export function watchMethods(
 /** Maximum number of watches in all streams of a server. */
 const defaultWatchesMax = 250_000
 
-/** A watch keeps its keys in memory, so it takes one more place for each block of this size. */
-const keyBytesPerPlace = 1024
+/** A watch counts once more towards the limit for each block of this many bytes in its keys. */
+const keyBytesPerSlot = 1024
 
 /** The limits that all streams of a server share. */
-interface WatchPlaces {
+interface WatchLimits {
   /** How many more watches the server accepts. */
   free: number
-  /** The stream that may send large messages. Many clients can ask for them after a failover. */
+  /** The one stream that may send large messages now. After a failover, many streams need them. */
   largeSender: WatchStream | null
-  /** The work of all streams in this turn of the event loop, in changes. */
+  /** The work that all streams have done in this turn of the event loop, counted in changes. */
   turnWork: number
   readonly shared: SharedEvents
 }
@@ -71,35 +71,34 @@ const noWatch = -1
 const compactedMax = 1024
 
 /** How many messages a stream sends in one turn of the event loop. */
-const messagesMax = 100
+const messagesPerTurn = 100
 
-/** The work of a message apart from its changes, and of all streams in one turn. */
+/** The fixed cost of a message, counted in changes. `turnWorkMax` limits the work of one turn. */
 const messageWork = 4
 const turnWorkMax = 2 * defaultStepWork
 
 /** Messages are split above this size if the client asks for it. */
-const partBytesMax = 1.5 * 1024 * 1024
+const fragmentBytesMax = 1.5 * 1024 * 1024
 
 /**
- * Revisions of the history share a message up to about this size. Many clients refuse more than
- * 4 MiB, unless the message is split.
+ * The approximate size limit of a message with past revisions. `large` needs fragments, because
+ * many clients refuse a message above 4 MiB.
  */
-const historyBytes = { small: 256 * 1024, large: 8 * partBytesMax }
+const historyBytes = { small: 256 * 1024, large: 8 * fragmentBytesMax }
 
 /**
- * A client with more watches than this needs more time for its messages than for their events. New
- * revisions that wait together then share a message, up to about this size. etcd does that too once
- * a stream is behind.
+ * A stream with more than `watches` watches batches new revisions into messages of about `bytes`,
+ * because its client spends more time on messages than on events. etcd batches once it is behind.
  */
-const crowd = { watches: 16, bytes: 16 * 1024 }
+const batching = { watches: 16, bytes: 16 * 1024 }
 
 /**
- * When a crowd of watches receives several events at once, their next events wait up to this long,
- * and share a message too. A watch that is behind, or has received a single event, does not wait.
+ * In a stream that batches, a watch that has just received several events waits up to this long for
+ * its next message. A watch that is behind, or has received a single event, does not wait.
  */
-const roundMs = 15
+const batchDelayMs = 15
 
-/** Clients for Go compare the reason of a cancellation with their own text for an error. */
+/** Go's names of status codes. Go clients compare a cancel reason with their own error text. */
 const statusNames: Readonly<Partial<Record<Status, string>>> = {
   [Status.INVALID_ARGUMENT]: 'InvalidArgument',
   [Status.PERMISSION_DENIED]: 'PermissionDenied',
@@ -109,13 +108,13 @@ const statusNames: Readonly<Partial<Record<Status, string>>> = {
 interface OpenWatch extends Subscriber {
   readonly id: number
   readonly places: number
-  readonly isSplit: boolean
+  readonly allowsFragments: boolean
   /** The revision at which the watch was created. Changes up to it are history. */
   readonly createdAt: number
   readonly progressTimer: NodeJS.Timeout | undefined
   /** Whether changes were sent since the last report of progress. */
   hasSent: boolean
-  /** The next message, if it was taken before a compaction could delete its changes. */
+  /** The next message, if it was read early because a compaction would delete its changes. */
   saved: WatchMessage<List<Change>> | null
 }
 
@@ -124,16 +123,16 @@ class WatchStream {
   readonly #call: BidirectionalCall
   readonly #by: () => Requester
   readonly #progressMs: number
-  readonly #places: WatchPlaces
+  readonly #limits: WatchLimits
   readonly #watches = new Map<number, OpenWatch>()
   /** The latest watches that a compaction has ended. As in etcd, they remain until canceled. */
   readonly #compacted = new Set<number>()
   /** The watches that may have messages, in the order in which they are served. */
   readonly #ready = new Set<OpenWatch>()
-  /** The watches that have received several events in this round. */
-  readonly #served = new Set<OpenWatch>()
-  #roundTimer: NodeJS.Timeout | undefined
-  /** The number of unanswered requests for progress. Events do not wait meanwhile. */
+  /** The watches that have just received several events, and now wait for the batch timer. */
+  readonly #delayed = new Set<OpenWatch>()
+  #batchTimer: NodeJS.Timeout | undefined
+  /** The number of unanswered progress requests. While there are any, events are not delayed. */
   #progressRequests = 0
   /** The watch whose changes were taken, and are not sent yet. */
   #reporting: OpenWatch | null = null
@@ -147,14 +146,14 @@ class WatchStream {
     call: BidirectionalCall,
     by: () => Requester,
     progressMs: number,
-    places: WatchPlaces,
+    places: WatchLimits,
   ) {
     this.#member = member
     this.#call = call
     this.#by = by
     this.#progressMs = progressMs
-    this.#places = places
-    member.machine.watches.onCompaction.add(this.#saveWaiting)
+    this.#limits = places
+    member.machine.watches.onCompaction.add(this.#prefetchDelayed)
   }
 
   /** Receives requests until the call ends. */
@@ -168,13 +167,13 @@ class WatchStream {
     }
     // Java's client ends its requests to close a stream, and never cancels the call.
     if (this.#watches.size === 0) return this.#progress
-    // The watches continue after the client's last request.
+    // Keep the call open: its watches continue after the client's last request.
     const { signal } = this.#call
     if (!signal.aborted) await once(signal, 'abort')
   }
 
   close(): void {
-    this.#member.machine.watches.onCompaction.delete(this.#saveWaiting)
+    this.#member.machine.watches.onCompaction.delete(this.#prefetchDelayed)
     for (const one of this.#watches.values()) this.#remove(one)
   }
 
@@ -188,7 +187,7 @@ class WatchStream {
   #create(request: Message<'WatchCreateRequest'>, revision: number): void {
     const { key, range_end: end, filters, start_revision: start } = request
     const { machine } = this.#member
-    // The keys are kept, so they must not be views of a larger buffer.
+    // Copy the keys, so that the watch does not keep the whole request buffer alive.
     const keys = keysOf(new Uint8Array(key.length === 0 ? [0] : key), new Uint8Array(end))
     const denial = this.#denialOf(keys)
     const header = this.#member.header(denial === null ? revision : 0)
@@ -212,8 +211,8 @@ class WatchStream {
       idField: encode('WatchResponse', { watch_id: id }),
       watch: machine.watches.open(wanted, () => this.#wake(one)),
       subject: subjectOf(request),
-      places: placesFor(request),
-      isSplit: request.fragment,
+      places: slotsFor(request),
+      allowsFragments: request.fragment,
       createdAt: revision,
       progressTimer: request.progress_notify
         ? setInterval(reportProgress, this.#progressMs).unref()
@@ -222,8 +221,8 @@ class WatchStream {
       saved: null,
     }
     this.#watches.set(one.id, one)
-    this.#places.free -= one.places
-    // Clients ignore changes of a watch that they do not know yet.
+    this.#limits.free -= one.places
+    // Confirm the watch first, because clients ignore the events of an unconfirmed watch.
     this.#send({ header, watch_id: one.id, created: true })
     this.#wake(one)
   }
@@ -238,14 +237,14 @@ class WatchStream {
     if (id !== 0 && this.#isTaken(id)) {
       return 'mvcc: duplicate watch ID provided on the WatchStream'
     }
-    return placesFor(request) > this.#places.free ? 'etcdserver: too many watches' : null
+    return slotsFor(request) > this.#limits.free ? 'etcdserver: too many watches' : null
   }
 
   #isTaken(id: number): boolean {
     return this.#watches.has(id) || this.#compacted.has(id)
   }
 
-  /** Returns why the client is no user or may not read these keys, or null. */
+  /** Returns the error text if the client is not logged in or may not read the keys; else null. */
   #denialOf(keys?: KeyRange): string | null {
     if (!this.#member.machine.access.isEnabled) return null
     try {
@@ -274,15 +273,15 @@ class WatchStream {
   #remove(one: OpenWatch): void {
     clearInterval(one.progressTimer)
     one.watch.close()
-    if (this.#watches.delete(one.id)) this.#places.free += one.places
+    if (this.#watches.delete(one.id)) this.#limits.free += one.places
     this.#ready.delete(one)
-    this.#served.delete(one)
+    this.#delayed.delete(one)
     one.saved = null
   }
 
-  /** Called while a command is applied, so it only remembers the watch. */
+  /** Queues a watch for sending. It runs while a command is applied, so it sends nothing. */
   #wake(one: OpenWatch): void {
-    if (this.#served.size > crowd.watches && this.#served.has(one)) return
+    if (this.#delayed.size > batching.watches && this.#delayed.has(one)) return
     this.#ready.add(one)
     if (this.#isSending) return
     this.#isSending = true
@@ -291,69 +290,69 @@ class WatchStream {
 
   async #sendReady(): Promise<void> {
     let sent = 0
-    // The iteration also visits watches that are added to its end meanwhile.
+    // This loop also visits the watches that are added to the set while it runs.
     for (const one of this.#ready) {
-      while (this.#places.turnWork > turnWorkMax) await nextTurn()
+      while (this.#limits.turnWork > turnWorkMax) await nextTurn()
       this.#ready.delete(one)
       const isHistory = one.watch.nextRevision < one.createdAt
-      const newBytes = this.#watches.size > crowd.watches ? crowd.bytes : 0
+      const newBytes = this.#watches.size > batching.watches ? batching.bytes : 0
       const bytesWanted = isHistory ? this.#historyBytesFor(one) : newBytes
-      const message = one.saved ?? this.#places.shared.take(one, bytesWanted)
+      const message = one.saved ?? this.#limits.shared.take(one, bytesWanted)
       one.saved = null
       if (message === null) continue
       const isBusy = message.kind === 'changes' && message.changes.length > 1 && !isHistory
-      if (isBusy && one.watch.isUpToDate && newBytes > 0) this.#addToRound(one)
+      if (isBusy && one.watch.isUpToDate && newBytes > 0) this.#delayNextMessage(one)
       else this.#ready.add(one)
-      this.#spend(message)
+      this.#countWork(message)
       const reported = message.kind === 'searching' || this.#report(one, message)
       const canSend = typeof reported === 'boolean' ? reported : await reported
       sent += 1
-      // Long work of all streams and requests shares one step in each turn.
+      // Reading history is long work, of which all streams and requests share one step per turn.
       if (isHistory || message.kind === 'searching') await this.#member.store.inTurns(pause())
-      else if (sent % messagesMax === 0) await nextTurn()
-      // It rejects if the call has ended.
+      else if (sent % messagesPerTurn === 0) await nextTurn()
+      // `drained` rejects if the call has ended.
       if (!canSend) await this.#call.drained().catch(() => this.close())
     }
     this.#isSending = false
-    if (this.#places.largeSender === this) this.#places.largeSender = null
+    if (this.#limits.largeSender === this) this.#limits.largeSender = null
   }
 
-  #addToRound(one: OpenWatch): void {
+  #delayNextMessage(one: OpenWatch): void {
     if (this.#progressRequests > 0) return
-    this.#served.add(one)
-    this.#roundTimer ??= setTimeout(() => this.#endRound(), roundMs)
+    this.#delayed.add(one)
+    this.#batchTimer ??= setTimeout(() => this.#releaseDelayed(), batchDelayMs)
   }
 
-  #endRound(): void {
-    clearTimeout(this.#roundTimer)
-    this.#roundTimer = undefined
-    const served = [...this.#served]
-    this.#served.clear()
+  #releaseDelayed(): void {
+    clearTimeout(this.#batchTimer)
+    this.#batchTimer = undefined
+    const served = [...this.#delayed]
+    this.#delayed.clear()
     for (const one of served) this.#wake(one)
   }
 
-  /** A compaction must not end a watch only because its events wait for the next round. */
-  readonly #saveWaiting = (): void => {
-    for (const one of this.#served) {
-      one.saved ??= this.#places.shared.take(one, historyBytes.small)
+  /** Reads the events of delayed watches before a compaction deletes those events. */
+  readonly #prefetchDelayed = (): void => {
+    for (const one of this.#delayed) {
+      one.saved ??= this.#limits.shared.take(one, historyBytes.small)
     }
-    this.#endRound()
+    this.#releaseDelayed()
   }
 
-  #spend(message: WatchMessage<List<Change>>): void {
-    const places = this.#places
+  #countWork(message: WatchMessage<List<Change>>): void {
+    const places = this.#limits
     if (places.turnWork === 0) setImmediate(endTurn, places)
     places.turnWork +=
       message.kind === 'changes' ? messageWork + message.changes.length : defaultStepWork
   }
 
-  #historyBytesFor({ isSplit }: OpenWatch): number {
-    if (!isSplit) return historyBytes.small
-    this.#places.largeSender ??= this
-    return this.#places.largeSender === this ? historyBytes.large : historyBytes.small
+  #historyBytesFor({ allowsFragments }: OpenWatch): number {
+    if (!allowsFragments) return historyBytes.small
+    this.#limits.largeSender ??= this
+    return this.#limits.largeSender === this ? historyBytes.large : historyBytes.small
   }
 
-  /** Returns false if the client does not read fast enough. */
+  /** Sends a watch's message. Returns false if the client does not read fast enough. */
   #report(
     one: OpenWatch,
     message: Exclude<WatchMessage<List<Change>>, { kind: 'searching' }>,
@@ -370,7 +369,7 @@ class WatchStream {
       return this.#send({ header, watch_id, canceled: true, compact_revision })
     }
     one.hasSent = true
-    const response = this.#places.shared.responseOf(one, message)
+    const response = this.#limits.shared.responseOf(one, message)
     if (response !== null) return this.#call.write(response)
     const header = this.#member.header(message.revision)
     this.#reporting = one
@@ -382,7 +381,7 @@ class WatchStream {
     )
   }
 
-  /** Writes all fragments at once, because clients lose them if another message is between. */
+  /** Writes all fragments together, because clients lose them if another message comes between. */
   #write(one: OpenWatch, answers: readonly Answer[]): boolean {
     this.#reporting = null
     const isCanceled = this.#watches.get(one.id) !== one
@@ -408,12 +407,12 @@ class WatchStream {
     one.hasSent = false
   }
 
-  /** Without an answer, clients ask again. */
+  /** Answers a progress request if all watches are up to date. Otherwise the client asks again. */
   async #confirmProgress(): Promise<void> {
-    const waiting = this.#served.size
+    const waiting = this.#delayed.size
     this.#progressRequests += 1
-    this.#endRound()
-    for (let sent = 0; sent < waiting; sent += messagesMax) await nextTurn()
+    this.#releaseDelayed()
+    for (let sent = 0; sent < waiting; sent += messagesPerTurn) await nextTurn()
     // The client may have made a change that this member has not applied yet.
     await this.#member.catchUp().catch(() => {})
     this.#progressRequests -= 1
@@ -432,25 +431,25 @@ class WatchStream {
   }
 }
 
-function endTurn(places: WatchPlaces): void {
+function endTurn(places: WatchLimits): void {
   places.turnWork = 0
   places.shared.clear()
 }
 
-function placesFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
-  return 1 + Math.floor((key.length + end.length) / keyBytesPerPlace)
+function slotsFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
+  return 1 + Math.floor((key.length + end.length) / keyBytesPerSlot)
 }
 
 /** Returns the message with these changes, or its fragments if the client has asked for those. */
 function* responsesOf(
-  { id: watch_id, isSplit }: OpenWatch,
+  { id: watch_id, allowsFragments }: OpenWatch,
   header: Uint8Array,
   changes: List<Change>,
 ): Steps<Answer[]> {
   const answers: Answer[] = []
   for (let start = 0, end = changes.length; start < changes.length; start = end) {
     if (start > 0) yield
-    if (isSplit) end = yield* endOfMessage(changes, start, bytesOfChange, partBytesMax)
+    if (allowsFragments) end = yield* endOfMessage(changes, start, bytesOfChange, fragmentBytesMax)
     const events = listed(changes, eventOf, start, end)
     const fragment = end < changes.length
     answers.push(yield* responseOf('WatchResponse', { header, watch_id, fragment, events }))
