@@ -46,7 +46,7 @@ export class AnswerQueue {
   #sentBytes = 0
   #parts: Iterator<Uint8Array> | null = null
   /** The unsent bytes of the current part of the first response. */
-  #rest = noBytes
+  #unsentPart = noBytes
 
   /** `hasPrefixes` is false for the body of a plain HTTP response, which has no gRPC prefix. */
   constructor(hasPrefixes: boolean = true) {
@@ -71,16 +71,16 @@ export class AnswerQueue {
   writeFrame(writer: FrameWriter, id: number, bytesMax: number): number {
     const answer = this.#answers[this.#first] as Answer
     const start = this.#sentBytes
-    if (this.#rest.length === 0) this.#rest = this.#nextPart(answer)
+    if (this.#unsentPart.length === 0) this.#unsentPart = this.#nextPart(answer)
     const prefix =
       start < this.#prefixBytes ? prefixOf(answer).subarray(start, start + bytesMax) : noBytes
-    const payload = this.#rest.subarray(0, bytesMax - prefix.length)
+    const payload = this.#unsentPart.subarray(0, bytesMax - prefix.length)
     const length = prefix.length + payload.length
     if (length === 0) return 0
     writer.begin(length, FrameType.data, 0, id)
     writer.bytes(prefix)
     writer.bytes(payload)
-    this.#rest = this.#rest.subarray(payload.length)
+    this.#unsentPart = this.#unsentPart.subarray(payload.length)
     this.#sentBytes += length
     if (this.#sentBytes === this.#prefixBytes + answer.length) this.#removeFirst(answer)
     return length
@@ -103,7 +103,7 @@ export class AnswerQueue {
     this.#answers[this.#first++] = null
     this.#sentBytes = 0
     this.#parts = null
-    this.#rest = noBytes
+    this.#unsentPart = noBytes
     if (this.#first < 64 || this.#first * 2 < this.#answers.length) return
     this.#answers.splice(0, this.#first)
     this.#first = 0

@@ -78,7 +78,7 @@ const unreadBytesMax = 16 * 1024 * 1024
 const unsupportedContent: Page = { fields: [{ name: ':status', value: '415' }], body: Buffer.of() }
 
 /** A promise with its `resolve` and `reject`, for a pending `read` or `drained` of a call. */
-class Waiting<T> {
+class Deferred<T> {
   readonly promise: Promise<T>
   resolve: (value: T | Promise<T>) => void = () => undefined
   reject: (error: GrpcError) => void = () => undefined
@@ -148,8 +148,8 @@ export class ServerCall implements BidirectionalCall {
   #status: GrpcError | null | undefined = undefined
   #addedHeaders: HeaderField[] | null = null
   #addedTrailers: HeaderField[] | null = null
-  #reader: Waiting<Uint8Array | null> | null = null
-  #writer: Waiting<void> | null = null
+  #reader: Deferred<Uint8Array | null> | null = null
+  #writer: Deferred<void> | null = null
   #abort: AbortController | null = null
   #closedBy: GrpcError | null = null
 
@@ -214,7 +214,7 @@ export class ServerCall implements BidirectionalCall {
     if (this.#counts !== null) this.#startMs = this.#counts.start()
     if (this.deadline !== Number.POSITIVE_INFINITY) service.watchDeadline(this)
     if (!this.#matchesContentLength(0)) this.#reset(ErrorCode.protocolError)
-    else if (!isGrpc) this.#answerOtherContent(httpMethod)
+    else if (!isGrpc) this.#answerPlainHttp(httpMethod)
     else if (httpMethod !== 'POST')
       this.stop(new GrpcError(Status.INTERNAL, 'a call must use POST'))
     else if (this.#method === null) this.stop(unimplemented(this.path, service.methods))
@@ -277,7 +277,7 @@ export class ServerCall implements BidirectionalCall {
       this.stop(new GrpcError(Status.INTERNAL, 'the last request is incomplete'))
     }
     if (this.#reader !== null) throw new Error('the last read of this call still waits')
-    const reader = new Waiting<Uint8Array | null>()
+    const reader = new Deferred<Uint8Array | null>()
     if (this.isOpen) this.#reader = reader
     else reader.reject(this.#closedBy ?? callHasEnded())
     return reader.promise
@@ -300,7 +300,7 @@ export class ServerCall implements BidirectionalCall {
 
   drained(): Promise<void> {
     if (this.isOpen && this.#waitingBytes < outputBytesMax) return Promise.resolve()
-    const writer = this.#writer ?? new Waiting<void>()
+    const writer = this.#writer ?? new Deferred<void>()
     if (this.isOpen) this.#writer = writer
     else writer.reject(this.#closedBy ?? callHasEnded())
     return writer.promise
@@ -539,7 +539,7 @@ export class ServerCall implements BidirectionalCall {
     this.close(new GrpcError(Status.INTERNAL, 'the request was refused'))
   }
 
-  #answerOtherContent(httpMethod: string): void {
+  #answerPlainHttp(httpMethod: string): void {
     this.isPage = true
     if (httpMethod !== 'GET' && httpMethod !== 'HEAD') this.#sendPage(unsupportedContent)
     else {
@@ -595,7 +595,7 @@ export class ServerCall implements BidirectionalCall {
     const { messageBytesMax } = this.#connection.service.limits
     const length = requests.firstBytes - prefixBytes
     if (requests.isCompressed && this.header('grpc-encoding') !== 'gzip') {
-      this.stop(this.#compressedRequest())
+      this.stop(this.#compressionError())
     } else if (length > messageBytesMax) {
       const text = `grpc: received message larger than max (${length} vs. ${messageBytesMax})`
       this.stop(new GrpcError(Status.RESOURCE_EXHAUSTED, text))
@@ -603,7 +603,7 @@ export class ServerCall implements BidirectionalCall {
     return false
   }
 
-  #compressedRequest(): GrpcError {
+  #compressionError(): GrpcError {
     const encoding = this.header('grpc-encoding') ?? 'identity'
     if (encoding === 'identity') {
       return new GrpcError(Status.INTERNAL, 'a request is compressed without grpc-encoding')

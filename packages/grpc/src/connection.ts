@@ -138,7 +138,7 @@ export class Connection implements FrameReceiver {
   #reservedBytes = 0
   readonly #pages: Set<ServerCall> = new Set()
   /** The last validated headers. The decoder returns the same array for a repeated block. */
-  #wellFormed: readonly HeaderField[] | null = null
+  #lastValidHeaders: readonly HeaderField[] | null = null
   /** Handlers that still run although their calls have ended. */
   #lateHandlers = 0
   #idleFrames = 0
@@ -160,7 +160,7 @@ export class Connection implements FrameReceiver {
     this.#decoder = new HeaderDecoder(service.limits.headerBytesMax)
     this.#sendPreface()
     socket.on('data', (chunk: Buffer) => this.receive(chunk))
-    socket.on('drain', () => this.#guard(() => this.#continue()))
+    socket.on('drain', () => this.#guard(() => this.#onDrain()))
     socket.on('end', () => this.close())
     socket.on('close', () => this.close())
   }
@@ -368,12 +368,12 @@ export class Connection implements FrameReceiver {
   #sendPreface(): void {
     const { writer, service } = this
     writer.begin(12, FrameType.settings, 0, 0)
-    this.#applySetting(Setting.maxConcurrentStreams, service.limits.callsMax)
-    this.#applySetting(Setting.maxHeaderListSize, service.limits.headerBytesMax)
+    this.#writeSetting(Setting.maxConcurrentStreams, service.limits.callsMax)
+    this.#writeSetting(Setting.maxHeaderListSize, service.limits.headerBytesMax)
     this.updateWindow(0, connectionWindowBytes - streamWindowBytes)
   }
 
-  #applySetting(id: number, value: number): void {
+  #writeSetting(id: number, value: number): void {
     this.writer.byte(0)
     this.writer.byte(id)
     this.writer.uint32(value)
@@ -408,7 +408,7 @@ export class Connection implements FrameReceiver {
     if (from > to) throw protocolError('too much padding')
     if (flags & Flag.priority) checkPriority(id, bytes, from - 5)
     const isLast = (flags & Flag.endStream) !== 0
-    if (flags & Flag.endHeaders) this.#request(id, isLast, bytes, from, to)
+    if (flags & Flag.endHeaders) this.#onHeaderBlock(id, isLast, bytes, from, to)
     else this.#block = { id, isLast, parts: [bytes.subarray(from, to)], bytes: to - from }
   }
 
@@ -425,10 +425,10 @@ export class Connection implements FrameReceiver {
     }
     if ((flags & Flag.endHeaders) === 0) return
     this.#block = null
-    this.#request(id, block.isLast, Buffer.concat(block.parts), 0, block.bytes)
+    this.#onHeaderBlock(id, block.isLast, Buffer.concat(block.parts), 0, block.bytes)
   }
 
-  #request(id: number, isLast: boolean, bytes: Buffer, start: number, end: number): void {
+  #onHeaderBlock(id: number, isLast: boolean, bytes: Buffer, start: number, end: number): void {
     // Decode even if the call is refused, because later header blocks depend on the HPACK table.
     const fields = this.#decoder.decode(bytes, start, end)
     if (id <= this.#lastId) {
@@ -450,12 +450,12 @@ export class Connection implements FrameReceiver {
   }
 
   #open(id: number, fields: readonly HeaderField[] | null, isLast: boolean): void {
-    if (fields !== null && fields !== this.#wellFormed && !isWellFormed(fields)) {
+    if (fields !== null && fields !== this.#lastValidHeaders && !isWellFormed(fields)) {
       this.#countIdleFrames(1)
       this.resetStream(id, ErrorCode.protocolError)
       return
     }
-    this.#wellFormed = fields
+    this.#lastValidHeaders = fields
     const call = new ServerCall(this, id, fields ?? [])
     this.calls.set(id, call)
     if (fields !== null) call.open(isLast)
@@ -582,7 +582,7 @@ export class Connection implements FrameReceiver {
   }
 
   /** Resumes reading and then sending, once the socket has drained. */
-  #continue(): void {
+  #onDrain(): void {
     this.#socket.resume()
     this.#pump()
   }

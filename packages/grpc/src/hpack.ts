@@ -89,7 +89,7 @@ function compressionError(problem: string): ConnectionError {
 }
 
 /** Header blocks up to this length are cached, so that a repeated block is not decoded again. */
-const repeatedBytesMax = 256
+const cachedBlockBytesMax = 256
 
 /** Decodes the header blocks of one connection, in the order in which they arrive. */
 export class HeaderDecoder {
@@ -107,7 +107,7 @@ export class HeaderDecoder {
   #end = 0
   /** Caches the last block, which most calls repeat. Null if that block has changed the table. */
   #lastFields: readonly HeaderField[] | null = null
-  readonly #lastBlock = new Uint8Array(repeatedBytesMax)
+  readonly #lastBlock = new Uint8Array(cachedBlockBytesMax)
   #lastBytes = 0
 
   /** `listBytesMax` limits the fields of a block. Each counts 32 bytes in addition to its text. */
@@ -123,7 +123,7 @@ export class HeaderDecoder {
     if (this.#repeatsLastBlock(bytes, start, end)) return this.#lastFields
     const changes = this.#changes
     const fields = this.#decode(bytes, start, end)
-    const isRepeatable = this.#changes === changes && end - start <= repeatedBytesMax
+    const isRepeatable = this.#changes === changes && end - start <= cachedBlockBytesMax
     this.#lastFields = isRepeatable ? fields : null
     this.#lastBytes = isRepeatable ? end - start : 0
     for (let at = 0; at < this.#lastBytes; at++) this.#lastBlock[at] = bytes[start + at] as number
@@ -247,13 +247,13 @@ export const codeLengths: readonly number[] = [
 ]
 
 const endOfText = 256
-/** Flags an entry of `steps` that completes a symbol. The symbol is in bits 8 to 15. */
+/** Flags an entry of `huffmanSteps` that completes a symbol. The symbol is in bits 8 to 15. */
 const hasSymbol = 1 << 16
 const isEndOfText = 1 << 17
 /** The Huffman decoding table: the next node and any symbol, for each node and four input bits. */
-const steps = new Int32Array(256 * 16)
+const huffmanSteps = new Int32Array(256 * 16)
 /** The nodes where a text may end: after up to 7 bits of padding, which are ones. */
-const endsHere = new Uint8Array(256)
+const isValidEndNode = new Uint8Array(256)
 
 /** Builds the Huffman tree. Each node has two children: a node's index, or `~symbol` for a leaf. */
 function codeTree(): Int16Array {
@@ -281,7 +281,7 @@ function codeTree(): Int16Array {
 
 function fillTables(): void {
   const nodes = codeTree()
-  for (let index = 0; index < steps.length; index++) {
+  for (let index = 0; index < huffmanSteps.length; index++) {
     let node = index >>> 4
     let symbol = 0
     for (let bit = 3; bit >= 0; bit--) {
@@ -289,10 +289,10 @@ function fillTables(): void {
       node = Math.max(next, 0)
       if (next < 0) symbol = ~next === endOfText ? isEndOfText : hasSymbol | (~next << 8)
     }
-    steps[index] = node | symbol
+    huffmanSteps[index] = node | symbol
   }
   for (let node = 0, bits = 0; bits < 8; bits++) {
-    endsHere[node] = 1
+    isValidEndNode[node] = 1
     node = nodes[node * 2 + 1] as number
   }
 }
@@ -307,14 +307,14 @@ function decodeHuffman(bytes: Buffer, start: number, end: number): string {
   let node = 0
   for (let at = start; at < end; at++) {
     const byte = bytes[at] as number
-    const high = steps[(node << 4) | (byte >>> 4)] as number
+    const high = huffmanSteps[(node << 4) | (byte >>> 4)] as number
     if (high & hasSymbol) decoded[length++] = high >>> 8
-    const low = steps[((high & 0xff) << 4) | (byte & 0x0f)] as number
+    const low = huffmanSteps[((high & 0xff) << 4) | (byte & 0x0f)] as number
     if (low & hasSymbol) decoded[length++] = low >>> 8
     if ((high | low) & isEndOfText) throw compressionError('a text contains its own end')
     node = low & 0xff
   }
-  if (endsHere[node] === 0) throw compressionError('the padding of a text')
+  if (isValidEndNode[node] === 0) throw compressionError('the padding of a text')
   return decoded.toString('latin1', 0, length)
 }
 
@@ -338,15 +338,15 @@ function text(value: string): number[] {
 const added = 0x40
 const indexed = 0x80
 const status200 = indexed | 8
-const youngest = staticTable.length + 1
+const newestIndex = staticTable.length + 1
 const contentType = literalField('content-type', 'application/grpc')
 const statusOk = literalField('grpc-status', '0')
 const addedContentType = Buffer.from([status200, added, ...contentType.subarray(1)])
 const addedStatusOk = Buffer.from([added, ...statusOk.subarray(1)])
 const plainOpening = Buffer.from([status200, ...contentType])
-const youngestOpening = Buffer.from([status200, indexed | youngest])
-const olderOpening = Buffer.from([status200, indexed | (youngest + 1)])
-const youngestStatusOk = Buffer.from([indexed | youngest])
+const openingAtNewest = Buffer.from([status200, indexed | newestIndex])
+const openingAtSecond = Buffer.from([status200, indexed | (newestIndex + 1)])
+const statusOkAtNewest = Buffer.from([indexed | newestIndex])
 const emptyTable = Buffer.from([0x20])
 
 /**
@@ -369,8 +369,8 @@ export class HeaderEncoder {
   /** Returns the headers of an answer. */
   opening(): Buffer {
     if (!this.#usesTable) return this.#withoutTable(plainOpening)
-    if (this.#fieldsAdded === 2) return olderOpening
-    if (this.#fieldsAdded === 1) return youngestOpening
+    if (this.#fieldsAdded === 2) return openingAtSecond
+    if (this.#fieldsAdded === 1) return openingAtNewest
     this.#fieldsAdded = 1
     return addedContentType
   }
@@ -378,7 +378,7 @@ export class HeaderEncoder {
   /** Returns the trailers of a successful response. Call `opening` first. */
   statusOk(): Buffer {
     if (!this.#usesTable) return this.#withoutTable(statusOk)
-    if (this.#fieldsAdded === 2) return youngestStatusOk
+    if (this.#fieldsAdded === 2) return statusOkAtNewest
     this.#fieldsAdded = 2
     return addedStatusOk
   }

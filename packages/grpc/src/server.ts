@@ -123,7 +123,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   /** The timer that checks deadlines. It runs only while some call has a deadline. */
   #deadlineTimer: NodeJS.Timeout | null = null
   /** HTTP/2 sockets that wait for `ready`, with their first bytes; null once it has resolved. */
-  #early: Map<Socket, Buffer> | null = null
+  #awaitingReady: Map<Socket, Buffer> | null = null
   #heldBytes = 0
   #isReleasing = false
 
@@ -187,7 +187,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   async close(graceMs = 5000): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     for (const socket of this.#newSockets) socket.destroy()
-    for (const socket of this.#early?.keys() ?? []) socket.destroy()
+    for (const socket of this.#awaitingReady?.keys() ?? []) socket.destroy()
     for (const connection of this.#connections) connection.drain()
     for (const connection of this.#httpConnections.values()) connection.drain()
     const timer = setTimeout(() => {
@@ -234,12 +234,12 @@ class NodeGrpcServer implements GrpcServer, Service {
     this.#server.removeAllListeners(event)
     this.#server.on(event, (socket: Socket) => {
       if (admits?.(socket as TLSSocket) === false) socket.destroy()
-      else this.#recognize(socket, () => http?.call(this.#server, socket))
+      else this.#detectProtocol(socket, () => http?.call(this.#server, socket))
     })
   }
 
   /** Selects the protocol of a socket by its first bytes. */
-  #recognize(socket: Socket, useHttp: () => void): void {
+  #detectProtocol(socket: Socket, useHttp: () => void): void {
     let first = Buffer.alloc(0)
     const forget = (): void => {
       this.#newSockets.delete(socket)
@@ -276,9 +276,9 @@ class NodeGrpcServer implements GrpcServer, Service {
 
   #connectWhen(ready: Promise<void>): void {
     const early = new Map<Socket, Buffer>()
-    this.#early = early
+    this.#awaitingReady = early
     const connect = (): void => {
-      this.#early = null
+      this.#awaitingReady = null
       for (const [socket, first] of early) {
         if (!socket.destroyed) this.#connect(socket.setTimeout(0).resume(), first)
       }
@@ -287,7 +287,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   }
 
   #connect(socket: Socket, first: Buffer): void {
-    const early = this.#early?.set(socket, first)
+    const early = this.#awaitingReady?.set(socket, first)
     if (early !== undefined) {
       socket.pause().setTimeout(firstBytesMs, () => socket.destroy())
       socket.on('close', () => early.delete(socket))

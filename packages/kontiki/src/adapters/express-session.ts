@@ -61,7 +61,7 @@ export function expressSessionStore<Base extends object>(
   const create = Reflect.get(base, 'createSession') as (...given: unknown[]) => StoredSession
   const createSession = (...given: unknown[]): StoredSession => {
     const loaded = create.apply(base, given)
-    loadedAges.set(loaded, loaded.cookie?.originalMaxAge)
+    maxAgesAtLoad.set(loaded, loaded.cookie?.originalMaxAge)
     return loaded
   }
   return Object.assign(base, { createSession }, fastifySessionStore(store, settings))
@@ -84,16 +84,16 @@ export function fastifySessionStore(
   const keys = adapterKeys(store, prefix) as Keyspace<StoredSession>
   const sessions = new Sessions(keys, parseTtl(ttl))
   return {
-    get: (id, callback) => report(sessions.get(id), callback),
-    set: (id, session, callback) => report(sessions.set(id, session), callback),
+    get: (id, callback) => passToCallback(sessions.get(id), callback),
+    set: (id, session, callback) => passToCallback(sessions.set(id, session), callback),
     compareAndSet: (id, generation, session, callback) => {
-      report(sessions.compareAndSet(id, generation, session), callback)
+      passToCallback(sessions.compareAndSet(id, generation, session), callback)
     },
-    touch: (id, session, callback) => report(sessions.touch(id, session), callback),
-    destroy: (id, callback) => report(sessions.delete(String(id)), callback),
-    all: (callback) => report(sessions.all(), callback),
-    length: (callback) => report(sessions.count(), callback),
-    clear: (callback) => report(sessions.delete({ prefix: '' }), callback),
+    touch: (id, session, callback) => passToCallback(sessions.touch(id, session), callback),
+    destroy: (id, callback) => passToCallback(sessions.delete(String(id)), callback),
+    all: (callback) => passToCallback(sessions.all(), callback),
+    length: (callback) => passToCallback(sessions.count(), callback),
+    clear: (callback) => passToCallback(sessions.delete({ prefix: '' }), callback),
   }
 }
 
@@ -105,13 +105,13 @@ interface StoredSession {
 }
 
 /** Lifetimes closer than this count as equal. express-session computes them from its clock. */
-const sameLifeMs = 100
+const maxAgeToleranceMs = 100
 
 /** The `maxAge` with which express-session has loaded each session. The request can change it. */
-const loadedAges = new WeakMap<object, number | null | undefined>()
+const maxAgesAtLoad = new WeakMap<object, number | null | undefined>()
 
 /** Thrown in the callback of `update` to cancel the update without a write. */
-const unchanged = new Error('the session stays as it is')
+const skipUpdate = new Error('the session stays as it is')
 
 class Sessions {
   readonly #keys: Keyspace<StoredSession>
@@ -149,9 +149,9 @@ class Sessions {
       const value = { ...stored, cookie: seen.cookie }
       const storedAge = stored.cookie?.originalMaxAge
       const isSame = (age?: number | null) =>
-        storedAge && age && Math.abs(storedAge - age) < sameLifeMs
+        storedAge && age && Math.abs(storedAge - age) < maxAgeToleranceMs
       // With an unchanged `maxAge`, skip comparing expiry times: an instance's clock may be wrong.
-      if (isSame(loadedAges.get(session)) || isSame(seen.cookie?.originalMaxAge)) return value
+      if (isSame(maxAgesAtLoad.get(session)) || isSame(seen.cookie?.originalMaxAge)) return value
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
       const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)
       const isShorter = this.#leftMs(stored) > leftMs
@@ -170,13 +170,13 @@ class Sessions {
     const changeOrThrow = (stored: StoredSession | undefined): StoredSession => {
       const value = stored && change(stored)
       if (value) return value
-      throw unchanged
+      throw skipUpdate
     }
     try {
       await this.#keys.update(id, changeOrThrow, { ttl: ttlFor(leftMs > 0 ? leftMs : 1) ?? null })
       return true
     } catch (error) {
-      if (error === unchanged) return false
+      if (error === skipUpdate) return false
       throw error
     }
   }
@@ -208,7 +208,7 @@ function toPlain(session: object): StoredSession {
 }
 
 /** Passes the result to the callback outside the promise chain, so that its exceptions escape. */
-function report(result: Promise<unknown>, callback: Callback = warnOfFailure): void {
+function passToCallback(result: Promise<unknown>, callback: Callback = warnOfFailure): void {
   result.then(
     (value) => process.nextTick(callback, null, value),
     (error) => process.nextTick(callback, error),

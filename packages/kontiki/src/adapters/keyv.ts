@@ -48,12 +48,12 @@ export class KeyvKontiki extends EventEmitter {
   get capabilities(): undefined {
     this.#servesKeyv6 = true
     Object.assign(this, {
-      getMany: (keys: string[]) => inGroups(keys, (key) => this.get(key)),
+      getMany: (keys: string[]) => mapInBatches(keys, (key) => this.get(key)),
       hasMany: (keys: string[]) =>
-        inGroups(keys, async (key) => ((await this.get(key)) ?? null) !== null),
-      deleteMany: (keys: string[]) => inGroups(keys, (key) => this.delete(key)),
+        mapInBatches(keys, async (key) => ((await this.get(key)) ?? null) !== null),
+      deleteMany: (keys: string[]) => mapInBatches(keys, (key) => this.delete(key)),
       setMany: (entries: { key: string; value: unknown; ttl?: number }[]) => {
-        return inGroups(entries, ({ key, value, ttl }) => this.set(key, value, ttl))
+        return mapInBatches(entries, ({ key, value, ttl }) => this.set(key, value, ttl))
       },
     })
     return undefined
@@ -61,46 +61,47 @@ export class KeyvKontiki extends EventEmitter {
 
   /** Resolves with the stored value, or with undefined. */
   async get<Value>(key: string): Promise<Value | undefined> {
-    return (await this.#own.get(String(key)))?.value as Value | undefined
+    return (await this.#namespaceKeys.get(String(key)))?.value as Value | undefined
   }
 
   /** Stores a value. It expires after `ttlMs`, unless that is 0 or left out. */
   async set(key: string, value: unknown, ttlMs?: number): Promise<boolean> {
     if (ttlMs !== undefined && ttlMs < 0) await this.delete(key)
-    else await this.#own.put(String(key), value, { ttl: ttlMs ? ttlFor(ttlMs) : undefined })
+    else
+      await this.#namespaceKeys.put(String(key), value, { ttl: ttlMs ? ttlFor(ttlMs) : undefined })
     return true
   }
 
   /** Resolves with whether the key existed. */
   async delete(key: string): Promise<boolean> {
-    return (await this.#own.delete(String(key))).deleted > 0
+    return (await this.#namespaceKeys.delete(String(key))).deleted > 0
   }
 
   /** Deletes all keys of the namespace. */
   async clear(): Promise<void> {
-    if (!this.#servesKeyv6) return void (await this.#own.delete({ prefix: '' }))
+    if (!this.#servesKeyv6) return void (await this.#namespaceKeys.delete({ prefix: '' }))
     // Keyv 6 calls this method only if it has no namespace.
     const keys: string[] = []
     for await (const [key] of this.iterator()) keys.push(key)
-    await inGroups(keys, (key) => this.delete(key))
+    await mapInBatches(keys, (key) => this.delete(key))
   }
 
   /** Iterates over the keys of the namespace with their values. */
   async *iterator<Value>(namespace?: string): AsyncGenerator<[string, Awaited<Value>], void> {
     const prefix = this.#servesKeyv6 && namespace ? namespace + separator : ''
-    for await (const { key, value } of this.#own.entries({ prefix })) {
+    for await (const { key, value } of this.#namespaceKeys.entries({ prefix })) {
       const isOfAnother = this.#servesKeyv6 && !namespace && key.includes(separator)
       if (!isOfAnother) yield [key, value as Awaited<Value>]
     }
   }
 
   /** The namespace is escaped, so that `clear` in `a` leaves the namespace `a/b` alone. */
-  get #own(): Keyspace {
+  get #namespaceKeys(): Keyspace {
     return this.#keys.typed(`${encodeURIComponent(this.namespace ?? '')}/`)
   }
 }
 
-async function inGroups<Item, Result>(
+async function mapInBatches<Item, Result>(
   items: readonly Item[],
   action: (item: Item) => Promise<Result>,
 ): Promise<Result[]> {

@@ -10,17 +10,17 @@ import type { Slab } from './slab.ts'
  * Memory of finished writers, reused by later ones: allocating memory takes longer than most
  * writing. Each writer takes its own, so that several can be in use at the same time.
  */
-const idle: Uint8Array[] = []
-const idleMax = 16
-const idleBytes = 4096
+const bufferPool: Uint8Array[] = []
+const pooledBuffersMax = 16
+const pooledBytes = 4096
 
-const afterValueBytes = 256
+const spareBytes = 256
 
 /** Up to this many bytes, a loop copies faster than `Uint8Array.set`, which needs a subarray. */
-const loopBytesMax = 64
+const loopCopyBytesMax = 64
 
 /** Strings of up to this many UTF-16 units have a UTF-8 length that fits into one byte. */
-const shortText = 42
+const shortTextLengthMax = 42
 
 export class ByteWriter {
   #bytes: Uint8Array | null
@@ -29,9 +29,9 @@ export class ByteWriter {
   /** Reserves `expectedBytes` at first, and grows if necessary. */
   constructor(expectedBytes: number = 64) {
     this.#bytes =
-      expectedBytes > idleBytes
+      expectedBytes > pooledBytes
         ? new Uint8Array(expectedBytes)
-        : (idle.pop() ?? new Uint8Array(idleBytes))
+        : (bufferPool.pop() ?? new Uint8Array(pooledBytes))
   }
 
   /** The number of bytes written so far. */
@@ -94,7 +94,7 @@ export class ByteWriter {
   /** Writes a string in UTF-8, with its length in bytes as a prefix. */
   text(value: string): this {
     const { length } = value
-    if (length > shortText) return this.bytes(utf8Encode(value))
+    if (length > shortTextLengthMax) return this.bytes(utf8Encode(value))
     const bytes = this.#reserve(1 + length)
     let at = this.#length
     bytes[at++] = length
@@ -117,12 +117,12 @@ export class ByteWriter {
 
   /** Returns the written bytes in memory of their own. The writer cannot be used afterwards. */
   finish(): Uint8Array {
-    return this.#takeMemory() ?? this.#copyInto(new Uint8Array(this.#length))
+    return this.#takeBuffer() ?? this.#copyInto(new Uint8Array(this.#length))
   }
 
   /** Like {@link finish}, but in memory from a slab. */
   finishIn(slab: Slab): Uint8Array {
-    return this.#takeMemory() ?? this.#copyInto(slab.piece(this.#length))
+    return this.#takeBuffer() ?? this.#copyInto(slab.piece(this.#length))
   }
 
   /**
@@ -136,9 +136,9 @@ export class ByteWriter {
   }
 
   /** Returns the buffer without a copy if it is large and mostly used; otherwise null. */
-  #takeMemory(): Uint8Array | null {
+  #takeBuffer(): Uint8Array | null {
     const bytes = this.#reserve(0)
-    if (bytes.length === idleBytes || bytes.length > 2 * this.#length) return null
+    if (bytes.length === pooledBytes || bytes.length > 2 * this.#length) return null
     this.#bytes = null
     return bytes.subarray(0, this.#length)
   }
@@ -147,9 +147,9 @@ export class ByteWriter {
     const bytes = this.#reserve(0)
     const length = this.#length
     this.#bytes = null
-    if (length > loopBytesMax) target.set(bytes.subarray(0, length))
+    if (length > loopCopyBytesMax) target.set(bytes.subarray(0, length))
     else for (let i = 0; i < length; i++) target[i] = bytes[i] as number
-    giveBack(bytes)
+    returnToPool(bytes)
     return target
   }
 
@@ -159,14 +159,14 @@ export class ByteWriter {
     const needed = this.#length + count
     if (needed <= bytes.length) return bytes
     // Add spare room, so that a few more bytes after a long value do not cause another copy.
-    const grown = new Uint8Array(Math.max(needed + afterValueBytes, 2 * bytes.length))
+    const grown = new Uint8Array(Math.max(needed + spareBytes, 2 * bytes.length))
     grown.set(bytes)
-    giveBack(bytes)
+    returnToPool(bytes)
     this.#bytes = grown
     return grown
   }
 }
 
-function giveBack(bytes: Uint8Array): void {
-  if (bytes.length === idleBytes && idle.length < idleMax) idle.push(bytes)
+function returnToPool(bytes: Uint8Array): void {
+  if (bytes.length === pooledBytes && bufferPool.length < pooledBuffersMax) bufferPool.push(bytes)
 }

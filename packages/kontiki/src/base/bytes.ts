@@ -113,11 +113,11 @@ function isSurrogate(codePoint: number): boolean {
 }
 
 /** Up to this many bytes, a loop copies faster than `Uint8Array.set`. */
-const loopBytesMax = 64
+const loopCopyBytesMax = 64
 
 /** Copies all bytes of `from` to the position `start` of `to`. */
 export function copyBytes(from: Uint8Array, to: Uint8Array, start: number): void {
-  if (from.length > loopBytesMax) to.set(from, start)
+  if (from.length > loopCopyBytesMax) to.set(from, start)
   else for (let at = 0; at < from.length; at++) to[start + at] = from[at] as number
 }
 
@@ -144,7 +144,7 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
 }
 
 /** The most arguments for one call of `String.fromCharCode`. The stack size limits them. */
-const unitsPerCall = 4096
+const charCodesPerCall = 4096
 
 /**
  * Returns a string with one character for each byte, U+0000 to U+00FF. Such strings can be keys of
@@ -152,9 +152,10 @@ const unitsPerCall = 4096
  */
 export function latin1Decode(bytes: Uint8Array): string {
   let text = ''
-  for (let at = 0; at < bytes.length; at += unitsPerCall) {
+  for (let at = 0; at < bytes.length; at += charCodesPerCall) {
     // Short arrays are passed whole, because `subarray` makes V8 move their bytes off the heap.
-    const units = bytes.length > unitsPerCall ? bytes.subarray(at, at + unitsPerCall) : bytes
+    const units =
+      bytes.length > charCodesPerCall ? bytes.subarray(at, at + charCodesPerCall) : bytes
     text += String.fromCharCode.apply(null, units as unknown as number[])
   }
   return text

@@ -15,7 +15,7 @@ for (let at = 0; at < table.length; at++) {
 }
 
 /** From this length on, reading four bytes at a time is worth the cost of a DataView. */
-const wordsFromBytes = 256
+const wordwiseBytesMin = 256
 
 /**
  * Implements {@link Checksum} in plain code, which is the fastest way for a few bytes. Only the
@@ -24,10 +24,10 @@ const wordsFromBytes = 256
 export function crc32(bytes: Uint8Array, previous: number, length: number = bytes.length): number {
   let crc = ~previous
   let i = 0
-  if (length >= wordsFromBytes) {
+  if (length >= wordwiseBytesMin) {
     const view = new DataView(bytes.buffer, bytes.byteOffset, length)
     for (; i + 8 <= length; i += 8) {
-      crc = ofWord(crc ^ view.getInt32(i, true), 1024) ^ ofWord(view.getInt32(i + 4, true), 0)
+      crc = crcOfWord(crc ^ view.getInt32(i, true), 1024) ^ crcOfWord(view.getInt32(i + 4, true), 0)
     }
   }
   for (; i < length; i++) {
@@ -37,7 +37,7 @@ export function crc32(bytes: Uint8Array, previous: number, length: number = byte
 }
 
 /** Returns the remainder of four bytes, from the four tables that begin at `start`. */
-function ofWord(word: number, start: number): number {
+function crcOfWord(word: number, start: number): number {
   return (
     (table[start + 768 + (word & 0xff)] as number) ^
     (table[start + 512 + ((word >>> 8) & 0xff)] as number) ^

@@ -7,14 +7,14 @@
 import { broken } from './assert.ts'
 
 /** Sizes are powers of two, so a mask finds the slot. `%` is slow for keys above 2^31. */
-const sizeFirst = 8
+const initialSize = 8
 
 /** The maximum size of the ring. In normal use, the keys are less than a few thousand apart. */
 const sizeMax = 4096
 
 export class NumberRing<Value> {
-  #numbers: number[] = new Array<number>(sizeFirst).fill(-1)
-  #values: (Value | null)[] = new Array<Value | null>(sizeFirst).fill(null)
+  #numbers: number[] = new Array<number>(initialSize).fill(-1)
+  #values: (Value | null)[] = new Array<Value | null>(initialSize).fill(null)
   #overflow: Map<number, Value> | null = null
   #count = 0
 
@@ -63,7 +63,7 @@ export class NumberRing<Value> {
     } else if (this.#overflow?.delete(number) !== true) return false
     this.#count -= 1
     const size = this.#numbers.length
-    if (size > sizeFirst && this.#count === size >> 4) this.#resize(size >> 2)
+    if (size > initialSize && this.#count === size >> 4) this.#resize(size >> 2)
     return true
   }
 

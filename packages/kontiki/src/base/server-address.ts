@@ -103,11 +103,11 @@ export function parseAddress(text: string): ServerAddress {
 export function addressProblem(text: string): string | null {
   const isLong = !isName(text)
   const problem = problemWith(text) ?? (isLong ? `it has more than ${nameBytesMax} bytes` : null)
-  return problem === null ? null : `${nameShown(text)}: ${problem}`
+  return problem === null ? null : `${addressForMessage(text)}: ${problem}`
 }
 
 /** Formats an address for an error message. The result always fits into one line. */
-function nameShown(text: string): string {
+function addressForMessage(text: string): string {
   if (text === '') return 'an empty address'
   return text.length > hostCharactersMax || /\p{Cc}/u.test(text) ? quoted(text) : text
 }
@@ -176,7 +176,7 @@ export function listedServers(
       const problem =
         rules.addressProblem(server.address) ??
         (id === null ? null : rules.nameProblem(id)) ??
-        repetition(server, servers) ??
+        duplicateProblem(server, servers) ??
         (servers.length < serversMax ? null : `there are more than ${serversMax} servers`)
       if (problem !== null) {
         throw new ServerListError(file === null ? problem : `${file}:${line}: ${problem}`)
@@ -189,7 +189,7 @@ export function listedServers(
 }
 
 /** Returns an error message if the list already has a server with this name or address. */
-function repetition(server: ListedServer, others: readonly ListedServer[]): string | null {
+function duplicateProblem(server: ListedServer, others: readonly ListedServer[]): string | null {
   const nameOf = ({ id, address }: ListedServer): string => id ?? address
   const name = nameOf(server)
   const other = others.find((one) => nameOf(one) === name || one.address === server.address)

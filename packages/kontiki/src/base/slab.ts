@@ -13,7 +13,7 @@ const slabBytes = 16 * 1024
 const pieceBytesMax = 2048
 
 /** Arrays up to this length need no block, because V8 stores their bytes inside the object. */
-const insideBytesMax = 64
+const inlineBytesMax = 64
 
 export class Slab {
   #memory: ArrayBuffer = new ArrayBuffer(0)
@@ -21,7 +21,7 @@ export class Slab {
 
   /** Returns `length` bytes of memory, all 0, that no other piece uses. */
   piece(length: number): Uint8Array {
-    if (!isPiece(length)) return new Uint8Array(length)
+    if (!fitsInSlab(length)) return new Uint8Array(length)
     if (this.#used + length > this.#memory.byteLength) {
       this.#memory = new ArrayBuffer(slabBytes)
       this.#used = 0
@@ -41,9 +41,9 @@ export class Slab {
 
 /** Copies bytes that may lie in a slab's block, so that they do not keep the block in memory. */
 export function ownCopy(bytes: Uint8Array): Uint8Array {
-  return isPiece(bytes.length) ? new Uint8Array(bytes) : bytes
+  return fitsInSlab(bytes.length) ? new Uint8Array(bytes) : bytes
 }
 
-function isPiece(length: number): boolean {
-  return length > insideBytesMax && length <= pieceBytesMax
+function fitsInSlab(length: number): boolean {
+  return length > inlineBytesMax && length <= pieceBytesMax
 }

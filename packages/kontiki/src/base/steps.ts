@@ -83,14 +83,14 @@ interface Job {
 }
 
 /** Only this many jobs run, round-robin. Later jobs do not start, so they use no memory yet. */
-const rotatingMax = 8
+const activeJobsMax = 8
 
 /** Runs one step in each turn of the event loop, however many jobs there are. */
 export class StepQueue {
   readonly #soon: (callback: () => void) => void
   readonly #jobs: Job[] = []
   #turns = 0
-  #isDue = false
+  #isScheduled = false
 
   /** `soon` schedules a callback for a later turn of the event loop. */
   constructor(soon: (callback: () => void) => void) {
@@ -116,17 +116,17 @@ export class StepQueue {
   }
 
   #schedule(): void {
-    if (this.#isDue || this.#jobs.length === 0) return
-    this.#isDue = true
+    if (this.#isScheduled || this.#jobs.length === 0) return
+    this.#isScheduled = true
     this.#soon(() => {
-      this.#isDue = false
+      this.#isScheduled = false
       if (this.#jobs.length > 0) this.#step()
       this.#schedule()
     })
   }
 
   #step(): void {
-    const at = this.#turns++ % Math.min(this.#jobs.length, rotatingMax)
+    const at = this.#turns++ % Math.min(this.#jobs.length, activeJobsMax)
     const { steps, done, failed } = this.#jobs[at] as Job
     let step: IteratorResult<void, unknown>
     try {

@@ -46,7 +46,7 @@ export function replicaOptions(
   { raft, service, snapshots }: ReplicaOptions,
   defaults: ReplicaOptions = {},
 ): Required<ReplicaOptions> & { readonly snapshots: SnapshotOptions } {
-  checkParts({ raft, service, snapshots, sessions: service?.sessions })
+  checkOptionGroups({ raft, service, snapshots, sessions: service?.sessions })
   const given = { ...defaults.raft, ...withoutUndefined(raft) }
   const isFixed = (given.electionTimeoutMinMs ?? given.electionTimeoutMaxMs) !== undefined
   const { electionTimeoutMinMs: minMs = 0 } = given
@@ -77,7 +77,7 @@ export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOpti
  * Checks that each group of options is an object. This needs the original settings: after merging
  * them with the defaults, a wrong type no longer shows.
  */
-function checkParts(parts: Readonly<Record<string, unknown>>): void {
+function checkOptionGroups(parts: Readonly<Record<string, unknown>>): void {
   for (const [name, given] of Object.entries(parts)) {
     if (given !== undefined) checkNames(name, given, Object.keys(Object(given)))
   }

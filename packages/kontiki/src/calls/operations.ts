@@ -144,7 +144,7 @@ export class PortableOperations<Command, Query, Result, Answer> {
   readonly #core: OperationsCore
   readonly #codecs: MachineCodecs<Command, Query, Result, Answer>
   /** The options for a command that is proposed without settings. */
-  readonly #plain: { readonly session: boolean }
+  readonly #defaultOptions: { readonly session: boolean }
 
   constructor(
     core: OperationsCore,
@@ -153,7 +153,7 @@ export class PortableOperations<Command, Query, Result, Answer> {
   ) {
     this.#core = core
     this.#codecs = codecs
-    this.#plain = { session }
+    this.#defaultOptions = { session }
   }
 
   propose(command: Command, settings: ProposeSettings = noSettings): Promise<Result> {
@@ -161,13 +161,13 @@ export class PortableOperations<Command, Query, Result, Answer> {
       const bytes = encodeValue(this.#codecs.command, command, 'the command')
       const codec = this.decoderOf(this.#codecs.result)
       if (settings === noSettings) {
-        this.#core.request(bytes, this.#plain, (result) => {
+        this.#core.request(bytes, this.#defaultOptions, (result) => {
           settle(result, codec, 'unknown', resolve)
         })
         return
       }
       const known = this.knownOptions('a command', settings, proposeOptions)
-      const { timeoutMs, signal, session = this.#plain.session } = known
+      const { timeoutMs, signal, session = this.#defaultOptions.session } = known
       checkSwitch('session', session)
       if (timeoutMs !== undefined) checkTime('timeoutMs', timeoutMs)
       const options = timeoutMs === undefined ? { session } : { session, timeoutMs }

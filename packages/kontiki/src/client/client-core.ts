@@ -78,12 +78,12 @@ export class ClientCore implements OperationOwner {
   readonly #wheel: TimerWheel
   readonly #sending: Sending
   /** Why the client is closing; null while it accepts operations. */
-  #ending: { readonly code: KontikiErrorCode; readonly problem: string } | null = null
+  #closeReason: { readonly code: KontikiErrorCode; readonly problem: string } | null = null
   #lastNumber = 0
   /** The number and total size of pending operations, without the client's internal ones. */
   #outstanding = 0
   #outstandingBytes = 0
-  #whenShut: (() => void)[] | null = []
+  #closeCallbacks: (() => void)[] | null = []
 
   constructor(parts: ClientParts) {
     this.#clock = parts.clock
@@ -123,7 +123,7 @@ export class ClientCore implements OperationOwner {
    * leave commands with an unknown outcome.
    */
   follow(leader: LeaderHint): void {
-    if (this.#ending === null) this.#sending.follow(leader)
+    if (this.#closeReason === null) this.#sending.follow(leader)
   }
 
   /** Sets the current addresses of the servers, in addition to the configured ones. */
@@ -180,19 +180,19 @@ export class ClientCore implements OperationOwner {
     this.#close(() => {}, code, problem, false)
   }
 
-  #close(done: () => void, code: KontikiErrorCode, problem: string, bidsFarewell: boolean): void {
-    if (this.#whenShut === null) {
+  #close(done: () => void, code: KontikiErrorCode, problem: string, closesSession: boolean): void {
+    if (this.#closeCallbacks === null) {
       this.#clock.soon(done)
       return
     }
-    this.#whenShut.push(done)
-    if (this.#ending !== null) return
-    this.#ending = { code, problem }
+    this.#closeCallbacks.push(done)
+    if (this.#closeReason !== null) return
+    this.#closeReason = { code, problem }
     const session = this.#sending.takeSession()
     for (const operation of this.#sending.all()) {
       if (!operation.isSettled) this.#fail(operation, code, problem)
     }
-    if (session === null || !bidsFarewell || !this.#sending.isConnected) this.#shutDown()
+    if (session === null || !closesSession || !this.#sending.isConnected) this.#shutDown()
     else this.#submit('closeSession', session, this.#options.closeTimeoutMs, () => this.#shutDown())
   }
 
@@ -243,7 +243,7 @@ export class ClientCore implements OperationOwner {
   #begin(operation: ClientOperation): ClientOperation {
     const bytes = operation.length
     const { outstandingMax, outstandingBytesMax, requestBytesMax } = this.#options
-    const ending = this.#ending
+    const ending = this.#closeReason
     if (ending !== null) return this.#refuse(operation, ending.code, ending.problem)
     if (bytes > requestBytesMax) {
       const { title } = operation
@@ -319,8 +319,8 @@ export class ClientCore implements OperationOwner {
   #shutDown(): void {
     this.#sending.stop()
     this.#wheel.stop()
-    const waiting = this.#whenShut ?? []
-    this.#whenShut = null
+    const waiting = this.#closeCallbacks ?? []
+    this.#closeCallbacks = null
     for (const done of waiting) this.#clock.soon(done)
   }
 }

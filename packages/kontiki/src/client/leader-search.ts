@@ -31,7 +31,7 @@ interface SearchParts {
  * takes some tenths of a second, and exponential backoff would double the client's delay.
  */
 const quickRounds = 40
-const closeMostMs = 60
+const quickMaxMs = 60
 
 export class LeaderSearch {
   readonly #parts: SearchParts
@@ -86,7 +86,7 @@ export class LeaderSearch {
   }
 
   /** Switches to a leader that the client's own server has reported. */
-  told(leader: ServerLink): void {
+  followLeader(leader: ServerLink): void {
     if (leader === this.#target && !this.isPaused) return
     this.#asked.clear()
     this.#parts.wheel.unset(this.#pause)
@@ -140,8 +140,8 @@ export class LeaderSearch {
     this.#isHinted = false
     this.#rounds += 1
     const firstRetryAt = Math.min(...servers.all.map(({ retryAt }) => retryAt))
-    const isClose = this.#rounds <= quickRounds && options.backoffFirstMs <= closeMostMs
-    const mostMs = isClose ? Math.min(closeMostMs, options.backoffMostMs) : options.backoffMostMs
+    const isClose = this.#rounds <= quickRounds && options.backoffFirstMs <= quickMaxMs
+    const mostMs = isClose ? Math.min(quickMaxMs, options.backoffMostMs) : options.backoffMostMs
     const limits = { firstMs: options.backoffFirstMs, mostMs }
     const now = clock.now()
     const end = Math.max(now + backoff(random, limits, this.#rounds), firstRetryAt)

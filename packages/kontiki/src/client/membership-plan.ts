@@ -103,7 +103,7 @@ class Plan {
 
   add(id: ServerId, address: string, votes: boolean): MembershipStep {
     const known = this.#find(id)
-    if (known === null) return this.#takeIn(id, address)
+    if (known === null) return this.#addLearner(id, address)
     const elsewhere = atAnotherAddress(known, address)
     if (elsewhere !== null) return elsewhere
     if (known.part === 'voter') {
@@ -114,7 +114,7 @@ class Plan {
 
   promote(id: ServerId): MembershipStep {
     const known = this.#find(id)
-    if (known === null) return refuse(`${id} is not a member: ${this.#names()}`)
+    if (known === null) return refuse(`${id} is not a member: ${this.#membersText()}`)
     if (known.part === 'voter') return done
     return (
       this.#awaitCaughtUp(known) ??
@@ -139,11 +139,11 @@ class Plan {
 
   update(id: ServerId, address: string): MembershipStep {
     const known = this.#find(id)
-    if (known === null) return refuse(`${id} is not a member: ${this.#names()}`)
+    if (known === null) return refuse(`${id} is not a member: ${this.#membersText()}`)
     if (known.address === address) return done
     const what = `records that ${id} is at ${address}`
     return (
-      this.#refuseTaken(address) ??
+      this.#refuseUsedAddress(address) ??
       this.#change(what, this.#voters, this.#learners, { [id]: address })
     )
   }
@@ -153,7 +153,7 @@ class Plan {
     const coming = this.#find(id)
     if (old === id) return refuse(`${id} cannot replace itself; give the new server another name`)
     if (leaving === null && coming === null) {
-      return refuse(`${old} is not a member: ${this.#names()}`)
+      return refuse(`${old} is not a member: ${this.#membersText()}`)
     }
     // The old server is already removed, by an earlier attempt.
     if (leaving === null) return this.add(id, address, coming?.part === 'voter')
@@ -165,28 +165,29 @@ class Plan {
     }
     const handOver = this.#handOver(old)
     if (handOver !== null) return handOver
-    if (coming === null) return this.#takeIn(id, address)
+    if (coming === null) return this.#addLearner(id, address)
     const elsewhere = atAnotherAddress(coming, address)
     if (elsewhere !== null) return elsewhere
     if (leaving.part === 'learner') return this.remove(old)
-    return this.#awaitCaughtUp(coming) ?? this.#exchange(old, id)
+    return this.#awaitCaughtUp(coming) ?? this.#replaceVoter(old, id)
   }
 
-  #exchange(old: ServerId, id: ServerId): MembershipStep {
+  #replaceVoter(old: ServerId, id: ServerId): MembershipStep {
     const voters = this.#voters.map((voter) => (voter === old ? id : voter))
     const learners = this.#learners.filter((other) => other !== id)
     return this.#change(`gives the vote of ${old} to ${id}`, voters, learners)
   }
 
-  #takeIn(id: ServerId, address: string): MembershipStep {
+  #addLearner(id: ServerId, address: string): MembershipStep {
     const learners = [...this.#learners, id]
     const what = `adds ${id} as a learner`
     return (
-      this.#refuseTaken(address) ?? this.#change(what, this.#voters, learners, { [id]: address })
+      this.#refuseUsedAddress(address) ??
+      this.#change(what, this.#voters, learners, { [id]: address })
     )
   }
 
-  #refuseTaken(address: string): MembershipStep | null {
+  #refuseUsedAddress(address: string): MembershipStep | null {
     const neighbour = this.#view.members.find((member) => member.address === address)
     return neighbour === undefined ? null : refuse(`${neighbour.id} is at ${address} already`)
   }
@@ -266,7 +267,7 @@ class Plan {
     return this.#view.members.find((member) => member.id === id) ?? null
   }
 
-  #names(): string {
+  #membersText(): string {
     return `the members are ${this.#view.members.map(({ id }) => id).join(', ')}`
   }
 }

@@ -86,13 +86,13 @@ export class Sending {
         wheel,
         options,
         trace,
-        opened: (link) => this.#mayTake(link),
-        drained: (link) => this.#mayTake(link),
+        opened: (link) => this.#sendWaiting(link),
+        drained: (link) => this.#sendWaiting(link),
         message: (link, message) => {
           this.#answers.heard(link, message)
           this.#queue.pump()
         },
-        lost: (link) => this.#lost(link),
+        lost: (link) => this.#onConnectionLost(link),
       },
       parts.servers,
     )
@@ -160,7 +160,7 @@ export class Sending {
 
   follow(hint: LeaderHint): void {
     const leader = this.#servers.resolve(hint, this.#parts.clock.now())
-    if (leader !== null) this.#search.told(leader)
+    if (leader !== null) this.#search.followLeader(leader)
     this.#queue.pump()
   }
 
@@ -202,7 +202,7 @@ export class Sending {
     this.setTimer(operation)
     const { server } = operation
     if (!this.#requests.isInFlight(operation) || server === null) this.#route(operation)
-    else if (!this.#keepsWaiting(operation, server)) this.#timedOut(operation, server)
+    else if (!this.#extendAttempt(operation, server)) this.#timedOut(operation, server)
     this.#queue.pump()
   }
 
@@ -210,7 +210,7 @@ export class Sending {
    * Extends the attempt's timeout for a long query or a slow link, if the server still responds.
    * Sending the request again would only add load. Returns false if the attempt has timed out.
    */
-  #keepsWaiting(operation: ClientOperation, link: ServerLink): boolean {
+  #extendAttempt(operation: ClientOperation, link: ServerLink): boolean {
     const { clock, options } = this.#parts
     const now = clock.now()
     const { sentAt } = operation
@@ -219,7 +219,7 @@ export class Sending {
     const busyUntil = Math.min(sentAt + this.#longestWorkMs(operation, link), aliveAt + timeoutMs)
     const until = Math.max(sentAt + timeoutMs, link.arrivingAt.here + timeoutMs, busyUntil)
     if (now >= until) return false
-    if (isLongQuery(operation)) this.#requests.isLate(operation)
+    if (isLongQuery(operation)) this.#requests.markOverdue(operation)
     // A server is silent while it runs a query or forwards a command, so it must be probed.
     if (now >= Math.max(aliveAt, link.probedAt) + options.attemptTimeoutMs / 4) {
       link.probedAt = now
@@ -245,14 +245,14 @@ export class Sending {
     const ignoresProbes =
       server.probedAt > operation.sentAt && silentMs >= this.#attemptTimeoutMs(operation)
     operation.timeouts += 1
-    if (server.heardAt < operation.sentAt || ignoresProbes) this.#foundSilent(server)
+    if (server.heardAt < operation.sentAt || ignoresProbes) this.#onServerSilent(server)
     else if (operation.isRepeatable) {
       // The server answers other requests. This response may be lost, or the leader is slow.
       this.#requests.leave(operation)
       this.#route(operation)
     }
     // An operation that cannot be sent again keeps waiting, if its connection still exists.
-    if (!operation.isRepeatable) this.#requests.isLate(operation)
+    if (!operation.isRepeatable) this.#requests.markOverdue(operation)
   }
 
   /** Removes a completed operation from all lists, and sends operations that waited for it. */
@@ -316,17 +316,17 @@ export class Sending {
     return true
   }
 
-  #mayTake(link: ServerLink): void {
-    this.#addressed.mayTake(link)
+  #sendWaiting(link: ServerLink): void {
+    this.#addressed.sendWaiting(link)
     this.#queue.pump()
   }
 
-  #foundSilent(link: ServerLink): void {
+  #onServerSilent(link: ServerLink): void {
     // Operations that cannot be sent again keep the connection open, since their response may still
     // arrive.
     const inFlight = link.inFlight.toArray()
     const keeps = inFlight.some((operation) => !operation.isRepeatable)
-    link.foundSilent(keeps)
+    link.markSilent(keeps)
     if (!keeps) return // The link has called `lost`.
     this.#search.failed(link)
     for (const operation of inFlight) {
@@ -336,7 +336,7 @@ export class Sending {
     }
   }
 
-  #lost(link: ServerLink): void {
+  #onConnectionLost(link: ServerLink): void {
     this.#search.failed(link)
     for (const operation of link.inFlight.toArray()) {
       if (operation.list !== link.inFlight) continue // Completed while another was handled.
@@ -389,12 +389,12 @@ export class Addressed {
       return
     }
     link.waiting.add(operation)
-    if (link.isOpen) this.mayTake(link)
+    if (link.isOpen) this.sendWaiting(link)
     else link.connect()
   }
 
   /** Sends waiting operations after the connection has opened or has buffer space again. */
-  mayTake(link: ServerLink): void {
+  sendWaiting(link: ServerLink): void {
     if (!link.isOpen) return
     for (let next = link.waiting.first; next !== null; next = link.waiting.first) {
       if (!this.#parts.send(next, link)) return
@@ -566,7 +566,7 @@ class LeaderQueue {
  */
 
 /** The number of earlier attempts of one operation whose responses are still recognized. */
-const earlierMax = 8
+const earlierAttemptsMax = 8
 
 export class Requests {
   readonly #operations = new NumberRing<ClientOperation>()
@@ -583,7 +583,7 @@ export class Requests {
     const requestId = this.#lastRequestId + 1
     if (!link.send(messageFor(operation, requestId))) return false
     this.#lastRequestId = requestId
-    if (operation.requestId !== 0) this.#keepEarlier(operation)
+    if (operation.requestId !== 0) this.#keepEarlierRequestId(operation)
     operation.requestId = requestId
     operation.attempts += 1
     operation.openAttempts += 1
@@ -595,7 +595,7 @@ export class Requests {
     link.inFlight.add(operation)
     link.inFlightBytes += operation.payload.length
     this.#inFlight += 1
-    if (operation.isEndless) this.isLate(operation)
+    if (operation.isEndless) this.markOverdue(operation)
     return true
   }
 
@@ -628,7 +628,7 @@ export class Requests {
    * Marks the attempt as overdue or unlimited in time. It still waits for its response, but no
    * longer counts towards `inFlightMax`.
    */
-  isLate(operation: ClientOperation): void {
+  markOverdue(operation: ClientOperation): void {
     if (!this.isInFlight(operation) || operation.isOverdue) return
     operation.isOverdue = true
     this.#inFlight -= 1
@@ -656,10 +656,10 @@ export class Requests {
     operation.earlierRequestIds = null
   }
 
-  #keepEarlier(operation: ClientOperation): void {
+  #keepEarlierRequestId(operation: ClientOperation): void {
     operation.earlierRequestIds ??= []
     operation.earlierRequestIds.push(operation.requestId)
-    if (operation.earlierRequestIds.length <= earlierMax) return
+    if (operation.earlierRequestIds.length <= earlierAttemptsMax) return
     this.#operations.delete(operation.earlierRequestIds.shift() as number)
   }
 }

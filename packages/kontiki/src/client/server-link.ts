@@ -30,7 +30,7 @@ export interface LinkParts {
 }
 
 /** How long the client waits when the buffers of a connection are full. */
-const fullBuffersMs = 10
+const fullBufferRetryMs = 10
 
 export class ServerLink {
   readonly address: string
@@ -124,7 +124,7 @@ export class ServerLink {
     assert(this.#channel !== null, 'a message is sent only while there is a channel')
     if (this.#channel.send(message)) return true
     const { wheel, clock } = this.#parts
-    wheel.set(this.#fullAlarm, clock.now() + fullBuffersMs)
+    wheel.set(this.#fullAlarm, clock.now() + fullBufferRetryMs)
     return false
   }
 
@@ -143,10 +143,10 @@ export class ServerLink {
    * Records that the server did not respond in time. Closes the connection, unless an operation
    * that cannot be sent again still waits there for its response.
    */
-  foundSilent(keepConnection: boolean): void {
+  markSilent(keepConnection: boolean): void {
     const { attemptTimeoutMs } = this.#parts.options
     const reason = `${this.address} was silent for ${attemptTimeoutMs} ms`
-    if (keepConnection) this.#penalize(reason, attemptTimeoutMs)
+    if (keepConnection) this.#backOff(reason, attemptTimeoutMs)
     else this.giveUp(reason, attemptTimeoutMs)
   }
 
@@ -174,11 +174,11 @@ export class ServerLink {
 
   #failed(reason: string, firstMs: Milliseconds): void {
     this.#release()
-    this.#penalize(reason, firstMs)
+    this.#backOff(reason, firstMs)
     this.#parts.lost(this)
   }
 
-  #penalize(reason: string, firstMs: Milliseconds): void {
+  #backOff(reason: string, firstMs: Milliseconds): void {
     const { clock, random, options, trace } = this.#parts
     this.lastProblem = reason
     this.#failures += 1

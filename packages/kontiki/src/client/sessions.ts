@@ -65,7 +65,7 @@ export class SessionKeeper {
     if (session !== null && sequenceNum !== 0) {
       operation.sequenceNum = 0
       session.numbers.settle(sequenceNum)
-      if (session === this.#current) this.#giveNumbers()
+      if (session === this.#current) this.#assignSequenceNumbers()
     }
     // If no command waits for a session any more, cancel a registration that is not yet sent.
     const registering = this.#registering
@@ -95,26 +95,26 @@ export class SessionKeeper {
     const { submit } = this.#parts
     this.#registering = submit('register', null, Number.POSITIVE_INFINITY, (result) => {
       this.#registering = null
-      if (result.error === null) this.#registered(result.clientId)
-      else this.#notRegistered(result.error)
+      if (result.error === null) this.#onRegistered(result.clientId)
+      else this.#onRegisterFailed(result.error)
     })
   }
 
-  #registered(clientId: number): void {
+  #onRegistered(clientId: number): void {
     const { clock, options, trace } = this.#parts
     trace?.({ kind: 'session', clientId })
     this.#current = new ClientSession(clientId, options.sequenceSpanMax, clock.now())
     this.#setAlarm(this.#current)
-    this.#giveNumbers()
+    this.#assignSequenceNumbers()
   }
 
-  #notRegistered(error: KontikiError): void {
+  #onRegisterFailed(error: KontikiError): void {
     for (let first = this.#waiting.first; first !== null; first = this.#waiting.first) {
       this.#parts.fail(first, error)
     }
   }
 
-  #giveNumbers(): void {
+  #assignSequenceNumbers(): void {
     const session = this.#current
     if (session === null) return
     while (!session.numbers.isFull && !session.isOver) {

@@ -31,11 +31,11 @@ export abstract class Timer {
 
 /** A timer that calls a function. */
 export class Alarm extends Timer {
-  readonly #rung: () => void
+  readonly #callback: () => void
 
   constructor(rung: () => void) {
     super()
-    this.#rung = rung
+    this.#callback = rung
   }
 
   get isSet(): boolean {
@@ -43,7 +43,7 @@ export class Alarm extends Timer {
   }
 
   ring(): void {
-    this.#rung()
+    this.#callback()
   }
 }
 
@@ -55,7 +55,7 @@ export class TimerWheel {
   #tick: number
   /** The time slot for which the clock's alarm is set. */
   #alarmTick: number = Number.POSITIVE_INFINITY
-  #isRinging = false
+  #isFiring = false
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -77,7 +77,7 @@ export class TimerWheel {
     timer.tick = tick
     this.#link(timer, tick % slotCount)
     this.#count += 1
-    if (tick < this.#alarmTick && !this.#isRinging) this.#setAlarm(tick)
+    if (tick < this.#alarmTick && !this.#isFiring) this.#setAlarm(tick)
   }
 
   unset(timer: Timer): void {
@@ -101,16 +101,16 @@ export class TimerWheel {
   }
 
   #onAlarm(): void {
-    assert(!this.#isRinging, 'alarms do not ring while others are handled')
+    assert(!this.#isFiring, 'alarms do not ring while others are handled')
     this.#alarmTick = Number.POSITIVE_INFINITY
     const now = Math.floor(this.#clock.now() / slotMs)
     const first = Math.max(this.#tick + 1, now - slotCount + 1)
     this.#tick = Math.max(this.#tick, now)
-    this.#isRinging = true
+    this.#isFiring = true
     try {
       for (let tick = first; tick <= now; tick++) this.#fireSlot(tick % slotCount, now)
     } finally {
-      this.#isRinging = false
+      this.#isFiring = false
       this.#setNextAlarm()
     }
   }

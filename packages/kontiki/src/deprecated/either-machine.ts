@@ -12,7 +12,7 @@ export class EitherMachine implements ByteClient {
   readonly #client: ByteClient
   readonly #onStore: OnStore
   /** Whether the servers run the store; null until a query has been sent to find out. */
-  #found: Promise<boolean> | null = null
+  #runsStore: Promise<boolean> | null = null
   #lastCommand: Promise<unknown> | null = null
 
   constructor(client: ByteClient) {
@@ -31,13 +31,13 @@ export class EitherMachine implements ByteClient {
     // A few commands are also valid store commands, with another meaning. For those, check the
     // leader's state machine first, and use no session, so that they are never retried.
     const isAmbiguous = decodeStoreCommand(command) !== null
-    if (isAmbiguous) this.#found = this.#ask(settings, 'linearizable')
+    if (isAmbiguous) this.#runsStore = this.#detectStore(settings, 'linearizable')
     if (!(await this.#isStore(settings))) {
       const sending = isAmbiguous ? { ...settings, session: false } : settings
       const result = await this.#client.propose(command, sending)
       // A store error means that the servers were migrated, and the command had no effect.
       if (decodeStoreResult(result)?.kind !== 'error') return result
-      this.#found = Promise.resolve(true)
+      this.#runsStore = Promise.resolve(true)
     }
     return this.#onStore.propose(command, settings, calledAt)
   }
@@ -48,34 +48,34 @@ export class EitherMachine implements ByteClient {
       const answer = await this.#client.query(query, settings)
       if (decodeStoreResult(answer) === null) return answer
       // The answer may come from either state machine, so check again which one runs.
-      this.#found = this.#ask(settings, 'stale')
+      this.#runsStore = this.#detectStore(settings, 'stale')
       if (!(await this.#isStore(settings))) return answer
     }
     return this.#onStore.query(query, settings, calledAt)
   }
 
   #isStore(settings: QuerySettings): Promise<boolean | undefined> {
-    this.#found ??= this.#ask(settings, 'stale')
-    return unlessAborted(this.#found, settings.signal)
+    this.#runsStore ??= this.#detectStore(settings, 'stale')
+    return unlessAborted(this.#runsStore, settings.signal)
   }
 
   /**
    * Asks whether the servers run the store. All waiting operations share the query, so it has no
    * abort signal. A linearizable query waits for the previous command, to keep commands in order.
    */
-  async #ask(
+  async #detectStore(
     { timeoutMs }: QuerySettings,
     consistency: 'stale' | 'linearizable',
   ): Promise<boolean> {
     try {
       const earlier = this.#lastCommand
-      if (this.#found !== null && (await this.#found)) return true
+      if (this.#runsStore !== null && (await this.#runsStore)) return true
       if (consistency === 'linearizable') await Promise.allSettled([earlier])
       const settings = { consistency, ...(timeoutMs && { timeoutMs }) }
       const answer = await this.#client.query(encodeKvQuery({ kind: 'stats' }), settings)
       return decodeStoreResult(answer) !== null
     } catch (error) {
-      this.#found = null
+      this.#runsStore = null
       throw error
     }
   }

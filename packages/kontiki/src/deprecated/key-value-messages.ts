@@ -84,7 +84,7 @@ export function encodeKvCommand(command: KvCommand): Uint8Array {
       writer.bytes(command.value)
       break
     case 'increment':
-      if (!Number.isSafeInteger(command.by)) throw notWhole('by', command.by)
+      if (!Number.isSafeInteger(command.by)) throw notWholeNumberError('by', command.by)
       writer.byte(command.by < 0 ? 1 : 0).number(Math.abs(command.by))
       break
     case 'append':
@@ -100,10 +100,10 @@ function writeExpectation(writer: ByteWriter, expected: KvExpectation | null): v
   if (expected === null) {
     writer.byte(0)
   } else if (expected.kind === 'version') {
-    writer.byte(1).number(whole('the expected version', expected.version))
+    writer.byte(1).number(checkWholeNumber('the expected version', expected.version))
   } else {
     const { modificationIndex } = expected
-    writer.byte(2).number(whole('the expected modification index', modificationIndex))
+    writer.byte(2).number(checkWholeNumber('the expected modification index', modificationIndex))
   }
 }
 
@@ -115,7 +115,7 @@ export function encodeKvQuery(query: KvQuery): Uint8Array {
       writer.text(query.key)
       break
     case 'list':
-      writer.text(query.prefix).text(query.after).number(whole('limit', query.limit))
+      writer.text(query.prefix).text(query.after).number(checkWholeNumber('limit', query.limit))
       writer.byte(query.keysOnly ? 1 : 0)
       break
     case 'stats':
@@ -248,11 +248,11 @@ function readFlag(reader: ByteReader): boolean {
   return byte === 1
 }
 
-function whole(what: string, value: number): number {
-  if (!Number.isSafeInteger(value) || value < 0) throw notWhole(what, value)
+function checkWholeNumber(what: string, value: number): number {
+  if (!Number.isSafeInteger(value) || value < 0) throw notWholeNumberError(what, value)
   return value
 }
 
-function notWhole(what: string, value: number): KeyValueError {
+function notWholeNumberError(what: string, value: number): KeyValueError {
   return new KeyValueError('outOfRange', `${what} is a whole number below 2^53, not ${value}`)
 }

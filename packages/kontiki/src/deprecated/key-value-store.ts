@@ -178,24 +178,24 @@ export class KeyValueStore {
   }
 
   #change(command: KvCommand, settings?: ProposeSettings): Promise<Uint8Array> {
-    return this.#client.propose(encodeKvCommand(command), settings && general(settings))
+    return this.#client.propose(encodeKvCommand(command), settings && clientSettingsOf(settings))
   }
 
   #ask(query: KvQuery, settings?: QuerySettings): Promise<Uint8Array> {
-    return this.#client.query(encodeKvQuery(query), settings && general(settings))
+    return this.#client.query(encodeKvQuery(query), settings && clientSettingsOf(settings))
   }
 }
 
 function resultOf(response: Uint8Array): KvResult {
   const result = decodeKvResult(response)
-  if (result === null) throw notOurs('unknown')
+  if (result === null) throw wrongMachineError('unknown')
   if (result.kind === 'error') throw new KeyValueError(result.code, result.message)
   return result
 }
 
 function answerOf(response: Uint8Array): KvAnswer {
   const answer = decodeKvAnswer(response)
-  if (answer === null) throw notOurs('notApplied')
+  if (answer === null) throw wrongMachineError('notApplied')
   if (answer.kind === 'error') throw new KeyValueError(answer.code, answer.message)
   return answer
 }
@@ -217,13 +217,13 @@ function unexpected(result: { readonly kind: string }, outcome: Outcome): never 
   throw new KontikiError('BAD_ANSWER', outcome, problem)
 }
 
-function notOurs(outcome: Outcome): KontikiError {
+function wrongMachineError(outcome: Outcome): KontikiError {
   const problem = 'the answer is not of the key-value machine: do the servers run another one?'
   return new KontikiError('BAD_ANSWER', outcome, problem)
 }
 
 /** Returns the settings without those that only a `KeyValueStore` understands. */
-function general(
+function clientSettingsOf(
   settings: KeyValueChangeSettings & KeyValueListSettings,
 ): ProposeSettings & QuerySettings {
   const { expectedVersion, expectedModificationIndex, prefix, after, limit, keysOnly, ...rest } =

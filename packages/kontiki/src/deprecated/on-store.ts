@@ -58,7 +58,7 @@ export class OnStore {
   propose(bytes: Uint8Array, settings: ProposeSettings, calledAt: number): Promise<Uint8Array> {
     const command = decodeKvCommand(bytes) as KvCommand
     const earlier = this.#changes.get(command.key)
-    const result = this.#inTime(settings, calledAt, async (signal) => {
+    const result = this.#withDeadline(settings, calledAt, async (signal) => {
       if (earlier !== undefined) await unlessAborted(earlier, signal)
       return encodeKvResult(await this.#change(command, { ...settings, signal }))
     })
@@ -70,7 +70,7 @@ export class OnStore {
   }
 
   /** Gives all requests of one call a single deadline. */
-  async #inTime<Result>(
+  async #withDeadline<Result>(
     settings: OperationSettings,
     calledAt: number,
     call: (signal: AbortSignal) => Promise<Result>,
@@ -128,7 +128,7 @@ export class OnStore {
   }
 
   query(bytes: Uint8Array, settings: QuerySettings, calledAt: number): Promise<Uint8Array> {
-    return this.#inTime(settings, calledAt, async (signal) => {
+    return this.#withDeadline(settings, calledAt, async (signal) => {
       const query = decodeKvQuery(bytes) as KvQuery
       return encodeKvAnswer(await this.#answer(query, { ...settings, signal }))
     })

@@ -105,7 +105,7 @@ export class OrderedMap<Value> {
   }
 
   #insert(node: Node<Value>, key: string, value: Value): Node<Value> {
-    const own = this.#own(node)
+    const own = this.#writable(node)
     if (own.children === null) {
       const at = lowerBound(own.keys, key)
       if (own.keys[at] === key) {
@@ -158,7 +158,7 @@ export class OrderedMap<Value> {
 
   /** Removes an existing key. The caller drops a node that is empty afterwards. */
   #remove(node: Node<Value>, key: string): Node<Value> {
-    const own = this.#own(node)
+    const own = this.#writable(node)
     if (own.children === null) {
       const at = lowerBound(own.keys, key)
       assert(own.keys[at] === key, 'what is removed is there')
@@ -178,7 +178,7 @@ export class OrderedMap<Value> {
     return own
   }
 
-  #own(node: Node<Value>): Node<Value> {
+  #writable(node: Node<Value>): Node<Value> {
     const owner = this.#owner
     if (node.owner === owner) return node
     return node.children === null

@@ -23,7 +23,7 @@ interface AutopilotRunnerParts {
 const blockedMaxMs: Milliseconds = 10_000
 
 /** Like `blockedMaxMs`, but longer, for a voter that has shut down cleanly and may restart. */
-const restartMs: Milliseconds = 60_000
+const restartGraceMs: Milliseconds = 60_000
 
 export class AutopilotRunner {
   readonly #parts: AutopilotRunnerParts
@@ -32,7 +32,7 @@ export class AutopilotRunner {
   #term = 0
   /** The next membership change, and the time at which it was first chosen. */
   #next: { readonly text: string | undefined; readonly since: Milliseconds } | null = null
-  #isAsking = false
+  #isRequestPending = false
   /** Why the last attempt at the next membership change failed; null if none has failed. */
   #refusal: string | null = null
   /** The blocked changes, each with the time at which to report it; Infinity once reported. */
@@ -44,7 +44,7 @@ export class AutopilotRunner {
 
   /** Starts the next membership change, if there is one. Returns whether another is likely soon. */
   runStep(leader: Replica): boolean {
-    const input = this.#isAsking ? null : this.#inputFor(leader)
+    const input = this.#isRequestPending ? null : this.#inputFor(leader)
     if (input === null) return true
     const decision = nextDecision(input)
     const { text, successor } = decision ?? {}
@@ -55,9 +55,9 @@ export class AutopilotRunner {
     this.#reportBlocked(input)
     if (decision === null) return !input.view.isSettled
     if (successor !== undefined && !this.#isConfirmed(successor, this.#next.since)) return true
-    this.#isAsking = true
+    this.#isRequestPending = true
     ask(leader, decision.question, (answer, problem) => {
-      this.#isAsking = false
+      this.#isRequestPending = false
       if (answer?.kind === 'changed' || answer?.kind === 'transferred') {
         this.#parts.decided(decision.text)
       } else {
@@ -85,7 +85,7 @@ export class AutopilotRunner {
     const delayOf = (text: string): Milliseconds => {
       return text === this.#refusal || blockedSteps(input, true).includes(text)
         ? blockedMaxMs
-        : restartMs
+        : restartGraceMs
     }
     const before = this.#blocked
     this.#blocked = new Map(texts.map((text) => [text, before.get(text) ?? now + delayOf(text)]))

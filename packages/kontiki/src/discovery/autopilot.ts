@@ -60,7 +60,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
     return step(view, { kind: 'add', id, address, votes: false }, `it runs at ${address}`)
   })
   const addition = additions.find((one) => one !== null) ?? null
-  return removal ?? handOver(view, voters) ?? moves(view, assessment) ?? addition
+  return removal ?? handOver(view, voters) ?? addressUpdate(view, assessment) ?? addition
 }
 
 /** Describes the membership changes that are needed but not possible now, with the reasons. */
@@ -133,7 +133,10 @@ function handOver({ leaderId }: MembersAnswer, voters: readonly MemberHealth[]):
 }
 
 /** Updates the addresses of all moved members in one change, since they may have swapped them. */
-function moves(view: MembersAnswer, { members, voters, learners }: Assessment): Decision | null {
+function addressUpdate(
+  view: MembersAnswer,
+  { members, voters, learners }: Assessment,
+): Decision | null {
   const moved = members.filter(({ address, runsAt }) => {
     return runsAt !== address && holderOf(runsAt, members) === undefined
   })

@@ -85,7 +85,7 @@ export function nextBootstrapStep(input: BootstrapInput): BootstrapStep {
   const leaders = infos.filter(({ isLeader }) => isLeader)
   const named = leaders.filter((info) => compareWithCluster(own, info, all) === 'same')
   const [leader, ...others] = named.length > 0 ? named : leaders
-  if (leader === undefined) return withoutLeader(input, infos)
+  if (leader === undefined) return stepWithoutLeader(input, infos)
   const rival = others.find(({ clusterId }) => clusterId !== leader.clusterId)
   if (rival !== undefined) {
     return wait(`${leader.address} and ${rival.address} lead different clusters; stop one cluster`)
@@ -109,7 +109,7 @@ export function missingAnswer(
 }
 
 /** Decides the next step when no leader answers. `infos` omits instances of other cluster names. */
-function withoutLeader(input: BootstrapInput, infos: readonly InstanceInfo[]): BootstrapStep {
+function stepWithoutLeader(input: BootstrapInput, infos: readonly InstanceInfo[]): BootstrapStep {
   const { own, probes, uptimeMs } = input
   // Wait if a listed instance has another cluster name: this cluster may have been renamed.
   const foreign = probes.find(({ info, isListed }) => isListed && info && !infos.includes(info))
@@ -138,11 +138,11 @@ function withoutLeader(input: BootstrapInput, infos: readonly InstanceInfo[]): B
     const { id, address } = unreachable
     return wait(`${id} does not answer at its own address ${address}; set advertise there`)
   }
-  const step = amongNewcomers(input, infos)
+  const step = stepForNewCluster(input, infos)
   return step.kind === 'bootstrap' && uptimeMs < startupDelayMs ? wait('it has just started') : step
 }
 
-function amongNewcomers(
+function stepForNewCluster(
   { own, size }: BootstrapInput,
   infos: readonly InstanceInfo[],
 ): BootstrapStep {

@@ -24,7 +24,7 @@ const rememberedMs: Milliseconds = 30_000
 const probeTimeoutMs: Milliseconds = 3000
 
 /** Probes add no contacts beyond this number, because any client can send a probe. */
-const callersMax = 2 * addressesMax
+const contactsMax = 2 * addressesMax
 
 const never = Number.NEGATIVE_INFINITY
 
@@ -106,7 +106,7 @@ export class Contacts {
 
   /** Handles an incoming probe. Returns whether its `info` matches the sender's last response. */
   called({ info, isListed }: Probe): boolean {
-    if (this.#contacts.size >= callersMax && !this.#contacts.has(info.address)) return false
+    if (this.#contacts.size >= contactsMax && !this.#contacts.has(info.address)) return false
     const contact = this.#contactAt(info.address)
     contact.calledAt = this.#parts.now()
     if (isListed) contact.listedAt = contact.calledAt
@@ -151,14 +151,14 @@ export class Contacts {
       const { askedAt, calledAt, confirmedAt, answer } = contact
       if (now - askedAt < probeTimeoutMs) continue
       if (contact.isAsked) this.#failed(contact, `no answer within ${probeTimeoutMs / 1000} s`)
-      this.#hangUp(contact)
+      this.#disconnect(contact)
       if (this.#isRecent(Math.max(askedAt, calledAt, confirmedAt))) continue
       if (answer === null || !isKept(answer.info)) this.#contacts.delete(contact.address)
     }
   }
 
   close(): void {
-    for (const contact of this.all) this.#hangUp(contact)
+    for (const contact of this.all) this.#disconnect(contact)
   }
 
   #isRecent(time: Milliseconds): boolean {
@@ -219,10 +219,10 @@ export class Contacts {
   #failed(contact: Contact, problem: string, isRefused = false): void {
     contact.problem = problem
     contact.refusedSince = isRefused ? (contact.refusedSince ?? this.#parts.now()) : null
-    this.#hangUp(contact)
+    this.#disconnect(contact)
   }
 
-  #hangUp(contact: Contact): void {
+  #disconnect(contact: Contact): void {
     const { channel } = contact
     contact.channel = null
     contact.isAsked = false

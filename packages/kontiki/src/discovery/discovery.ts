@@ -78,14 +78,14 @@ export interface DiscoveryParts extends DiscoveryPlan {
 }
 
 /** The intervals of the main loop: while work is in progress, and when idle. */
-const [busyMs, idleMs] = [50, 250]
+const [busyTickMs, idleTickMs] = [50, 250]
 
 /** After a caller begins to wait, the loop runs at the short interval for this long. */
 const busyWaitMs = 4000
 
 /** How often a member reports to its leader. After three missed reports, it counts as stopped. */
-const reportMs = 1000
-export const runningMs: Milliseconds = 3 * reportMs
+const reportEveryMs = 1000
+export const runningMs: Milliseconds = 3 * reportEveryMs
 
 /** The intervals of address look-ups: while no leader is known, and on the leader. */
 const [searchMs, scanMs] = [1000, 5000]
@@ -123,7 +123,7 @@ export class Discovery {
   /** The logged warning for each other cluster that is still seen, by cluster id. */
   #otherClusters = new Map<string, string>()
   readonly #decisions: { readonly at: Milliseconds; readonly text: string }[] = []
-  #cancelTurn: (() => void) | null = null
+  #cancelTick: (() => void) | null = null
   #wasReady = false
   #isClosed = false
 
@@ -171,12 +171,12 @@ export class Discovery {
     const own = { info: this.#info, directory: this.#directory }
     this.#cloneSearch = cloneSearchFor(own, this.#state?.configuration ?? null)
     if (this.#cloneSearch === null) this.#member.resume()
-    this.#turnAfter(0)
+    this.#scheduleTick(0)
   }
 
   close(): void {
     this.#isClosed = true
-    this.#cancelTurn?.()
+    this.#cancelTick?.()
     this.#contacts.close()
     for (const isOver of [...this.#waits]) isOver()
     this.#waits.clear()
@@ -276,7 +276,7 @@ export class Discovery {
       ...(this.#parts.names?.() ?? { clusterName: '', dnsName: '' }),
       startId: this.#startId,
       size: this.#parts.size,
-      isLeader: this.#leading !== null,
+      isLeader: this.#leaderReplica !== null,
       isLeaving: isOld || this.#leaving !== null || this.#hasWithdrawn,
       isHeld: this.#isHeld,
     }
@@ -292,7 +292,7 @@ export class Discovery {
   }
 
   /** The replica while it is the leader; otherwise null. */
-  get #leading(): Replica | null {
+  get #leaderReplica(): Replica | null {
     return this.#state?.role.kind === 'leader' ? this.#member.replica : null
   }
 
@@ -309,17 +309,17 @@ export class Discovery {
     }
     if (!check()) this.#waits.add(check)
     this.#waitBeganAt = this.#parts.now()
-    this.#turnAfter(0)
+    this.#scheduleTick(0)
     return () => void this.#waits.delete(check)
   }
 
-  #turnAfter(delayMs: Milliseconds): void {
-    this.#cancelTurn?.()
-    if (!this.#isClosed) this.#cancelTurn = this.#parts.later(delayMs, () => this.#tick())
+  #scheduleTick(delayMs: Milliseconds): void {
+    this.#cancelTick?.()
+    if (!this.#isClosed) this.#cancelTick = this.#parts.later(delayMs, () => this.#tick())
   }
 
   #tick(): void {
-    const leader = this.#leading
+    const leader = this.#leaderReplica
     this.#contacts.sweep(({ id, isLeaving }) => {
       return isLeaving && leader?.state.configuration.addresses.has(id) === true
     })
@@ -329,14 +329,14 @@ export class Discovery {
     if (this.#hasWithdrawn) isBusy = false
     else if (leader !== null) isBusy = this.#lead(leader) || isBusy
     else if (this.#cloneSearch === null && this.#member.clusterId !== null) {
-      this.#follow(isBusy ? busyMs : reportMs)
+      this.#follow(isBusy ? busyTickMs : reportEveryMs)
     } else {
       isBusy = true
-      if (this.#cloneSearch === null) this.#enter()
+      if (this.#cloneSearch === null) this.#joinOrBootstrap()
       else this.#lookForClones(this.#cloneSearch)
     }
     for (const isOver of [...this.#waits]) if (isOver()) this.#waits.delete(isOver)
-    this.#turnAfter(isBusy ? busyMs : idleMs)
+    this.#scheduleTick(isBusy ? busyTickMs : idleTickMs)
   }
 
   #lookForClones(search: CloneSearch): void {
@@ -368,7 +368,7 @@ export class Discovery {
     this.#parts.warn('DIRECTORY_COPIED', line)
   }
 
-  #enter(): void {
+  #joinOrBootstrap(): void {
     const input = this.#collectProbeResults()
     const step = nextBootstrapStep(input)
     if (step.kind === 'wait') {
@@ -385,18 +385,20 @@ export class Discovery {
       const { idPrefix = '' } = input
       const clusterId = idPrefix + clusterIdOf(founders, this.#parts.hash).slice(idPrefix.length)
       this.#member.enter({ clusterId, founders }, false)
-      this.#entered(`bootstraps cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`)
+      this.#reportEntered(
+        `bootstraps cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`,
+      )
       for (const { address, info } of input.probes) if (info) this.#contacts.ask(address, 0)
     } else {
       const { record, through } = step
       this.#member.enter(record, through.isMigrated)
-      this.#entered(`joins cluster ${record.clusterId}: ${through.id} belongs to it`)
+      this.#reportEntered(`joins cluster ${record.clusterId}: ${through.id} belongs to it`)
       this.#contacts.ask(through.address, 0)
     }
   }
 
   /** Logs entering a cluster only once, although a restored instance needs several attempts. */
-  #entered(text: string): void {
+  #reportEntered(text: string): void {
     if (!this.#hasEntered) this.#recordDecision(text)
     this.#hasEntered = true
   }
@@ -423,7 +425,7 @@ export class Discovery {
       this.#contacts.ask(address, everyMs)
       // Also probe the addresses in the leader's response, which are clones of this instance.
       const { others = [], info } = this.#contacts.at(address)?.answer ?? {}
-      if (info?.isLeader) for (const other of others) this.#contacts.ask(other, reportMs)
+      if (info?.isLeader) for (const other of others) this.#contacts.ask(other, reportEveryMs)
     }
     const heardAt = this.#readiness?.at ?? never
     if (this.#parts.now() - heardAt > runningMs) this.#probeAll(searchMs)
@@ -490,10 +492,12 @@ export class Discovery {
     const response = { info: own, directory: this.#directory, readiness: null, reachability: null }
     if (isSameProcess(own, info) || this.#hasWithdrawn) return { ...response, others: [] }
     const isKnown = this.#contacts.called(probe)
-    if (isKnown) this.#locate(info)
-    const leader = isKnown && info.clusterId === own.clusterId ? this.#leading : null
+    if (isKnown) this.#noteMemberAddress(info)
+    const leader = isKnown && info.clusterId === own.clusterId ? this.#leaderReplica : null
     const leaderAddress = this.#leaderAddress
-    const clones = this.#confirmed(runningMs).filter((one) => isClone(one, info) && !one.isLeaving)
+    const clones = this.#confirmedInstances(runningMs).filter(
+      (one) => isClone(one, info) && !one.isLeaving,
+    )
     const others =
       leaderAddress === null
         ? this.#contacts.remembered
@@ -525,11 +529,11 @@ export class Discovery {
     if (!isFellowMember || info.address !== address) return
     const at = this.#contacts.at(address)?.answeredAt ?? 0
     if (readiness !== null) this.#readiness = { ...readiness, at }
-    this.#locate(info)
+    this.#noteMemberAddress(info)
   }
 
   /** Passes the address at which another member has answered to this member's transport. */
-  #locate({ id, incarnation, address, clusterId, isHeld }: InstanceInfo): void {
+  #noteMemberAddress({ id, incarnation, address, clusterId, isHeld }: InstanceInfo): void {
     const configuration = this.#state?.configuration
     if (isHeld || clusterId !== this.#member.clusterId || !configuration?.addresses.has(id)) return
     const expected = incarnationOf(configuration, id) ?? incarnation
@@ -537,7 +541,7 @@ export class Discovery {
   }
 
   /** Returns the instances that recently answered at their own addresses, the latest first. */
-  #confirmed(withinMs: Milliseconds): InstanceInfo[] {
+  #confirmedInstances(withinMs: Milliseconds): InstanceInfo[] {
     const now = this.#parts.now()
     return this.#contacts.all
       .filter(({ answer, confirmedAt }) => answer !== null && now - confirmedAt <= withinMs)
@@ -548,9 +552,9 @@ export class Discovery {
   /** Returns the latest report from each data directory of this cluster. */
   #instances(): { running: InstanceInfo[]; closed: InstanceInfo[] } {
     const own = this.#info
-    const recent = new Set([own, ...this.#confirmed(runningMs)])
+    const recent = new Set([own, ...this.#confirmedInstances(runningMs)])
     const latest = new Map([[own.incarnation, own]])
-    for (const info of this.#confirmed(Number.POSITIVE_INFINITY)) {
+    for (const info of this.#confirmedInstances(Number.POSITIVE_INFINITY)) {
       if (info.clusterId !== own.clusterId || info.isHeld || latest.has(info.incarnation)) continue
       latest.set(info.incarnation, info)
     }
@@ -565,7 +569,7 @@ export class Discovery {
     if (own.clusterId === '' || own.isHeld) return
     const before = this.#otherClusters
     this.#otherClusters = new Map()
-    for (const info of this.#confirmed(2 * scanMs)) {
+    for (const info of this.#confirmedInstances(2 * scanMs)) {
       const { address, clusterId, isHeld } = info
       if (clusterId === '' || clusterId === own.clusterId || isHeld) continue
       if (this.#otherClusters.has(clusterId) || compareNames(own, info) === 'other') continue

@@ -15,7 +15,7 @@ export class Leaving {
   readonly since: Milliseconds
   readonly #timeoutMs: Milliseconds
   /** The member has only just started, so its log may lack the newest learners. */
-  readonly #isUninformed: boolean
+  readonly #hasJustStarted: boolean
   #progress = ''
   #progressAt: Milliseconds
 
@@ -23,7 +23,7 @@ export class Leaving {
     this.since = now
     this.#progressAt = now
     this.#timeoutMs = timeoutMs
-    this.#isUninformed = isUninformed
+    this.#hasJustStarted = isUninformed
   }
 
   /** Whether the member may stop waiting. `readiness` is the leader's latest report, if new. */
@@ -40,7 +40,7 @@ export class Leaving {
       this.#progressAt = now
     }
     const isUnknown =
-      this.#isUninformed && readiness === null && serversOf(configuration).length > 1
+      this.#hasJustStarted && readiness === null && serversOf(configuration).length > 1
     const isPossible = isJoint || configuration.learners.length > 0 || successors > 0 || isUnknown
     return now - this.#progressAt >= (isPossible ? stalledMs : notifyMs)
   }

@@ -6,7 +6,7 @@ import type { Contacts } from './contacts.ts'
 import type { InstanceInfo } from './messages.ts'
 
 /** Addresses that another instance has reported are probed for this long after its response. */
-const reportedMs: Milliseconds = 3000
+const reportValidMs: Milliseconds = 3000
 
 interface SearchParts {
   readonly now: () => Milliseconds
@@ -56,7 +56,7 @@ export class AddressSearch {
     // The loop also visits the addresses that it adds.
     for (const address of addresses) {
       const { answer = null, answeredAt = 0 } = contacts.at(address) ?? {}
-      if (answer === null || this.#parts.now() - answeredAt > reportedMs) continue
+      if (answer === null || this.#parts.now() - answeredAt > reportValidMs) continue
       const { info, others } = answer
       const isFellowMember = info.clusterId !== '' && info.clusterId === own.clusterId
       if (!isFellowMember && compareNames(own, info) === 'other') continue

@@ -35,7 +35,7 @@ const attemptsMax = 4
 const retryAfterMsMax = 60
 
 /** The errors of a socket without a listener. macOS reports ENOTSOCK if it is a plain file. */
-const noListener: readonly string[] = ['ECONNREFUSED', 'ENOENT', 'ENOTSOCK']
+const noListenerCodes: readonly string[] = ['ECONNREFUSED', 'ENOENT', 'ENOTSOCK']
 
 /** The socket and the record file with which this process holds the lock. */
 interface OwnLock {
@@ -85,8 +85,8 @@ export class DirectoryLock {
   /** Takes the lock for the first time. Unlike `renew`, this can revoke a silent holder's lock. */
   async take(): Promise<void> {
     const { path } = await this.#acquire()
-    await fenceRevoked(path, () => this.#confirm(), this.#waiting)
-    this.#confirm()
+    await fenceRevoked(path, () => this.#throwIfRevoked(), this.#waiting)
+    this.#throwIfRevoked()
     this.#state = 'held'
     lockedHere.add(this.#directory)
   }
@@ -132,13 +132,13 @@ export class DirectoryLock {
 
   async #renew(): Promise<void> {
     this.#problem ??= this.#own?.record.read() ?? null
-    this.#confirm()
+    this.#throwIfRevoked()
     this.#withdraw()
     await this.#acquire()
     if (this.#state === 'released') this.#withdraw()
   }
 
-  #confirm(): void {
+  #throwIfRevoked(): void {
     if (this.problem() !== null) throw this.#problem
   }
 
@@ -150,7 +150,7 @@ export class DirectoryLock {
       const other = others.find(({ state }) => state !== 'dead')
       if (other === undefined) return own
       this.#withdraw()
-      if (other.state === 'unreachable') await this.#waitOutHolder(other)
+      if (other.state === 'unreachable') await this.#awaitRemoteHolder(other)
       else if (other.state === 'denied') throw lockedByOtherUser(this.#given, other.pid)
       else if (attempt++ === attemptsMax) throw lockedBy(this.#given, other.pid)
       await delay(Math.random() * retryAfterMsMax)
@@ -158,7 +158,7 @@ export class DirectoryLock {
   }
 
   /** Resolves when the lock of another host is released or revoked. Throws if its holder runs. */
-  async #waitOutHolder({ path, pid, host }: OtherLock): Promise<void> {
+  async #awaitRemoteHolder({ path, pid, host }: OtherLock): Promise<void> {
     if (this.#state !== 'new') throw lockedElsewhere(this.#given, pid, host)
     const seconds = Math.ceil((this.#waiting.silenceMs + 2 * this.#waiting.leaseMs) / 1000)
     this.#options.onWait?.(
@@ -253,7 +253,7 @@ async function examine(path: string, mount: Mount): Promise<OtherLock> {
   const lock = { path, pid, host: theirs?.host ?? 'another host' }
   if (code === 'EACCES' || code === 'EPERM') return { ...lock, state: 'denied' }
   // Any other error counts as a living holder: refusing the directory is safer than sharing it.
-  if (!noListener.includes(code)) return { ...lock, state: 'running' }
+  if (!noListenerCodes.includes(code)) return { ...lock, state: 'running' }
   // A lock without a record is a socket file, for which the network namespace does not matter.
   const own = theirs === null ? mountOf(dirname(path)) : mount
   if (!sharesSockets(own, theirs)) return { ...lock, state: 'unreachable' }

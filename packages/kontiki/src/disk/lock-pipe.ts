@@ -8,7 +8,7 @@ import type { Socket } from 'node:net'
 import { inodeOf } from './system.ts'
 
 const secretBytes = 16
-const patienceMs = 30_000
+const secretTimeoutMs = 30_000
 
 /** Returns the pipe's name. It contains the inode, so that a copied directory gets another pipe. */
 export function pipeAddress(directory: string, lockName: string): string {
@@ -36,7 +36,7 @@ export function verifyHolder(socket: Socket, secrets: Buffer, verified: () => vo
 }
 
 function expectSecret(socket: Socket, secret: Buffer, matched: () => void): void {
-  const timer = setTimeout(() => socket.destroy(), patienceMs).unref()
+  const timer = setTimeout(() => socket.destroy(), secretTimeoutMs).unref()
   const read = (): void => {
     const received: Buffer | null = socket.read(secretBytes)
     if (received === null) return

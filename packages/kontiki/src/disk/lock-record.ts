@@ -37,7 +37,7 @@ export const suffixes = {
 
 /** A record file begins with the holder's random answer. A probe writes `?` over its first byte. */
 const answerBytes = 8
-const question = '?'
+const probeMark = '?'
 const newAnswer = (): string => randomBytes(answerBytes / 2).toString('hex')
 
 export class LockRecord {
@@ -80,7 +80,7 @@ export class LockRecord {
   read(): Error | null {
     const readAt = { monotonicMs: performance.now(), wallMs: Date.now() }
     try {
-      if (withRecord(this.#lock, 'r', (head) => head.startsWith(question))) this.#answer()
+      if (withRecord(this.#lock, 'r', (head) => head.startsWith(probeMark))) this.#answer()
     } catch (error) {
       this.#revocation ??= revocationOf(this.#lock)
       // On Windows, a virus scanner or a backup can keep other processes from opening a file.
@@ -114,8 +114,8 @@ function revocationOf(lock: string): DirectoryError | null {
 export function askHolder(lock: string): string | null {
   try {
     return withRecord(lock, 'r+', (head, write) => {
-      if (!head.startsWith(question)) write(question)
-      return head.slice(question.length)
+      if (!head.startsWith(probeMark)) write(probeMark)
+      return head.slice(probeMark.length)
     })
   } catch (error) {
     if (isMissing(error)) return null

@@ -15,7 +15,7 @@ import { hasCode, isWindows } from './system.ts'
 const socketPathBytesMax = 103
 
 /** The error codes of a file system that cannot hold sockets. */
-const noSocketsHere: readonly string[] = ['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'ENOSYS', 'EINVAL']
+const noSocketCodes: readonly string[] = ['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'ENOSYS', 'EINVAL']
 
 /** The name of a listening socket, with the process id of its holder. */
 const lockName = /^lock\.(\d+)\.[0-9a-f]{8}$/
@@ -30,7 +30,7 @@ const [othersWrite, othersEnter] = [0o022, 0o011]
 const ownerWrites = 0o200
 
 /** The timeout of a probe on Windows, where connecting to a paused holder would hang. */
-const probeMs = 1000
+const probeTimeoutMs = 1000
 
 export type Accept = (socket: net.Socket) => void
 
@@ -52,7 +52,7 @@ export async function listenIn(
   try {
     server = await listen(directory.address(`${name}.new`), answer)
   } catch (error) {
-    if (!hasCode(error, ...noSocketsHere)) throw error
+    if (!hasCode(error, ...noSocketCodes)) throw error
     if (process.platform === 'linux') return listenOnAbstractSocket(path)
     throw directoryProblem(path, new Error('its file system cannot hold the socket of the lock'))
   } finally {
@@ -131,7 +131,7 @@ export function probe(path: string, name: string): Promise<string> {
       socket.destroy()
     }
     socket.on('connect', end).on('error', end)
-    if (isWindows()) socket.setTimeout(probeMs, end)
+    if (isWindows()) socket.setTimeout(probeTimeoutMs, end)
   })
 }
 

@@ -319,9 +319,9 @@ export class ReadOnlyDisk implements ReadableDisk {
  * How long the log waits for another save before it writes a seal, the record that marks earlier
  * writes as durable. The timer does not keep the process alive: closing the log writes a seal too.
  */
-const laterMs = 25
+const sealDelayMs = 25
 
 /** Calls `callback` after a short delay. The log uses it to schedule its seal records. */
 export function later(callback: () => void): void {
-  setTimeout(callback, laterMs).unref()
+  setTimeout(callback, sealDelayMs).unref()
 }

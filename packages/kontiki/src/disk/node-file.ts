@@ -70,7 +70,7 @@ export class NodeFile implements DiskFile {
   readonly #descriptor: number
   /** The same file opened with O_DSYNC, for `dsync`. */
   readonly #durableDescriptor: number | null
-  #underWay = 0
+  #pendingCalls = 0
   #isClosing = false
   #closedSize = 0
 
@@ -115,7 +115,7 @@ export class NodeFile implements DiskFile {
     assert(!this.#isClosing, 'a file is closed once')
     this.#isClosing = true
     this.#closedSize = size
-    this.#closeWhenQuiet()
+    this.#closeWhenIdle()
   }
 
   #writeBlocking(bytes: readonly Uint8Array[], position: number, ended: Done): void {
@@ -131,17 +131,17 @@ export class NodeFile implements DiskFile {
 
   #begin(done: Done): Done {
     assert(!this.#isClosing, 'nothing is written to a file that was closed')
-    this.#underWay++
+    this.#pendingCalls++
     return (error) => {
       // Node reports success as null or as undefined, depending on the call.
       done(error ?? null)
-      this.#underWay--
-      this.#closeWhenQuiet()
+      this.#pendingCalls--
+      this.#closeWhenIdle()
     }
   }
 
-  #closeWhenQuiet(): void {
-    if (!this.#isClosing || this.#underWay > 0) return
+  #closeWhenIdle(): void {
+    if (!this.#isClosing || this.#pendingCalls > 0) return
     closeFile(this.#system, this.#descriptor, this.#closedSize)
     if (this.#durableDescriptor !== null) this.#system.closeSync(this.#durableDescriptor)
   }
@@ -268,7 +268,7 @@ export class NodeReadFile implements ReadFile {
   readonly size: number
   readonly #system: FileSystem
   readonly #descriptor: number
-  #underWay = 0
+  #pendingCalls = 0
   #isClosing = false
 
   constructor(system: FileSystem, path: string) {
@@ -287,11 +287,11 @@ export class NodeReadFile implements ReadFile {
     done: (error: Error | null, bytes: Uint8Array | null) => void,
   ): void {
     assert(!this.#isClosing, 'nothing is read from a file that was closed')
-    this.#underWay++
+    this.#pendingCalls++
     const bytes = new Uint8Array(length)
-    this.#continue(bytes, 0, position, (error) => {
-      this.#underWay--
-      this.#closeWhenQuiet()
+    this.#readRemaining(bytes, 0, position, (error) => {
+      this.#pendingCalls--
+      this.#closeWhenIdle()
       done(error, error === null ? bytes : null)
     })
   }
@@ -299,21 +299,21 @@ export class NodeReadFile implements ReadFile {
   close(): void {
     assert(!this.#isClosing, 'a file is closed once')
     this.#isClosing = true
-    this.#closeWhenQuiet()
+    this.#closeWhenIdle()
   }
 
-  #continue(bytes: Uint8Array, at: number, position: number, done: Done): void {
+  #readRemaining(bytes: Uint8Array, at: number, position: number, done: Done): void {
     const left = bytes.length - at
     this.#system.read(this.#descriptor, bytes, at, left, position + at, (error, count) => {
       if (error !== null) done(error)
       else if (count === left) done(null)
       else if (count === 0) done(new Error('the file ends early'))
-      else this.#continue(bytes, at + count, position, done)
+      else this.#readRemaining(bytes, at + count, position, done)
     })
   }
 
-  #closeWhenQuiet(): void {
-    if (this.#isClosing && this.#underWay === 0)
+  #closeWhenIdle(): void {
+    if (this.#isClosing && this.#pendingCalls === 0)
       closeFile(this.#system, this.#descriptor, this.size)
   }
 }

@@ -71,7 +71,7 @@ export function lacksDescriptors(error: unknown): boolean {
 
 /** The free descriptors to wait for. SQLite opens three files, and hides why an open fails. */
 const neededDescriptors = 4
-const shortageMsMax = 300_000
+const descriptorWaitMaxMs = 300_000
 const retryMs = 100
 
 /** Runs an action that opens files, as soon as the process has free descriptors. */
@@ -83,7 +83,7 @@ export async function withDescriptors<Result>(
       requireDescriptors(neededDescriptors)
       return await action()
     } catch (error) {
-      if (!lacksDescriptors(error) || waitedMs >= shortageMsMax) throw error
+      if (!lacksDescriptors(error) || waitedMs >= descriptorWaitMaxMs) throw error
     }
     await delay(retryMs)
   }

@@ -55,11 +55,11 @@ export class MigratingStore extends StoreMachine {
   override applyInSteps(bytes: Uint8Array, context: Context): Steps<Uint8Array> {
     const entries = this.#entries
     if (entries === null) return super.applyInSteps(bytes, context)
-    return this.#applyEarlier(entries, bytes, context)
+    return this.#applyKeyValueCommand(entries, bytes, context)
   }
 
   // biome-ignore lint/correctness/useYield: a command of the key-value machine has one step.
-  *#applyEarlier(
+  *#applyKeyValueCommand(
     entries: Map<string, KvEntry>,
     bytes: Uint8Array,
     context: Context,

@@ -46,7 +46,7 @@ const nextStates: Readonly<Record<State, readonly State[]>> = {
 const attemptsMax = 10
 
 /** The delay of a takeover per rank. The newest worker is first: a reload ends the older ones. */
-const rankMs = 100
+const delayPerRankMs = 100
 
 export class Attachment {
   readonly #parts: AttachmentParts
@@ -56,7 +56,7 @@ export class Attachment {
   /** Asks the process that runs the member not to count on this worker as its successor. */
   #askToLeave = (): void => {}
   /** Completes the pending call of `leave`; null unless the worker is leaving. */
-  #left: (() => void) | null = null
+  #finishLeave: (() => void) | null = null
   /** The latest status report from the process that runs the member. */
   #report: WorkerReport | null = null
 
@@ -79,10 +79,10 @@ export class Attachment {
    * the worker runs the member. The caller then closes that member, which hands the vote over.
    */
   leave(done: () => void): void {
-    assert(this.#left === null, 'a worker leaves once')
+    assert(this.#finishLeave === null, 'a worker leaves once')
     const { handOverTimeoutMs, later } = this.#parts
     const cancelLimit = later(handOverTimeoutMs ?? 0, () => this.close())
-    this.#left = () => {
+    this.#finishLeave = () => {
       cancelLimit()
       done()
     }
@@ -95,8 +95,8 @@ export class Attachment {
   close(): void {
     if (this.#state !== 'closed') this.#become('closed')
     this.#cancel()
-    const left = this.#left
-    this.#left = null
+    const left = this.#finishLeave
+    this.#finishLeave = null
     left?.()
   }
 
@@ -120,7 +120,7 @@ export class Attachment {
   #attachToFirst([holder, ...others]: readonly HostLink[], attempt: number): void {
     if (holder === undefined) return void this.#start(attempt)
     const { features, later } = this.#parts
-    const startedAt = this.#left === null ? this.#parts.startedAt : 0
+    const startedAt = this.#finishLeave === null ? this.#parts.startedAt : 0
     const request = { kind: 'attach', startedAt, features, expected: this.#expected } as const
     const connection = attach(holder, request, later, {
       reported: (report) => {
@@ -128,11 +128,11 @@ export class Attachment {
           const refusal = this.#parts.refusal(report, holder)
           if (refusal !== null) return this.#fail(refusal)
           this.#become('attached')
-          if (this.#left !== null) this.#askToLeave()
+          if (this.#finishLeave !== null) this.#askToLeave()
         }
         this.#report = report
         this.#parts.reported(report, holder)
-        if (this.#left !== null && !report.isSuccessor) this.close()
+        if (this.#finishLeave !== null && !report.isSuccessor) this.close()
       },
       ended: (isExclusive) => {
         if (this.#state === 'attached') this.#takeOver(this.#report as WorkerReport)
@@ -147,10 +147,10 @@ export class Attachment {
   #takeOver({ rank, successors = 1 }: WorkerReport): void {
     const { later } = this.#parts
     this.#become('takingOver')
-    this.#cancel = later(rank * rankMs, () => {
+    this.#cancel = later(rank * delayPerRankMs, () => {
       // A leaving worker waits longer, so that a worker that keeps running takes over first.
-      if (this.#left === null) this.#search(1)
-      else this.#cancel = later(successors * rankMs, () => this.#search(1))
+      if (this.#finishLeave === null) this.#search(1)
+      else this.#cancel = later(successors * delayPerRankMs, () => this.#search(1))
     })
   }
 
@@ -164,7 +164,7 @@ export class Attachment {
       if (this.#state === 'closed') return
       if (error === null) {
         this.#become('holding')
-        if (this.#left !== null) this.close()
+        if (this.#finishLeave !== null) this.close()
       } else if (isLocked(error) && attempt < attemptsMax) this.#search(attempt + 1)
       else this.#fail(error)
     })

@@ -24,7 +24,7 @@ export type Later = (delayMs: number, callback: () => void) => () => void
 export const ownMember = 'the local member'
 
 /** The timeout for a holder's first report. It is long, since the holder's server starts first. */
-const answerMs = 30_000
+const firstReportTimeoutMs = 30_000
 
 /** Opens a connection for a request. The connection counts as opened when the holder answers. */
 export function sendRequest(
@@ -79,7 +79,7 @@ export function attach(
     close()
     events.ended(isExclusive)
   }
-  const cancelTimer = later(answerMs, () => end(true))
+  const cancelTimer = later(firstReportTimeoutMs, () => end(true))
   const connection = link.connect({
     opened: () => {},
     frame: (bytes) => {

@@ -75,7 +75,7 @@ export class Workers {
 
   /** Reduces the features of the member to those that all of its workers have. */
   limit(own: FeatureStatus): FeatureStatus {
-    const programs = this.#programs(own)
+    const programs = this.#successorFeatures(own)
     return programs.length === 0 ? own : commonStatus(own, programs)
   }
 
@@ -109,7 +109,7 @@ export class Workers {
       status,
       sendsStates: this.#parts.machine !== undefined,
       successors: successors.length,
-      workerFeatures: status.features && commonFeatures(this.#programs(status.features)),
+      workerFeatures: status.features && commonFeatures(this.#successorFeatures(status.features)),
     }
     for (const [connection, worker] of this.#attached) {
       const isSuccessor = successors.includes(worker)
@@ -144,7 +144,7 @@ export class Workers {
   }
 
   /** Returns the features of each program that may take over. */
-  #programs(own: FeatureStatus): FeatureStatus[] {
+  #successorFeatures(own: FeatureStatus): FeatureStatus[] {
     const having = (known: Features | null): FeatureStatus[] => (known ? [{ ...own, known }] : [])
     const attached = this.#successors(own).flatMap(({ features }) => {
       return features ?? having(assumedFeatures(own.active))

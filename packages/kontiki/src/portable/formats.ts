@@ -106,12 +106,12 @@ export function damaged(problem: string): StorageError {
  * Returns the writer's bytes and `tail` in a buffer of exactly that size, because IndexedDB and
  * `postMessage` copy the whole buffer of an array.
  */
-function written(tail: Uint8Array): Uint8Array {
+function takeWrittenBytes(tail: Uint8Array): Uint8Array {
   return writer.useAndClear((memory, length) => concatBytes([memory.subarray(0, length), tail]))
 }
 
 function withChecksum(): Uint8Array {
-  const bytes = written(new Uint8Array(4))
+  const bytes = takeWrittenBytes(new Uint8Array(4))
   new DataView(bytes.buffer).setUint32(bytes.length - 4, crc32(bytes, 0, bytes.length - 4))
   return bytes
 }
@@ -163,7 +163,7 @@ export function encodeEnvelope(message: Envelope): Uint8Array {
   writer.number(message.incarnation).number(message.starts)
   writer.number(message.committedConfigurationIndex).byte(Number(message.isCurrentMember))
   writer.number(message.expected).number(message.run).number(message.payload.length)
-  return written(message.payload)
+  return takeWrittenBytes(message.payload)
 }
 
 /** Returns null unless the bytes are exactly one message. */

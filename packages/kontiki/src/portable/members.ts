@@ -48,7 +48,7 @@ const pollEveryMs = 50
 const requestTimeoutMs = 2000
 
 /** The pause before retrying a refused step, because the leader rejects commands in a transfer. */
-const afterRefusalMs = 1000
+const pauseAfterRefusalMs = 1000
 
 export async function takeSteps(
   client: ClientCore,
@@ -90,7 +90,7 @@ export async function takeSteps(
     if (answer?.kind !== 'refused') continue
     why = `${why}: ${answer.message}`
     if (!answer.isTransient) throw new KontikiError('REFUSED', before, why)
-    await deadline.pause(afterRefusalMs)
+    await deadline.pause(pauseAfterRefusalMs)
   }
   throw deadline.error(`the change was not completed: ${why}`, outcome)
 }

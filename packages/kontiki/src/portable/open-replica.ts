@@ -101,11 +101,11 @@ interface MemberParts {
 }
 
 /** Warnings with the same code are emitted at most once in this interval. */
-const repeatMs = 10_000
+const warningIntervalMs = 10_000
 
 /** The time without a leader before a warning. It is below the default timeout of a call. */
 const leaderlessMs = 4000
-const storageLookEveryMs = 2000
+const storageCheckEveryMs = 2000
 
 class Member extends PortableEmitter implements KontikiReplica {
   readonly id: string
@@ -217,7 +217,7 @@ class Member extends PortableEmitter implements KontikiReplica {
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#withdraw()
+    this.#closed ??= this.#shutDown()
     return this.#closed
   }
 
@@ -225,7 +225,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     return takeSteps(this.#client, this.#parts.runtime, next, settings)
   }
 
-  async #withdraw(): Promise<void> {
+  async #shutDown(): Promise<void> {
     // The client closes first, because closing its session needs a running member.
     await new Promise<void>((done) => this.#client.close(done, `member ${this.id} was closed`))
     await new Promise<void>((done) => this.#replica.handOver(done))
@@ -331,7 +331,7 @@ class Member extends PortableEmitter implements KontikiReplica {
   #watchStorage(): void {
     const { runtime, journal } = this.#parts
     const { running } = journal
-    this.#stopWatching = runtime.after(storageLookEveryMs, () => {
+    this.#stopWatching = runtime.after(storageCheckEveryMs, () => {
       this.#watchStorage()
       if (running === null || running !== journal.running) return
       const problem = `${running.method} of the storage of ${this.id} has not ended for seconds`
@@ -342,7 +342,7 @@ class Member extends PortableEmitter implements KontikiReplica {
   #warn(code: string, text: string): void {
     const now = this.#parts.runtime.now()
     if (now < (this.#quietUntil.get(code) ?? now)) return
-    this.#quietUntil.set(code, now + repeatMs)
+    this.#quietUntil.set(code, now + warningIntervalMs)
     this.emit('warning', { code, text: printable(text) })
   }
 }

@@ -126,7 +126,7 @@ export class Peers {
     const { id: from, clusterId, cluster, starts } = journal.state
     const expected = incarnationOf(raft().configuration, to) ?? 0
     const header = { kind, from, to, clusterId, cluster, starts, expected, run }
-    const bytes = encodeEnvelope({ ...header, ...this.#own(), payload })
+    const bytes = encodeEnvelope({ ...header, ...this.#ownClaim(), payload })
     const lost = (error: unknown): void => {
       warn('SEND_FAILED', `a message to ${to} was not sent: ${textOf(error)}`)
     }
@@ -140,7 +140,7 @@ export class Peers {
     this.#isSending = false
   }
 
-  #own(): IncarnationClaim {
+  #ownClaim(): IncarnationClaim {
     const { id, incarnation } = this.#parts.journal.state
     const { configuration, configurations, commitIndex } = this.#parts.raft()
     return {
@@ -158,7 +158,7 @@ export class Peers {
     const own = journal.state.cluster
     if (clusterId !== plan.clusterId || (cluster !== own && cluster !== 0 && own !== 0)) {
       warn('OTHER_CLUSTER', `dropped a message from ${from}, which belongs to another cluster`)
-    } else if (own === 0 && plan.voters.length > 0) this.#heardWhileBootstrapping(message)
+    } else if (own === 0 && plan.voters.length > 0) this.#handleWhileBootstrapping(message)
     else if (cluster === 0) {
       // The welcome completes the sender's bootstrap, or shows that the cluster exists without it.
       if (kind !== 'hello' || own === 0) return
@@ -202,7 +202,7 @@ export class Peers {
   #isAdmitted(peer: Envelope): boolean {
     const { plan, raft, warn } = this.#parts
     const { configuration, configurations } = raft()
-    const own = this.#own()
+    const own = this.#ownClaim()
     const listing = [configuration, configurations.previous].find((one) => {
       return one !== null && isMember(one, peer.from)
     })
@@ -246,21 +246,22 @@ export class Peers {
     this.#stopHellos()
     if (journal.state.cluster !== 0 || plan.voters.length === 0) return
     const { missing } = this
-    if (missing.length === 0) this.#begin(this.#initial())
+    if (missing.length === 0) this.#startCluster(this.#initialConfiguration())
     else {
-      for (const id of missing) this.send(id, 'hello', encodeConfiguration(this.#initial()))
+      for (const id of missing)
+        this.send(id, 'hello', encodeConfiguration(this.#initialConfiguration()))
       this.#stopHellos = runtime.after(helloEveryMs, () => this.#bootstrap())
     }
   }
 
-  #heardWhileBootstrapping(message: Envelope): void {
+  #handleWhileBootstrapping(message: Envelope): void {
     const { plan, journal, warn } = this.#parts
     const { from, kind, run, cluster, payload } = message
     if (kind === 'welcome') {
       // Accept only a welcome for this start. An older one may be from a former cluster.
       if (run !== runOf(journal.state)) return
       if (cluster !== 0) this.#enter(message, decodeConfiguration(payload))
-      else if (plan.voters.includes(from)) this.#count(message)
+      else if (plan.voters.includes(from)) this.#countWelcome(message)
     } else if (cluster !== 0) {
       // The other initial members may have left the cluster, so any member is asked.
       this.send(from, 'hello', noBytes)
@@ -276,12 +277,12 @@ export class Peers {
   }
 
   /** Counts the welcome of an initial member that has no cluster yet. */
-  #count({ from, incarnation, payload }: Envelope): void {
+  #countWelcome({ from, incarnation, payload }: Envelope): void {
     if (this.#incarnations.get(from) !== incarnation) {
       this.#incarnations.set(from, incarnation)
       this.#answered.clear()
       this.#bootstrap()
-    } else if (bytesEqual(payload, encodeConfiguration(this.#initial()))) {
+    } else if (bytesEqual(payload, encodeConfiguration(this.#initialConfiguration()))) {
       this.#answered.add(from)
       if (this.missing.length === 0) this.#bootstrap()
     }
@@ -296,21 +297,21 @@ export class Peers {
     const listed = initial === null ? expected : incarnationOf(initial, plan.id)
     if (listed === journal.state.incarnation) {
       if (initial === null) journal.update({ cluster }).catch(failed)
-      else this.#begin(initial)
+      else this.#startCluster(initial)
     } else if (listed !== 0) {
       failed(new StorageError('LOST', `${from} has a cluster already: ${lostStorage(plan.id)}`))
     }
   }
 
   /** Returns the initial configuration with the incarnations known so far. Ids are addresses. */
-  #initial(): Configuration {
+  #initialConfiguration(): Configuration {
     const { voters } = this.#parts.plan
     const known = [...this.#incarnations].sort(([a], [b]) => (a < b ? -1 : 1))
     const addresses = new Map(voters.map((id) => [id, id]))
     return makeConfiguration(voters, null, [], addresses, new Map(known))
   }
 
-  #begin(configuration: Configuration): void {
+  #startCluster(configuration: Configuration): void {
     const { journal, failed, bootstrapped } = this.#parts
     const initial = encodeConfiguration(configuration)
     journal.update({ initial, cluster: crc32(initial, 0) + 1 }).catch(failed)

@@ -46,28 +46,30 @@ const systemFiles = [
 ]
 const systemFolders = ['/etc/ssl/certs', '/etc/pki/tls/certs']
 
-let ofSystem: string | undefined
+let systemCache: string | undefined
 
 /**
  * Returns the authorities of the system, as {@link trustedText} does; '' if it has none. They are
  * read once. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the usual places, as in OpenSSL and Go.
  */
 export function systemAuthorities(): string {
-  if (ofSystem !== undefined) return ofSystem
+  if (systemCache !== undefined) return systemCache
   const { SSL_CERT_FILE, SSL_CERT_DIR, NODE_EXTRA_CA_CERTS } = process.env
   const inFolders = (SSL_CERT_DIR ? SSL_CERT_DIR.split(delimiter) : systemFolders).flatMap((path) =>
-    orNone(() => readdirSync(path).map((name) => join(path, name))),
+    orEmpty(() => readdirSync(path).map((name) => join(path, name))),
   )
-  const blocksIn = (path: string) => orNone(() => certificateBlocks(readFileSync(path, 'latin1')))
+  const blocksIn = (path: string) => orEmpty(() => certificateBlocks(readFileSync(path, 'latin1')))
   const found = [...(SSL_CERT_FILE ? [SSL_CERT_FILE] : systemFiles), ...inFolders].flatMap(blocksIn)
   if (found.length > 0 && NODE_EXTRA_CA_CERTS) found.push(...blocksIn(NODE_EXTRA_CA_CERTS))
-  const authorities = [...new Set(found)].flatMap((one) => orNone(() => [new X509Certificate(one)]))
-  ofSystem = trustedText(authorities.join(''), authorities)
-  return ofSystem
+  const authorities = [...new Set(found)].flatMap((one) =>
+    orEmpty(() => [new X509Certificate(one)]),
+  )
+  systemCache = trustedText(authorities.join(''), authorities)
+  return systemCache
 }
 
 /** Returns [] if `read` throws: the usual paths may be missing, or contain other files. */
-function orNone<T>(read: () => T[]): T[] {
+function orEmpty<T>(read: () => T[]): T[] {
   try {
     return read()
   } catch {

@@ -100,9 +100,9 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#watch = new ConnectionWatch(shared.sweeper, this.#state)
     this.#account = new ByteAccount(shared.budget)
     this.#reader = new FrameReader(limits.frameBytesMax, this.#account, (frame, isControl) => {
-      if (isControl) this.#takeControl(frame)
+      if (isControl) this.#onControlFrame(frame)
       else owner.frame(frame)
-      if (this.#hasUnread || this.#shared.turns.isOver) this.#reader.pause()
+      if (this.#isOutputBacklogged || this.#shared.turns.isOver) this.#reader.pause()
     })
     // Otherwise Node.js closes the socket at the end of its input, before all frames are handled.
     socket.allowHalfOpen = true
@@ -224,10 +224,10 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#watch.received(partBytes)
     const finding = this.#watch.sweep(this.#limits, frames, isMidFrame, waiting)
     if (finding === null) return
-    if (finding === 'askIt') this.#ping()
+    if (finding === 'pingDue') this.#ping()
     else if (finding === 'lingered') this.#socket.destroy()
     else {
-      const [code, what] = findings[finding]
+      const [code, what] = timeoutErrors[finding]
       this.abandon(code, `${this.remote} ${what}`)
     }
   }
@@ -261,7 +261,7 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#watch.heard()
     const now = this.#shared.turns.begin()
     const { frames } = this.#reader
-    this.#haveRead(this.#reader.read(chunk))
+    this.#afterRead(this.#reader.read(chunk))
     if (this.#reader.isMidFrame && now >= this.#progressAt + receiptMs) {
       this.#progressAt = now
       if (this.#supportsPongs || this.#limits.pingAfterMs > 0) this.#pong()
@@ -271,23 +271,23 @@ export class FramedSocket implements ServerConnection, Swept {
 
   /** Resumes reading after a pause, unless too much output still waits for the other end. */
   #resumeReading(): void {
-    if (!this.#reader.isPaused || this.#hasUnread) return
+    if (!this.#reader.isPaused || this.#isOutputBacklogged) return
     this.#shared.turns.begin()
-    this.#haveRead(this.#reader.resume())
+    this.#afterRead(this.#reader.resume())
     if (this.#reader.isPaused) return
     if (!this.#isInputComplete) this.#socket.resume()
     else if (this.isOpen) this.#ended()
   }
 
-  #haveRead(problem: FrameProblem | null): void {
+  #afterRead(problem: FrameProblem | null): void {
     if (problem !== null) this.#refuseProblem(problem)
     if (!this.#reader.isPaused) return
     this.#socket.pause()
-    if (!this.#hasUnread) this.#shared.turns.wait(this.#onTurn)
+    if (!this.#isOutputBacklogged) this.#shared.turns.wait(this.#onTurn)
   }
 
   /** True if the send buffer is so full that no further requests should be read. */
-  get #hasUnread(): boolean {
+  get #isOutputBacklogged(): boolean {
     return this.sendBufferBytes > this.#limits.unreadBytesMax
   }
 
@@ -299,9 +299,9 @@ export class FramedSocket implements ServerConnection, Swept {
     }
   }
 
-  #takeControl(bytes: Uint8Array): void {
+  #onControlFrame(bytes: Uint8Array): void {
     const frame = decodeControlFrame(bytes)
-    if (frame?.kind === 'pong') this.#takePong()
+    if (frame?.kind === 'pong') this.#onPongFrame()
     else if (frame?.kind !== 'ping') this.#owner.control(frame)
     else {
       this.#supportsPongs = true
@@ -320,7 +320,7 @@ export class FramedSocket implements ServerConnection, Swept {
     this.sendControl(ping)
   }
 
-  #takePong(): void {
+  #onPongFrame(): void {
     if (this.#pingedAt !== null) this.#onPong?.(performance.now() - this.#pingedAt)
     else if (this.#limits.pingAfterMs > 0) {
       // An unsolicited pong confirms sent data. That is progress, even if the OS accepts no output.
@@ -360,13 +360,13 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#watch.wrote()
     const isAll = this.#queue.bytes === 0
     const written = isAll ? this.#accountedBytes : this.#writingBytes
-    this.#giveBack(Math.min(written, this.#accountedBytes))
+    this.#releaseBytes(Math.min(written, this.#accountedBytes))
     this.#writingBytes = 0
     this.#flush()
-    if (this.#reader.isPaused && !this.#hasUnread) this.#shared.turns.wait(this.#onTurn)
+    if (this.#reader.isPaused && !this.#isOutputBacklogged) this.#shared.turns.wait(this.#onTurn)
   }
 
-  #giveBack(bytes: number): void {
+  #releaseBytes(bytes: number): void {
     this.#accountedBytes -= bytes
     this.#account.give(bytes)
   }
@@ -400,17 +400,17 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#shared.sweeper.delete(this)
     this.#reader.stop()
     this.#queue.clear()
-    this.#giveBack(this.#accountedBytes)
+    this.#releaseBytes(this.#accountedBytes)
     this.#owner.closed(this.#error)
   }
 }
 
 /** The error code and message for each timeout that ends a connection. */
-const findings: Readonly<
-  Record<Exclude<SweepFinding, 'askIt' | 'lingered'>, [ConnectionErrorCode, string]>
+const timeoutErrors: Readonly<
+  Record<Exclude<SweepFinding, 'pingDue' | 'lingered'>, [ConnectionErrorCode, string]>
 > = {
   notConnected: ['CONNECT_TIMEOUT', 'did not answer'],
-  saidNothing: ['FIRST_FRAME_TIMEOUT', 'sent nothing'],
+  noFirstFrame: ['FIRST_FRAME_TIMEOUT', 'sent nothing'],
   frameNotEnded: ['FRAME_TIMEOUT', 'did not complete a frame'],
   stalled: ['STALLED', 'does not read the data sent to it'],
   silent: ['SILENT', 'stopped responding'],
@@ -421,15 +421,15 @@ const findings: Readonly<
  * counted in sweeps.
  */
 
-/** What a periodic check of a connection has found. `askIt` is no failure: a ping is due. */
+/** What a periodic check of a connection has found. `pingDue` is no failure: a ping is due. */
 export type SweepFinding =
   | 'notConnected'
-  | 'saidNothing'
+  | 'noFirstFrame'
   | 'frameNotEnded'
   | 'stalled'
   | 'silent'
   | 'lingered'
-  | 'askIt'
+  | 'pingDue'
 
 /** The timeout for receiving a frame restarts each time that this many bytes of it arrive. */
 const framePartBytes = 512 * 1024
@@ -508,13 +508,13 @@ export class ConnectionWatch {
     if (this.#isOver(this.#sweepsStalled, limits.stallTimeoutMs)) return 'stalled'
     if (this.#isOver(this.#sweepsInFrame, limits.frameTimeoutMs)) return 'frameNotEnded'
     if (this.#frames === 0 && this.#isOver(this.#sweepsInState, limits.firstFrameTimeoutMs)) {
-      return 'saidNothing'
+      return 'noFirstFrame'
     }
     if (this.#isOver(this.sweepsSilent, limits.silenceMaxMs)) return 'silent'
     const { pingAfterMs } = limits
     if (pingAfterMs === 0 || this.sweepsSilent === 0) return null
     const every = Math.max(1, Math.ceil(pingAfterMs / this.#sweeper.sweepMs))
-    return this.sweepsSilent % every === 0 ? 'askIt' : null
+    return this.sweepsSilent % every === 0 ? 'pingDue' : null
   }
 
   #isOver(sweeps: number, ms: number): boolean {
@@ -534,7 +534,7 @@ export interface Swept {
 }
 
 /** One timer for each interval. All sweepers share them, because each timer wakes the process. */
-const rounds = new Map<number, { readonly swept: Set<Swept>; readonly timer: NodeJS.Timeout }>()
+const timers = new Map<number, { readonly swept: Set<Swept>; readonly timer: NodeJS.Timeout }>()
 
 /** Calls `sweep` of all its objects at a fixed interval. */
 export class Sweeper {
@@ -560,22 +560,22 @@ export class Sweeper {
 
   add(swept: Swept): void {
     this.#swept.add(swept)
-    if (!rounds.has(this.sweepMs)) {
+    if (!timers.has(this.sweepMs)) {
       const all = new Set<Swept>()
       const timer = setInterval(() => {
         for (const one of all) one.sweep()
       }, this.sweepMs)
-      rounds.set(this.sweepMs, { swept: all, timer })
+      timers.set(this.sweepMs, { swept: all, timer })
     }
-    rounds.get(this.sweepMs)?.swept.add(swept)
+    timers.get(this.sweepMs)?.swept.add(swept)
   }
 
   delete(swept: Swept): void {
     this.#swept.delete(swept)
-    const round = rounds.get(this.sweepMs)
+    const round = timers.get(this.sweepMs)
     if (round?.swept.delete(swept) !== true || round.swept.size > 0) return
     clearInterval(round.timer)
-    rounds.delete(this.sweepMs)
+    timers.delete(this.sweepMs)
   }
 }
 

@@ -17,7 +17,7 @@ export const controlBit = 0x8000_0000
 export const controlFrameBytesMax = 2048
 
 /** The first allocation for an incomplete frame. It doubles as more of the frame arrives. */
-const partBytesFirst = 1024
+const initialBufferBytes = 1024
 
 /** The budget that counts the memory of incomplete frames. */
 type Budget = Pick<ByteAccount, 'take' | 'give'>
@@ -37,7 +37,7 @@ export class FrameReader {
   frameBytesMax: number
   /** The number of complete frames so far. */
   frames = 0
-  readonly #take: TakeFrame
+  readonly #onFrame: TakeFrame
   readonly #budget: Budget
   /** The frame's header, decoded from the bytes that have been received so far. */
   #header = 0
@@ -49,13 +49,13 @@ export class FrameReader {
   #isControl = false
   #isStopped = false
   /** Received bytes that wait for {@link resume}; null unless the reader is paused. */
-  #rest: Uint8Array | null = null
+  #pausedBytes: Uint8Array | null = null
   #isPausing = false
 
   constructor(frameBytesMax: number, budget: Budget, take: TakeFrame) {
     this.frameBytesMax = frameBytesMax
     this.#budget = budget
-    this.#take = take
+    this.#onFrame = take
   }
 
   /** True while a frame is incomplete. */
@@ -69,7 +69,7 @@ export class FrameReader {
   }
 
   get isPaused(): boolean {
-    return this.#rest !== null
+    return this.#pausedBytes !== null
   }
 
   /** Pauses the reader from within the frame callback. The next frame waits for {@link resume}. */
@@ -79,16 +79,16 @@ export class FrameReader {
 
   /** Delivers the frames that were held back, as {@link read} does. */
   resume(): FrameProblem | null {
-    const rest = this.#rest
+    const rest = this.#pausedBytes
     if (rest === null) return null
-    this.#rest = null
+    this.#pausedBytes = null
     this.#budget.give(rest.length)
     return this.read(rest)
   }
 
   /** Delivers the frames that `chunk` completes. After a problem nothing more can be read. */
   read(chunk: Uint8Array): FrameProblem | null {
-    assert(this.#rest === null, 'nothing is read while the reader is paused')
+    assert(this.#pausedBytes === null, 'nothing is read while the reader is paused')
     let at = 0
     while (!this.#isStopped) {
       if (this.#isPausing) return this.#holdBack(chunk.subarray(at))
@@ -110,7 +110,7 @@ export class FrameReader {
       const end = at + this.#length
       if (end <= chunk.length) {
         this.frames++
-        this.#take(chunk.subarray(at, end), this.#isControl)
+        this.#onFrame(chunk.subarray(at, end), this.#isControl)
         at = end
       } else if (!this.#begin(chunk.length - at)) return this.#stopFor('noRoom')
     }
@@ -122,8 +122,8 @@ export class FrameReader {
     this.#isStopped = true
     if (this.#part !== null) this.#budget.give(this.#part.length)
     this.#part = null
-    if (this.#rest !== null) this.#budget.give(this.#rest.length)
-    this.#rest = null
+    if (this.#pausedBytes !== null) this.#budget.give(this.#pausedBytes.length)
+    this.#pausedBytes = null
     this.#headerFilled = 0
   }
 
@@ -131,7 +131,7 @@ export class FrameReader {
     this.#isPausing = false
     if (!this.#budget.take(rest.length)) return this.#stopFor('noRoom')
     // Copied, because the chunk may be much longer.
-    this.#rest = new Uint8Array(rest)
+    this.#pausedBytes = new Uint8Array(rest)
     return null
   }
 
@@ -153,7 +153,7 @@ export class FrameReader {
 
   /** Allocates the buffer for a frame of which `arrived` bytes have been received. */
   #begin(arrived: number): boolean {
-    const size = Math.min(this.#length, Math.max(partBytesFirst, arrived * 2))
+    const size = Math.min(this.#length, Math.max(initialBufferBytes, arrived * 2))
     if (!this.#budget.take(size)) return false
     this.#part = new Uint8Array(size)
     this.#partFilled = 0
@@ -184,7 +184,7 @@ export class FrameReader {
     this.#part = null
     this.#budget.give(part.length)
     this.frames++
-    this.#take(part, this.#isControl)
+    this.#onFrame(part, this.#isControl)
   }
 }
 
@@ -211,7 +211,7 @@ export class SendQueue {
   readonly #controls: boolean[] = []
   /** The index of the first frame that is not completely sent, and the bytes sent of that frame. */
   #first = 0
-  #firstTaken = 0
+  #firstSentBytes = 0
 
   add(frame: Uint8Array, isControl: boolean): void {
     this.#frames.push(frame)
@@ -228,12 +228,12 @@ export class SendQueue {
     let [from, to, taken] = [0, 0, 0]
     while (this.#fits(this.#first, batchBytesMax - taken)) {
       const frame = this.#frames[this.#first] as Uint8Array
-      if (this.#firstTaken === 0) {
+      if (this.#firstSentBytes === 0) {
         const flag = this.#controls[this.#first] === true ? controlBit : 0
         to = copies.writeUInt32BE(frame.length + flag, to)
         taken += frameHeaderBytes
       }
-      const start = this.#firstTaken
+      const start = this.#firstSentBytes
       const end = Math.min(frame.length, start + batchBytesMax - taken)
       if (frame.length <= copyBytesMax) {
         copies.set(frame, to)
@@ -244,12 +244,12 @@ export class SendQueue {
         pieces.push(frame.subarray(start, end))
       }
       taken += end - start
-      this.#firstTaken = end
+      this.#firstSentBytes = end
       if (end === frame.length) this.#next()
     }
     if (to > from) pieces.push(copies.subarray(from, to))
     this.bytes -= taken
-    this.#forget()
+    this.#compact()
     return pieces
   }
 
@@ -258,7 +258,7 @@ export class SendQueue {
     this.#frames.length = 0
     this.#controls.length = 0
     this.#first = 0
-    this.#firstTaken = 0
+    this.#firstSentBytes = 0
     this.bytes = 0
   }
 
@@ -274,7 +274,7 @@ export class SendQueue {
     let [bytes, room] = [0, batchBytesMax]
     for (let i = this.#first; this.#fits(i, room); i++) {
       const { length } = this.#frames[i] as Uint8Array
-      const taken = i === this.#first ? this.#firstTaken : 0
+      const taken = i === this.#first ? this.#firstSentBytes : 0
       const header = taken === 0 ? frameHeaderBytes : 0
       bytes += header + (length <= copyBytesMax ? length : 0)
       room -= header + length - taken
@@ -286,10 +286,10 @@ export class SendQueue {
     // Releases the bytes at once. The list itself is shortened later.
     this.#frames[this.#first] = empty
     this.#first++
-    this.#firstTaken = 0
+    this.#firstSentBytes = 0
   }
 
-  #forget(): void {
+  #compact(): void {
     if (this.#first < this.#frames.length && this.#first < compactAfterFrames) return
     this.#frames.splice(0, this.#first)
     this.#controls.splice(0, this.#first)

@@ -51,7 +51,7 @@ const { timeOrigin } = performance
 const RealDate = Date
 
 /** The wall clock minus the monotonic clock at the last reading, as an upper bound. */
-let leadMaxMs = Number.POSITIVE_INFINITY
+let clockOffsetMaxMs = Number.POSITIVE_INFINITY
 let missedMs = 0
 
 /**
@@ -64,8 +64,8 @@ export function suspendedMs(): number {
   const wallMs = RealDate.now()
   // Count only what is certain: the process may be interrupted between the readings, and the wall
   // clock has only whole milliseconds.
-  missedMs += Math.max(0, wallMs - performance.now() - leadMaxMs)
-  leadMaxMs = wallMs + 1 - before
+  missedMs += Math.max(0, wallMs - performance.now() - clockOffsetMaxMs)
+  clockOffsetMaxMs = wallMs + 1 - before
   return missedMs
 }
 

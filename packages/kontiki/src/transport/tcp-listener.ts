@@ -68,7 +68,7 @@ interface Incoming extends SlotHolder {
 }
 
 /** The default fraction of the connection slots that one remote address may use. */
-const shareOfAddress = 3 / 4
+const sharePerAddress = 3 / 4
 
 /**
  * The fraction of the client slots that other ports can fill. The rest is reserved for operators,
@@ -88,8 +88,8 @@ export class TcpListener {
   readonly #options: TcpListenerOptions
   readonly #shared: SharedByConnections
   readonly #sharedByServers: SharedByConnections
-  readonly #places: Readonly<Record<Incoming['role'], Places<SlotHolder>>>
-  readonly sharedPlaces: SharedSlots = this.#sharePlaces()
+  readonly #slots: Readonly<Record<Incoming['role'], Places<SlotHolder>>>
+  readonly sharedPlaces: SharedSlots = this.#shareSlots()
   /**
    * A warning if the limit of open files allows fewer clients than configured; otherwise null.
    * Clients get at most half of the files. The rest is for the log, servers and the application.
@@ -97,7 +97,7 @@ export class TcpListener {
   readonly lowLimit: string | null
   readonly #handshakes: Handshakes | null
   #server: Server | null = null
-  #takeIn: Acceptors | null = null
+  #acceptors: Acceptors | null = null
   #onEmpty: (() => void) | null = null
 
   /** Throws a {@link TransportError} if an option is invalid. */
@@ -113,8 +113,8 @@ export class TcpListener {
     const clientsMax = Math.min(this.#options.clientsMax, Math.floor(filesMax / 2))
     const undecidedMax = Math.min(this.#options.undecidedMax, Math.floor(filesMax / 4))
     const { clientsPerAddressMax } = this.#options
-    const shareOf = (places: number): number => Math.ceil(places * shareOfAddress)
-    this.#places = {
+    const shareOf = (places: number): number => Math.ceil(places * sharePerAddress)
+    this.#slots = {
       undecided: new Places(undecidedMax, shareOf(undecidedMax)),
       client: new Places(clientsMax, clientsPerAddressMax ?? shareOf(clientsMax)),
       server: new Places(serversMax, serversMax),
@@ -134,8 +134,8 @@ export class TcpListener {
    * addresses. Rejects with a {@link TransportError} with a one-line message.
    */
   async start(host: string, port: number, takeIn: Acceptors): Promise<void> {
-    assert(this.#server === null && this.#takeIn === null, 'a listener is started once')
-    this.#takeIn = takeIn
+    assert(this.#server === null && this.#acceptors === null, 'a listener is started once')
+    this.#acceptors = takeIn
     const server = createServer((socket) => {
       if (this.#handshakes === null) this.#accept(socket)
       else this.#handshakes.begin(socket)
@@ -160,7 +160,7 @@ export class TcpListener {
 
   /** The current number of connections, and the memory of their buffers. */
   get status(): { clients: number; servers: number; undecided: number; bufferBytes: number } {
-    const { undecided, client, server } = this.#places
+    const { undecided, client, server } = this.#slots
     const bufferBytes = this.#shared.budget.bytes + this.#sharedByServers.budget.bytes
     return { clients: client.size, servers: server.size, undecided: undecided.size, bufferBytes }
   }
@@ -184,10 +184,10 @@ export class TcpListener {
   }
 
   *#all(): Iterable<SlotHolder> {
-    for (const { all } of Object.values(this.#places)) yield* all
+    for (const { all } of Object.values(this.#slots)) yield* all
   }
 
-  #sharePlaces(): SharedSlots {
+  #shareSlots(): SharedSlots {
     const occupants = new WeakMap<Socket, SlotHolder>()
     let sweeper: Sweeper | undefined
     return {
@@ -197,13 +197,13 @@ export class TcpListener {
         const other = new OtherPortSocket(socket, sweeper)
         const occupant: SlotHolder = { socket: other, address, role: 'undecided' }
         occupants.set(socket, occupant)
-        socket.on('close', () => this.#leave(occupant))
-        this.#arrive(occupant)
+        socket.on('close', () => this.#freeSlot(occupant))
+        this.#addUndecided(occupant)
       },
       admit: (socket) => {
         const occupant = occupants.get(socket)
         if (occupant === undefined || socket.destroyed) return
-        const others = this.#places.client.evictable(occupant.address, shareOfOtherPorts)
+        const others = this.#slots.client.evictable(occupant.address, shareOfOtherPorts)
         if (others === null || this.#evict(ofOtherPorts(others))) this.#move(occupant, 'client')
         else this.#dismiss(occupant)
       },
@@ -228,12 +228,12 @@ export class TcpListener {
       closed: (error) => this.#closed(incoming, error),
     })
     const incoming: Incoming = { socket: framed, address, role: 'undecided', handlers: null }
-    this.#arrive(incoming)
+    this.#addUndecided(incoming)
     if (this.#server === null) framed.refuse('STOPPING', 'this server is stopping')
   }
 
-  #arrive(incoming: SlotHolder): void {
-    const { undecided } = this.#places
+  #addUndecided(incoming: SlotHolder): void {
+    const { undecided } = this.#slots
     // If the slots are full, close the oldest undecided connection: real peers send a frame soon.
     const [oldest] = undecided.evictable(incoming.address) ?? []
     if (oldest !== undefined) this.#dismiss(oldest)
@@ -242,13 +242,13 @@ export class TcpListener {
 
   /** Closes a connection at once, to free its slot for another connection. */
   #dismiss(incoming: SlotHolder): void {
-    incoming.socket.dismiss(...noPlace)
-    this.#leave(incoming)
+    incoming.socket.dismiss(...tooManyConnections)
+    this.#freeSlot(incoming)
   }
 
   /** Frees the slot of a connection. Its `closed` event still follows. */
-  #leave(incoming: SlotHolder): void {
-    this.#places[incoming.role].delete(incoming)
+  #freeSlot(incoming: SlotHolder): void {
+    this.#slots[incoming.role].delete(incoming)
   }
 
   #assignRole(incoming: Incoming, role: 'client' | 'server', handlers: ConnectionHandlers): void {
@@ -257,9 +257,9 @@ export class TcpListener {
   }
 
   #move(incoming: SlotHolder, role: SlotHolder['role']): void {
-    this.#leave(incoming)
+    this.#freeSlot(incoming)
     incoming.role = role
-    this.#places[role].add(incoming)
+    this.#slots[role].add(incoming)
   }
 
   #onFrame(incoming: Incoming, bytes: Uint8Array): void {
@@ -268,16 +268,16 @@ export class TcpListener {
   }
 
   #admitClient(incoming: Incoming): void {
-    const { client } = this.#places
+    const { client } = this.#slots
     const others = client.evictable(incoming.address)
     if (others !== null && !this.#evict(others)) {
-      incoming.socket.refuse(...noPlace)
+      incoming.socket.refuse(...tooManyConnections)
       return
     }
-    assert(this.#takeIn !== null, 'connections are accepted only after the start')
+    assert(this.#acceptors !== null, 'connections are accepted only after the start')
     this.counters.clients++
     this.#assignRole(incoming, 'client', noHandlers)
-    incoming.handlers = this.#takeIn.client(incoming.socket)
+    incoming.handlers = this.#acceptors.client(incoming.socket)
   }
 
   /**
@@ -298,8 +298,8 @@ export class TcpListener {
 
   #onControlFrame(incoming: Incoming, frame: ControlFrame | null): void {
     const { socket } = incoming
-    const { server } = this.#places
-    const listener = this.#takeIn?.server ?? null
+    const { server } = this.#slots
+    const listener = this.#acceptors?.server ?? null
     if (frame?.kind === 'refusal') {
       socket.abandon(frame.code, frame.text)
     } else if (frame?.kind !== 'hello' || incoming.role !== 'undecided') {
@@ -307,7 +307,7 @@ export class TcpListener {
     } else if (listener === null) {
       socket.refuse('NOT_OUR_PROTOCOL', 'this port accepts only clients')
     } else if (server.size >= this.#options.serversMax) {
-      socket.refuse(...noPlace)
+      socket.refuse(...tooManyConnections)
     } else this.#handleHello(incoming, listener, frame)
   }
 
@@ -325,7 +325,7 @@ export class TcpListener {
   }
 
   #closed(incoming: Incoming, error: ConnectionError | null): void {
-    this.#leave(incoming)
+    this.#freeSlot(incoming)
     this.counters.framesNotTaken += incoming.socket.framesNotTaken
     if (error !== null) this.#countFailure(error.code)
     try {
@@ -342,7 +342,7 @@ export class TcpListener {
   }
 }
 
-const noPlace = [
+const tooManyConnections = [
   'TOO_MANY_CONNECTIONS',
   'this server has reached its limit of connections',
 ] as const
@@ -393,13 +393,13 @@ interface Handshake {
  */
 class Handshakes {
   readonly #acceptor: TlsAcceptor
-  readonly #places: Places<Handshake>
-  readonly #byEnds = new Map<string, Handshake>()
+  readonly #slots: Places<Handshake>
+  readonly #byEndpoints = new Map<string, Handshake>()
 
   constructor(tls: Credentials, places: Places<Handshake>, secured: (socket: Socket) => void) {
-    this.#places = places
+    this.#slots = places
     this.#acceptor = new TlsAcceptor(tls, (socket) => {
-      const handshake = this.#byEnds.get(endsOf(socket))
+      const handshake = this.#byEndpoints.get(endpointsOf(socket))
       if (handshake !== undefined) places.delete(handshake)
       secured(socket)
     })
@@ -407,28 +407,28 @@ class Handshakes {
 
   begin(socket: Socket): void {
     const handshake = { address: plainAddress(socket.remoteAddress ?? 'unknown'), socket }
-    const [oldest] = this.#places.evictable(handshake.address) ?? []
+    const [oldest] = this.#slots.evictable(handshake.address) ?? []
     if (oldest !== undefined) {
       oldest.socket.destroy()
-      this.#places.delete(oldest)
+      this.#slots.delete(oldest)
     }
-    const ends = endsOf(socket)
-    this.#places.add(handshake)
-    this.#byEnds.set(ends, handshake)
+    const ends = endpointsOf(socket)
+    this.#slots.add(handshake)
+    this.#byEndpoints.set(ends, handshake)
     socket.on('close', () => {
-      this.#places.delete(handshake)
-      if (this.#byEnds.get(ends) === handshake) this.#byEnds.delete(ends)
+      this.#slots.delete(handshake)
+      if (this.#byEndpoints.get(ends) === handshake) this.#byEndpoints.delete(ends)
     })
     this.#acceptor.accept(socket)
   }
 
   stop(): void {
-    for (const { socket } of this.#places.all) socket.destroy()
+    for (const { socket } of this.#slots.all) socket.destroy()
   }
 }
 
 /** Returns a key for a connection, which is equal for a TCP socket and its TLS socket. */
-function endsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
+function endpointsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
   return `${localAddress} ${remoteAddress} ${remotePort}`
 }
 

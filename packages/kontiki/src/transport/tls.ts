@@ -104,7 +104,7 @@ export class Credentials {
   warn: (text: string) => void = () => {}
   readonly #files: TlsFiles
   readonly #serverId: string | null
-  readonly #dialling: Credentials = this
+  readonly #dialCredentials: Credentials = this
   #loaded: LoadedFiles | null = null
   #readAt: number = performance.now()
   #problem = ''
@@ -117,8 +117,8 @@ export class Credentials {
     this.#load()
     if (files.rules?.dialsWith === undefined) return
     const rules = { ...files.rules, dialsWith: undefined }
-    this.#dialling = new Credentials({ ...files, ...files.rules.dialsWith, rules }, serverId)
-    this.#dialling.warn = (text) => this.warn(text)
+    this.#dialCredentials = new Credentials({ ...files, ...files.rules.dialsWith, rules }, serverId)
+    this.#dialCredentials.warn = (text) => this.warn(text)
   }
 
   /** Options for a server of `node:tls`. It is the same object until the files change. */
@@ -136,7 +136,7 @@ export class Credentials {
     let warnedAt = -Infinity
     const check = (): void => {
       timer = setTimeout(check, expiryCheckMs).unref()
-      const needed = new Set([...this.#current.needed, ...this.#dialling.#current.needed])
+      const needed = new Set([...this.#current.needed, ...this.#dialCredentials.#current.needed])
       const expiring = [...needed].filter(([, one]) => expiresSoon(one))
       if (expiring.length === 0) warnedAt = -Infinity
       if (Date.now() < warnedAt + dayMs) return
@@ -154,7 +154,7 @@ export class Credentials {
     return this.#files.rules === undefined
   }
 
-  get #isOfSecret(): boolean {
+  get #usesSecret(): boolean {
     return this.#files.rules?.ofSecrets !== undefined
   }
 
@@ -202,7 +202,7 @@ export class Credentials {
     const reason = systemCode(socket.authorizationError ?? error)
     // Do not warn about a load balancer's health check, which only opens and closes a connection.
     if (reason === 'ECONNRESET') return
-    const proof = this.#isOfSecret ? 'the same secret' : 'a certificate of a trusted authority'
+    const proof = this.#usesSecret ? 'the same secret' : 'a certificate of a trusted authority'
     const needed = this.serverOptions.requestCert ? `, and ${proof}` : ''
     const text = `refused a connection (${reason})${sourceOf(socket)}: this port needs TLS${needed}`
     this.#report('accepted', text)
@@ -236,12 +236,12 @@ export class Credentials {
   connect(host: string, port: number, serverId: string): Socket {
     const checkServerIdentity = (_: string, certificate: PeerCertificate): Error | undefined => {
       const otherHost =
-        this.provesNames || this.#isOfSecret ? undefined : checkHost(host, certificate)
+        this.provesNames || this.#usesSecret ? undefined : checkHost(host, certificate)
       const otherMember = this.provesNames ? memberProblem(certificate, serverId) : null
       const problem = otherMember ?? this.#ruleProblem(certificate)
       return otherHost ?? (problem === null ? undefined : new Error(`its certificate ${problem}`))
     }
-    const loaded = this.#dialling.#current
+    const loaded = this.#dialCredentials.#current
     loaded.context ??= createSecureContext({ ...loaded.options, ca: systemAuthorities() })
     const rejectUnauthorized = this.#files.rules?.checksServers ?? true
     const checks = { secureContext: loaded.context, checkServerIdentity, rejectUnauthorized }
@@ -251,7 +251,7 @@ export class Credentials {
     const ALPNProtocols = [...(this.#files.rules?.ofSecrets ?? [])]
     const socket = connect({ ...ends, servername, lookup, ALPNProtocols, ...checks })
     return socket.on('error', (error) => {
-      if (this.#isOfSecret && /no.application.protocol/i.test(error.message)) {
+      if (this.#usesSecret && /no.application.protocol/i.test(error.message)) {
         // Change the error in place, because later listeners report it to their callers.
         Object.assign(error, { code: undefined, message: otherSecret, reason: otherSecret })
       } else if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') {
@@ -291,7 +291,7 @@ export class Credentials {
     const content = Object.values(texts).join('\0')
     if (content === this.#loaded?.content) return
     const authorities = texts.ca === undefined ? [] : parse(caFile, texts.ca)
-    if (this.provesNames) this.#requireOfCluster(chain, authorities)
+    if (this.provesNames) this.#checkClusterCertificate(chain, authorities)
     const ca = texts.ca && trustedText(texts.ca, authorities)
     const options = { ...texts, ca, ...strict, ...rules?.options }
     const needed = [
@@ -308,7 +308,7 @@ export class Credentials {
     }
   }
 
-  #requireOfCluster(chain: X509Certificate[], authorities: X509Certificate[]): void {
+  #checkClusterCertificate(chain: X509Certificate[], authorities: X509Certificate[]): void {
     const { caFile, certFile } = this.#files
     const own = chain[0] as X509Certificate
     if (latestIssuer(chain, authorities).length === 0) {

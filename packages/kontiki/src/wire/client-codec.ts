@@ -221,7 +221,7 @@ export type ClientContradiction =
 /** Returns the first contradiction in `message`, or null if there is none. */
 export function clientContradictionIn(message: ClientMessage): ClientContradiction | null {
   if (message.requestId === 0) return 'requestIdZero'
-  if (message.kind === 'clientRequest') return inClientRequest(message)
+  if (message.kind === 'clientRequest') return contradictionInCommand(message)
   const isResponse = 'status' in message
   if (isResponse && 'leaderHint' in message && message.leaderHint?.id === '') {
     return 'leaderHintContradiction'
@@ -241,7 +241,7 @@ export function clientContradictionIn(message: ClientMessage): ClientContradicti
   return null
 }
 
-function inClientRequest(message: RequestOf<'command'>): ClientContradiction | null {
+function contradictionInCommand(message: RequestOf<'command'>): ClientContradiction | null {
   const { clientId, sequenceNum, lowestUnanswered } = message
   const fits =
     clientId === 0

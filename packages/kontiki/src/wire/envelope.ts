@@ -49,7 +49,7 @@ export function decodeEnvelope(
 ): DecodedEnvelope {
   const request = from === null ? null : decodeAppendEntries(bytes, from, to)
   if (request !== null) return request
-  const message = decodeOrdinary(bytes, 'copies')
+  const message = decodeFastPath(bytes, 'copies')
   return message === null ? decodeByFields(bytes, from, to) : { kind: 'clientMessage', message }
 }
 
@@ -58,7 +58,7 @@ export function decodeEnvelope(
  * so it has to be copied before it is kept. The connection has limited their length.
  */
 export function decodeFromClient(bytes: Uint8Array): ClientRequestMessage | null {
-  let message = decodeOrdinary(bytes, 'views')
+  let message = decodeFastPath(bytes, 'views')
   if (message === null) {
     const decoded = decodeByFields(bytes, null, '', Infinity)
     if (decoded.kind !== 'clientMessage') return null
@@ -68,7 +68,7 @@ export function decodeFromClient(bytes: Uint8Array): ClientRequestMessage | null
 }
 
 /** Decodes the most frequent client messages. Returns null for all others, and for invalid ones. */
-function decodeOrdinary(bytes: Uint8Array, keeps: 'views' | 'copies'): ClientMessage | null {
+function decodeFastPath(bytes: Uint8Array, keeps: 'views' | 'copies'): ClientMessage | null {
   if (bytes.length > clientMessageBytesMax) return null
   const message = decodeDirectly(bytes, keeps)
   return message === null || clientContradictionIn(message) !== null ? null : message
@@ -143,7 +143,7 @@ export function fromDigestReport(report: generated.DigestReport.$Properties): Di
 
 /** The maximum length of a number field, with a one-byte tag and with a two-byte tag. */
 const numberFieldLengthMax = 1 + varintLengthMax
-const ourNumberFieldLengthMax = 2 + varintLengthMax
+const longTagNumberLengthMax = 2 + varintLengthMax
 
 /** The largest payload of UDP over IPv4, and so the largest length inside a datagram. */
 const payloadBytesMax = 65_507
@@ -158,7 +158,7 @@ export function appendEntriesOverheadMax(leaderId: ServerId): number {
     varintLength(payloadBytesMax) +
     4 * numberFieldLengthMax +
     bytesFieldLength(5, utf8Encode(leaderId).length) +
-    ourNumberFieldLengthMax
+    longTagNumberLengthMax
   )
 }
 

@@ -48,9 +48,9 @@ class Reader {
     const prevLogIndex = this.#number(0x10)
     const prevLogTerm = this.#number(0x18)
     const leaderCommit = this.#number(0x20)
-    this.#skipName()
+    this.#skipLeaderId()
     const entries = this.#entries()
-    const requestId = this.#numberOf16(bytes.length)
+    const requestId = this.#numberField16(bytes.length)
     const isAnnouncement = tags.isAnnouncement.every((byte, i) => bytes[this.#at + i] === byte)
     if (isAnnouncement) this.#at += tags.isAnnouncement.length
     const offer = this.#offer()
@@ -87,7 +87,7 @@ class Reader {
   /**
    * Skips LeaderId, which is not trusted. The generated code reads the message if it is not ASCII.
    */
-  #skipName(): void {
+  #skipLeaderId(): void {
     if (this.#bytes[this.#at] !== 0x2a) return
     this.#at += 1
     const end = this.#varint() + this.#at
@@ -122,7 +122,7 @@ class Reader {
     const term = this.#number(0x10)
     if (this.#at === end) return entry(index, term, 'noop', noBytes)
     const isName = bytes[this.#at] === 0x1a
-    const kind = isName ? 'command' : kindOfBytes(this.#numberOf16(end))
+    const kind = isName ? 'command' : kindOfBytes(this.#numberField16(end))
     if (kind === null || this.#hasFailed) return null
     if (this.#at === end) return entry(index, term, kind, noBytes)
     if (isName) this.#at += 1
@@ -149,7 +149,7 @@ class Reader {
   }
 
   /** Reads field 16, whose tag has two bytes. Returns 0 if another field is next. */
-  #numberOf16(end: number): number {
+  #numberField16(end: number): number {
     const at = this.#at
     if (at + 2 > end || this.#bytes[at] !== 0x80 || this.#bytes[at + 1] !== 0x01) return 0
     this.#at += 2
@@ -220,7 +220,7 @@ export class AppendEntriesWriter {
     const isKnown = entries[0] === this.#first && entries.at(-1) === this.#last
     let entriesLength = isKnown ? this.#encoded.length : 0
     if (!isKnown) for (const one of entries) entriesLength += bytesFieldLength(6, lengthOf(one))
-    this.#nameLeader(from)
+    this.#cacheLeaderId(from)
     const body =
       numberFieldLength(1, term) +
       numberFieldLength(2, prevLogIndex) +
@@ -257,7 +257,7 @@ export class AppendEntriesWriter {
     this.#last = entries.at(-1) ?? null
   }
 
-  #nameLeader(leaderId: string): void {
+  #cacheLeaderId(leaderId: string): void {
     if (leaderId === this.#leaderId) return
     this.#leaderId = leaderId
     this.#leaderIdBytes = utf8Encode(leaderId)

@@ -161,7 +161,7 @@ function finish(): Uint8Array {
 export function decodeDirectly(bytes: Uint8Array, keeps: 'views' | 'copies'): ClientMessage | null {
   reader.begin(bytes, 0)
   const tag = reader.varint()
-  const isRest = reader.isRest(reader.varint())
+  const isRest = reader.hasRemaining(reader.varint())
   const message = isRest ? decodeFields(tag, keeps) : null
   const isWhole = reader.isWhole
   reader.end()

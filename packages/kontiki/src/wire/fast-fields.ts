@@ -7,27 +7,27 @@ import { noBytes } from '../base/bytes.ts'
 import { Slab } from '../base/slab.ts'
 
 /** Up to this many bytes, a loop copies faster than creating a view and slicing it. */
-const loopBytesMax = 64
+const loopCopyBytesMax = 64
 
 export class DirectReader {
   #bytes: Uint8Array = noBytes
   #at = 0
-  #isOrdinary = false
+  #isCanonical = false
 
   begin(bytes: Uint8Array, at: number): void {
     this.#bytes = bytes
     this.#at = at
-    this.#isOrdinary = true
+    this.#isCanonical = true
   }
 
   /** True if everything was read, and all of it had the expected form. */
   get isWhole(): boolean {
-    return this.#isOrdinary && this.#at === this.#bytes.length
+    return this.#isCanonical && this.#at === this.#bytes.length
   }
 
   /** Returns true if exactly `length` bytes are left. */
-  isRest(length: number): boolean {
-    return this.#isOrdinary && length === this.#bytes.length - this.#at
+  hasRemaining(length: number): boolean {
+    return this.#isCanonical && length === this.#bytes.length - this.#at
   }
 
   varint(): number {
@@ -40,7 +40,7 @@ export class DirectReader {
       value += (byte & 0x7f) * weight
       // A last byte of 0 means that the number is cut off, or longer than necessary.
       if (byte === 0 || value > Number.MAX_SAFE_INTEGER) {
-        this.#isOrdinary = false
+        this.#isCanonical = false
         return 0
       }
     }
@@ -53,7 +53,7 @@ export class DirectReader {
     if (this.#bytes[this.#at] !== tag) return 0
     this.#at++
     const value = this.varint()
-    if (value === 0) this.#isOrdinary = false
+    if (value === 0) this.#isCanonical = false
     return value
   }
 
@@ -66,7 +66,7 @@ export class DirectReader {
     this.#at++
     const length = this.varint()
     if (length === 0 || length > this.#bytes.length - this.#at) {
-      this.#isOrdinary = false
+      this.#isCanonical = false
       return 0
     }
     this.#at += length
@@ -83,7 +83,7 @@ export class DirectReader {
   /** Returns a copy of the last `length` bytes that were read. */
   copy(length: number): Uint8Array {
     if (length === 0) return noBytes
-    if (length > loopBytesMax) return this.view(length).slice()
+    if (length > loopCopyBytesMax) return this.view(length).slice()
     const copy = new Uint8Array(length)
     const start = this.#at - length
     for (let i = 0; i < length; i++) copy[i] = this.#bytes[start + i] as number

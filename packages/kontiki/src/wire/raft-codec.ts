@@ -229,7 +229,7 @@ function toRaft(message: Exclude<Message, AppendEntriesRequest>): generated.Raft
     case 'installSnapshotResponse':
       return { InstallSnapshotResponse: toInstallSnapshotResponse(message) }
     default:
-      return toOwn(message)
+      return toExtension(message)
   }
 }
 
@@ -299,7 +299,7 @@ function fromRaft(
   if (raft.InstallSnapshotResponse) {
     return fromInstallSnapshotResponse(raft.InstallSnapshotResponse, from, to)
   }
-  return fromOwn(raft, from, to) ?? 'noMember'
+  return fromExtension(raft, from, to) ?? 'noMember'
 }
 
 function fromRequest(
@@ -364,14 +364,14 @@ function invalid(reason: InvalidReason): Decoded {
  * define. They are converted here, and checked together with all other messages.
  */
 
-type OwnMessage =
+type ExtensionMessage =
   | PreVoteRequest
   | PreVoteResponse
   | ReadIndexRequest
   | ReadIndexResponse
   | TimeoutNowRequest
 
-function toOwn(message: OwnMessage): generated.Raft.$Properties {
+function toExtension(message: ExtensionMessage): generated.Raft.$Properties {
   const { term: Term } = message
   switch (message.kind) {
     case 'preVoteRequest': {
@@ -396,7 +396,7 @@ function toOwn(message: OwnMessage): generated.Raft.$Properties {
 }
 
 /** Decodes a pre-vote, read index or TimeoutNow message. Returns null for any other message. */
-function fromOwn(raft: generated.Raft, from: ServerId, to: ServerId): Message | null {
+function fromExtension(raft: generated.Raft, from: ServerId, to: ServerId): Message | null {
   if (raft.PreVoteRequest) {
     const { Term, LastLogIndex, LastLogTerm, RequestId } = raft.PreVoteRequest
     const [lastLogIndex, lastLogTerm] = [numberOf(LastLogIndex), numberOf(LastLogTerm)]

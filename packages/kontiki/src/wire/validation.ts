@@ -30,9 +30,9 @@ export function contradictionIn(message: Message): Contradiction | null {
   if (message.term === 0 && message.kind !== 'preVoteResponse') return 'termZero'
   switch (message.kind) {
     case 'appendEntriesRequest':
-      return inAppendEntriesRequest(message)
+      return checkAppendEntriesRequest(message)
     case 'appendEntriesResponse':
-      return inAppendEntriesResponse(message)
+      return checkAppendEntriesResponse(message)
     case 'requestVoteRequest':
       return isLogPosition(message.lastLogIndex, message.lastLogTerm, message.term)
         ? null
@@ -41,7 +41,7 @@ export function contradictionIn(message: Message): Contradiction | null {
     case 'timeoutNowRequest':
       return null
     case 'installSnapshotRequest':
-      return inInstallSnapshotRequest(message)
+      return checkInstallSnapshotRequest(message)
     case 'installSnapshotResponse':
       return message.requestId === 0 ? 'responseContradiction' : null
     case 'preVoteRequest':
@@ -60,7 +60,7 @@ export function contradictionIn(message: Message): Contradiction | null {
   }
 }
 
-function inAppendEntriesRequest(message: AppendEntriesRequest): Contradiction | null {
+function checkAppendEntriesRequest(message: AppendEntriesRequest): Contradiction | null {
   const { term, prevLogIndex, prevLogTerm, entries } = message
   if (!isLogPosition(prevLogIndex, prevLogTerm, term)) return 'prevLogContradiction'
   let index = prevLogIndex
@@ -76,7 +76,7 @@ function inAppendEntriesRequest(message: AppendEntriesRequest): Contradiction | 
   return null
 }
 
-function inAppendEntriesResponse(message: AppendEntriesResponse): Contradiction | null {
+function checkAppendEntriesResponse(message: AppendEntriesResponse): Contradiction | null {
   const { term, success, matchIndex, hintIndex, hintTerm } = message
   if (success) return hintIndex === 0 && hintTerm === 0 ? null : 'responseContradiction'
   // A hint without an index only contains the request's term, which is lower than the current one.
@@ -86,7 +86,7 @@ function inAppendEntriesResponse(message: AppendEntriesResponse): Contradiction 
 }
 
 /** Checks that the snapshot covers an entry, contains the chunk, and has a valid configuration. */
-function inInstallSnapshotRequest(message: InstallSnapshotRequest): Contradiction | null {
+function checkInstallSnapshotRequest(message: InstallSnapshotRequest): Contradiction | null {
   const { term, snapshot, offset, data, requestId } = message
   const { lastIndex, lastTerm, configuration, size } = snapshot
   const isFine =

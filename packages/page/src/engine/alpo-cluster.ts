@@ -55,7 +55,7 @@ export class AlpoSubject implements Subject {
 
   slowDisks(): void {}
 
-  hurryDisks(): void {}
+  endDiskDelays(): void {}
 }
 
 type OwnState = Omit<ServerView, 'id' | 'baseIndex' | 'log' | 'durableIndex' | 'leaderId'>

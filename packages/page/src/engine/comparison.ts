@@ -109,7 +109,7 @@ export class ComparedRun extends RecordedRun {
       time: Math.max(time, Math.round((this.last.time + 0.001) * 1000) / 1000),
       what: `${isAlpo ? 'ALPO' : 'Raft'}: ${what}`,
       arrived: arrived === null ? null : idOf(arrived, side),
-      news: [...own, ...(isAlpo ? this.#judge(session, before, state.servers) : [])],
+      news: [...own, ...(isAlpo ? this.#checkGuarantees(session, before, state.servers) : [])],
       breach,
     })
   }
@@ -123,7 +123,11 @@ export class ComparedRun extends RecordedRun {
   }
 
   /** Returns story lines for the guarantees that ALPO has just broken. */
-  #judge(session: ClusterRun, before: Moment['servers'], after: Moment['servers']): News[] {
+  #checkGuarantees(
+    session: ClusterRun,
+    before: Moment['servers'],
+    after: Moment['servers'],
+  ): News[] {
     const own = (servers: Moment['servers']) => servers.slice(0, servers.length / 2)
     const found = this.#guarantees.check(own(before), own(after))
     const stuck = session.isStuck ? noWinner : null
@@ -173,10 +177,10 @@ function labelled(news: News, protocol: Protocol): News {
 }
 
 /** A cache, so that the same view of a server always maps to the same object. */
-const withProtocols = new WeakMap<ServerView, ServerView>()
+const prefixedViews = new WeakMap<ServerView, ServerView>()
 
 function withProtocol(server: ServerView, protocol: Protocol): ServerView {
-  const known = withProtocols.get(server)
+  const known = prefixedViews.get(server)
   if (known !== undefined) return known
   const inProtocol = (id: string): string => `${protocol}/${id}`
   const view = {
@@ -185,6 +189,6 @@ function withProtocol(server: ServerView, protocol: Protocol): ServerView {
     votes: server.votes.map(inProtocol),
     peers: server.peers.map((peer) => ({ ...peer, id: inProtocol(peer.id) })),
   }
-  withProtocols.set(server, view)
+  prefixedViews.set(server, view)
   return view
 }

@@ -67,7 +67,7 @@ export class RaftSubject implements Subject {
     }
   }
 
-  hurryDisks(): void {
+  endDiskDelays(): void {
     for (const id of this.#slow) this.cluster.setDisk(id, 'saves')
     this.#slow.clear()
   }

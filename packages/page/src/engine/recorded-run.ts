@@ -10,7 +10,7 @@ export abstract class RecordedRun {
   /** The time at which the script ended; null while it runs. */
   scriptEnd: number | null = null
   readonly moments: Moment[] = []
-  #acted = 0
+  #actionsDone = 0
 
   /** Runs the next event. Returns false if there is none. */
   abstract advance(): boolean
@@ -31,7 +31,7 @@ export abstract class RecordedRun {
   /** Adds a user's action to the plan, and runs up to it. It must not precede the last event. */
   act(action: Action): void {
     this.plan = { ...this.plan, actions: [...this.plan.actions, action] }
-    this.runWhile(() => this.#acted < this.plan.actions.length)
+    this.runWhile(() => this.#actionsDone < this.plan.actions.length)
   }
 
   /** Runs until this time has passed, or nothing more happens. */
@@ -45,9 +45,9 @@ export abstract class RecordedRun {
 
   /** Carries out the user's next action if it comes before the event. Returns whether it did. */
   protected actsBefore(event: { readonly time: number } | null): boolean {
-    const action = this.plan.actions[this.#acted]
+    const action = this.plan.actions[this.#actionsDone]
     if (action === undefined || (event !== null && event.time <= action.time)) return false
-    this.#acted += 1
+    this.#actionsDone += 1
     this.interrupt(action)
     return true
   }

@@ -21,7 +21,7 @@ export type Report = Observation & { readonly server: string; readonly isRemoved
 const lostAfterMs = 100
 
 /** The clocks of two servers may differ by this much. */
-const clocksMs = 5
+const clockSkewMaxMs = 5
 
 /** The recording keeps only this many of the last entries of each server's log. */
 const entriesMax = 60
@@ -37,7 +37,7 @@ export class Reports {
   #lastFlight = 0
   #inFlight: readonly Flight[] = []
   /** Messages whose receipt was reported before their sending, because of clock skew. */
-  #early: readonly Flight[] = []
+  #receivedEarly: readonly Flight[] = []
   #changedFlights: Flight[] = []
 
   readonly #isRemote: boolean
@@ -63,8 +63,8 @@ export class Reports {
     this.#advanceTo(at)
     const view = viewAfter(old, report, this.#time)
     this.#servers = before.map((server) => (server === old ? view : server))
-    const arrived = received.map((message) => this.#arrive(message))
-    for (const message of sent) this.#depart(message)
+    const arrived = received.map((message) => this.#recordArrival(message))
+    for (const message of sent) this.#recordSent(message)
     this.#forgetLost()
     const cause = causeOf(old, view, report)
     const sentMessages = sent.map(({ message }) => message)
@@ -129,10 +129,10 @@ export class Reports {
     }
   }
 
-  #depart(observed: ObservedMessage): void {
-    const known = this.#early.find((flight) => isSame(flight, observed))
+  #recordSent(observed: ObservedMessage): void {
+    const known = this.#receivedEarly.find((flight) => isSame(flight, observed))
     if (known !== undefined) {
-      this.#early = this.#early.filter((flight) => flight !== known)
+      this.#receivedEarly = this.#receivedEarly.filter((flight) => flight !== known)
       return
     }
     const flight = this.#flight(observed, this.#time)
@@ -140,12 +140,12 @@ export class Reports {
     this.#changedFlights.push(flight)
   }
 
-  #arrive(observed: ObservedMessage): number {
+  #recordArrival(observed: ObservedMessage): number {
     const known = this.#inFlight.find((flight) => isSame(flight, observed))
     const flight = known ?? this.#flight(observed, Math.max(0, this.#time - 0.1))
     this.#inFlight = this.#inFlight.filter((one) => one !== known)
     const ended = { ...flight, endedAt: this.#time }
-    if (known === undefined) this.#early = [...this.#early, ended]
+    if (known === undefined) this.#receivedEarly = [...this.#receivedEarly, ended]
     this.#changedFlights.push(ended)
     return flight.id
   }
@@ -156,7 +156,9 @@ export class Reports {
       this.#changedFlights.push({ ...flight, endedAt: this.#time, isLost: true })
     }
     this.#inFlight = this.#inFlight.filter((flight) => !isLost(flight))
-    this.#early = this.#early.filter(({ sentAt }) => this.#time - sentAt < clocksMs)
+    this.#receivedEarly = this.#receivedEarly.filter(
+      ({ sentAt }) => this.#time - sentAt < clockSkewMaxMs,
+    )
   }
 
   #flight({ message, text, isLoaded }: ObservedMessage, sentAt: number): Flight {

@@ -66,7 +66,7 @@ const [diskMinMs, diskMaxMs] = [1, 3]
 export const pauseMs = 8
 
 /** A message in flight. */
-type Letter = Datagram<Carried>
+type SentMessage = Datagram<Carried>
 
 export class ClusterRun extends RecordedRun {
   plan: Plan
@@ -81,11 +81,11 @@ export class ClusterRun extends RecordedRun {
   readonly #random: Random
   #now = 0
   /** Whether clocks and messages advance on their own, instead of under the script's control. */
-  #isFree = false
+  #isFreeRunning = false
   #events: Iterator<Planned, void>
   #next: Planned | null = null
   #pauseMs = pauseMs
-  readonly #ids = new Map<Letter, number>()
+  readonly #ids = new Map<SentMessage, number>()
   /** The message that is being delivered. */
   #delivering: Carried | null = null
   readonly #savesDue = new Map<string, number>()
@@ -96,7 +96,7 @@ export class ClusterRun extends RecordedRun {
     super()
     this.plan = plan
     this.#protocol = protocol
-    makeMistake(plan.mistake)
+    selectMistake(plan.mistake)
     const script = readScript(plan.script, protocol)
     const seed = { kind: 'seed', seed: String(plan.seed) } as const
     const setup: SetupCommand[] = [seed, ...script.beginning.filter(isSetup)]
@@ -121,7 +121,7 @@ export class ClusterRun extends RecordedRun {
   /** The next event, unless the user acts before it; null if there is none. */
   peek(): Pick<Planned, 'time' | 'line'> | null {
     if (this.isOver) return null
-    makeMistake(this.plan.mistake)
+    selectMistake(this.plan.mistake)
     this.#next ??= this.#events.next().value ?? null
     return this.#next
   }
@@ -151,12 +151,12 @@ export class ClusterRun extends RecordedRun {
   interrupt({ time, text }: Action): void {
     const { ids } = this.#cluster
     const at = this.#after(time)
-    if (this.#isFree) this.#passTime(at)
+    if (this.#isFreeRunning) this.#passTime(at)
     this.#runFreely()
     // A user's action ends the script, and discards the script's next event.
     this.scriptEnd ??= this.#now
     this.#next = null
-    this.#events = this.#byItself()
+    this.#events = this.#unscriptedEvents()
     const commands = parseAction(text, ids)
       .filter((step) => isFor(step, this.#protocol))
       .flatMap((step) => step.commands)
@@ -174,7 +174,7 @@ export class ClusterRun extends RecordedRun {
 
   // Playing the script.
 
-  *#play(parts: readonly Part[]): Generator<Planned, void> {
+  *#play(parts: readonly ScriptStep[]): Generator<Planned, void> {
     for (const { commands, chapter, isFirst, line } of parts) {
       // Reset the message counts, because expectations count only within their paragraph.
       if (isFirst) this.#cluster.network.countAnew()
@@ -186,7 +186,7 @@ export class ClusterRun extends RecordedRun {
     }
     this.scriptEnd = this.#now
     this.#runFreely()
-    yield* this.#byItself()
+    yield* this.#unscriptedEvents()
   }
 
   *#part(commands: readonly ActionCommand[]): Generator<Planned, void> {
@@ -233,15 +233,15 @@ export class ClusterRun extends RecordedRun {
   *#runFor(duration: number): Generator<Planned, void> {
     const end = this.#now + duration
     this.#runFreely()
-    for (const event of this.#byItself()) {
+    for (const event of this.#unscriptedEvents()) {
       if (event.time > end) break
       yield event
     }
     this.#passTime(round(end))
     this.#now = round(end)
     this.#pauseMs = 0
-    this.#isFree = false
-    this.#subject.hurryDisks()
+    this.#isFreeRunning = false
+    this.#subject.endDiskDelays()
   }
 
   /** Checks an expectation of the script. A failure is recorded, and does not end the run. */
@@ -257,16 +257,17 @@ export class ClusterRun extends RecordedRun {
 
   /** Starts the servers' clocks, and gives disk writes a delay. */
   #runFreely(): void {
-    this.#isFree = true
+    this.#isFreeRunning = true
     this.#subject.slowDisks()
   }
 
-  *#byItself(): Generator<Planned, void> {
-    for (let event = this.#soonest(); event !== null; event = this.#soonest()) yield event
+  *#unscriptedEvents(): Generator<Planned, void> {
+    for (let event = this.#earliestEvent(); event !== null; event = this.#earliestEvent())
+      yield event
   }
 
   /** Returns the earliest pending event: a message's arrival, a disk write or a timer. */
-  #soonest(): Planned | null {
+  #earliestEvent(): Planned | null {
     const { network, ids } = this.#cluster
     let time = Number.POSITIVE_INFINITY
     let plan: ((at: number) => Planned) | null = null
@@ -299,7 +300,7 @@ export class ClusterRun extends RecordedRun {
     return due
   }
 
-  #arrival({ message }: Letter, time: number, run: () => void): Planned {
+  #arrival({ message }: SentMessage, time: number, run: () => void): Planned {
     const kind = message.kind.replace(/^./, (letter) => letter.toUpperCase())
     const [to, from] = [nameOf(message.to), nameOf(message.from)]
     return {
@@ -315,7 +316,7 @@ export class ClusterRun extends RecordedRun {
     }
   }
 
-  #receive(datagram: Letter): void {
+  #receive(datagram: SentMessage): void {
     const { network } = this.#cluster
     if (network.isCut(datagram.from, datagram.to)) network.remove(datagram)
     else network.deliverOne(datagram)
@@ -327,7 +328,7 @@ export class ClusterRun extends RecordedRun {
       this.#subject.save(id)
     }
     const what = `${nameOf(id)} has written to its disk`
-    return this.#byItselfAt(time, what, { kind: 'disk', id }, run)
+    return this.#unscriptedEvent(time, what, { kind: 'disk', id }, run)
   }
 
   #timer(id: string, time: number): Planned {
@@ -338,10 +339,10 @@ export class ClusterRun extends RecordedRun {
       this.#cluster.wake(id)
     }
     const what = `A timer of ${nameOf(id)} ends`
-    return this.#byItselfAt(time, what, { kind: 'timer', id }, run)
+    return this.#unscriptedEvent(time, what, { kind: 'timer', id }, run)
   }
 
-  #byItselfAt(time: number, what: string, cause: Cause, run: () => void): Planned {
+  #unscriptedEvent(time: number, what: string, cause: Cause, run: () => void): Planned {
     return { time, line: Number.POSITIVE_INFINITY, what, cause, chapter: null, run }
   }
 
@@ -367,7 +368,7 @@ export class ClusterRun extends RecordedRun {
 
   /** Runs an event and records the state after it. `run` returns what caused the changes. */
   #record(time: number, what: string, chapter: readonly News[], run: () => readonly Cause[]): void {
-    if (this.#isFree && time > this.#now) this.#passTime(time)
+    if (this.#isFreeRunning && time > this.#now) this.#passTime(time)
     this.#now = time
     this.#delivering = null
     const before = this.moments.at(-1)?.servers ?? []
@@ -380,7 +381,7 @@ export class ClusterRun extends RecordedRun {
     }
     const arrived = this.#deliveredIn(causes)
     const sent = this.#track()
-    const servers = this.#cluster.ids.map((id) => this.#subject.look(id, time, this.#isFree))
+    const servers = this.#cluster.ids.map((id) => this.#subject.look(id, time, this.#isFreeRunning))
     const news = causes.flatMap((cause) => tell({ cause, before, after: servers, sent }))
     this.moments.push({
       time,
@@ -393,7 +394,7 @@ export class ClusterRun extends RecordedRun {
       news: [...chapter, ...news],
       breach: breach ?? this.#guarantees?.check(before, servers) ?? null,
     })
-    if (this.#isFree) this.#cluster.network.countAnew()
+    if (this.#isFreeRunning) this.#cluster.network.countAnew()
     this.#cluster.transcript.take()
   }
 
@@ -429,14 +430,14 @@ export class ClusterRun extends RecordedRun {
         this.#ids.set(datagram, known[1])
         continue
       }
-      sent.push(this.#depart(datagram))
+      sent.push(this.#recordSent(datagram))
     }
     for (const [datagram, id] of gone) this.#end(datagram, id)
     return sent
   }
 
   /** Records a message that was just sent. */
-  #depart(datagram: Letter): StoryMessage {
+  #recordSent(datagram: SentMessage): StoryMessage {
     const { from, to, message } = datagram
     const id = this.flights.length
     const delay = this.#random.between(networkMinMs, networkMaxMs)
@@ -450,7 +451,7 @@ export class ClusterRun extends RecordedRun {
     return asRaft
   }
 
-  #end(datagram: Letter, id: number): void {
+  #end(datagram: SentMessage, id: number): void {
     const { isDown, roleName } = this.#cluster.server(datagram.to)
     const isGone = isDown || roleName === 'suspended'
     const isLost = isGone || !this.#cluster.network.delivered.includes(datagram)
@@ -464,7 +465,7 @@ export class ClusterRun extends RecordedRun {
  * Selects the deliberate bug that the code has from now on. The build includes both versions of
  * each rule, and the wrong version runs if its name is set here: see vite/repository.ts.
  */
-function makeMistake(name: string | null): void {
+function selectMistake(name: string | null): void {
   Object.assign(globalThis, { kontikiMistake: name })
 }
 
@@ -481,7 +482,7 @@ function breachOf(error: unknown): Breach | null {
 // Scripts.
 
 /** The commands of one step of a script, and the comment above them. */
-interface Part {
+interface ScriptStep {
   readonly commands: readonly ActionCommand[]
   readonly chapter: string | null
   /** Whether a paragraph of the script begins here. */
@@ -492,7 +493,7 @@ interface Part {
 interface Script {
   /** The commands that set up the cluster, including its initial leader. */
   readonly beginning: readonly Command[]
-  readonly parts: readonly Part[]
+  readonly parts: readonly ScriptStep[]
 }
 
 function isFor({ only }: Step, protocol: Protocol): boolean {

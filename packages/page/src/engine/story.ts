@@ -79,7 +79,7 @@ function tellRole(old: ServerView, server: ServerView, change: StoryEvent): News
     return [tellCandidacy(old, server, change)]
   }
   if (role !== 'follower' || old.role === 'follower') return []
-  return [tellRetreat(old, server, change)]
+  return [tellStepDown(old, server, change)]
 }
 
 function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change: StoryEvent): News {
@@ -125,7 +125,7 @@ function tellVictory(old: ServerView, server: ServerView, { cause, after }: Stor
 }
 
 /** Returns the sentence for a leader or candidate that steps down. */
-function tellRetreat(old: ServerView, server: ServerView, { cause }: StoryEvent): News {
+function tellStepDown(old: ServerView, server: ServerView, { cause }: StoryEvent): News {
   const { id, currentTerm } = server
   // A server of ALPO does not remember its leader.
   const leaderId = server.leaderId ?? (cause.kind === 'message' ? cause.message.from : null)
@@ -220,7 +220,7 @@ function tellLog(old: ServerView, server: ServerView): News[] {
   if (old.log === server.log) return []
   const name = nameOf(server.id)
   const details: Details = { servers: [server.id], term: server.currentTerm }
-  const kept = agreement(old, server)
+  const kept = lastCommonIndex(old, server)
   const removed = old.baseIndex + old.log.length - kept
   const added = server.log.filter(({ index }) => index > kept)
   const sentences: News[] = []
@@ -244,7 +244,7 @@ function tellLog(old: ServerView, server: ServerView): News[] {
 }
 
 /** The last index up to which both logs have the same entries. */
-function agreement(old: ServerView, server: ServerView): number {
+function lastCommonIndex(old: ServerView, server: ServerView): number {
   const from = Math.max(old.baseIndex, server.baseIndex)
   for (let index = from + 1; ; index++) {
     const a = old.log[index - 1 - old.baseIndex]

@@ -38,7 +38,7 @@ export interface Subject {
   /** Gives all disk writes a delay from now on. */
   slowDisks(): void
   /** Lets all disks complete their writes at once, beginning with those in progress. */
-  hurryDisks(): void
+  endDiskDelays(): void
 }
 
 export interface Described {

@@ -30,7 +30,7 @@ export interface Problem {
 }
 
 /** The most events in one response, so that a long run begins to play before it is complete. */
-const extendedMax = 2000
+const eventsPerResponseMax = 2000
 
 let session: RecordedRun | null = null
 
@@ -45,7 +45,7 @@ function answer(request: Request): Progress {
   if (session === null) throw new Error('a session is opened first')
   if (request.kind === 'act') return act(session, request.action)
   const from = session.moments.length
-  for (let i = 0; i < extendedMax && session.last.time < request.until; i++) {
+  for (let i = 0; i < eventsPerResponseMax && session.last.time < request.until; i++) {
     if (!session.advance()) break
   }
   return progress(session, from, request.kind)

@@ -21,7 +21,7 @@ interface Action {
   readonly run: () => Promise<string>
 }
 
-const asked: Signal<Action | null> = signal(null)
+const pendingAction: Signal<Action | null> = signal(null)
 const report: Signal<string> = signal('')
 const reportMs = 6000
 let reportTimer: ReturnType<typeof setTimeout> | undefined
@@ -36,7 +36,7 @@ interface ButtonProps {
 
 export function ActionButton({ action, label, isPossible, children }: ButtonProps): JSX.Element {
   const ask = (): void => {
-    asked.value = action()
+    pendingAction.value = action()
   }
   const isDisabled = !(isPossible ?? isCurrent.value)
   return (
@@ -49,7 +49,7 @@ export function ActionButton({ action, label, isPossible, children }: ButtonProp
 export function Confirmations(): JSX.Element {
   return (
     <>
-      {asked.value !== null && <Confirmation action={asked.value} />}
+      {pendingAction.value !== null && <Confirmation action={pendingAction.value} />}
       <p class="report" role="status">
         {report.value}
       </p>
@@ -69,13 +69,13 @@ function Confirmation({ action }: { readonly action: Action }): JSX.Element {
       close()
     } catch (error) {
       // Show the error in the dialog, or in the status line if the dialog was closed meanwhile.
-      if (asked.value === action) setState(error as Error)
+      if (pendingAction.value === action) setState(error as Error)
       else show(`${action.title} has failed: ${(error as Error).message}.`)
     }
     actions.value += 1
   }
   const onClose = (): void => {
-    asked.value = null
+    pendingAction.value = null
   }
   return (
     <Dialog title={action.title} onClose={onClose}>

@@ -24,7 +24,7 @@ export function Locks(): JSX.Element {
       'Fencing token': lock.holder.createRevision,
       'Held for': heldFor(lock),
       Waiting: (
-        <Some
+        <ShortList
           total={lock.waiterCount}
           items={lock.waiters.map((one) => <Candidate key={one.key} of={one} />)}
         />
@@ -67,7 +67,7 @@ function Candidate({ of }: { readonly of: LockCandidate }): JSX.Element {
 }
 
 /** Shows the first items of a list, and how many more there are. */
-function Some({ total, items }: { readonly total: number; readonly items: JSX.Element[] }) {
+function ShortList({ total, items }: { readonly total: number; readonly items: JSX.Element[] }) {
   return (
     <div class="some">
       {items}
@@ -91,7 +91,7 @@ export function Leases(): JSX.Element {
       Lease: <code>{id}</code>,
       'Time to live': duration(ttlSeconds * 1000),
       'Ends in': remainingMs === null ? 'unknown' : duration(remainingMs),
-      Keys: <Some total={keyCount} items={links} />,
+      Keys: <ShortList total={keyCount} items={links} />,
     }
     return { id, cells }
   })

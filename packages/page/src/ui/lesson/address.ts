@@ -8,7 +8,7 @@ import { hasCluster, hasConsole, token } from '../shared/server.ts'
 import { openCluster } from './cluster.ts'
 import * as player from './player.ts'
 import {
-  atMaxMs,
+  linkTimeMaxMs,
   firstSeed,
   isKnown,
   loadScenarios,
@@ -53,7 +53,7 @@ function parse(hash: string): { readonly run: Run; readonly at: number | null } 
       timeouts: fields.get('timeouts'),
       actions,
     },
-    at: at == null ? null : Math.min(at, atMaxMs),
+    at: at == null ? null : Math.min(at, linkTimeMaxMs),
   }
 }
 

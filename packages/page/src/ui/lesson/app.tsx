@@ -31,10 +31,10 @@ export function start(page: HTMLElement): void {
 function App(): JSX.Element {
   useEffect(() => {
     addEventListener('keydown', onKey)
-    addEventListener('click', leaveButton)
+    addEventListener('click', blurClickedButton)
     return () => {
       removeEventListener('keydown', onKey)
-      removeEventListener('click', leaveButton)
+      removeEventListener('click', blurClickedButton)
     }
   }, [])
   return (
@@ -79,7 +79,7 @@ function App(): JSX.Element {
           )}
         </section>
       </main>
-      <Complaint />
+      <ErrorMessage />
       <Timeline after={player.isReal.value && <Now />}>
         <Branch />
       </Timeline>
@@ -95,7 +95,7 @@ function Header(): JSX.Element {
         Kon<i>tiki</i>
       </h1>
       {hasCluster && <Sources />}
-      {!player.isReal.value && <Pick />}
+      {!player.isReal.value && <SituationButton />}
       <div class="right">
         {!player.isReal.value && (
           <>
@@ -148,7 +148,7 @@ function RealServers(): JSX.Element {
 }
 
 /** The error message. It is above the buttons, so each tab of a narrow screen shows it. */
-function Complaint(): JSX.Element | null {
+function ErrorMessage(): JSX.Element | null {
   const text = player.isReal.value ? problemOfServers() : problemOfRun()
   if (text === null) return null
   return (
@@ -183,7 +183,7 @@ function Now(): JSX.Element {
 }
 
 /** A button with the situation's name. It opens the list of all situations. */
-function Pick(): JSX.Element {
+function SituationButton(): JSX.Element {
   const [servers = []] = clustersOf(player.moment.value.servers)
   const title = mistake.value?.title ?? situation.value?.title ?? ''
   return (
@@ -255,7 +255,7 @@ function hintOf(isReal: boolean): string {
 }
 
 /** Blurs a clicked button, so that the space bar controls playback and repeats no click. */
-function leaveButton({ detail, target }: MouseEvent): void {
+function blurClickedButton({ detail, target }: MouseEvent): void {
   if (detail > 0 && target instanceof Element)
     target.closest<HTMLElement>('button, .server')?.blur()
 }

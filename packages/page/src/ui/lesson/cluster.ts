@@ -47,7 +47,7 @@ export function openCluster(): void {
     const isFirst = player.moments.value[0]?.servers.length === 0
     batch(() => {
       player.record(isFirst ? 0 : length, moments, reports.takeFlights())
-      if (player.moments.value.length > momentsMax) thin()
+      if (player.moments.value.length > momentsMax) pruneRecording()
     })
   }
   stream.addEventListener('start', ({ data }: MessageEvent<string>) => {
@@ -68,11 +68,15 @@ export function openCluster(): void {
 }
 
 /** Maps scenario commands to the names that the real servers use for them. */
-const words: Readonly<Record<string, string>> = { crash: 'kill', restart: 'start', propose: 'send' }
+const serverCommands: Readonly<Record<string, string>> = {
+  crash: 'kill',
+  restart: 'start',
+  propose: 'send',
+}
 
 /** Whether the real servers support a scenario command, such as `crash`. */
 export function canDo(command: string): boolean {
-  return possible.includes(words[command] ?? command)
+  return possible.includes(serverCommands[command] ?? command)
 }
 
 /** Sends a command to the real servers, and switches the page to the live view. */
@@ -82,7 +86,7 @@ async function act(text: string, onRejected?: () => void): Promise<void> {
   try {
     const response = await fetch(`act?token=${token()}`, {
       method: 'POST',
-      body: `${words[word] ?? word} ${command ?? server}`,
+      body: `${serverCommands[word] ?? word} ${command ?? server}`,
     })
     if (!response.ok) onRejected?.()
     refusal.value = response.ok ? null : await response.text()
@@ -98,7 +102,7 @@ function begin(): void {
   })
 }
 
-function thin(): void {
+function pruneRecording(): void {
   const all = player.moments.value
   const half = all.length / 2
   const kept = all.filter(({ news }, i) => i >= half || news.length > 0).slice(-momentsMax / 1.5)

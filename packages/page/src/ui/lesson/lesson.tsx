@@ -57,7 +57,7 @@ export function Introduction(): JSX.Element | null {
           )}
         </details>
       )}
-      {isRandom === true && <Chance />}
+      {isRandom === true && <RandomnessControls />}
     </section>
   )
 }
@@ -72,7 +72,7 @@ const timeouts: readonly (readonly [bounds: string, name: string])[] = [
   ['11-22', '11 to 22 ms'],
 ]
 
-function Chance(): JSX.Element {
+function RandomnessControls(): JSX.Element {
   return (
     <div class="chance">
       <label>

@@ -17,7 +17,7 @@ export interface Source {
   leave(): void
 }
 
-const nothing: Moment = {
+const emptyMoment: Moment = {
   time: 0,
   what: '',
   servers: [],
@@ -51,7 +51,7 @@ const behindMs = 200
 /** How long a message of real servers is shown in the live view. Its real transit is shorter. */
 export const shownMs = 250
 
-export const moments: Signal<readonly Moment[]> = signal([nothing])
+export const moments: Signal<readonly Moment[]> = signal([emptyMoment])
 /** All messages, by their ids. They change only together with the moments. */
 export const flights: Map<number, Flight> = new Map()
 export const index: Signal<number> = signal(0)
@@ -81,7 +81,7 @@ export const shownFlights: ReadonlySignal<readonly number[]> = computed(() => {
   const shown = new Set<number>()
   const last = moment.value.time
   for (let at = index.value; at >= 0; at--) {
-    const { time, inFlight } = moments.value[at] ?? nothing
+    const { time, inFlight } = moments.value[at] ?? emptyMoment
     if (time < last - shownMs) break
     for (const id of inFlight) shown.add(id)
   }
@@ -90,7 +90,7 @@ export const shownFlights: ReadonlySignal<readonly number[]> = computed(() => {
 
 const source: Signal<Source | null> = signal(null)
 export const isReal: ReadonlySignal<boolean> = computed(() => source.value?.isReal === true)
-let hasAsked = false
+let isExtending = false
 
 export function playFrom(next: Source): void {
   const before = source.peek()
@@ -103,7 +103,7 @@ export function playFrom(next: Source): void {
 export function clear(): void {
   flights.clear()
   batch(() => {
-    moments.value = [nothing]
+    moments.value = [emptyMoment]
     stopAt.value = Number.POSITIVE_INFINITY
     isOver.value = false
     isHeld.value = false
@@ -129,7 +129,7 @@ export function drop(id: number): void {
 
 /** Replaces the moments from the index `from` on, and updates the changed messages. */
 export function record(from: number, added: readonly Moment[], changed: readonly Flight[]): void {
-  hasAsked = false
+  isExtending = false
   for (const flight of changed) flights.set(flight.id, flight)
   if (added.length === 0) return
   moments.value = [...moments.value.slice(0, from), ...added]
@@ -160,14 +160,14 @@ export function step(events: number): void {
   pause()
   const wanted = Math.max(0, index.value + events)
   if (wanted >= moments.value.length) {
-    askFor(end.value + 50)
+    requestExtension(end.value + 50)
     return
   }
   batch(() => {
     index.value = wanted
     time.value = (moments.value[wanted] as Moment).time
   })
-  if (wanted >= moments.value.length - 2) askFor(end.value + 50)
+  if (wanted >= moments.value.length - 2) requestExtension(end.value + 50)
 }
 
 /** Goes to the next or previous event that has a headline in the story. */
@@ -232,11 +232,11 @@ function advance(passedMs: number): void {
   if (isOver.value && wanted >= end.value) isPlaying.value = false
   goTo(wanted)
   const ahead = aheadMs * speed.value
-  if (wanted + ahead > end.value) askFor(wanted + 2 * ahead)
+  if (wanted + ahead > end.value) requestExtension(wanted + 2 * ahead)
 }
 
-function askFor(until: number): void {
-  if (hasAsked || isOver.value) return
-  hasAsked = true
+function requestExtension(until: number): void {
+  if (isExtending || isOver.value) return
+  isExtending = true
   source.value?.extend(until)
 }

@@ -26,7 +26,7 @@ interface Branch {
 export const firstSeed = 42
 
 /** The latest time that a URL may ask for. Simulating more would take too long. */
-export const atMaxMs = 600_000
+export const linkTimeMaxMs = 600_000
 
 export const run: Signal<Run> = signal({
   situation: firstSituation.id,
@@ -73,16 +73,16 @@ const worker = new Worker(new URL('../../engine/worker.ts', import.meta.url), { 
 /** The time to jump to once the worker has sent the requested run. */
 let beginAt: number | null = null
 /** The number of `open` requests that the worker has not answered yet. */
-let opening = 0
+let pendingOpens = 0
 
 function send(request: Request): void {
   worker.postMessage(request)
 }
 
 worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
-  if (data.to === 'open') opening -= 1
+  if (data.to === 'open') pendingOpens -= 1
   // Ignore responses for a run that has been replaced since.
-  if (opening > 0 || player.isReal.value) return
+  if (pendingOpens > 0 || player.isReal.value) return
   if (data.to !== 'extend') player.isHeld.value = false
   if ('problem' in data) {
     if (data.to === 'open') openSituation(firstSituation.id)
@@ -92,7 +92,7 @@ worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
   batch(() => {
     player.isOver.value = data.isOver
     player.record(data.from, data.moments, data.flights)
-    if (data.to === 'open') arrive(data.scriptEnd)
+    if (data.to === 'open') onRunOpened(data.scriptEnd)
     if (data.to === 'act') {
       run.value = { ...run.value, actions: data.plan.actions }
       player.stopAt.value = Number.POSITIVE_INFINITY
@@ -101,7 +101,7 @@ worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
   })
 }
 
-function arrive(scriptEnd: number): void {
+function onRunOpened(scriptEnd: number): void {
   // A lesson's step is the last chapter of its script. Playback waits at its start.
   const all = player.moments.value
   const chapter = all.findLastIndex(({ news }) => news[0]?.weight === 'chapter')
@@ -110,7 +110,7 @@ function arrive(scriptEnd: number): void {
   player.stopAt.value = scriptEnd > 0 ? scriptEnd : Number.POSITIVE_INFINITY
   player.goTo(at ?? 0)
   player.selected.value = null
-  if (at === null && !isStill()) player.play()
+  if (at === null && !prefersReducedMotion()) player.play()
 }
 
 /**
@@ -118,12 +118,12 @@ function arrive(scriptEnd: number): void {
  * the end of the script at the earliest. Null without an action, and outside of the lesson.
  */
 function afterActions(scriptEnd: number): number | null {
-  const last = run.value.actions.findLast(({ time }) => time >= 0 && time <= atMaxMs)
+  const last = run.value.actions.findLast(({ time }) => time >= 0 && time <= linkTimeMaxMs)
   return step.value === null || last === undefined ? null : Math.max(last.time, scriptEnd) + 0.002
 }
 
 /** Whether the viewer has asked for reduced motion. */
-export function isStill(): boolean {
+export function prefersReducedMotion(): boolean {
   return matchMedia('(prefers-reduced-motion: reduce)').matches
 }
 
@@ -143,7 +143,7 @@ export function open(next: Run, at: number | null = null): void {
   stepStart.value = null
   run.value = next
   beginAt = at
-  opening += 1
+  pendingOpens += 1
   player.flights.clear()
   send({ kind: 'open', plan: planOf(next), until: at ?? afterActions(0) ?? 0 })
 }
@@ -175,7 +175,7 @@ function withTimeouts(script: string, timeouts: string | null): string {
 }
 
 /** Beyond this many events, a live action is applied at the recording's end, to avoid a replay. */
-const repeatedMax = 5000
+const replayedEventsMax = 5000
 
 function act(text: string): void {
   const { time, end, index, moments, speed, isOver } = player
@@ -183,7 +183,7 @@ function act(text: string): void {
   // While the cluster runs, the recording is a little ahead of what the page shows.
   const isLive = end.value - time.value < 1000 * speed.value && !isScripted()
   // Never delay a drop: its `#n` counts messages in flight, and would select another one later.
-  const canWait = isLive && index.value > repeatedMax && !text.includes(' #')
+  const canWait = isLive && index.value > replayedEventsMax && !text.includes(' #')
   const at = canWait ? end.value : time.value
   if (!isLive && isWorthKeeping(at)) branch.value = { run: run.value, time: at }
   player.isHeld.value = true

@@ -97,7 +97,7 @@ export function Stage(): JSX.Element {
       viewBox={`0 ${clusters.length === 2 ? 0 : top} ${width} ${height}`}
       role="group"
       aria-label="Cluster"
-      {...(isReal.value ? {} : dividing)}
+      {...(isReal.value ? {} : pointerHandlers)}
     >
       {clusters.map((cluster, nth) => (
         <g key={cluster[0]}>
@@ -109,7 +109,7 @@ export function Stage(): JSX.Element {
           <Links cluster={cluster} cut={cut} />
         </g>
       ))}
-      <Ways />
+      <MessagePaths />
       <Messages />
       {servers.map((server) => (
         <Server
@@ -120,7 +120,7 @@ export function Stage(): JSX.Element {
           isDeposed={isDeposed(server, servers)}
         />
       ))}
-      <Division />
+      <PartitionLine />
     </svg>
   )
 }
@@ -172,7 +172,7 @@ function linksOf(cluster: readonly string[], places: Ring['places'], cut: readon
  * While playback is paused, draws the path of the message that has just arrived, and the paths of
  * those that the highlighted servers have just sent.
  */
-function Ways(): JSX.Element | null {
+function MessagePaths(): JSX.Element | null {
   if (isPlaying.value) return null
   const { arrived, time: now } = moment.value
   const { servers } = highlighted.value
@@ -180,10 +180,10 @@ function Ways(): JSX.Element | null {
     const flight = flights.get(id)
     return flight?.sentAt === now && servers.includes(flight.from)
   })
-  return <g>{[...new Set([arrived ?? -1, ...sent])].map(wayOf)}</g>
+  return <g>{[...new Set([arrived ?? -1, ...sent])].map(pathOf)}</g>
 }
 
-function wayOf(id: number): JSX.Element | null {
+function pathOf(id: number): JSX.Element | null {
   const flight = flights.get(id)
   const { places } = ring.value
   const [p, q] = [places.get(flight?.from ?? ''), places.get(flight?.to ?? '')]
@@ -385,12 +385,12 @@ function arc({ x, y }: Point, radius: number, from: number, to: number): string 
 
 // Dividing the network by a line.
 
-const drawn: Signal<{ readonly from: Point; readonly to: Point } | null> = signal(null)
+const partitionLine: Signal<{ readonly from: Point; readonly to: Point } | null> = signal(null)
 /** A shorter drag counts as a click. */
 const lineMin = 70
 
-function Division(): JSX.Element | null {
-  const line = drawn.value
+function PartitionLine(): JSX.Element | null {
+  const line = partitionLine.value
   if (line === null) return null
   const { from, to } = line
   return <line class="division" x1={from.x} y1={from.y} x2={to.x} y2={to.y} />
@@ -404,7 +404,7 @@ function pointOf({ currentTarget, clientX, clientY }: Pointer): Point {
   return { x, y }
 }
 
-const dividing: SVGAttributes<SVGSVGElement> = {
+const pointerHandlers: SVGAttributes<SVGSVGElement> = {
   onPointerDown: (event: Pointer) => {
     if ((event.target as Element).closest('.server') !== null) return
     // Drop a message on pointer-down, because it has moved away by the time of the release.
@@ -414,15 +414,15 @@ const dividing: SVGAttributes<SVGSVGElement> = {
       return
     }
     const from = pointOf(event)
-    drawn.value = { from, to: from }
+    partitionLine.value = { from, to: from }
   },
   onPointerMove: (event: Pointer) => {
-    if (drawn.value === null) return
-    drawn.value = { ...drawn.value, to: pointOf(event) }
+    if (partitionLine.value === null) return
+    partitionLine.value = { ...partitionLine.value, to: pointOf(event) }
   },
   onPointerUp: (event: Pointer) => {
-    const line = drawn.value
-    drawn.value = null
+    const line = partitionLine.value
+    partitionLine.value = null
     if (line === null) return
     if (Math.hypot(line.to.x - line.from.x, line.to.y - line.from.y) < lineMin) {
       // A click. Links carry the command that cuts or restores them.
@@ -441,7 +441,7 @@ const dividing: SVGAttributes<SVGSVGElement> = {
     act(`partition ${left.join(' ')} | ${right.join(' ')}`)
   },
   onPointerLeave: () => {
-    drawn.value = null
+    partitionLine.value = null
   },
 }
 

@@ -104,7 +104,7 @@ export function Story({ before, after }: StoryProps): JSX.Element {
         </ol>
       </div>
       {after}
-      {moment.value.breach === null && <Why />}
+      {moment.value.breach === null && <RuleExplanation />}
     </div>
   )
 }
@@ -139,7 +139,7 @@ function sectionOf(rule: string): string {
   return rules[rule]?.section.replace(/^(?=\d)/, '§') ?? ''
 }
 
-function Why(): JSX.Element | null {
+function RuleExplanation(): JSX.Element | null {
   const item = explained.value
   const id = item?.news.rule ?? null
   const rule = id === null ? undefined : rules[id]
@@ -154,7 +154,7 @@ function Why(): JSX.Element | null {
         class="quiet"
         aria-pressed={isCodeShown.value}
         onClick={() => {
-          codeWish.value = !isCodeShown.value
+          showCodeChoice.value = !isCodeShown.value
         }}
       >
         {isCodeShown.value ? 'Hide' : 'Show'} <code>{rule.name}</code>
@@ -164,9 +164,11 @@ function Why(): JSX.Element | null {
 }
 
 /** Whether the viewer wants to see code; null until a choice is made. */
-const codeWish: Signal<boolean | null> = signal(null)
+const showCodeChoice: Signal<boolean | null> = signal(null)
 
-const isCodeShown: ReadonlySignal<boolean> = computed(() => codeWish.value ?? chosen.value !== null)
+const isCodeShown: ReadonlySignal<boolean> = computed(
+  () => showCodeChoice.value ?? chosen.value !== null,
+)
 
 /** Code with its comments in another colour. */
 function coloured(code: string): ComponentChildren {
