@@ -72,8 +72,8 @@ export function authorityPurposes(): Buffer[] {
 }
 
 /**
- * Returns the extensions of a server, or of a client if there is no host. A server is a client too.
- * Its hosts are for the clients of etcd, which check them.
+ * Returns the extensions for a server's certificate, or for a client's if there is no host. A
+ * server's certificate also works as a client's. It lists hosts, because etcd clients check them.
  */
 export function purposesOf(host: string | undefined): Buffer[] {
   const signs = extension('keyUsage', der('bits', Buffer.of(7, 0x80)), true)
@@ -145,7 +145,7 @@ const tags = {
   extensions: 0xa3,
 }
 
-/** The content must be shorter than 64 KiB. */
+/** Encodes one DER value. Its content must be shorter than 64 KiB. */
 function der(tag: keyof typeof tags, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts)
   const { length } = content
