@@ -347,8 +347,8 @@ export class ClusterAdmin implements Admin {
   }
 
   /**
-   * Returns a step that waits while a learner unpacks its snapshot, which the leader does not see.
-   * Returns null otherwise, and if this client cannot reach the learner.
+   * Returns a wait step while a learner restores its snapshot, which the leader cannot see. Returns
+   * null otherwise, and if this client cannot reach the learner.
    */
   async #awaitRestore({ id, address, movedTo }: Member): Promise<WaitStep | null> {
     const settings = { address: movedTo ?? address, timeoutMs: attemptTimeoutMs / 2 }
@@ -529,11 +529,11 @@ class Guide {
   readonly #next: NextStep
   readonly #settings: GuideSettings
   readonly #deadline: Deadline
-  /** The last line that was reported. */
+  /** The last line that was passed to `onProgress`. */
   #line = ''
-  /** The highest amount of each stage of a catch-up. */
+  /** The most progress that was seen in each stage of a learner's catch-up. */
   readonly #reached = new Map<string, number>()
-  /** A full disk that was reported since the last progress. A new copy hides it for a while. */
+  /** The full-disk problem since the last progress. It is kept, as a new transfer hides it. */
   #spaceProblem: string | null = null
   /** Why the leader has refused the current step. It explains a timeout of the next attempt. */
   #refusal: string | null = null
@@ -641,5 +641,5 @@ class Guide {
   }
 }
 
-/** Marks errors that end the operation. Other errors with the same code do not. */
+/** The `cause` of errors that end the operation, so that they are not retried. */
 const finalErrors = 'the guide gave up'

@@ -1,6 +1,6 @@
 /**
- * Sockets, timers and batches serve many calls, and have the async context of an arbitrary one. A
- * program's function must not run in that context: its `AsyncLocalStorage` would have the values of
+ * Sockets, timers and batches serve many calls, but keep the async context of only one call. A
+ * user's function must not run in that context: its `AsyncLocalStorage` would have the values of
  * another request.
  */
 import { AsyncResource } from 'node:async_hooks'
@@ -14,7 +14,7 @@ export function inThisContext<Given extends unknown[], Result>(
   return (...given) => context.runInAsyncScope(action, undefined, ...given)
 }
 
-/** Decodes in the async context of its creation. One is created per call, so it avoids closures. */
+/** Decodes in the async context in which it was created. A class is cheaper than closures. */
 export class BoundDecoder<Value> {
   readonly #context = new AsyncResource('kontiki')
   readonly #codec: Codec<Value>

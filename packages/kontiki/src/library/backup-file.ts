@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { backupHashBytes } from './backup.ts'
 
-/** A file of which parts can be read. */
+/** A file that can be read at any position. */
 export interface ReadableFile {
   readonly name: string
   readonly size: number

@@ -39,7 +39,7 @@ export interface BackupHeader {
   readonly voters?: Readonly<Record<string, string>>
 }
 
-/** More voters might not fit into the 8 KiB in which earlier releases look for the header. */
+/** The most voters in the header, because earlier releases read only its first 8 KiB. */
 const listedVotersMax = 15
 
 export const backupFormat = 'kontiki backup 1'
@@ -50,7 +50,7 @@ export const backupUnit = 512
 /** Length of the SHA-256 at the end. */
 export const backupHashBytes = 32
 
-/** Time after which the snapshot of a server is checked again. */
+/** How often a backup checks whether the server's snapshot is recent enough. */
 const pollIntervalMs = 20
 
 type BackupAdmin = Pick<Admin, 'members' | 'takeSnapshot'>
@@ -111,7 +111,7 @@ interface Source {
   readonly first: Awaited<ReturnType<typeof readFirstPart>>
 }
 
-/** Tries the next follower if the disk of one is too small. */
+/** Starts the backup on a follower, and tries the next one if that fails, as on a full disk. */
 async function beginAtAnySource(
   core: ClientCore,
   admin: BackupAdmin,
@@ -123,7 +123,7 @@ async function beginAtAnySource(
     const address = member.movedTo ?? member.address
     try {
       while ((await admin.takeSnapshot(address, settings)).snapshotIndex < index) {
-        // This follower is a little behind.
+        // The follower has not applied the new entry yet.
         settings.signal?.throwIfAborted()
         await sleep(pollIntervalMs)
       }
@@ -149,7 +149,7 @@ function isCopyFailure(error: unknown): error is KontikiError {
   return error instanceof KontikiError && (error.code === 'DISK_FULL' || error.code === 'REFUSED')
 }
 
-/** Returns the index of a new entry, which comes after all completed changes. */
+/** Commits an entry and returns its index, which is above that of every completed change. */
 async function newEntry(core: ClientCore, settings: OperationSettings): Promise<LogIndex> {
   const { clientId } = await call(core, 'register', {}, settings)
   await call(core, 'closeSession', { clientId }, settings)
@@ -157,8 +157,8 @@ async function newEntry(core: ClientCore, settings: OperationSettings): Promise<
 }
 
 /**
- * Waits while a server copies its on-disk state machines into a snapshot, which `begin` asks it to
- * do. That snapshot needs a new entry, and so does the small one that replaces it.
+ * Calls `begin`, which makes a server copy its on-disk state machines into a snapshot, and waits
+ * for the copy. Each snapshot needs a new entry: this one, and the small one that replaces it.
  */
 async function withFiles<Part>(
   core: ClientCore,
@@ -176,7 +176,7 @@ async function withFiles<Part>(
       if (isCopyFailure(error)) throw error
       const { json } = await call(core, 'status', {}, { ...settings, address })
       const isCopying = (JSON.parse(json) as ServerStatus).machine.copying === 'preparing'
-      // The copy may have ended just now.
+      // Try once more, because the copy may have finished just before the status was read.
       if (!isCopying && !mayRepeat) throw error
       mayRepeat = isCopying
     }

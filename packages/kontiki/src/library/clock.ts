@@ -5,10 +5,10 @@ import { realPace } from './real-pace.ts'
 
 export { type CallClock, sleep } from '../calls/index.ts'
 
-/** Node.js fires a longer timer at once. */
+/** The longest delay of a Node.js timer. A timer with a longer delay fires at once. */
 export const timerMsMax: number = 2 ** 31 - 1
 
-/** Timers up to this length are set and cancelled for single calls. */
+/** Timers up to this length are frequent: a single call sets and cancels one. */
 const shortTimerMs = 1000
 
 /** The clock of this process. Its timers can have any length. */
@@ -25,7 +25,7 @@ function after(ms: number, action: () => void, isBackground = false): () => void
   const timer = setTimeout(action, ms)
   if (isBackground) timer.unref()
   return () => {
-    // Node then keeps its list of timers of this length, and the next call need not create it.
+    // After `unref`, Node keeps its internal list for this delay, which the next call reuses.
     if (ms <= shortTimerMs) timer.unref()
     clearTimeout(timer)
   }

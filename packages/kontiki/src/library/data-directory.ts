@@ -41,9 +41,9 @@ export interface Data extends MemberData {
 interface LockedStorage {
   /** Opens the log. Before it throws, it removes what it has created in an unused directory. */
   open(clock: Clock, failed: (error: Error) => void): Data
-  /** Releases the directory without opening it, and restores its former state. */
+  /** Unlocks the directory without opening it, and removes it if this start has created it. */
   release(): void
-  /** Null for memory. */
+  /** The lock on the data directory; null for storage in memory. */
   readonly lock: DirectoryLock | null
 }
 
@@ -99,7 +99,7 @@ function lockKeeperOf(disk: NodeDisk, lock: DirectoryLock): NonNullable<DataPart
   }
 }
 
-/** Checks the file `machine`, and restores it from its copy if the check needs that. */
+/** Checks the file `machine`, and restores it from its copy if it is missing or damaged. */
 function repairMachineRecord(disk: Disk, machine: MachineRecord, mended: string[]): void {
   const names = disk.list()
   const copy = copyNames.get('machine') as string
@@ -108,7 +108,7 @@ function repairMachineRecord(disk: Disk, machine: MachineRecord, mended: string[
     mended.push(`${disk.path}/machine is ${problem}; it was restored from its copy`)
   }
   const hasCopy = names.includes(copy)
-  // Every other kind of state machine can be recognized by its data.
+  // Only a store that joined a migrated cluster cannot be recognized by its data alone.
   const hasJoined = hasCopy && utf8Decode(disk.read(copy))?.startsWith('store, joined') === true
   if (hasJoined && !names.includes('machine')) restore('missing')
   try {
@@ -120,7 +120,7 @@ function repairMachineRecord(disk: Disk, machine: MachineRecord, mended: string[
   }
 }
 
-/** Keeps the directory out of Git, because a copy that is checked out would be a second member. */
+/** Writes a .gitignore, because a checked-out copy of the directory would be a cloned member. */
 function ignoreInGit(disk: Disk): void {
   const bytes = utf8Encode('*\n')
   try {

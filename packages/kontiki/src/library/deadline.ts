@@ -1,2 +1,2 @@
-/** The time of one call. */
+/** The deadline of one call. */
 export { Deadline } from '../calls/index.ts'

@@ -38,8 +38,8 @@ type InferPromised<Promised> = Readonly<
 >
 
 /**
- * Causes a type error if a command or query returns a promise. A condition on the results
- * themselves would also reject those whose type is a type parameter.
+ * Causes a type error if a command or query returns a promise. A conditional type on the result
+ * types would also reject generic results.
  */
 type WithoutPromises<Promised> = {
   readonly commands: InferPromised<Promised>
@@ -70,7 +70,7 @@ export interface MachineCalls<Commands, Queries> {
   readonly queries: { readonly [Name in keyof Queries]: Caller<Queries[Name], QuerySettings> }
 }
 
-/** The functions that calls need from a server, a client or a test cluster. */
+/** The methods that the calls of a state machine use on a server, a client or a test cluster. */
 export interface Target {
   propose(command: unknown, settings?: ProposeSettings): Promise<unknown>
   query(query: unknown, settings?: QuerySettings): Promise<unknown>
@@ -79,7 +79,7 @@ export interface Target {
 /** The clock of a state machine's calls, and their default timeout. */
 export type Time = { readonly timeoutMs: number } & (CallClock | PausingClock)
 
-/** `callsOf` is public, and also accepts a clock in this form. */
+/** The other form of clock that the public `callsOf` accepts: with `pause` instead of `after`. */
 interface PausingClock {
   readonly now: () => number
   readonly pause: (ms: number) => Promise<unknown>
@@ -176,7 +176,7 @@ export class Machine<Commands, Queries> {
   }
 }
 
-/** Whether settings have the option `machine`. They have not been checked yet. */
+/** Whether the settings, which may be invalid, have the option `machine`. */
 export function hasMachine<Settings>(
   settings: Settings,
 ): settings is Extract<Settings, { readonly machine: unknown }> {
@@ -202,7 +202,7 @@ const startingPauseMs = 20
 /** The longest pause between retries. A deploy can take long, and each retry is a log entry. */
 const absentPauseMaxMs = 500
 
-/** Sends a call, again if necessary, and returns its value. */
+/** Sends a call and returns its value. Retries while the state machine is not active yet. */
 export async function resultOf(
   what: string,
   send: (settings?: OperationSettings) => Promise<unknown>,

@@ -1,4 +1,4 @@
-/** The links to the process that runs the server of a data directory, on both sides. */
+/** Connects other processes to the holder of a data directory: the process that runs its server. */
 
 import { resolve } from 'node:path'
 import type { OpenChannel } from '../client/index.ts'
@@ -27,7 +27,7 @@ import type { KontikiServer } from './open-server.ts'
 
 export { ownMember, type Sharing } from '../link/index.ts'
 
-/** The servers of this thread that are shared, by directory. All copies of the package use it. */
+/** This thread's shared servers, by data directory. All loaded copies of the package use it. */
 const sharedServers: Map<string, HostLink> =
   Reflect.get(globalThis, Symbol.for('kontiki.holders')) ?? new Map()
 Reflect.set(globalThis, Symbol.for('kontiki.holders'), sharedServers)
@@ -71,7 +71,7 @@ export function linkTo(server: object): HostLink {
   return { pid: process.pid, connect: (events) => connectInProcess(accept, events, queueMicrotask) }
 }
 
-/** Returns links to the holders of a directory, which may be gone. Throws if it is unusable. */
+/** Returns links to the processes that may hold a directory. Throws if it is unusable. */
 export function holdersOf(dataDir: string): HostLink[] {
   try {
     return lockSockets(dataDir).map(({ name, pid }) => {
@@ -148,7 +148,7 @@ function socketLink(dataDir: string, name: string, pid: number): HostLink {
       for (const frame of early.splice(0)) framed.send(frame)
     })
     if (framed !== null) return framed
-    // On Windows, frames wait until the holder is verified.
+    // On Windows, frames are buffered until the process behind the socket is verified.
     socket.on('close', () => framed ?? events.closed(socket.errored))
     return {
       remote: `process ${pid}`,

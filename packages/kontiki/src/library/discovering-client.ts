@@ -13,7 +13,7 @@ import { makeRandom } from './options.ts'
 export interface ClusterLocation {
   /** The addresses of some or all servers. The client learns the others from them. */
   readonly servers?: ServerList | undefined
-  /** The same as on the servers. It is looked up whenever the client searches for the leader. */
+  /** The `discover` setting of the servers. Each search for the leader looks it up. */
   readonly discover?: DiscoverSetting | undefined
   /**
    * The data directory of a member that runs in a program on this host. The client reaches the
@@ -22,9 +22,9 @@ export interface ClusterLocation {
   readonly dataDir?: string | undefined
 }
 
-/** The servers of a client, and its core. */
+/** Knows where a client's servers are, and creates the `ClientCore` that connects to them. */
 export class LocatedCluster {
-  /** Empty with `discover`. */
+  /** The servers in the settings; empty with `discover`. */
   readonly listed: readonly GivenServer[]
   readonly #source: ReturnType<typeof addressSource> | null
   readonly #dataDir: string | null
@@ -50,8 +50,8 @@ export class LocatedCluster {
   }
 
   /**
-   * With `discover`, the look-up takes the place of a server that never accepts a connection. So it
-   * is repeated in each search for the leader, with the usual pauses.
+   * Creates the client's core. With `discover`, the look-up acts as a server that never accepts a
+   * connection, so each search for the leader repeats the look-up, with the usual pauses.
    */
   core(parts: Omit<ClientParts, 'servers' | 'clock' | 'random'>): ClientCore {
     const dataDir = this.#dataDir

@@ -49,14 +49,14 @@ export interface DiscoverySettings {
    * vote to a learner. Default: 20 s.
    */
   readonly handOverTimeoutMs?: number | undefined
-  /** Allows `discover` beyond loopback without `secret` or `tls`. Anybody can then join. */
+  /** Allows `discover` beyond loopback without `secret` or `tls`. Any host can then join. */
   readonly insecure?: boolean | undefined
 }
 
 /** The checked settings of discovery. */
 export interface DiscoverySetup extends Pick<DiscoveryPlan, 'size' | 'replaceAfterMs'> {
   readonly handOverTimeoutMs: number
-  /** '' if it is not set. */
+  /** The setting `clusterName`; '' if it is not set. */
   readonly clusterName: string
   readonly source: AddressSource
   readonly listen: HostAndPort
@@ -82,7 +82,7 @@ export function isAlone({ id, servers, discover, listen, bootstrap, join }: Give
   return [id, servers, discover, listen, bootstrap, join].every((one) => one === undefined)
 }
 
-/** Returns null without `discover`. `isProtected`: unauthenticated peers cannot connect. */
+/** Checks the settings of `discover`; null without it. `isProtected`: peers must authenticate. */
 export function discoverySetup(settings: Given, isProtected: boolean): DiscoverySetup | null {
   const { discover, size = 3, replaceAfterMs = 10_000, insecure } = settings
   const { clusterName, handOverTimeoutMs = defaultHandOverTimeoutMs } = settings
@@ -96,7 +96,7 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
     throw new OptionError('clusterName', `must have ${rule}; it is ${shown(clusterName)}`)
   }
   if (discover === undefined) {
-    // A variable that is not set must not turn each instance into a cluster of its own.
+    // An unset environment variable must not make each instance a single-server cluster.
     refuseAny(settings, ['size', 'advertise', 'replaceAfterMs', 'clusterName'], 'needs discover')
     if (isProtected && 'discover' in settings && isAlone(settings)) {
       const remedy = 'give it a value, or leave it out for a server that is alone'
@@ -112,7 +112,7 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
       `must be a whole number from 1 to ${sizeMax}; it is ${shown(size)}`,
     )
   }
-  // After a shorter time, the leader would add the member again because of its last report.
+  // With a shorter time, the member's last report would make the leader add it back at once.
   if (replaceAfterMs !== Infinity) checkNumber('replaceAfterMs', replaceAfterMs, runningMs)
   const source = addressSource(discover)
   const listen = listenOf(settings.listen, source)
@@ -153,7 +153,7 @@ function isWildcard(host: string): boolean {
   return ['', '0.0.0.0', '::'].includes(host)
 }
 
-/** Returns the name in a data directory. For a new one, it generates a unique name. */
+/** Returns the server name that a data directory stores, or a new unique name if it has none. */
 export function ownName(dataDir: string | null): string {
   const files = [identityName, 'identity.copy']
   if (dataDir !== null && files.some((name) => existsSync(join(dataDir, name)))) {
@@ -207,9 +207,9 @@ function ownHosts({ listen }: DiscoverySetup, listed: readonly string[]): string
 }
 
 /**
- * Orders the addresses of the interfaces: first those among the hosts, then those in a network with
- * one of the hosts, then those of the same IP version, then the rest. Loopback addresses are left
- * out unless one of the hosts is on loopback.
+ * Orders the addresses of the network interfaces: first those in `hosts`, then those in the same
+ * network as one of `hosts`, then those of the same IP version, then the rest. Loopback addresses
+ * are left out unless one of `hosts` is on loopback.
  */
 export function rankHosts(
   interfaces: readonly Pick<NetworkInterfaceInfo, 'address' | 'cidr' | 'internal'>[],

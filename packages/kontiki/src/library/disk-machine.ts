@@ -29,7 +29,7 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
   readonly version: number
   /** Names that become active when all members have them: `batch.features`. Never remove one. */
   readonly features?: readonly string[]
-  /** @internal Lets some of the `features` wait for their first use. */
+  /** @internal Selects the `features` that are activated only when a request first uses them. */
   readonly use?: FeatureUse
   /**
    * Opens or creates the state in a directory of its own. Each server calls it at its start, and
@@ -37,9 +37,9 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
    */
   open(directory: string): MaybePromise<DiskState>
   /**
-   * Returns what `store.machines` has for this state machine. The default is the first argument.
-   * The second is passed for `openStore`, and not for `connectStore`. The third is the store's
-   * setting `timeoutMs`.
+   * Creates the object that `store.machines` has for this state machine. Default: `raw` itself.
+   * `member` is passed by `openStore`, and not by `connectStore`. `timeoutMs` is the store's
+   * setting of that name.
    */
   calls?(raw: DiskCalls, member?: DiskMember, timeoutMs?: number): Calls
 }
@@ -53,9 +53,9 @@ export interface DiskMember {
 
 /** The whole state of an on-disk state machine, at one moment. */
 export interface DiskSnapshot {
-  /** Chunks of up to about a MiB, whose memory is not used again. */
+  /** The state, in chunks of up to about a MiB. Their buffers must not be reused. */
   readonly chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
-  /** Their approximate size, for the display of progress. */
+  /** The approximate total size of the chunks, for the display of progress. */
   readonly bytes?: number
 }
 
@@ -94,8 +94,8 @@ export interface DiskState {
    */
   snapshot(isForMember?: boolean): MaybePromise<DiskSnapshot>
   /**
-   * Replaces the state by that of such chunks, atomically and durably. If their iterator throws,
-   * keep the old state and pass the exception on. Any other exception stops this server.
+   * Replaces the state by the chunks of a snapshot, atomically and durably. If the iterator throws,
+   * keep the old state and rethrow the exception. Any other exception stops this server.
    */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>
   /**
@@ -105,10 +105,10 @@ export interface DiskState {
    */
   check?(): void
   /**
-   * For state machines with commands that return checksums. Returns the index of a command by which
-   * the results have covered the whole state since the last `restore` or `snapshot`; otherwise
-   * null. Until then, a server with a copy of another's files does not count as an independent copy
-   * against a third.
+   * For state machines whose commands return checksums. Returns the index of the command by which
+   * the checksums have covered the whole state since the last `restore` or `snapshot`; null if they
+   * have not. Until then, files that were copied from another server do not count as an independent
+   * copy when the servers compare their results.
    */
   comparedIndex?(): number | null
   /**
@@ -150,13 +150,13 @@ export function defineDiskMachine<Calls = DiskCalls>(
   return new DiskMachine(definition)
 }
 
-/** By state: a function that returns the log entry for a client's command. It must not throw. */
+/** For each open state: a hook that rewrites a client's command for the log. It must not throw. */
 export const admissions: WeakMap<DiskState, (command: Uint8Array) => Uint8Array> = new WeakMap()
 
 /** The state machine of one server, whose files are not open yet. */
 export class DefinedRunner extends DiskRunner {
   readonly definition: DiskMachineDefinition<unknown>
-  /** Set before the server starts. */
+  /** The open files. Set by `opened` before the server starts. */
   state!: DiskState
   readonly #users: ((state: DiskState) => void)[] = []
 
@@ -188,7 +188,7 @@ const replyCodec: Codec<unknown> = {
     bytes.length > 0 ? { value: bytes.subarray(1) } : { refusal: 'starting' },
 }
 
-/** The codecs of the targets of an on-disk state machine. */
+/** The codecs of servers and clients that have an on-disk state machine. */
 export const diskCodecs: MachineCodecs<unknown, unknown, unknown, unknown> = {
   command: bytesCodec,
   query: bytesCodec,
@@ -210,7 +210,7 @@ export class DiskMachine<Calls = DiskCalls> {
     return new DefinedRunner(this.#definition)
   }
 
-  /** Returns `propose` and `query` with bytes. They may replace those of the target. */
+  /** Returns `propose` and `query` for bytes. They can safely be assigned to `target` itself. */
   rawCallsOf(target: Target, time: Time): DiskCalls {
     const callOf = (what: string, send: Target['propose']): DiskCalls['propose'] => {
       return (bytes, settings) => {
@@ -224,7 +224,7 @@ export class DiskMachine<Calls = DiskCalls> {
     }
   }
 
-  /** Returns the calls of the definition. */
+  /** Returns the result of the definition's `calls`, or the raw calls if it has none. */
   callsOf(target: Target, time: Time, member?: DiskMember): Calls {
     const raw = this.rawCallsOf(target, time)
     return this.#definition.calls?.(raw, member, time.timeoutMs) ?? (raw as Calls)

@@ -32,7 +32,7 @@ import type { ServerPlan } from './options.ts'
 
 export { machinesFolder } from '../member/index.ts'
 
-/** Returns the same data, whose `close` also closes the state machines. */
+/** Opens the on-disk state machines. Returns `data` with a `close` that closes them too. */
 export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data> {
   const { dataDir } = plan
   const root = dataDir === null ? await mkdtemp(join(tmpdir(), 'kontiki-')) : resolve(dataDir)
@@ -114,7 +114,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         checked,
       )
     },
-    // A stale query comes directly from a caller. All other work begins with the server's clock.
+    // Only a stale query runs in its caller's async context, so only queries need this binding.
     query: inThisContext((query, done) =>
       settle(() => state.query(query), done, bytesCodec.encode),
     ),
@@ -135,7 +135,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
   }
 }
 
-/** A call can fail in any way if its files have just been deleted. `check` reports that cause. */
+/** Replaces an error by that of `check` if the files are damaged or deleted, the real cause. */
 function withFileCheck<Value>(state: DiskState, ended: Ended<Value>): Ended<Value> {
   try {
     if ('error' in ended) state.check?.()
@@ -176,7 +176,7 @@ function streamOf({ chunks, bytes = 0 }: DiskSnapshot): StateStream {
     return null
   }
   const iterator = all()
-  // A generator that has not begun would not run its `finally`. So one chunk is read ahead.
+  // Read one chunk ahead, because closing an unstarted generator skips its `finally` block.
   let first: ReturnType<typeof iterator.next> | null = iterator.next()
   first.catch(() => {})
   return {

@@ -12,7 +12,7 @@ import { openOrAttach, type RemoteServer } from './remote-server.ts'
 import { onAbort, withFirstOf } from './signals.ts'
 import { checkTelemetry, reportOperations, reportServer } from './telemetry.ts'
 
-/** The program's side. The thread receives `definition` together with the settings. */
+/** Starts the worker thread from the main thread. The worker receives `definition` and settings. */
 export async function openDiskThread(
   file: URL,
   given: DiskServerSettings,
@@ -38,7 +38,7 @@ export async function openDiskThread(
   return Object.assign(server, machine.rawCallsOf(server, realTime(plain.timeoutMs))) as never
 }
 
-/** The thread's side. Unlike `openServer`, it rejects with `LOCKED` if the directory is in use. */
+/** Starts the server in the worker thread. Rejects with `LOCKED` if the directory is in use. */
 export async function openDiskServer(
   { machine, ...settings }: DiskServerSettings,
   sharing: Sharing,

@@ -15,24 +15,24 @@ interface EventLoopOptions {
   readonly everyMs: number
   /** The interval while the loop is mostly idle, so that the timer rarely wakes the process. */
   readonly idleEveryMs?: number
-  /** For this time after a warning, pauses are only counted, unless one is much longer. */
+  /** After a warning, further pauses cause no warning for this time, unless one is much longer. */
   readonly quietMs: number
   /** The period that `longestDelayMs` in the status covers. */
   readonly windowMs: number
 }
 
 export interface RecentPause {
-  /** The length of a pause. Present only until the server has caught up with that pause. */
+  /** The length of the last pause, until the server has read the delayed messages. */
   readonly recentPauseMs?: number
 }
 
-/** The window is divided into this number of parts. The oldest part is dropped as a whole. */
+/** `windowMs` is divided into this many intervals, each with its own longest delay. */
 const windowParts = 6
 
 /** A pause that is this many times as long as the last reported one is reported at once. */
 const longerPauseFactor = 2
 
-/** After a pause, the server has read the messages that arrived meanwhile within this time. */
+/** A pause counts as recent for this long, while the server reads the delayed messages. */
 const recentMs = 500
 
 /** The loop counts as idle if it has worked for less than this part of the last interval. */
@@ -88,7 +88,7 @@ export class EventLoopWatch {
     this.#timer = setTimeout(() => this.#measureDelay(), ms).unref()
   }
 
-  /** A pause begins before the timer is due. In an idle loop, the time worked shows how much. */
+  /** Returns the current delay. After a long idle interval, the loop's busy time measures it. */
   #delayAt(now: number): number {
     const { everyMs } = this.#options
     const lateMs = Math.max(0, now - this.#expectedAt)
@@ -128,7 +128,7 @@ export class EventLoopWatch {
   }
 }
 
-/** Returns the time in which the loop has not waited for events; all time if that is unknown. */
+/** Returns the total busy time of the event loop; the elapsed time if Node does not report it. */
 function workedMs(): number {
   return performance.now() - (performance.nodeTiming?.idleTime ?? 0)
 }

@@ -10,20 +10,20 @@ import { hostname } from 'node:os'
 import { formatAddress, lookup, systemCode } from '../transport/index.ts'
 
 export interface DnsTarget {
-  /** The name server; undefined for those of the system. */
+  /** The DNS server to query; undefined for the system's DNS servers. */
   readonly server: string | undefined
   readonly name: string
-  /** Null for SRV records. */
+  /** The port of all instances; null if SRV records supply the ports. */
   readonly port: number | null
 }
 
 export interface DnsResult {
   readonly addresses: readonly string[]
-  /** The name with its search domain; null unless a name server has had records for it. */
+  /** The name with its search domain; null unless a DNS server has returned records for it. */
   readonly fullName: string | null
 }
 
-/** When one way to resolve a name has found addresses, the other gets this much more time. */
+/** Once the system's resolver or a direct query has found addresses, the other has this long. */
 const graceMs = 2000
 
 export async function resolveTarget({ server, name, port }: DnsTarget): Promise<DnsResult> {
@@ -81,7 +81,7 @@ async function findHosts(
   }
   const [fromServers, fromSystem] = await Promise.all([inTime(direct), inTime(system)])
   if (fromSystem.found.length === 0) return fromServers.found.length > 0 ? fromServers : system
-  // The system's answer may be cached. Docker's hosts file lists only the container itself.
+  // Merge the answers: the system's may be cached, or list only this Docker container.
   const agrees = fromServers.found.some((host) => fromSystem.found.includes(host))
   const found = [...new Set([...(agrees ? fromServers.found : []), ...fromSystem.found])]
   return { found, fullName: agrees ? fromServers.fullName : null }
@@ -127,7 +127,7 @@ function systemHosts(name: string): Promise<string[]> {
   return records(answer)
 }
 
-/** A name without records is a valid answer, but the failure of a name server is an error. */
+/** Turns the errors for "no records" into an empty list. Other DNS errors are rethrown. */
 function records<Item>(answer: Promise<Item[]>): Promise<Item[]> {
   return answer.catch((error: unknown) => {
     if (['ENOTFOUND', 'ENODATA'].includes(systemCode(error))) return []

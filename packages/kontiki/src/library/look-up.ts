@@ -25,9 +25,9 @@ export type DiscoverSetting =
   | (() => readonly string[] | Promise<readonly string[]>)
 
 export interface AddressSource {
-  /** For messages. */
+  /** The name of the source in error messages. */
   readonly name: string
-  /** The port that all instances have; null if it is not known. */
+  /** The port of all instances; null if the setting has no common port. */
   readonly port: number | null
   /** Returns the DNS name, in full once a look-up has completed it; '' for a list or function. */
   dnsName(): string
@@ -94,7 +94,7 @@ function dnsSource(url: string): AddressSource {
   if (server && isIP(hostAndPort(server)?.host ?? server) === 0) {
     throw discoverError(`the name server ${quoted(server)} is no IP address`)
   }
-  // Hosts with the same search domains get the same full name, however they abbreviate it.
+  // A look-up completes the name, so hosts that abbreviate it differently still agree.
   let dnsName = clusterNameOf(name)
   const source = timeLimitedSource(url, port, async () => {
     const { addresses, fullName } = await resolveTarget({ server, name, port })
@@ -107,6 +107,6 @@ function dnsSource(url: string): AddressSource {
 /** Removes what differs between spellings: the case, a final dot, and the prefix of SRV records. */
 function clusterNameOf(name: string): string {
   const plain = name.toLowerCase().replace(/^_[\w-]+\._tcp\.(?=.)|\.$/g, '')
-  // Such an address is that of one instance, and others may list another one.
+  // An IP address identifies one instance, not the cluster, so it gives no cluster name.
   return isIP(plain) !== 0 || plain === 'localhost' ? '' : plain
 }

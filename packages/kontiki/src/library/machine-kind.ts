@@ -1,6 +1,6 @@
 /**
- * Recognizes the kind of a state machine: that of a program, and that of the data in a directory. A
- * log that is applied to another kind of state machine loses its state.
+ * Detects the kind of a state machine, both in a program and in a data directory. Applying a log to
+ * another kind of state machine would lose the state.
  */
 
 import { bytesEqual, noBytes } from '../base/bytes.ts'
@@ -113,7 +113,7 @@ function countKeyValues(chunks: Iterable<Uint8Array>): number {
   return count
 }
 
-/** A snapshot of `defineMachine` begins with its features, or with a mark and its features. */
+/** Returns the features in the first or second chunk of a `defineMachine` snapshot, or null. */
 function featuresIn([first = noBytes, second = noBytes]: Iterable<Uint8Array>): Features | null {
   const decode = (chunk: Uint8Array) => jsonCodec<Features>().decode(chunk)
   const found = [first, second].find((chunk) => holds(() => isOfDefinition(decode(chunk))))

@@ -20,7 +20,7 @@ const recordName = 'machine'
 /** An empty file. Release 0.2.0 opens a directory as a store only if it has this file. */
 const storeMarkName = 'store'
 
-/** A store that was migrated from the key-value state machine: here, or in its cluster. */
+/** The headings of a store that was migrated from the key-value machine, or joined such a store. */
 const [migratedHere, migratedEarlier] = ['store, migrated', 'store, joined a migrated one'] as const
 
 type Heading = MachineKind | typeof migratedHere | typeof migratedEarlier
@@ -32,7 +32,7 @@ interface Program {
   readonly codecs?: { readonly command?: unknown } | undefined
 }
 
-/** The record of one server, from the check at its start until it has joined a cluster. */
+/** Checks and writes the file `machine` of one server. */
 export class MachineRecord implements Migration {
   readonly #kind: MachineKind
   /** The commands and queries of a state machine from `defineMachine`. */
@@ -107,12 +107,12 @@ export class MachineRecord implements Migration {
     this.#store.beginAsKeyValue()
   }
 
-  /** With the definition in the text, the data is examined only after the program has changed. */
+  /** The file's content. It lists the features, so an unchanged program need not scan the data. */
   get #text(): string {
     return `${this.#heading}\n${this.#known ? `${JSON.stringify(this.#known)}\n` : ''}`
   }
 
-  /** Returns null for a directory of an earlier release without any command. */
+  /** Returns the kind of the stored data; null if an earlier release has stored no command. */
   #storedHeading(disk: ReadableDisk): Heading | null {
     if (textIn(disk) === this.#text) return this.#heading
     const recorded = headingIn(disk)
@@ -130,7 +130,7 @@ export class MachineRecord implements Migration {
     if (recorded === 'stateMachine' && kind === null && !isMarked) return this.#kind
     if (recorded !== null) return recorded
     if (isMigrated === true) return migratedHere
-    // A program can wrap the key-value machine, or have commands that look like those.
+    // A program's own state machine may wrap the key-value machine, or use the same command format.
     if (kind === 'keyValueMachine' && this.#hasOwnCommands && !isMarked) return this.#kind
     return kind ?? (isMarked ? 'store' : null)
   }
@@ -159,7 +159,7 @@ function textIn(disk: ReadableDisk): string | null {
   return disk.list().includes(recordName) ? (utf8Decode(disk.read(recordName)) ?? '') : null
 }
 
-/** Returns the first line of the record; null without one. Throws if it is unknown. */
+/** Returns the first line of the file `machine`, or null. Throws if it names an unknown kind. */
 function headingIn(disk: ReadableDisk): Heading | null {
   const line = textIn(disk)?.split('\n', 1)[0]?.trim() ?? null
   if (line === null || headings.includes(line)) return line as Heading | null

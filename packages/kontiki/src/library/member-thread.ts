@@ -21,10 +21,10 @@ import {
   type ToThread,
 } from './thread-messages.ts'
 
-/** How long the program blocks for an answer. The thread may have crashed. */
+/** The longest time that `callNow` blocks for an answer, in case the thread has crashed. */
 const blockingMs = 1000
 
-/** Starts a member with the program in a file. The signal aborts only the start. */
+/** Starts a member in a worker thread that runs `file`. The signal aborts only the start. */
 export async function openThread(
   file: URL,
   { signal, ...settings }: { readonly signal?: AbortSignal | undefined },
@@ -53,10 +53,10 @@ export async function openThread(
   }
 }
 
-/** `Call` has the names of the functions that the thread's program offers. */
+/** The handle of a member in a worker thread. `Call` names the functions that the thread offers. */
 export class MemberThread<Call extends string = string> extends ServerEmitter implements HostLink {
   readonly pid: number = process.pid
-  /** Empty until the server runs. */
+  /** The server's address; empty until the server runs. */
   address = ''
   readonly #worker: Worker
   readonly #closed: Promise<void>

@@ -14,7 +14,7 @@ import { ask } from './admin.ts'
 import { call } from './operations.ts'
 import { makeRandom } from './options.ts'
 
-/** A server that has not answered by then counts as unreachable. */
+/** A server that does not answer within this time counts as unreachable. */
 const timeoutMs = 1000
 
 export class ObservingClient {
@@ -31,8 +31,8 @@ export class ObservingClient {
   }
 
   /**
-   * Asks the server at an address what it has done after the observation with this number; 0 stands
-   * for none. Rejects if the server does not answer.
+   * Fetches a server's activity after the observation number `after`; 0 for all of it. Rejects if
+   * the server does not answer.
    */
   observe(address: string, after: number): Promise<ObservedAnswer> {
     return ask(this.#core, { kind: 'observe', after }, ['observed'], { address, timeoutMs })

@@ -258,7 +258,7 @@ export class TcpClient<Command, Query, Result, Answer>
     return parseStatus(address, json)
   }
 
-  /** The address of the presumed leader; null if it is not connected. */
+  /** The address of the presumed leader; null if the client has no connection to it. */
   get connectedLeader(): string | null {
     return this.#core.connectedLeader
   }

@@ -1,7 +1,7 @@
 /**
  * `openServer`: runs one server of a cluster inside the current process, with TCP connections and
- * its log on disk. The server's decisions are those of `Host`. This file adds only real parts,
- * measurements and promises.
+ * its log on disk. `Host` makes the server's decisions. This file adds only real I/O, measurements
+ * and promises.
  */
 
 import { createHash } from 'node:crypto'
@@ -150,7 +150,7 @@ export async function openServer(
   return Object.assign(server, machine.callsOf(server, time))
 }
 
-/** Starts a server, or uses that of another process with the same settings. */
+/** Starts a server, or attaches to the server that another process runs with the same settings. */
 async function openShared(
   settings: Omit<ServerSettings, 'stateMachine'>,
   create: () => ServerSettings['stateMachine'] | Runner,
@@ -171,7 +171,7 @@ async function openShared(
   return opened
 }
 
-/** Warns if one of these settings is set. An error would break existing programs. */
+/** Warns of settings in `names` that `what` overrides. An error would break existing programs. */
 export function warnOfOverridden(what: string, settings: object, names: readonly string[]): void {
   for (const [name, value] of Object.entries(settings)) {
     if (value === undefined || !names.includes(name)) continue
@@ -179,14 +179,14 @@ export function warnOfOverridden(what: string, settings: object, names: readonly
   }
 }
 
-/** What a guard sees of its server, which has not started yet when the guard is created. */
+/** The server as its access-control guard sees it. The guard is created before the start. */
 export interface GuardedServer
   extends Pick<KontikiServer, 'propose' | 'query' | 'status' | 'on' | 'off'> {
   readonly member: ClusterMember
   readonly host: Host
   /** The connection slots, which the other ports of the server share. */
   readonly places: SharedSlots
-  /** Whether the server leads, and has not applied all entries of earlier leaders. */
+  /** Whether the server is the leader, but has not yet applied all entries of earlier terms. */
   readonly leadsWithOldState: boolean
   /** Emits the event `warning`. */
   warn(code: string, text: string): void
@@ -200,7 +200,7 @@ type RunnerSettings<Command, Query, Result, Answer> = Omit<
 
 /**
  * Starts a server like `openServer`. Without a guard, every client may make every request. With
- * `sharing`, other processes that have the same identity can use the server.
+ * `sharing`, other processes with the same identifying settings can attach to the server.
  */
 export async function openGuardedServer<Command, Query, Result, Answer>(
   given: RunnerSettings<Command, Query, Result, Answer>,
@@ -237,7 +237,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     const servers = withPort(plan, address, listener.port)
     const clock = new NodeClock({
       inputCount: () => server?.member.transport.inputCount ?? 0,
-      // A server that another host has replaced must not answer reads.
+      // Stop if another host has taken the directory's lock, so that no stale read is answered.
       beforeWork: () => place.lock?.check(),
     })
     data = place.open(clock, (error) => server?.host.fail(error))
@@ -400,7 +400,7 @@ class TcpServer<Command, Query, Result, Answer>
     })
   }
 
-  /** Returns the same storage, which measures its saves. */
+  /** Wraps the storage to measure the duration of each save. */
   #timed(storage: Storage): Storage {
     return {
       space: storage.space ?? null,
@@ -423,7 +423,7 @@ class TcpServer<Command, Query, Result, Answer>
   async #release(): Promise<void> {
     this.#eventLoop.stop()
     await this.#parts.listener.stop()
-    // An error of the disk no longer matters: no client waits for a write.
+    // A disk error is ignored here, because no client waits for a write any more.
     await this.#parts.data.close().catch(() => {})
   }
 }

@@ -38,7 +38,7 @@ export class Operations<Command, Query, Result, Answer> extends PortableOperatio
     return givenCodecs.has(codec) ? new BoundDecoder(codec) : codec
   }
 
-  /** Warns of unknown names, and ignores them. */
+  /** Warns of unknown option names, and ignores those options. */
   protected override knownOptions<Settings extends object>(
     what: string,
     given: Settings,

@@ -208,7 +208,7 @@ export interface ServerPlan extends MemberPlan {
   readonly dataDir: string | null
   /** An empty host means all addresses of this host. Null if the server has no port. */
   readonly listen: HostAndPort | null
-  /** Null without `discover`. With it, the address in `servers` is not determined yet. */
+  /** The settings of `discover`, or null. With them, this server's address is determined later. */
   readonly discovery: DiscoverySetup | null
   readonly tls: Credentials | null
   readonly client: ClientOptions
@@ -332,7 +332,7 @@ function checkClusterId(given: string | undefined, certified: string): string {
   throw new OptionError('clusterId', `must be ${certified}, as in the certificate; it is ${given}`)
 }
 
-/** The error does not contain the value, which is a secret. */
+/** Checks the format of a join token. The error omits the value, which is a secret. */
 function checkJoinToken(token: unknown): string | undefined {
   if (token === undefined || isJoinToken(token)) return token
   const digits = `${2 * joinTokenBytes} hexadecimal digits`
@@ -384,7 +384,7 @@ export function checkMachine<Command, Query, Result, Answer>(
   return withCodecs(machine, codecsOf(codecs), inThisContext)
 }
 
-/* Random numbers that differ between processes and between starts. */
+/** Returns a random generator with a new seed. */
 
 export function makeRandom(): Random {
   return new Random(randomBytes(16).toString('hex'))

@@ -1,16 +1,16 @@
 /**
  * Keeps a loop of awaited calls from blocking the event loop. A call that is answered or rejected
  * without I/O settles in a microtask, so such a loop would let no timer run, and no heartbeat be
- * sent. Therefore, once a turn has lasted for some time, calls settle only in the next turn.
+ * sent. So once a turn of the event loop has lasted for some time, calls settle in the next turn.
  * They still begin at once, and the calls of one method keep the order of their results.
  */
 import type { CallClock } from '../calls/index.ts'
 
 type Paced = <Value>(clock: CallClock, promise: Promise<Value>) => Promise<Value>
 
-/** Returns the function that paces the promises of one method. */
+/** Returns a function that defers one method's results to the next turn if this turn is long. */
 export function createPacer(): Paced {
-  // A second promise settles one microtask later. While one is pending, later calls need one too.
+  // Wrapping adds a microtask. To keep their order, all calls are wrapped while any one is.
   const pending = new WeakMap<CallClock, { count: number }>()
   let total = 0
   return (clock, promise) => {
@@ -32,8 +32,8 @@ export function createPacer(): Paced {
 }
 
 /**
- * Paces the promises and async generators that the methods of a class return. Each class whose
- * methods programs await calls this once.
+ * Wraps the methods of a class with `createPacer`, so that loops of their promises and async
+ * generators yield to the event loop. Each class with public async methods calls this once.
  */
 export function paceMethods<Self extends object>(
   prototype: Self,
@@ -46,7 +46,7 @@ export function paceMethods<Self extends object>(
     const paced = createPacer()
     function call(this: Self, ...given: unknown[]): unknown {
       const result = Reflect.apply(method as () => unknown, this, given)
-      // A method that was called without its object has already failed.
+      // The method was called without `this`, so there is no clock, and the call has failed anyway.
       if (this === undefined) return result
       if (result instanceof Promise) return paced(clockOf(this), result)
       if (isAsyncGenerator(result)) {

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { KontikiError } from '../base/errors.ts'
 
-/** The path of a module that is still in its place in the package. */
+/** Matches the URL of a module that is inside the package, and not in an application's bundle. */
 const unbundled = /^file:.*\/packages\/(kontiki|server|sqlite)\/(dist|src)\//
 
 /**

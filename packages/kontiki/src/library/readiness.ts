@@ -14,18 +14,18 @@ export interface Health {
 
 /** A step of `store.ready()`, such as the migrations of a database. */
 export interface Preparation {
-  /** Does the work, unless the state machine waits for other members. Rejects with its error. */
+  /** Runs the step, unless its state machine is not active yet. Rejects if the step fails. */
   finish(deadline: Deadline): Promise<void>
   /** Returns why calls cannot succeed; null if this step does not prevent them. */
   problem(): string | null
 }
 
-/** The preparations, by the objects in `store.machines`. */
+/** The `ready()` step of each object in `store.machines` that has one. */
 export const preparations: WeakMap<object, Preparation> = new WeakMap()
 
 const pollEveryMs = 20
 
-/** Waits until a member has tried the migrations of its program. Rejects if one of them fails. */
+/** Waits until a member has dry-run the migrations of its program. Rejects if one fails. */
 export async function migrationsTried(
   server: { status(): ServerStatus },
   deadline: Deadline,
@@ -70,7 +70,7 @@ export function whyUnhealthy(status: ServerStatus): string | null {
   return `server ${id} has no leader: a majority of ${voters} must run and reach each other`
 }
 
-/** A leader steps down without a majority, but stays if no other member has a working disk. */
+/** Returns why a leader cannot commit writes because of full or stalled disks; null if it can. */
 function whyNoWrites({ id, disk, voters, peers }: ServerStatus): string | null {
   if (disk === 'full') return `the disk of server ${id}, the leader, is full`
   if (disk === 'silent' && peers?.length === 0) return `the disk of server ${id} hangs`

@@ -3,12 +3,12 @@
 import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers'
 
-/** Well below a heartbeat interval. */
+/** Calls are deferred once a turn of the event loop is this long, well below a heartbeat. */
 const turnMs = 10
 
 const callsPerReadingMax = 16
 
-/** Null until the first call of a turn has ended. */
+/** The deadline of the current turn; null until the first call in that turn has ended. */
 let turnEndsAt: number | null = null
 let nextTurn: Promise<void> | null = null
 let calls = 0
@@ -21,11 +21,11 @@ function endTurn(): void {
   resume()
 }
 
-/** The `pace` of the real clock. All stores and databases of a thread share the time of a turn. */
+/** Returns a promise for the next turn once this turn has run too long; otherwise null. */
 export function realPace(): Promise<void> | null {
   if (nextTurn !== null) return nextTurn
   if (++calls < nextReading) return null
-  // Reading the clock is slow. The more calls this turn has had, the more of them skip it.
+  // Reading the clock is slow, so it is read less often as the calls in this turn add up.
   nextReading = calls + Math.min(calls / 8, callsPerReadingMax)
   const now = performance.now()
   if (turnEndsAt === null) {

@@ -59,7 +59,7 @@ interface SharedSettings<Value> {
   readonly signal?: AbortSignal | undefined
 }
 
-/** The settings that differ between the first attempt and later ones. */
+/** The settings that a later attempt to start the server overrides. */
 type Attempt = Pick<SharedSettings<never>, 'dataDir' | 'signal'>
 
 /** A member that this process runs, in this thread or in a {@link MemberThread}. */
@@ -70,7 +70,7 @@ export interface OwnMember {
 /** Starts the server in this process, or rejects with the code `LOCKED`. */
 type Open<Opened> = (attempt: Attempt, sharing: Sharing) => Promise<Opened>
 
-/** What a handle needs from its process. A simulation passes its own parts. */
+/** The clocks and links that a `RemoteServer` uses. A simulation replaces them. */
 export interface RemoteParts {
   readonly clock: CallClock
   /** Milliseconds since 1970. */
@@ -91,7 +91,7 @@ const realParts: RemoteParts = {
   linkTo,
 }
 
-/** The longest pause between two attempts to reach the holder. */
+/** The longest pause between two attempts to reach the process that runs the server. */
 const retryMs = 100
 
 const stateAttemptsMax = 20
@@ -108,7 +108,7 @@ export async function openOrAttach<Opened extends OwnMember, Value>(
   create: () => object,
 ): Promise<Exclude<Opened, { readonly server: MemberThread }> | RemoteServer<Value, Opened>> {
   const identity = identityOf(machine, settings)
-  // This attempt checks the settings, so that a later one does not fail because of them.
+  // The first attempt also validates the settings, so that a later takeover cannot fail on them.
   const first = await open({}, { identity }).catch((error: unknown) => {
     if (error instanceof DirectoryError && error.code === 'LOCKED') return null
     throw error
@@ -119,10 +119,10 @@ export async function openOrAttach<Opened extends OwnMember, Value>(
   return server
 }
 
-/** What a worker needs to share the member of a directory. */
+/** What a process needs to attach to the member of a data directory, or to take it over. */
 interface Claim<Opened> {
   readonly machine: Pick<ByteMachine, 'features'>
-  /** Returns another state machine. With the setting `stateMachine`, it is the same object. */
+  /** Creates a state machine. With the setting `stateMachine`, it returns that same object. */
   readonly create?: () => TriedMachine
   readonly identity: SharedIdentity
   readonly open: Open<Opened>
@@ -132,7 +132,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   extends ServerEmitter
   implements KontikiServer<Value, Value, Value, Value>
 {
-  /** Empty until the handle has found its server. */
+  /** The server's id; empty until the handle has found its server. */
   id = ''
   /** The member, if this process runs it. */
   own: Opened | null = null
@@ -142,19 +142,19 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #operations!: Operations<Value, Value, Value, Value>
   #leaderId: string | null = null
   #attachment: Attachment | null = null
-  /** The claim of a worker, until the worker has tried its migrations. */
+  /** The arguments of `begin`, kept until this process has dry-run its migrations. */
   #untriedClaim: Claim<Opened> | null = null
   #link!: HostLink
-  /** The latest report of another holder. */
+  /** The latest status report from the other process that runs the member. */
   #report!: WorkerReport
   readonly #silence: Silence
   /** Settles when the latest attempt to start the member has ended. */
   #starting: Promise<unknown> = Promise.resolve()
   readonly #whenOwn: ((own: Opened) => void)[] = []
-  /** Forwards the events of this process's server, while they have a listener. */
+  /** For each event that has a listener: the function that re-emits it from the local server. */
   readonly #forwarders = new Map<keyof ServerEvents, (event: unknown) => void>()
   readonly #ending = new AbortController()
-  /** Ends the wait of `begin`. */
+  /** Resolves the promise that `begin` awaits, with the error if attaching has failed. */
   #began: (error: Error | null) => void = () => {}
   #closed: Promise<void> | null = null
 
@@ -169,7 +169,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     this.#silence = new Silence(parts.clock)
   }
 
-  /** Resolves when the handle has a server: that of a thread, or that of a directory. */
+  /** Resolves when the handle has reached its member, in a thread or in another process. */
   async begin(source: Opened | Claim<Opened>): Promise<void> {
     if ('server' in source) return this.#adopt(source)
     const { signal } = this.#settings
@@ -191,7 +191,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     return this.own?.server.address ?? this.#report.address
   }
 
-  /** Whether another call in this process runs the server. */
+  /** Whether the server was started by another `openStore` or `openServer` call in this process. */
   get sharesInProcess(): boolean {
     return this.own === null && this.#report.identity.process === thisProcess
   }
@@ -210,7 +210,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     return this.#operations.query(query, settings)
   }
 
-  /** Sends a query that waits until the state machine has something new. */
+  /** Sends a long-polling query, which is answered when the state machine has new changes. */
   async watch(query: Uint8Array, signal: AbortSignal): Promise<Uint8Array> {
     return (await call(this.#client, 'watch', { query }, { timeoutMs: Infinity, signal })).changes
   }
@@ -226,9 +226,9 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     }
   }
 
-  /** Waits until the migrations of this program have been tried. Rejects if one of them fails. */
+  /** Waits until this program's migrations have had a dry run. Rejects if one of them fails. */
   async migrationsTried(deadline: Deadline): Promise<void> {
-    // A holder sends no state while it closes, and never if no snapshot can contain that state.
+    // Attempts are limited: a holder sends no state while it closes, or if it cannot encode it.
     for (let attempt = 0; this.own === null; attempt++) {
       const { sendsStates, status } = this.#report
       if (!sendsStates || attempt === stateAttemptsMax) return
@@ -296,7 +296,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       features: machine.features?.status ?? null,
       handOverTimeoutMs: discover === undefined ? null : handOverTimeoutMs,
       later: (ms, action) => this.#parts.clock.after(ms, action),
-      // This throws after a deletion of the directory, which must not be bootstrapped anew.
+      // This throws if the directory was deleted, so that no takeover bootstraps a new cluster.
       holders: () => this.#parts.holdersOf(dataDir),
       refusal: (report, { pid }) => {
         const name = differenceOf(identity, report.identity)
@@ -321,7 +321,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     const link = server instanceof MemberThread ? server : this.#parts.linkTo(server)
     this.own = own
     for (const [name, forward] of this.#forwarders) server.on(name, forward)
-    // Deferred, because the client may send a command while the core is in a step.
+    // Deferred, because the client may send a command while Raft is in the middle of a step.
     server.on('leader', () => queueMicrotask(() => this.#use(link, server.status())))
     server.on('error', (error) => this.#fail(error))
     server.on('closed', () => void this.close())
@@ -329,7 +329,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     for (const use of this.#whenOwn.splice(0)) use(own)
   }
 
-  /** Sends new requests over a link, and to the leader that the member knows. */
+  /** Routes new requests over `link`, to the leader in the member's status. */
   #use(link: HostLink, { id, leaderId, addresses }: ServerStatus): void {
     this.#link = link
     if (this.id === '') this.#createClient(id)

@@ -1,4 +1,4 @@
-/** The side of a worker thread that runs a member. member-thread.ts is the program's side. */
+/** Runs a member inside a worker thread. member-thread.ts is the main thread's side. */
 import { type MessagePort, parentPort } from 'node:worker_threads'
 import type { Sharing } from '../link/index.ts'
 import { listenerOf } from './directory-holder.ts'
@@ -26,10 +26,10 @@ type Open<Settings, Call extends string> = (
 
 const rareEvents = ['role', 'term', 'leader', 'removed', 'added', 'decision', 'warning'] as const
 
-/** The program answers `health` from the latest status, and notices a thread that sends none. */
+/** How often the thread posts its status, from which the main thread answers `health`. */
 const statusEveryMs = 1000
 
-/** Makes this thread the member of the program that has started it. */
+/** Runs a member in this worker thread, and answers the calls of the main thread. */
 export function serveThread<Settings, Call extends string>(open: Open<Settings, Call>): void {
   const program = parentPort as MessagePort
   const post = (...message: FromThread): void => program.postMessage({ kontiki: message })
@@ -40,7 +40,7 @@ export function serveThread<Settings, Call extends string>(open: Open<Settings, 
     forwarders[name] ??= (event) => post(name, event)
     server?.[isWanted ? 'on' : 'off'](name, forwarders[name])
   }
-  // The answers that are due are sent first.
+  // Deferred, so that the answers to pending calls are posted before `closed`.
   const closed = (): void => void setImmediate(() => post('closed', server?.status()))
   const calls: ThreadCalls = {
     open: async (_, settings: Settings, sharing: Sharing) => {
@@ -70,7 +70,7 @@ export function serveThread<Settings, Call extends string>(open: Open<Settings, 
     const handlers = listenerOf(server as object)(connection)
   }
   program.on('message', onlyMarked(receive))
-  // The program prints the warnings, unless it has turned that off.
+  // Forward process warnings to the main thread, which prints them unless that is turned off.
   process.removeAllListeners('warning')
   process.on('warning', (warning) => post('processWarning', encodeError(warning)))
 }

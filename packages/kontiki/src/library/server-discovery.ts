@@ -1,11 +1,11 @@
-/** Gives the discovery of a server the real network. */
+/** Connects a server's discovery to real TCP and DNS. */
 import { channelsOver } from '../client/index.ts'
 import type { HostDiscovery } from '../host/index.ts'
 import { TcpDialer } from '../transport/index.ts'
 import { discoveryPlan } from './discovery-options.ts'
 import type { ServerPlan } from './options.ts'
 
-/** Returns null without `discover`. */
+/** Returns what the host needs to discover its peers; null without `discover`. */
 export function discoveryOf({ discovery, tls }: ServerPlan): HostDiscovery | null {
   if (discovery === null) return null
   const dialer = new TcpDialer({ tls })

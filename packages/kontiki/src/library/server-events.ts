@@ -6,7 +6,7 @@ export type { Listener } from '../calls/index.ts'
 export type { ServerEvents } from '../host/index.ts'
 
 export class ServerEmitter extends PortableEmitter {
-  /** A listener runs in the async context of `on`. */
+  /** Makes a listener run in the async context in which it was added. */
   protected override bound<Event>(listener: (event: Event) => void): (event: Event) => void {
     return inThisContext(listener)
   }

@@ -34,9 +34,9 @@ const canonical: Readonly<Record<string, (value: never) => unknown>> = {
     typeof files === 'string' ? files : Object.entries(files).sort(),
 }
 
-/** The identity keeps the spelling, because workers of earlier releases compare the texts. */
+/** Compares two spellings of a setting. Identities keep the raw text for earlier releases. */
 function isSame(name: string, own: string, other: string | undefined): boolean {
-  // A holder of an earlier release does not know newer settings.
+  // `other` is undefined if its process runs an earlier release, which lacks this setting.
   if (other === undefined || own === other) return true
   const convert = canonical[name]
   if (convert === undefined || own === '' || other === '') return false

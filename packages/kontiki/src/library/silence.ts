@@ -1,10 +1,10 @@
 /** Notices that the regular answers of a process, a thread or a cluster have stopped. */
 import type { CallClock } from '../calls/index.ts'
 
-/** Answers come once a second. Calls time out after five seconds by default. */
+/** The allowed gap between answers, which come once a second. Below the default timeout of 5 s. */
 const silenceMs = 2500
 
-/** The time to read the answers that have arrived during a pause of this thread. */
+/** Extra time to read the answers that have arrived while this thread was paused. */
 const catchUpMs = 500
 
 export class Silence {
@@ -21,7 +21,7 @@ export class Silence {
     return this.#isSilent
   }
 
-  /** Call it with each answer. */
+  /** Restarts the timer. Call it for each answer. */
   heard(): void {
     const confirm = (): void => {
       this.#isSilent = true

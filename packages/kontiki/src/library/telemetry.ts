@@ -1,7 +1,7 @@
 /**
  * Traces and metrics for OpenTelemetry. The types describe the parts of its API that are called, so
- * the library does not depend on it. Methods are replaced only on objects that have the setting
- * `telemetry`, so that the operations of others run none of this code.
+ * the library does not depend on it. Only objects with the setting `telemetry` get wrapped methods,
+ * so all other objects run none of this code.
  */
 import { checkNames, OptionError } from '../base/options.ts'
 import type { ServerStatus } from '../replica/index.ts'
@@ -54,7 +54,7 @@ interface TelemetryMeter {
 const clientKind = 2
 const errorStatus = 2
 
-/** Buckets from 0.25 ms to 8 s. The default ones are for milliseconds. */
+/** Histogram buckets from 0.25 ms to 8 s. OpenTelemetry's default buckets suit milliseconds. */
 const secondsBuckets = {
   unit: 's',
   advice: { explicitBucketBoundaries: Array.from({ length: 16 }, (_, i) => 2 ** i / 4000) },
@@ -73,7 +73,7 @@ export function checkTelemetry(telemetry: Telemetry = {}): void {
   }
 }
 
-/* Operations. Neither their content nor the texts of errors are reported: both can be secret. */
+/* Operations. Their arguments and error messages can be secret, and are not reported. */
 
 type Send<Request, Settings, Result> = (request: Request, settings?: Settings) => Promise<Result>
 

@@ -16,13 +16,13 @@ import type { ServerEvents } from './server-events.ts'
 
 export interface ToThread {
   readonly port: MessagePort
-  /** Without a call, the port is a connection to the host. */
+  /** The function to call. If it is absent, the port is a connection to the server. */
   readonly call?: { readonly name: string; readonly given: readonly unknown[] }
   /** For a call that blocks the program: the thread sets this to 1 when it has answered. */
   readonly answered?: Int32Array
 }
 
-/** A message on the thread's main port, which `node --watch` and preloaded modules use too. */
+/** Wraps our messages on the thread's main port, which `node --watch` and preloads also use. */
 interface MarkedMessage<Message> {
   readonly kontiki: Message
 }
@@ -47,7 +47,7 @@ export type FromThread = readonly [
 /** These events occur for each entry, so the thread sends them only while they have a listener. */
 export const frequentEvents: readonly (keyof ServerEvents)[] = ['commit', 'saved']
 
-/** Returns a connection over a port. The frames of one turn share a message, which is faster. */
+/** Returns a connection over a port. For speed, one message carries all frames of a turn. */
 export function portConnection(port: MessagePort, handlers: ConnectionHandlers): Connection {
   const waiting: Uint8Array[] = []
   let isOpen = true
@@ -82,7 +82,7 @@ export function portConnection(port: MessagePort, handlers: ConnectionHandlers):
 
 /** An error as plain data. A structured clone would lose its class and its `code`. */
 export interface ErrorData {
-  /** The position in `errorClasses`. */
+  /** The index of the error's class in `errorClasses`. */
   readonly kind: number
   readonly message: string
   readonly stack: string | undefined
@@ -90,7 +90,7 @@ export interface ErrorData {
   readonly cause: ErrorData | null
 }
 
-/** Each class precedes its base class. */
+/** The error classes that survive the transfer. Subclasses come first, as the first match wins. */
 const errorClasses = [
   OptionError,
   DirectoryError,

@@ -1,13 +1,13 @@
 /**
  * Warns if writes to the log wait for libuv's thread pool, and not for the disk. While a write is
- * late, a job that needs no disk is sent through the same pool.
+ * slow, a probe job that needs no disk is sent through the same pool.
  */
 import { randomFill } from 'node:crypto'
 
-/** A write, or the test job, is late if it spans two polls. */
+/** The polling interval. A write or the probe job is slow if it spans two polls. */
 const pollEveryMs = 50
 
-/** The job must be late for this many polls, because a busy host delays threads too. */
+/** The probe job must be pending for this many polls, because a busy host delays threads too. */
 const latePollsMin = 2
 
 const quietMs = 60_000
@@ -18,11 +18,11 @@ export class ThreadPoolWatch {
   #timer: NodeJS.Timeout | undefined
   /** The number of polls since the write in progress began; null if there is none. */
   #writePolls: number | null = null
-  /** The same for the job. */
+  /** The number of polls since the probe job was submitted; null if none is pending. */
   #jobLooks: number | null = null
   #quietUntil = 0
 
-  /** `submit` starts the job. */
+  /** `submit` starts the probe job. */
   constructor(
     warn: (text: string) => void,
     submit: (done: () => void) => void = (done) => randomFill(new Uint8Array(1), done),
@@ -34,7 +34,7 @@ export class ThreadPoolWatch {
   /** The timer runs only while there are writes, so that it does not wake an idle server. */
   writeBegan(): void {
     this.#writePolls = 0
-    // After a pause of the event loop, finished work is reported first.
+    // `setImmediate` lets finished writes report first after a pause of the event loop.
     this.#timer ??= setInterval(() => setImmediate(() => this.#poll()), pollEveryMs).unref()
   }
 

@@ -1,4 +1,4 @@
-/** A worker that does not run the member tries its migrations on a copy of the holder's state. */
+/** Dry-runs the migrations of a worker process on a copy of the state from the member's process. */
 
 import { finish } from '../base/steps.ts'
 import { KontikiError } from '../client/index.ts'
@@ -20,7 +20,7 @@ export type TriedMachine = Runner | Pick<ByteMachine, 'features' | 'restoreInSte
 interface Trial {
   /** A new state machine of the worker's program, which no server uses. */
   readonly machine: TriedMachine
-  /** From the holder's last report, which may be older than the state. */
+  /** The active features in the member's last report, which may be older than its state. */
   readonly active: Features | null
   readonly link: HostLink
   readonly clock: CallClock
@@ -29,7 +29,7 @@ interface Trial {
 
 const retryMs = 50
 
-/** Rejects if a migration keeps failing. Resolves with false if the holder has sent no state. */
+/** Rejects if a migration keeps failing. Resolves with false if the member has sent no state. */
 export async function tryMigrations(trial: Trial): Promise<boolean> {
   const { machine, active, clock, deadline } = trial
   const machines =
@@ -39,7 +39,7 @@ export async function tryMigrations(trial: Trial): Promise<boolean> {
       (name === '' || active === null ? active : featuresOfMachine(name, active)) ?? {}
     const { known, initialStates } = one.features?.status ?? {}
     const migrates = (feature: string) => Number(/^migrate\.(\d+)$/.exec(feature)?.[1]) > version
-    // Without a record of its initial state, a program may have only one object for its state.
+    // Without a recorded initial state, `state()` may return a shared object: skip the dry run.
     if (!known?.names.some(migrates) || !initialStates?.['']) continue
     for (const began = clock.now(); ; await deadline.pause(retryMs)) {
       const chunks = await stateOf(name, trial)

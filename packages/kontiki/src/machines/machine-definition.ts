@@ -17,7 +17,7 @@ export interface CommandContext extends ApplyContext {
    * the leader changes.
    */
   readonly dateMs: number
-  /** 16 random bytes of that leader, good enough for a secret token. */
+  /** 16 random bytes from the leader that accepted the command, fit for a secret token. */
   readonly seed: Uint8Array
   /** Like `Math.random`, with numbers that follow from `seed`. They are not fit for secrets. */
   readonly random: () => number

@@ -34,9 +34,9 @@ export type Call = readonly [name: string, input?: unknown]
 type StampedCall = readonly [dateMs: number, seed: string, ...call: Call]
 
 /**
- * `inactive`: not all members have the command or query. `starting`: nothing is active yet.
- * `absent`: the same for an additional state machine, which waits for all members. A refusal with a
- * reason counts as `inactive`, which tells clients of earlier releases that it had no effect.
+ * The reply to a call. `inactive`: not all members have the command or query. `starting`: no
+ * feature is active yet. `absent`: an additional state machine is not active yet. A refusal with a
+ * reason is sent as `inactive`, so that clients of earlier releases see that it had no effect.
  */
 export type Reply =
   | { readonly value?: unknown; readonly typed?: Typed }
@@ -45,7 +45,7 @@ export type Reply =
       readonly refused?: { readonly message: string; readonly reason: Typed }
     }
 
-/** A state machine's inputs from outside of the log. A simulation replaces it. */
+/** What a state machine needs from outside of the log. A simulation replaces it. */
 export interface MachineHost {
   stamp(): Stamp
   /** Reports that the leader does not activate a version, because its migration fails. */
@@ -60,7 +60,7 @@ const realHost: MachineHost = {
 /** The first chunk of a snapshot. */
 type Header = (Features & { readonly baseline?: Baseline }) | null
 
-/** Commands and queries with these types can be called with any input. */
+/** A command or query, without its specific types. */
 type AnyFunction = (state: unknown, input: unknown, context: unknown) => unknown
 
 const json = jsonCodec()
@@ -74,7 +74,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   readonly #versions: StateVersions
   readonly #hasher: StateHasher | undefined
   #state: unknown
-  /** The default snapshot that still reads the state; null if there is none. */
+  /** The default snapshot that is still encoding the state; null if there is none. */
   #encoding: StateEncoding | null = null
   #areFieldsChecked = false
 
@@ -100,7 +100,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
         this.#areFieldsChecked = false
       },
     }
-    // A snapshot function may leave out parts of the state that differ between servers.
+    // Skip the state hash: a custom snapshot may omit fields that differ between servers.
     if (definition.snapshot !== undefined) return
     const hasher = new StateHasher(this.features.known, this.#state)
     this.#hasher = hasher
@@ -127,7 +127,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     this.#areFieldsChecked = true
     const context = { index, term, timeMs, version: this.features.active?.version }
     if (this.#versions.baseline === null) return this.#execute('commands', call as Call, context)
-    // The leader accepted this command before it had applied the activation. The client repeats it.
+    // The leader accepted this command before stamps were active. The client sends it again.
     if (!isStamped(call)) return { refusal: 'starting' }
     const [dateMs, seed, ...rest] = call
     return withStamp(context, dateMs, seed, () => this.#execute('commands', rest, context))
@@ -176,7 +176,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     this.features.restore(features)
   }
 
-  /** Returns to the state before the first entry. */
+  /** Resets the state to what it was before the first entry. */
   reset(): void {
     const state = this.#definition.state()
     if (state === this.#state && Object(state) === state) {
@@ -200,7 +200,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const execute = this.#definition[kind]?.[name] as AnyFunction | undefined
     // After a rollback, the program can lack an active query.
     if (execute === undefined) return { refusal: 'inactive' }
-    // Until then, each reply must be the one that a member of an earlier release computes.
+    // Until this feature is active, replies must equal those of members of earlier releases.
     const hasTypes = this.features.has(runnerFeature)
     let value: unknown
     try {
@@ -238,8 +238,8 @@ function isStamped(call: Call | StampedCall): call is StampedCall {
 }
 
 /**
- * Adds the stamp to the context while `action` runs. The additions are not enumerable, and are
- * removed afterwards, because a command may keep its context in the state, which must be data.
+ * Adds `dateMs`, `seed` and `random` to the context while `action` runs. They are not enumerable,
+ * and are removed afterwards, because a command may store its context in the state.
  */
 function withStamp(context: object, dateMs: number, seed: string, action: () => Reply): Reply {
   let numbers: Random | undefined
@@ -260,7 +260,7 @@ function withStamp(context: object, dateMs: number, seed: string, action: () => 
   }
 }
 
-/** Throws the refusal again if it has only its message, or a reason that cannot be sent. */
+/** Returns the reply for a refusal with a `reason`. Rethrows one without an encodable `reason`. */
 function refusalWithReason(error: CommandRefused): Reply {
   if (error.reason === undefined) throw error
   try {
@@ -273,7 +273,7 @@ function refusalWithReason(error: CommandRefused): Reply {
 
 function typedReply(value: unknown): Reply {
   try {
-    // JSON leaves `value` out. It is there for tests that call a server's state machine directly.
+    // `value` is not enumerable, so it is not sent. Tests that call `apply` directly read it.
     return Object.defineProperty({ typed: encodeTyped(value, 'result', 2) }, 'value', { value })
   } catch (error) {
     if (!(error instanceof TypeError)) throw error

@@ -1,13 +1,13 @@
-/** Shows whether a migration depends on the clock: its second trial runs with another timestamp. */
+/** Shifts `Date` during the second dry run of a migration, to detect one that reads the clock. */
 
-/** Changes each part of a date, from the year to the millisecond. */
+/** An offset that changes every field of a date, from the year to the millisecond. */
 const shiftMs = 400 * 86_400_000 + 3_661_001
 
-/** Calls a synchronous function, during which `Date` is ahead. */
+/** Calls a synchronous function while the global `Date` is ahead by `shiftMs`. */
 export function atOtherDate<Result>(action: () => Result): Result {
   const real = Date
   const { constructor: usual } = real.prototype
-  // A module that is loaded meanwhile may keep the proxy.
+  // Code may keep a reference to the proxy, so the shift ends when `Date` is restored.
   const now = (): number => real.now() + (Date === other ? shiftMs : 0)
   const other: DateConstructor = new Proxy(real, {
     get: (_, key) => (key === 'now' ? now : Reflect.get(real, key)),

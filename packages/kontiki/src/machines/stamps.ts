@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 
 export interface Stamp {
   readonly dateMs: number
-  /** 16 bytes. */
+  /** 16 random bytes. */
   readonly seed: Uint8Array
 }
 

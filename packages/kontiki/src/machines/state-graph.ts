@@ -23,7 +23,7 @@ import {
 } from './state-objects.ts'
 import { isJsonPrimitive } from './state-tree.ts'
 
-/** A primitive of JSON stands for itself. Other values are arrays that begin with their type. */
+/** A JSON primitive is stored as it is. Any other value is an array that begins with its type. */
 type Token = null | boolean | number | string | readonly [type: string, detail?: string | number]
 
 /** Approximate size of a chunk. A string is never split. */
@@ -60,7 +60,7 @@ export function* encodeGraph(state: unknown): Steps<Uint8Array[]> {
   return writer.chunks
 }
 
-/** An object, and the place where it was found first. */
+/** An object in the state, with the parent and the key through which it was first reached. */
 interface Found {
   readonly shape: ObjectShape
   readonly parent: Found | null

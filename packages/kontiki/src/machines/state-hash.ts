@@ -1,7 +1,7 @@
 /**
- * Hashes the state of a `defineMachine`, to compare it between servers. The hash covers only the
- * values, because correct servers can differ in the rest: a snapshot turns a constant of the
- * program into a copy, and those of earlier releases dropped attributes and undefined members.
+ * Hashes the state of a `defineMachine`, to compare it between servers. The hash covers only
+ * values, because object identity and property attributes can differ between correct servers: a
+ * snapshot copies shared constants, and earlier releases dropped attributes and undefined values.
  */
 import type { Features, StateDigest } from '../state-machine/index.ts'
 import {
@@ -16,20 +16,20 @@ import {
 /** The size that is counted for a value, in addition to its text. An object counts twice. */
 const valueBytes = 16
 
-/** A state is hashed in one turn, so a larger one is not compared. */
+/** A larger state is not hashed or compared, because hashing blocks the event loop. */
 export const hashedBytesMax: number = 128 * 1024
 
 /** Hashes the states of a program. */
 export class StateHasher {
   /**
-   * Whether a member that the state lacks counts with its initial value. That is necessary if the
-   * log lacks the initial state: a server that replays it has the members of a newer program, and a
-   * server with an older snapshot has not.
+   * Whether a property that the state lacks is hashed with its initial value. That is needed if the
+   * log lacks the initial state: a server that replays the log has the properties of a newer
+   * program, and a server that restores an older snapshot lacks them.
    */
   hasDefaults = true
   readonly #defaults: ReadonlyMap<string, number>
   readonly #basis: number
-  /** Whether a state was too large. No later one is hashed: even counting keys takes time. */
+  /** Set once a state was too large. Later states are skipped, as even counting keys takes time. */
   #isDisabled: boolean
 
   constructor(features: Features, initial: unknown) {
@@ -39,7 +39,7 @@ export class StateHasher {
     this.#isDisabled = walk.isTooLarge
   }
 
-  /** Forwards the chunks of a snapshot. Their size reveals a large state without reading it. */
+  /** Passes a snapshot's chunks through, and disables hashing if they show a large state. */
   *restoring(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
     let bytes = 0
     for (const chunk of chunks) {
@@ -66,10 +66,10 @@ export class StateHasher {
 }
 
 class Walk {
-  /** The size of the values so far. Each is counted before it is read. */
+  /** The size of the values so far. A value is counted before it is read. */
   bytes = 0
   readonly #bytesMax: number
-  /** The hashes of objects. One whose content is not hashed yet has 0, which ends a cycle. */
+  /** The hash of each visited object; 0 while it is being hashed, which ends cycles. */
   readonly #hashes = new Map<unknown, number>()
 
   constructor(bytesMax: number) {
@@ -81,8 +81,8 @@ class Walk {
   }
 
   /**
-   * Returns the hashes of the members of a plain object, or that of another value. Null if the
-   * value is too large, or the default snapshot does not support it.
+   * Returns the hash of each property of a plain object, or one hash under '' for any other value.
+   * Null if the value is too large, or the default snapshot does not support it.
    */
   membersOf(state: unknown): Map<string, number> | null {
     if (!this.#hashObjects(state)) return null
@@ -91,7 +91,7 @@ class Walk {
     return new Map(membersIn(parts).map(([key, value]) => [key, this.#hashOf(value)]))
   }
 
-  /** Hashes each object after those in it, without recursion. */
+  /** Hashes all reachable objects, children first, without recursion. */
   #hashObjects(root: unknown): boolean {
     const stack: [value: object | symbol, parts?: ObjectParts][] = []
     const found = (value: unknown): void => {
@@ -131,7 +131,7 @@ class Walk {
   }
 }
 
-/** Returns the properties that every snapshot has preserved. */
+/** Returns the properties that the snapshots of all releases preserve. */
 function membersIn({ kind, properties }: ObjectParts): ObjectParts['properties'] {
   if (kind === 'Array') {
     return properties.slice(0, properties.findLastIndex(([key]) => key === 'length') + 1)
@@ -140,7 +140,7 @@ function membersIn({ kind, properties }: ObjectParts): ObjectParts['properties']
   return properties.filter(([, value, flags]) => value !== undefined && flags & flag.enumerable)
 }
 
-/** Adds a member. The order of members has no effect. */
+/** Adds a property to a hash. The order of properties does not affect the result. */
 function withMember(hash: number, key: string, member: number): number {
   return (hash + mixHash(hashOfText(key), member)) >>> 0
 }

@@ -16,7 +16,7 @@ export const constructors: Readonly<Record<ObjectKind, new () => object>> = {
   Date,
 }
 
-/** An object without its content, which can be too large for one step. */
+/** Describes an object without reading its values, which may be too many for one step. */
 export interface ObjectShape {
   readonly object: object
   readonly kind: ObjectKind
@@ -24,7 +24,7 @@ export interface ObjectShape {
   readonly prototype: object | null | undefined
   /** The number of own properties, with the elements and the `length` of an array. */
   readonly propertyCount: number
-  /** The keys of the last properties. Those before them are the elements of a long array. */
+  /** The own keys, without the indexes of a long array. The elements precede these keys. */
   readonly keys: readonly string[]
   readonly isExtensible: boolean
 }
@@ -39,7 +39,7 @@ export interface ObjectParts {
 
 export type Property = readonly [key: string, value: unknown, flags: number]
 
-/** The attributes of a property. An assignment sets all of them. */
+/** Bit flags for the attributes of a property. A plain assignment sets all of them. */
 export const flag = { writable: 1, enumerable: 2, configurable: 4, all: 7 } as const
 
 /** Describes a value that cannot be restored, such as "is a function". */
@@ -65,7 +65,7 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   const isUsual =
     actual === constructors[kind].prototype || (actual !== null && isBuiltInPrototype(actual, kind))
   const prototype = isUsual ? undefined : actual
-  // Other prototypes are data: `object[key] = input` sets one if the key is `__proto__`.
+  // Only class instances are refused: `object[key] = input` sets a prototype for `__proto__`.
   const maker: unknown =
     prototype && Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
   if (typeof maker === 'function') return new Unsupported(`is an instance of ${maker.name}`)
@@ -81,7 +81,7 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   return { object: value, kind, prototype, propertyCount, keys, isExtensible }
 }
 
-/** The keys of a longer array are not listed, if that can be avoided. */
+/** The indexes of a longer array are not listed as keys, because creating the strings is slow. */
 const listedElementsMax = 4096
 
 /**
@@ -133,7 +133,7 @@ function kindOf(value: object): ObjectKind {
   return types.isDate(value) ? 'Date' : 'Object'
 }
 
-/** Returns the approximate number of values in an object. Only a plain object is read for that. */
+/** Estimates the number of values in an object. Only a plain object needs a pass over its keys. */
 export function sizeOf(value: object | symbol): number {
   if (typeof value !== 'object' || types.isProxy(value)) return 0
   if (Array.isArray(value)) return value.length
@@ -174,7 +174,7 @@ export function define(object: object, [key, value, flags]: Property): void {
   }
 }
 
-/** A Map copies all its entries when it grows. With this size, that takes about 10 ms. */
+/** The most entries per Map. A growing Map copies all entries, which takes 10 ms at this size. */
 const numbersPerMap = 2 ** 19
 
 /** Numbers objects in the order in which they are found. */
@@ -196,10 +196,10 @@ export class ObjectNumbers {
   }
 }
 
-/** The work of one step of a snapshot: a few milliseconds. */
+/** The work budget of one step of a snapshot, which takes a few milliseconds. */
 export const snapshotStepWork: number = 2 * defaultStepWork
 
-/** The work of reading or writing a value. */
+/** Returns the cost of reading or writing a value, in the work units of `Pace`. */
 export function workOf(value: unknown): number {
   if (typeof value === 'string') return 1 + workOfBytes(value.length)
   return typeof value === 'object' ? 4 : 1

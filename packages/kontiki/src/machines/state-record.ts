@@ -20,13 +20,13 @@ export interface SnapshotFunctions {
 /** The record of a state that is too large, or that a snapshot cannot contain. */
 export const unrecorded = ''
 
-/** A state is encoded in one turn, so a larger one is not recorded. */
+/** A larger state is not recorded, because encoding it blocks the event loop. */
 const encodedBytesMax = 4 * 1024 * 1024
 
-/** Each step of the default snapshot encodes a few thousand values. */
+/** The most encoding steps for a recorded state. Each step encodes a few thousand values. */
 const encodingStepsMax = 128
 
-/** The compressed state is in a log entry, in snapshots, and during a deploy in the status. */
+/** The size limit of a compressed state, which goes into the log, snapshots and the status. */
 const compressedBytesMax = 256 * 1024
 
 interface Encoded {
@@ -35,7 +35,7 @@ interface Encoded {
   readonly bytes: Uint8Array
 }
 
-/** Returns the record of a state, or {@link unrecorded}. */
+/** Encodes a state as compressed text. Returns {@link unrecorded} if that is not possible. */
 export function recordState(state: unknown, functions: SnapshotFunctions): string {
   const encoded = encodeSmallState(state, functions)
   if (encoded === null) return unrecorded
@@ -44,13 +44,13 @@ export function recordState(state: unknown, functions: SnapshotFunctions): strin
   return `${encoded.format}:${compressed.toString('base64')}`
 }
 
-/** Returns a new copy of the state in a record. */
+/** Decodes the result of `recordState` into a new copy of the state. */
 export function recordedState(record: string, functions: SnapshotFunctions): unknown {
   const [format = '', text = ''] = record.split(':')
   return decode({ format, bytes: inflateRawSync(Buffer.from(text, 'base64')) }, functions)
 }
 
-/** A state at one moment, which later commands do not change. */
+/** Creates copies of the state as of one moment. Later commands do not affect them. */
 export interface StateCopies {
   readonly isSmall: boolean
   copy(): Steps<unknown>
@@ -76,7 +76,7 @@ export function* copiesOf(
   return {
     isSmall,
     *copy() {
-      // A state may keep the memory of its chunks, and a small state is copied twice.
+      // A small state is restored twice, and each copy may keep its chunks, so clone those.
       const { isGraph, rest } = openSnapshot(isSmall ? chunks.map((one) => one.slice()) : chunks)
       if (isGraph) return yield* decodeGraph(rest)
       return restore === undefined ? yield* decodeTree(rest) : restore(rest)
@@ -94,7 +94,7 @@ export function* checkEncodable(state: unknown, { snapshot }: SnapshotFunctions)
   for (const { length } of snapshot(state as never)) if (pace.spend(1 + workOfBytes(length))) yield
 }
 
-/** Whether two small states are known to differ. A program's own snapshots may always differ. */
+/** Whether two small states certainly differ. False with a custom snapshot, which may vary. */
 export function areDifferent(one: unknown, other: unknown, functions: SnapshotFunctions): boolean {
   if (functions.snapshot !== undefined) return false
   const [first, second] = [one, other].map((state) => encodeSmallState(state, functions)?.bytes)

@@ -24,7 +24,7 @@ function* encoded(state: unknown): Steps<Encoded> {
   return { isGraph: tree === null, chunks: tree ?? (yield* encodeGraph(state)) }
 }
 
-/** The encoding of one state. Both the reader of the chunks and a waiting command advance it. */
+/** Encodes one state in steps, which the snapshot's reader or a waiting command runs. */
 export class StateEncoding {
   readonly #steps: Steps<Encoded>
   readonly #ended: () => void
@@ -36,7 +36,7 @@ export class StateEncoding {
     this.#ended = ended
   }
 
-  /** Runs the remaining steps. Only the reader of the chunks gets their exception. */
+  /** Runs the remaining steps. An encoding error is thrown by `chunks`, not here. */
   *complete(): Steps<void> {
     while (this.#step() === null) yield
   }

@@ -20,10 +20,10 @@ import {
   workOf,
 } from './state-objects.ts'
 
-/** The depth of JSON that every release reads. */
+/** The deepest nesting of JSON that all releases can read. */
 const depthMax = 200
 
-/** Ends the walk at the first value that this format would change. */
+/** Thrown to stop encoding at the first value that this format cannot restore exactly. */
 const notATree = new Error('the state needs format 2')
 
 /** Returns the state in format 1; null if that would not restore it exactly. */
@@ -45,7 +45,7 @@ class TreeWriter {
   readonly #pace = new Pace(snapshotStepWork)
   #text = ''
 
-  /** Writes a text and a value. Returns the remaining steps; null for most primitives. */
+  /** Writes `before`, then the value. Returns the remaining steps; null for most primitives. */
   write(before: string, value: unknown, depth: number): Steps<void> | null {
     this.#text += before
     const isStepOver = this.#pace.spend(workOf(value))
@@ -121,17 +121,17 @@ function isOrdinary(shape: ObjectShape): boolean {
   const { kind, prototype, propertyCount, isExtensible } = shape
   if (kind === 'Date' || prototype !== undefined || !isExtensible) return false
   if (kind !== 'Array') return kind === 'Object' || propertyCount === 0
-  // The length follows the elements, and precedes other properties.
+  // An ordinary array has `length` as its last key, directly after its elements.
   const last = propertyOf(shape, propertyCount - 1)
   if (last instanceof Unsupported) return false
   const [key, length, flags] = last
   return key === 'length' && length === propertyCount - 1 && flags === flag.writable
 }
 
-/** An object or array of the text whose end has not been read. */
+/** A JSON object or array whose closing bracket has not been read yet. */
 interface Open {
   value: object
-  /** Whether it is between braces. Otherwise it is between brackets. */
+  /** True for a JSON object, false for an array. */
   readonly hasKeys: boolean
   /** The key whose value comes next. */
   key: string | null

@@ -39,7 +39,7 @@ export function upgradeState(old: unknown, { before, after, migrations }: Upgrad
       throw new TypeError(`${name} returned a state without the field ${lost}: ${advice}`)
     }
   }
-  // A migration can have replaced the objects that got the new fields.
+  // Add the new fields again, because a migration may have replaced the objects that had them.
   return withNewFields(state, before, after())
 }
 
@@ -83,8 +83,8 @@ function withNewFields(
     const value = isKept ? withNewFields(state[key], older, initial, seen) : initial
     if (!isNew && Object.is(value, state[key])) continue
     if (!Object.isExtensible(changed)) changed = { ...state }
-    // A member that replays a log without initial states has had the new field from the start. The
-    // field moves to the end, where the other members have it.
+    // A server that replays a log without initial states has had the new field from the start. Move
+    // the field to the end, so that the key order is the same on all servers.
     if (isNew) delete changed[key]
     define(changed, [key, value, flag.all])
   }
@@ -92,7 +92,7 @@ function withNewFields(
   return changed
 }
 
-/** `state.count++` gives NaN as long as the field does not exist. */
+/** Warns of a field that was used before it existed: `state.count++` has made it NaN. */
 function warnOfEarlyUse(field: string): void {
   warnOnce(
     'KONTIKI_STATE_CHANGED',

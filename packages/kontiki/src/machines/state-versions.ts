@@ -29,25 +29,25 @@ import {
 import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
 
 /**
- * The feature of Kontiki itself with which activations have initial states, commands have a
- * timestamp, and results have more types than JSON.
+ * The built-in feature that enables initial states in activation entries, timestamps in commands,
+ * and results with more types than JSON has.
  */
 export const runnerFeature = 'defineMachine format 2'
 
 /** The initial state of the active version, as snapshots store it. */
 export interface Baseline {
   readonly record: string
-  /** False if earlier entries were applied to the `state()` of each server's own program. */
+  /** False if earlier entries were applied to each server's own `state()`, which may differ. */
   readonly isExact: boolean
 }
 
 export class StateVersions {
-  /** Null until the log has had an initial state. Earlier releases wrote none. */
+  /** The initial state of the active version; null until the log contains one. */
   baseline: Baseline | null = null
   readonly #definition: AnyDefinition<unknown>
   readonly #features: ActiveFeatures
   #ownRecord: string | null = null
-  /** The versions whose migrations have given two results. Later trials may agree by chance. */
+  /** The versions whose migrations were not deterministic once. A later dry run may miss that. */
   readonly #unstable = new Set<number>()
 
   constructor(definition: AnyDefinition<unknown>, features: ActiveFeatures) {
@@ -55,7 +55,7 @@ export class StateVersions {
     this.#features = features
   }
 
-  /** Returns the initial state of this program, as long as an activation may need it. */
+  /** Returns this program's encoded initial state, until all its features are active. */
   offered(state: unknown): InitialStates {
     const { active, known } = this.#features
     if (includesFeatures(active, known)) return {}
@@ -73,8 +73,8 @@ export class StateVersions {
   }
 
   /**
-   * Runs the migrations of an activation on a copy of the state, or on two copies of a small state.
-   * Returns the problem if they fail or disagree. In the log, that would stop or split all servers.
+   * Dry-runs the migrations of an activation on a copy of the state, or two copies of a small one.
+   * Returns the problem if they fail or disagree, which in the log would stop or split the servers.
    */
   *trial(
     activation: Activation,
@@ -105,22 +105,22 @@ export class StateVersions {
   /** Returns the state after an entry that has activated new features. */
   activated(state: unknown, previous: Features | null, record: string | undefined): unknown {
     const active = this.#features.active as Features
-    // A member of an earlier release applies this entry too, and does not change its state.
+    // Without this feature, members of an earlier release keep their state, so this one must too.
     if (!this.#features.has(runnerFeature)) return state
-    // Neither the first use of a command nor its withdrawal changes the state.
+    // The state is unchanged if only the set of unused commands has changed.
     if (includesFeatures(previous && withUnused(previous), withUnused(active))) return state
     if (record === unrecorded) warnOfUnrecorded()
-    // A later program cannot replay the entries of an earlier release.
+    // Take a snapshot, because a later program cannot replay the entries of an earlier release.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
     let next = state
     let isExact = record !== unrecorded
     if (previous === null) {
-      // The program's own objects are kept if they are equal.
+      // Decode the recorded state only if it differs, so that the program keeps its own objects.
       if (record && record !== recordState(state, this.#definition)) next = this.#decode(record)
     } else if (
       includesFeatures({ ...previous, names: [...previous.names, runnerFeature] }, active)
     ) {
-      // Only the release of Kontiki is new, and that must not change the state.
+      // The entry activates only `runnerFeature`, which must not change the state.
       isExact = false
     } else next = this.#upgraded(state, previous, record)
     if (record !== undefined) {
@@ -129,7 +129,7 @@ export class StateVersions {
     return next
   }
 
-  /** Warns if `state()` has a field that no activation will add. */
+  /** Warns if `state()` has a new field although `version` was not increased. */
   checkFields(): void {
     const { active, known } = this.#features.offered
     if (!this.baseline?.isExact || !includesFeatures(active, known)) return
@@ -147,7 +147,7 @@ export class StateVersions {
     return this.#definition.restore !== undefined
   }
 
-  /** A `restore` that refills the program's only state object must never get another state. */
+  /** Whether `state()` returns the live state, which a custom `restore` would then overwrite. */
   #isShared(state: unknown): boolean {
     return this.#hasOwnRestore && this.#definition.state() === state
   }
@@ -172,7 +172,7 @@ export class StateVersions {
     }
   }
 
-  /** A migration that a later program adds for an earlier version never runs. */
+  /** Returns the migrations between two versions. One added for a past version never runs. */
   #migrations(from: Features, to: Features): Upgrade['migrations'] {
     return Object.entries(this.#definition.migrate ?? {})
       .filter(([key]) => to.names.includes(`migrate.${key}`))

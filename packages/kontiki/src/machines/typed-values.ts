@@ -7,10 +7,10 @@ import { types } from 'node:util'
 import { isBytes, isPlainObject } from '../base/realms.ts'
 import { jsonDepthMax } from '../state-machine/index.ts'
 
-/** A primitive of JSON stands for itself. Any other value is a list: its type and its content. */
+/** A JSON primitive is stored as it is. Any other value is a list: its type and its content. */
 export type Typed = null | boolean | number | string | readonly Typed[]
 
-/** Whether JSON holds a value. Like JSON, this ignores members that are undefined. */
+/** Whether JSON can represent a value. Like JSON, this ignores undefined properties. */
 export function isJson(value: unknown, depth = 1): boolean {
   if (typeof value === 'number') return Number.isFinite(value)
   if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean'

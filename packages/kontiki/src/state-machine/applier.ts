@@ -64,7 +64,7 @@ export class Applier {
     }
   }
 
-  /** Like `apply`, but returns null after a step of a long entry. Then repeat the call. */
+  /** Like `apply`, but returns null if the entry needs more steps. Then call it again. */
   applyStep(entry: Entry): Outcome | null {
     assert(!this.#hasFailed, 'nothing is applied after a failure')
     if (entry.index !== this.#lastApplied + 1) broken(`${entry.index} follows ${this.#lastApplied}`)
@@ -82,9 +82,7 @@ export class Applier {
     return outcome
   }
 
-  /**
-   * Continues after a snapshot of the log up to this entry, which must not be before `lastApplied`.
-   */
+  /** Moves `lastApplied` to the last entry of a restored snapshot. It must not move back. */
   restored(index: LogIndex, term: Term): void {
     assert(index >= this.#lastApplied, `a snapshot at ${index} is not behind ${this.#lastApplied}`)
     this.#lastApplied = index

@@ -35,7 +35,7 @@ export interface MachineCodecs<Command, Query, Result, Answer> {
 /** Passes bytes through unchanged. */
 export const bytesCodec: Codec<Uint8Array> = {
   encode: (value) => {
-    // Checked by the size of its elements, because a test runner may have its own Uint8Array.
+    // `instanceof` is avoided, because a test runner may have its own Uint8Array class.
     if (value?.BYTES_PER_ELEMENT === 1) return value
     throw new TypeError('the value must be a Uint8Array')
   },
@@ -116,7 +116,7 @@ function methodsOfBytes(machine: object): Partial<ByteMachine> {
     'delayQuery',
     'hasStableSnapshots',
     'isSharedResponse',
-    // A program's state machine can have a method of this name with another meaning.
+    // Only with `features`: a user's own state machine may have an unrelated method `reset`.
     ...('features' in machine ? ['reset'] : []),
   ]
   const methods = names.flatMap((name) => {
@@ -303,7 +303,7 @@ function checkMembers(value: object, where: string, depth: number, rules: JsonRu
     // Not forEach, which would skip the holes of a sparse array.
     for (let i = 0; i < value.length; i++) checkJson(value[i], `${where}[${i}]`, depth, rules)
   } else {
-    // The rules of results are not strict, and must not change between releases.
+    // Only strict rules accept more objects, since the rules for results must never change.
     if (!isPlainObject(value) && !(rules.isStrict && inheritsNothing(value))) {
       const kind = (value as { constructor?: { name?: string } }).constructor?.name ?? 'object'
       throw new JsonError(`${where} is ${withArticle(kind)}: JSON cannot hold it`)

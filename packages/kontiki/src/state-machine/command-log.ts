@@ -20,7 +20,7 @@ export interface LineSink {
  */
 export class CommandLog implements ByteMachine {
   readonly #sink: LineSink
-  /** By index. Entries without a command, such as no-ops, leave holes. */
+  /** The lines by log index. Entries without a command, such as no-ops, leave holes. */
   #lines: string[] = []
 
   constructor(sink: LineSink) {
@@ -44,10 +44,7 @@ export class CommandLog implements ByteMachine {
     return utf8Encode(line)
   }
 
-  /**
-   * Contains only the last line. The sink already has the earlier ones, and they are not written
-   * again.
-   */
+  /** A snapshot has only the last line, because the sink has already written the earlier ones. */
   snapshot(): Iterable<Uint8Array> {
     return [utf8Encode(this.#lastLine)]
   }

@@ -9,7 +9,7 @@ export interface DiskCommand {
   readonly index: LogIndex
   /** `Date.now()` of the leader that accepted it. It can go back when the leader changes. */
   readonly dateMs: number
-  /** 16 random bytes of that leader. */
+  /** 16 random bytes from the leader that accepted the command. */
   readonly seed: Uint8Array
 }
 
@@ -24,7 +24,7 @@ export interface DiskBatch {
 
 /** The last command that the files of a state machine contain, and the stored results. */
 export interface StoredCommands {
-  /** The index of the last command that they contain; 0 at first. */
+  /** The index of the last command that the files contain; 0 at first. */
   readonly index: LogIndex
   /** The stored results with the indexes of their commands, in any order. */
   readonly results: Iterable<readonly [index: LogIndex, result: Uint8Array]>
@@ -37,10 +37,10 @@ export interface StoredCommands {
 
 export type Ended<Value> = { readonly value: Value } | { readonly error: unknown }
 
-/** Called once, during the call or later. */
+/** A callback for the outcome of a call. It is called once, synchronously or later. */
 export type Done<Value> = (ended: Ended<Value>) => void
 
-/** A state that is being read. */
+/** The chunks of an on-disk state, read for a snapshot. */
 export interface StateStream {
   /** The expected size; 0 if it is unknown. */
   readonly bytes: number
@@ -55,7 +55,7 @@ export interface DiskPort {
   query(query: Uint8Array, done: Done<Uint8Array>): void
   sync(forgetThrough: LogIndex, done: Done<void>): void
   snapshot(done: Done<StateStream>, isForMember?: boolean): void
-  /** Reads one chunk in each turn at most. */
+  /** Replaces the files by a snapshot. Reads at most one chunk per turn of the event loop. */
   restore(chunks: Iterable<Uint8Array>, done: Done<StoredCommands>): void
   comparedIndex?(): LogIndex | null
   unconfirmedIndex?(): LogIndex | null
@@ -64,24 +64,24 @@ export interface DiskPort {
   stamp(): Pick<DiskCommand, 'dateMs' | 'seed'>
 }
 
-/** The server of an on-disk state machine. */
+/** What an on-disk state machine needs from its server. */
 export interface DiskHost {
   now(): Milliseconds
   /** Returns the commands from `index` on that the state machine may execute now; perhaps none. */
   batchFrom(index: LogIndex, runner: object): (readonly [LogIndex, Uint8Array])[]
-  /** Called when a step ends early, because it waits for a later event. */
+  /** Reports that the current step has ended early, because it waits for I/O. */
   wait(): void
   /** Lets the waiting steps continue. */
   wake(): void
   /** Whether the snapshot that begins now must contain the files. */
   readonly wantsFiles: boolean
-  /** Whether another member waits for those files, and not only a backup. */
+  /** Whether the snapshot's files are for another member, and not only for a backup. */
   readonly isCopyForMember?: boolean
   /** The last index of the latest durable snapshot. */
   readonly snapshotIndex: LogIndex
   /** Whether the snapshot that is being restored is durable. */
   readonly isRestoredDurable: boolean
-  /** Reports that this snapshot contains the files. */
+  /** Reports that the snapshot that is being restored contains the files. */
   foundFiles(): void
   /** Reports that the disk had no space for a batch. */
   lacksSpace(): void

@@ -1,10 +1,10 @@
 /**
- * Lets an on-disk state machine (§5.2) look like one in memory. Its files store the results of
- * commands together with their effects, and `applyInSteps` only returns stored results. If the
- * files lack one, they first execute a batch of the next commands. After a restart they have the
- * results since the snapshot, so the sessions are rebuilt, and no command is executed again.
+ * Gives an on-disk state machine (§5.2) the interface of one in memory. Its files store the result
+ * of each command together with its effects, and `applyInSteps` only returns stored results. If a
+ * result is missing, the next commands are first executed as a batch. After a restart the files
+ * have all results since the snapshot, so the sessions are rebuilt without executing them again.
  *
- * A snapshot is only a mark that the files are durable, unless another server or a backup needs it.
+ * A snapshot only records that the files are durable. It contains them for a transfer or a backup.
  * docs/decisions/0034-on-disk-state-machines.md has the reasons.
  */
 
@@ -35,7 +35,7 @@ import {
   type MachineStats,
 } from './state-machine.ts'
 
-/** The feature of each on-disk state machine. Its own features follow this name and a dot. */
+/** The feature that every on-disk state machine has, and the prefix of its own feature names. */
 export const diskFeature = 'disk'
 
 const seedBytes = 16
@@ -51,7 +51,7 @@ const stampedCommands = new Slab()
 const timestampBytes = new Uint8Array(8)
 const timestampView = new DataView(timestampBytes.buffer)
 
-/** Begins each result and answer. An empty one means that nothing is active yet. */
+/** The first byte of each result and answer. An empty result means that nothing is active. */
 const resultMark = Uint8Array.of(1)
 
 /** The pause before a batch or a restore is repeated after a full disk. */
@@ -67,10 +67,10 @@ interface Mark {
   readonly seed?: readonly number[]
 }
 
-/** A snapshot that is being taken. */
+/** The state of a snapshot that is being taken. */
 interface Taking {
   stream: StateStream | null
-  /** The next chunk, or null as its value for the end; null while it is awaited. */
+  /** The last read's result: a chunk, the end (a null value) or an error. Null while reading. */
   next: Ended<Uint8Array | null> | null
 }
 
@@ -78,7 +78,7 @@ const json = jsonCodec()
 
 export class DiskRunner extends Runner {
   readonly features: ActiveFeatures
-  /** Set before the first entry is applied. */
+  /** The server that runs this state machine. Set before the first entry is applied. */
   host!: DiskHost
   /** The copied and the total bytes of the files; null if they are not being copied. */
   copy: { bytes: number; readonly total: number } | null = null
@@ -87,20 +87,20 @@ export class DiskRunner extends Runner {
   /** Whether the last restore kept the current files, since they were as new as the snapshot's. */
   hasKeptFiles = false
   #port!: DiskPort
-  /** The last command that the files contain. */
+  /** The index of the last command that the files contain. */
   #storedIndex: LogIndex = 0
-  /** The first bytes of its seed; null if the files store no seeds. */
+  /** The first bytes of the last stored command's seed; null if the files store no seeds. */
   #storedSeed: readonly number[] | null = null
-  /** The last command that was applied or restored. */
+  /** The index of the last command that was applied or restored. */
   #appliedIndex: LogIndex = 0
   /** The results of the commands after `#appliedIndex`, through `#storedIndex`. */
   #results = new Map<LogIndex, Uint8Array>()
-  /** The number of calls in progress, except queries. */
+  /** The number of pending calls to the files, except queries. */
   #calls = 0
   /** Whether a call in progress prevents a new batch. */
   #isBlocked = false
   #repeatAt = 0
-  /** The failure of a batch or a restore, which the step that waits for it throws. */
+  /** The error of a failed batch or restore. The waiting step throws it. */
   #failure: LocalFailure | null = null
   #taking: Taking | null = null
   /** The number of resets. Calls that began before the last one have no effect when they end. */
@@ -123,7 +123,7 @@ export class DiskRunner extends Runner {
     this.#setStored(stored)
   }
 
-  /** `open` must be called afterwards, with new files. */
+  /** Forgets all state. `open` must be called afterwards, with new files. */
   reset(): void {
     this.endSnapshot()
     this.#resets += 1
@@ -143,7 +143,7 @@ export class DiskRunner extends Runner {
     return this.#calls === 0 && this.#storedIndex === this.#appliedIndex
   }
 
-  /** The last command that the files contain. */
+  /** The index of the last command that the files contain. */
   get storedIndex(): LogIndex {
     return this.#storedIndex
   }
@@ -193,7 +193,7 @@ export class DiskRunner extends Runner {
     return concatBytes([resultMark, result])
   }
 
-  /** Throws if the files' last command is at or before `index`, but was not in the log. */
+  /** Throws if the log up to `index` lacks the last command in the files. */
   checkApplied(index: LogIndex): void {
     if (this.#appliedIndex < this.#storedIndex && this.#storedIndex <= index) throw this.#mismatch()
   }
@@ -244,11 +244,11 @@ export class DiskRunner extends Runner {
     // Throws in the first step if this program is too old.
     new ActiveFeatures(this.features.known).restore(active)
     if (mark.hasFiles) this.host.foundFiles()
-    // After a crash, new files would not match the old log.
+    // Wait until the snapshot is durable, or a crash would leave new files with the old log.
     while (this.#calls > 0 || !this.host.isRestoredDurable) yield this.host.wait()
     this.hasKeptFiles = mark.hasFiles && this.#storedIndex >= Math.max(1, mark.index)
     if (mark.hasFiles && this.#storedIndex < mark.index) yield* this.#replaceFiles(rest)
-    // A restore that has found no space is repeated.
+    // Clear the failure, because a restore that ran out of space is tried again.
     const failed = this.#failure
     this.#failure = null
     if (failed !== null) throw failed
@@ -268,7 +268,7 @@ export class DiskRunner extends Runner {
     return { onDisk: true }
   }
 
-  /** The values of the program's state machine for the status. */
+  /** Returns the status values of the user's `DiskState`. */
   describeFiles(): MachineStats {
     return this.#port.describe()
   }
@@ -279,7 +279,7 @@ export class DiskRunner extends Runner {
     this.#results = new Map(results)
   }
 
-  /** Compares the last command's seed in the files with that in the log, as far as both have it. */
+  /** Throws if the seed of the last stored command differs from its seed in the log. */
   #checkSeed(logged: ArrayLike<number>): void {
     if (this.#storedSeed?.some((byte, at) => byte !== (logged[at] ?? byte))) throw this.#mismatch()
   }
@@ -315,11 +315,11 @@ export class DiskRunner extends Runner {
   #sync(taking: Taking): void {
     const done = this.#trackCall<void>((ended) => {
       taking.next = 'value' in ended ? { value: null } : ended
-      // After a failed sync, a second one can report success for data that is lost.
+      // Stop the server: after a failed sync, a retry can report success for lost data.
       if ('error' in ended && !lacksSpace(ended.error))
         this.host.fail(failure('to sync', ended.error))
     })
-    // A restart begins with the current snapshot until the new one is durable.
+    // Keep the results after the current snapshot, since a restart may still begin from it.
     this.#port.sync(this.host.snapshotIndex, done)
   }
 
@@ -388,7 +388,7 @@ export class DiskRunner extends Runner {
     }
   }
 
-  /** Counts a call until it ends. */
+  /** Wraps the callback of a call to the files, and counts the call as pending until it ends. */
   #trackCall<Value>(done: Done<Value>): Done<Value> {
     const resets = this.#resets
     this.#calls += 1
@@ -400,7 +400,7 @@ export class DiskRunner extends Runner {
     }
   }
 
-  /** Counts a call during which no batch may begin. */
+  /** Like `#trackCall`, and no batch begins until the call has ended. */
   #trackBlockingCall<Value>(done: Done<Value>): Done<Value> {
     this.#isBlocked = true
     return this.#trackCall((ended) => {
@@ -455,7 +455,7 @@ export class UnusableFiles extends LocalFailure {
   }
 }
 
-/** Returns the error for files with entries that the log lacks. Either of the two may be wrong. */
+/** Returns the error for files with entries that the log lacks. Either side may be wrong. */
 export function foreignFiles(problem: string): LocalFailure {
   return new UnusableFiles('foreignState', lostFiles(problem))
 }

@@ -27,13 +27,13 @@ export interface Activation extends Features {
 export interface ActivationHooks {
   /** Returns the initial states of the state machines whose programs have inactive features. */
   initialStates(): InitialStates
-  /** Returns a trial for each state machine that the activation would migrate. */
+  /** Returns a dry run for each state machine that the activation would migrate. */
   trials(activation: Activation): readonly MigrationTrial[]
   /** Called at an entry that has changed the active features. An exception stops the server. */
   activated(previous: Features | null, states: InitialStates): void
 }
 
-/** A test of the migrations that an activation would run on one state machine. */
+/** A dry run of the migrations that an activation would run on one state machine. */
 export interface MigrationTrial {
   /** The name of an additional state machine, or ''. */
   readonly machine: string
@@ -41,11 +41,11 @@ export interface MigrationTrial {
   run(): Steps<string | null>
   /** Returns the activation without this state machine; null if nothing is left. */
   withhold(activation: Activation): Activation | null
-  /** Reports that the leader withholds the state machine because of a problem. */
+  /** Reports that the leader does not activate this state machine, because its dry run failed. */
   report(problem: string): void
 }
 
-/** The features of a state machine that wait for a request that uses them. */
+/** Describes the features that are activated only when a request first uses them. */
 export interface FeatureUse {
   /** Features that change nothing until they are used, such as commands. */
   readonly additions: readonly string[]
@@ -55,14 +55,14 @@ export interface FeatureUse {
   usedBy(request: Uint8Array, kind: 'command' | 'query'): readonly string[]
 }
 
-/** Marks a name in the log and in snapshots: all members had it, but no request has used it. */
+/** The name prefix of a feature that all members have, but that no request has used yet. */
 export const unusedPrefix = 'unused.'
 
 /** The features of one server. */
 export interface FeatureStatus {
-  /** Those of the server's program. */
+  /** The features that the server's program has. */
   readonly known: Features
-  /** Those that the cluster uses, as far as this server has applied the log; null at first. */
+  /** The features that the cluster uses, as of this server's last applied entry; null at first. */
   readonly active: Features | null
   /**
    * The names in `active` that no request has used, so that a rollback may remove them. May be
@@ -98,39 +98,39 @@ export class ActiveFeatures implements FeatureStatus {
   #unused: readonly string[] = []
   #areAllActive = false
   readonly #unwanted: Set<string>
-  /** Called when a feature is first wanted. */
+  /** Called when an on-demand feature is requested for the first time. */
   onWanted: () => void = () => {}
-  /** Called when the server should take a snapshot, so that it never replays its log so far. */
+  /** Called when the server should take a snapshot, because its log must not be replayed. */
   onSnapshotWanted: () => void = () => {}
   hooks: ActivationHooks | null = null
   use: FeatureUse | null = null
 
   /**
-   * The features in `onDemand` are activated only when they are wanted. A cluster that does not use
-   * them can roll back to an older program.
+   * The features in `onDemand` are activated only after a call of `want`. A cluster that does not
+   * use them can roll back to an older program.
    */
   constructor(known: Features, onDemand: readonly string[] = []) {
     this.known = known
     this.#unwanted = new Set(onDemand)
   }
 
-  /** The features that this server activates as leader. */
+  /** The features that this server would activate as leader: all but unrequested on-demand ones. */
   get offered(): FeatureStatus {
     const names = this.known.names.filter((name) => !this.#unwanted.has(name))
     return { known: { ...this.known, names }, active: this.#active && withUnused(this.#active) }
   }
 
-  /** As plain data. */
+  /** Returns the features as plain data, for the status of the server. */
   get status(): FeatureStatus {
     const initialStates = this.hooks?.initialStates() ?? {}
-    // An empty list shows the leader that this release can read the marks of unused features.
+    // An empty `unused` list shows the leader that this release understands `unusedPrefix`.
     const showsUnused = this.#unused.length > 0 || (this.use !== null && !this.#areAllActive)
     const active = this.#active && withUnused(this.#active)
     const status = { known: this.known, active, ...(showsUnused && { unused: this.#unused }) }
     return Object.keys(initialStates).length === 0 ? status : { ...status, initialStates }
   }
 
-  /** Returns the entry that this server should add as leader; see {@link featuresToActivate}. */
+  /** Returns the activation that this server should propose as leader; null if there is none. */
   nextActivation(others: readonly (FeatureStatus | null)[]): Activation | null {
     const found = featuresToActivate(this.offered, others)
     if (found === null || this.hooks === null) return found
@@ -153,7 +153,7 @@ export class ActiveFeatures implements FeatureStatus {
     return this.#unwanted.has(name)
   }
 
-  /** Returns the features that a request would use, and that have no effect yet. */
+  /** Returns the features that a request needs, and that are not in use yet. */
   lackedBy(request: Uint8Array, kind: 'command' | 'query'): readonly string[] {
     if (this.use === null || this.#areAllActive) return []
     return this.use.usedBy(request, kind).filter((name) => !this.has(name))
@@ -163,7 +163,7 @@ export class ActiveFeatures implements FeatureStatus {
     return this.#unused
   }
 
-  /** As in snapshots: with the marks of unused features. */
+  /** The active features as snapshots store them: unused ones have `unusedPrefix`. */
   get active(): Features | null {
     return this.#active
   }
@@ -198,13 +198,13 @@ export class ActiveFeatures implements FeatureStatus {
 
 function activeAfter(previous: Features | null, { version, names }: Features): Features {
   if (previous === null) return { version, names }
-  // The leader may not have applied the first use of a feature when it added this entry.
+  // The entry may still list a feature as unused after its first use. The feature stays used.
   const fresh = names.filter((name) => !hasName(previous, unmarked(name)))
   const used = previous.names.filter((name) => !name.startsWith(unusedPrefix))
   return unionOf({ ...previous, names: used }, { version, names: fresh })
 }
 
-/** Returns the features that clients can use. */
+/** Returns the features that clients can use: all names, without `unusedPrefix`. */
 export function withUnused({ version, names }: Features): Features {
   return { version, names: names.map(unmarked).sort() }
 }
@@ -221,8 +221,8 @@ function namesAfterPrefix(prefix: string, names: readonly string[]): string[] {
 const needless = /^(unused|(machines\.[\w-]+\.)?queries)\./
 
 /**
- * Returns the active features without which a program cannot run. Neither the log nor the state
- * depends on a query or an unused feature.
+ * Returns the active features that a program lacks, and without which it cannot run. Queries and
+ * unused features do not count, because neither the log nor the state depends on them.
  */
 export function neededFeatures(known: Features, active: Features): string[] {
   const missing = active.names.filter((name) => !hasName(known, name) && !needless.test(name))
@@ -260,8 +260,8 @@ export function featuresToActivate(
 }
 
 /**
- * Returns the initial state of each state machine in the oldest program, whose version is the one
- * that becomes active. One is left out if a member has no state for it: that member has nothing new
+ * Returns each state machine's initial state from the oldest program, whose version becomes active.
+ * A state machine is omitted if a member reports no state for it: that member has no new features
  * for it, or runs a release that cannot read initial states.
  */
 function oldestStates(members: readonly FeatureStatus[]): InitialStates {
@@ -321,7 +321,7 @@ export function hasName({ names }: Features, name: string): boolean {
   return names.includes(name) || names.some((later) => supersedes(later, name))
 }
 
-/** Whether both name a version of the same state machine, and the first is higher. */
+/** Whether `later` and `name` are versions of the same state machine, and `later` is higher. */
 function supersedes(later: string, name: string): boolean {
   const [one, other] = [versionPattern.exec(later), versionPattern.exec(name)]
   return one !== null && one[1] === other?.[1] && Number(one[2]) > Number(other?.[2])

@@ -1,4 +1,4 @@
-/** The state of a session during the look-ahead for a batch of an on-disk state machine. */
+/** A preview of a session, used to select the next batch of an on-disk state machine. */
 import { noBytes } from '../base/bytes.ts'
 import type { LogIndex } from '../raft/index.ts'
 import type { Session } from './session-machine.ts'

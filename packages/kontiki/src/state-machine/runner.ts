@@ -28,7 +28,7 @@ export type Answering = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
  */
 export abstract class Runner {
   abstract readonly features: ActiveFeatures | undefined
-  /** Whether `stamped` adds facts to commands, such as a timestamp. */
+  /** Whether `stamped` adds data to commands, such as a timestamp. */
   readonly hasStamps: boolean = true
   /** The state machine whose states the servers compare; null if they compare only results. */
   readonly compared: ByteMachine | null = null
@@ -36,7 +36,7 @@ export abstract class Runner {
 
   abstract stamped(command: Uint8Array): Uint8Array
   abstract applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
-  /** The state is not read before the first step, or before the returned function is called. */
+  /** Prepares a query. It reads the state only once its steps or its function are run. */
   abstract answering(query: Uint8Array, bytesMax: number): Answering
   abstract snapshot(): Iterable<Uint8Array>
   abstract restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void>
@@ -58,14 +58,14 @@ export abstract class Runner {
   }
 
   /**
-   * Whether each program that can replay the log can also restore a snapshot. That is unknown for a
-   * user's state machine: an additional snapshot could prevent the rollback of a deploy.
+   * Whether every program that can replay the log can also restore a snapshot. False for a user's
+   * state machine, where an extra snapshot could prevent the rollback of a deploy.
    */
   hasStableSnapshots(): boolean {
     return false
   }
 
-  /** Whether a response has the results of several calls, which their client has sent together. */
+  /** Whether a response holds the results of a batch of calls from one client. */
   isSharedResponse(_response: Uint8Array): boolean {
     return false
   }
@@ -113,7 +113,7 @@ class MemoryRunner extends Runner {
     this.#machine = machine
     this.features = machine.features
     this.hasStamps = machine.stamped !== undefined
-    // Only the store has watches. Its snapshots are too large to be read for a comparison.
+    // The store, the only machine with watches, has snapshots that are too large to compare.
     this.compared = machine.openWatch === undefined ? machine : null
     this.describeCommand = machine.describeCommand
   }

@@ -46,7 +46,7 @@ export type SessionCommand =
   /** Activates new features of the state machine. The leader adds this entry by itself. */
   | { readonly kind: 'activate'; readonly timeMs: Milliseconds; readonly features: Activation }
 
-/** Memory for log entries, which are released in log order. */
+/** Shared buffers for encoded entries, which are freed in log order. */
 const slab = new Slab()
 
 const codes = { register: 1, request: 2, keepAlive: 3, close: 4, activate: 5 } as const
@@ -135,7 +135,7 @@ function readBody(reader: ByteReader, code: number, timeMs: Milliseconds): Sessi
   }
 }
 
-/** The initial states fill the rest of the entry. Those of earlier releases have none. */
+/** Reads an activation. Its initial states, if it has any, fill the rest of the entry. */
 function readActivation(reader: ByteReader): Activation {
   const features = readFeatures(reader)
   const states: [string, string][] = []
@@ -190,7 +190,7 @@ interface SessionsHeader {
   readonly rules: SessionRules
 }
 
-/** A session at one moment. It shares the responses, which never change. */
+/** A copy of a session for a snapshot. The responses are shared, because they never change. */
 interface SessionRecord {
   readonly clientId: LogIndex
   readonly lastActiveMs: Milliseconds
@@ -319,8 +319,8 @@ export class SnapshotError extends KontikiError<'BAD_SNAPSHOT'> {
 }
 
 /**
- * A state machine yields this in place of a chunk that needs more steps. It ends the turn of the
- * event loop, and is not stored.
+ * A state machine yields this in place of a chunk to pause its snapshot until the next turn of the
+ * event loop. It is not stored.
  */
 export const snapshotPause: Uint8Array = new Uint8Array(0)
 

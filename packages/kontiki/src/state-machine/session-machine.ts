@@ -40,7 +40,7 @@ const closed: Outcome = { kind: 'closed' }
 const unknownSession: Outcome = { kind: 'sessionExpired', why: 'unknown' }
 const discardedResponse: Outcome = { kind: 'sessionExpired', why: 'discarded' }
 
-/** Up to this many bytes, the built-in CRC-32 is faster than a call to that of Node. */
+/** Up to this many bytes, the CRC-32 in JavaScript is faster than a call of Node's native one. */
 const builtInCrcBytesMax = 64
 
 type Request = SessionCommand & { kind: 'request' }
@@ -60,12 +60,12 @@ export class SessionMachine {
   #rules: SessionRules = defaultSessionRules
   #timeMs: Milliseconds = 0
   #digest = 0
-  /** The rest of a command that is partly applied. */
+  /** The remaining steps of a partly applied command; null if there is none. */
   #steps: Steps<Uint8Array> | null = null
-  /** The request of that command, if it has a session. */
+  /** The session and the sequence number of the partly applied command, if it has a session. */
   #pending: { readonly session: Session; readonly sequenceNum: number } | null = null
 
-  /** `checksum` is a CRC-32 for long inputs; that of Node is faster than the built-in one. */
+  /** `checksum` computes the CRC-32 of long inputs, for which Node's native function is faster. */
   constructor(given: Runnable, checksum: Checksum = crc32, threw: ExceptionListener = () => {}) {
     const machine = runnerOf(given)
     this.#machine = machine
@@ -117,7 +117,7 @@ export class SessionMachine {
     return this.#steps !== null
   }
 
-  /** Like `apply`, but returns null after a step of a long entry. Then repeat the call. */
+  /** Like `apply`, but returns null if the entry needs more steps. Then call it again. */
   applyStep(entry: Entry): Outcome | null {
     const outcome = this.#steps === null ? this.#outcomeOf(entry) : this.#continue(entry)
     if (outcome === null) return null
@@ -131,7 +131,7 @@ export class SessionMachine {
     return finish(this.queryInSteps(query, Infinity))
   }
 
-  /** Starts a query that `queryLater` has not taken. */
+  /** Starts a query in steps. A query for an on-disk state machine must go to `queryLater`. */
   queryInSteps(query: Uint8Array, bytesMax: number): Steps<Uint8Array> {
     const answering = this.#machine.answering(query, bytesMax)
     assert(
@@ -178,7 +178,7 @@ export class SessionMachine {
     }
   }
 
-  /** Starts a query that waits. Returns null if the state machine has no such queries. */
+  /** Starts a query that waits for changes. Returns null if the state machine has no watches. */
   openWatch(query: Uint8Array, ready: () => void): WaitingQuery | null {
     return this.#machine.openWatch(query, ready)
   }
@@ -216,7 +216,7 @@ export class SessionMachine {
     const [header, sessions] = readSessions(reader.section())
     const machineChunks = reader.section(read)
     yield* this.#machine.restoreInSteps(machineChunks)
-    // Until now, a partly applied command had to hide its changes from queries.
+    // Abandon a partly applied command only now: until here it hid its changes from queries.
     this.#steps?.return(noBytes)
     this.#steps = null
     this.#pending = null
@@ -338,7 +338,7 @@ export class SessionMachine {
     if (session.responseCount >= responsesMax) {
       return { kind: 'overloaded', message: `${session.responseCount} requests are unanswered` }
     }
-    // An on-disk state machine has executed its batch before the sizes of the results are known.
+    // On-disk commands skip this limit: their batch has run before the result sizes are known.
     if (session.responsesBytes >= responsesBytesMax && !this.#machine.diskCallOf(command)) {
       return {
         kind: 'overloaded',
@@ -361,7 +361,7 @@ export class SessionMachine {
         return null
       }
       const response = step.value
-      // Checked by the size of its elements, because a test runner may have its own Uint8Array.
+      // `instanceof` is avoided, because a test runner may have its own Uint8Array class.
       if (response?.BYTES_PER_ELEMENT !== 1) throw new TypeError('apply returned no bytes')
       return { kind: 'applied', response, index }
     } catch (error) {
@@ -374,8 +374,8 @@ export class SessionMachine {
 }
 
 /**
- * Returns the same chunks, but reads the first one now. A generator function does not run before
- * that, and would otherwise return the state after later entries.
+ * Returns the same chunks, but reads the first one now. Otherwise a generator would start later,
+ * and capture the state after later entries.
  */
 export function startedChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   const rest = chunks[Symbol.iterator]()
@@ -398,7 +398,7 @@ function* sections(parts: readonly Iterable<Uint8Array>[]): Generator<Uint8Array
 }
 
 function originIn(frames: readonly Uint8Array[], isLast: boolean): ServerId | null {
-  // An empty section is needed only as a placeholder before those of further state machines.
+  // Without an origin, this section is empty, and is written only if further sections follow.
   if (frames.length === 0 && !isLast) return null
   const [frame = noBytes] = frames
   const origin = utf8Decode(frame)
@@ -480,9 +480,8 @@ export function wrongRule(rules: SessionRules): keyof SessionRules | null {
 }
 
 /**
- * Returns how far one entry may advance the cluster's time. If the leader's clock leaps, for
- * example because a virtual machine was moved, sessions that were active within the rest of the
- * timeout do not expire.
+ * Returns how far one entry may advance the cluster's time. So a jump of the leader's clock, as
+ * after the migration of a virtual machine, cannot expire sessions that were recently active.
  */
 export function timeLeapMaxMs(rules: SessionRules): Milliseconds {
   return Math.ceil(rules.sessionTimeoutMs / 4)
@@ -665,8 +664,8 @@ export class Session {
 export const failureLengthMax = 1024
 
 /**
- * All servers must have the same size, but an exception's text may differ between them. Its maximum
- * length is used instead.
+ * Returns the size that a response counts for the session's limit. All servers must agree on it,
+ * but an exception's text may differ between them, so a failure counts with its maximum length.
  */
 function sizeOf(response: Response): number {
   if (response.kind === 'failed') return failureLengthMax
@@ -694,7 +693,7 @@ export class ClusterClock {
     this.#readAt = now
   }
 
-  /** Catches up with entries of earlier leaders, which may be applied only after the election. */
+  /** Advances the clock to the time of entries from earlier terms, applied after the election. */
   applied(appliedMs: Milliseconds): void {
     this.#timeMs = Math.max(this.#timeMs, appliedMs)
   }

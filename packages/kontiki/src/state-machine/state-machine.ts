@@ -33,9 +33,9 @@ export type MachineStats = Readonly<Record<string, string | number | boolean>>
 export interface StateDigest {
   /** An unsigned 32-bit number that is the same for equal states. */
   readonly digest: number
-  /** An unsigned 32-bit number for the program. Digests with different bases are not compared. */
+  /** An unsigned 32-bit id of the program. Only digests with equal `basis` are compared. */
   readonly basis: number
-  /** The approximate size of what was read. A larger state is digested less often. */
+  /** The approximate size of the hashed state. A larger state is hashed less often. */
   readonly bytes: number
 }
 
@@ -91,9 +91,9 @@ export interface StateMachine<
 /** A state machine that works with bytes. The log drives state machines of this type. */
 export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8Array, Uint8Array> {
   /**
-   * Like `apply`, in short steps. A server uses it instead. Between two steps it runs queries,
-   * which must never see a part of an atomic change. It begins no other command and takes no
-   * snapshot, but it can abandon the steps and restore one.
+   * Like `apply`, in short steps. If it exists, the server uses it instead of `apply`. Between two
+   * steps the server runs queries, which must never see part of an atomic change. It begins no
+   * other command and takes no snapshot, but it can abandon the steps and restore a snapshot.
    */
   applyInSteps?(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
 
@@ -110,8 +110,8 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   queryInSteps?(query: Uint8Array, bytesMax: number): Steps<Uint8Array>
 
   /**
-   * Starts a query that waits until the state has changed. `ready` is called when its `take` may
-   * have an answer. That can be while a command is applied, so it must not use the machine.
+   * Starts a query that waits until the state has changed. `ready` is called when `take` may have
+   * an answer. It can be called while a command is applied, so it must not use the state machine.
    */
   openWatch?(query: Uint8Array, ready: () => void): WaitingQuery
 
@@ -152,7 +152,7 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   queryLater?(query: Uint8Array, done: Done<Uint8Array>): boolean
 }
 
-/** A command as an on-disk state machine gets it. */
+/** A command, with the on-disk state machine that executes it. */
 export interface DiskCall {
   readonly runner: DiskRunner
   readonly command: Uint8Array
@@ -267,7 +267,7 @@ export type Outcome =
 
 /** The state machine's result of a command. A repeat of the request gets the same result. */
 export type Response =
-  /** `index` is that of the entry that executed the command: for a repeat, an earlier entry. */
+  /** `index` is the entry that executed the command: an earlier one for a repeated request. */
   | { readonly kind: 'applied'; readonly response: Uint8Array; readonly index: LogIndex }
   /** The state machine refused the command and changed nothing. */
   | { readonly kind: 'refused'; readonly message: string; readonly index: LogIndex }

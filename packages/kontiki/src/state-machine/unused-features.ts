@@ -16,15 +16,15 @@ import {
 export interface Round {
   /** The features of the members that have answered. */
   readonly answers: readonly FeatureStatus[]
-  /** The features of all members, if there are new ones among them. */
+  /** The features that all members have; null if all of those are active already. */
   readonly agreed: Activation | null
   /** The features that waiting requests use. */
   readonly used: readonly string[]
-  /** Whether the cluster began with the leader's program, so that no rollback is possible. */
+  /** Whether the leader's program bootstrapped the cluster, so no rollback is possible. */
   readonly isFirstProgram: boolean
 }
 
-/** Returns the entry that a leader should add; null if it would change nothing. */
+/** Returns the activation that a leader should propose; null if it would change nothing. */
 export function activationOf(features: ActiveFeatures, round: Round): Activation | null {
   const { active, unused, use } = features
   const { answers, agreed, used, isFirstProgram } = round
