@@ -1,4 +1,4 @@
-/** The sender of the requests that a member makes itself. */
+/** Marks the requests that a member makes itself with the member's identity. */
 import { bytesEqual } from '../base/bytes.ts'
 import { KontikiError } from '../client/index.ts'
 import type { ByteClient } from '../library/index.ts'
@@ -16,8 +16,8 @@ const memberPrefix = new PrincipalPrefix(clusterMember)
 export const needsSender: Uint8Array = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
 
 /**
- * Names the member as the sender if there is access control. A server that is behind learns that
- * from a refusal, and repeats the request.
+ * Wraps a client so that its requests name the member as their sender while access control is on. A
+ * server that is behind learns of access control from a refusal, and repeats the request.
  */
 export function asMember(server: ByteClient, access: Pick<AccessControl, 'isEnabled'>): ByteClient {
   type Send = (request: Uint8Array) => Promise<Uint8Array>

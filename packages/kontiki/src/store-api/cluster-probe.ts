@@ -5,8 +5,8 @@ import type { StoreConnection } from './connection/connection.ts'
 const probeEveryMs = 1000
 
 /**
- * Until the first probe is answered, the answer to any other call counts instead, if it is at most
- * this old or the leader is still connected.
+ * Before the first probe is answered, the cluster counts as healthy if it has answered another call
+ * within this time, or if the leader is still connected.
  */
 const recentMs = 2000
 

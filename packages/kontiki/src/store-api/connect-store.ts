@@ -80,7 +80,7 @@ export interface WatchingClient extends ByteClient {
 
 /** Sends each request in the name of the member, for a client on the socket of a data directory. */
 export function withMemberRights(client: WatchingClient): WatchingClient {
-  // This process has no copy of the users, so it learns of access control from each refusal.
+  // This process has no copy of the users, so each request is named only after a refusal.
   const access = { isEnabled: false }
   const watching = (signal: AbortSignal) => {
     const send = (query: Uint8Array) => client.watch(query, signal)
@@ -123,7 +123,7 @@ export abstract class RemoteConnection extends StoreConnection {
     }
   }
 
-  /** Waits for the next part of a watch. */
+  /** Waits for the next batch of changes of a watch. */
   protected nextChanges(query: ChangesRequest, signal: AbortSignal): Promise<Uint8Array> {
     return this.#client.watch(encoded(query), signal)
   }

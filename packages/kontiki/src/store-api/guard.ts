@@ -1,7 +1,7 @@
 /**
- * Access control on the own port of a store's server. Each connection has a sender: a user with a
- * password or a certificate, another member, or none. Commands and queries get the name of their
- * sender, and the store checks them. All other requests are checked here.
+ * Access control on the native port of a store's server. Each connection has a sender: a user with
+ * a password or a certificate, another member, or none. Commands and queries are prefixed with
+ * their sender, and the store checks them. All other requests are checked here.
  */
 
 import { bytesEqual } from '../base/bytes.ts'
@@ -41,17 +41,17 @@ import { StoreError } from './connection/errors.ts'
 import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
 import { nextCommit } from './next-commit.ts'
 
-/** The settings of access control that only a program with etcd's API has. */
+/** The access-control settings that only servers with etcd's API use. */
 export interface GuardSettings extends PasswordSettings {
   /** How long a token is accepted after its last use. */
   readonly tokenTtlMs?: number | undefined
-  /** False if that time counts from the login. Default: true. */
+  /** If false, `tokenTtlMs` counts from the login instead of the last use. Default: true. */
   readonly renewsTokens?: boolean | undefined
-  /** Called when a client has changed the members or the leader, or may have. */
+  /** Called when a client's request has changed the members or the leader, or may have done so. */
   readonly onMembers?: (action: string, by: Principal, details: Record<string, string>) => void
 }
 
-/** How long a login waits for the newest users. A login must also work without a majority. */
+/** How long a login waits for the latest user data. It must also work without a majority. */
 const refreshMs = 250
 
 export class StoreGuard implements ServerGuard {
@@ -62,7 +62,7 @@ export class StoreGuard implements ServerGuard {
   readonly #server: GuardedServer
   readonly #clock: CallClock
   readonly #exceptions: ((question: AdminQuestion) => boolean)[] = []
-  /** Where the search of `hasOldUsers` continues in the log; null once it has ended. */
+  /** The log index at which `hasOldUsers` continues its search; null once the server is current. */
   #searchedIndex: number | null = 0
   #searchedState: RaftState | undefined
   #refreshed: Promise<void> | null = null
@@ -81,7 +81,7 @@ export class StoreGuard implements ServerGuard {
     this.onMembers = settings.onMembers ?? (() => {})
   }
 
-  /** Lets the selected requests pass without a user, such as those of a server that is to join. */
+  /** Allows the selected admin requests without a login, such as those of a joining server. */
   allow(isSelected: (question: AdminQuestion) => boolean): void {
     this.#exceptions.push(isSelected)
   }
@@ -91,7 +91,7 @@ export class StoreGuard implements ServerGuard {
     return this.#exceptions.some((isSelected) => isSelected(question))
   }
 
-  /** Resolves when this server has the newest users, or cannot get them soon. */
+  /** Resolves when this server has the latest users and roles, or after `refreshMs`. */
   refresh(): Promise<void> {
     this.#refreshed ??= this.#refreshUsers().finally(() => {
       this.#refreshed = null
@@ -99,7 +99,7 @@ export class StoreGuard implements ServerGuard {
     return this.#refreshed
   }
 
-  /** Resolves with true when a change of the users is applied here, or with false after a time. */
+  /** Waits until this server has applied `accessRevision`. Resolves with false on a timeout. */
   async hasUsersOf(accessRevision: number, timeoutMs: number): Promise<boolean> {
     // A login that waits must not keep the process of a closed server alive.
     const after: CallClock['after'] = (ms, action) => this.#clock.after(ms, action, true)
@@ -112,15 +112,15 @@ export class StoreGuard implements ServerGuard {
     return true
   }
 
-  /** Only current members get the proof, since a configured server may have been removed. */
+  /** Returns the member credential for an address; '' unless a current member has that address. */
   readonly memberProof = (address: string): string => {
     const { memberProof } = this.tokens
     return memberProof !== '' && this.#server.member.isMemberAt(address) ? memberProof : ''
   }
 
   /**
-   * Whether the server has yet to apply changes of the users from before its start. A server begins
-   * with its snapshot, or empty if it joins. Access control may be off in that state.
+   * Whether this server has yet to apply user changes from before its start. It starts from its
+   * snapshot, or empty if it joins, and access control may still be off in that state.
    */
   get hasOldUsers(): boolean {
     const state = this.#server.member.replica?.state
@@ -132,7 +132,7 @@ export class StoreGuard implements ServerGuard {
     const { log, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
     let index = Math.max(this.#searchedIndex, lastApplied + 1)
-    // An entry that is only on disk may change the users, so the search ends there.
+    // Stop at an entry that is only on disk too, because it may change the users.
     while (index >= log.tailIndex && log.has(index) && !changesAccess(log.entryAt(index))) index++
     const isCaughtUp = lastApplied > log.baseIndex && log.termAt(lastApplied) === currentTerm
     this.#searchedIndex = log.has(index) || !isCaughtUp ? index : null
@@ -141,13 +141,13 @@ export class StoreGuard implements ServerGuard {
 
   /**
    * Whether a request has to wait, because this server could check it against outdated users. A
-   * request for root also waits for each change of the users that another server may have applied.
+   * request that needs root also waits for user changes that another server may have applied.
    */
   mustWait(needed: 'user' | 'root'): boolean {
     return this.hasOldUsers || (needed === 'root' && this.#leadsWithOldUsers)
   }
 
-  /** Whether this leader has inherited or offered a change of the users, and not applied it yet. */
+  /** Whether this leader has an unapplied user change that another server may have applied. */
   get #leadsWithOldUsers(): boolean {
     const { replica } = this.#server.member
     if (replica?.state.role.kind !== 'leader') return false
@@ -193,9 +193,9 @@ class GuardedConnection implements ClientReplica {
   readonly #connection: Connection
   readonly #address: string
   #sender: PrincipalPrefix
-  /** What a member has sent to identify itself; null for other clients. */
+  /** The credential with which another member has logged in; null for other clients. */
   #proof: string | null = null
-  /** The revision of the users at which the proof or the password was checked; -1 if never. */
+  /** The access revision at which the credential or the password was checked; -1 if never. */
   #checkedAt = -1
   #loginError: StoreError | null = null
   #hasSentPassword = false
@@ -222,7 +222,7 @@ class GuardedConnection implements ClientReplica {
       return
     }
     reply(responseTo(request, refusal))
-    // The client logs in again on its next connection.
+    // Close the connection, so that the client reconnects and logs in again.
     if (refusal === loginAgain || this.#loginError?.code === 'tooManyLogins') {
       this.#connection.close()
     }
@@ -242,7 +242,7 @@ class GuardedConnection implements ClientReplica {
     const { access, passwords } = this.#guard
     await this.#guard.refresh()
     this.#checkedAt = access.revision
-    // Clients can get their passwords before their users exist.
+    // Skip the check: clients may be configured with passwords before their users are created.
     if (!access.isEnabled && !access.users.has(user)) return
     try {
       this.#sender = new PrincipalPrefix(await passwords.check(user, password, this.#address))
@@ -264,7 +264,7 @@ class GuardedConnection implements ClientReplica {
     const needed = requestsOfUsers.has(request.kind) ? 'user' : 'root'
     // The entries that the server has not applied yet may enable access control, or revoke a role.
     if (!harmlessRequests.has(request.kind) && this.#guard.mustWait(needed)) return notCurrent
-    // The log would refuse the command for good, although the client's password may be right.
+    // The store would deny this command permanently, although the password may be right.
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
     if (isEarly && this.#guard.hasOldUsers) return notCurrent
     if (principal.kind === 'member') return null
@@ -297,7 +297,7 @@ class GuardedConnection implements ClientReplica {
       member.handleClient({ ...request, query: sender.before(request.query) }, reply)
     } else if (this.#isUnverified && 'query' in request) {
       member.handleClient(request, (response) => {
-        // The server has caught up with the users while the query or the watch was waiting.
+        // Access control was enabled here while the query waited, so the client logs in again.
         const answer =
           'changes' in response ? response.changes : 'response' in response && response.response
         if (!answer || !bytesEqual(answer, needsSender)) return reply(response)
@@ -332,10 +332,10 @@ class GuardedConnection implements ClientReplica {
   }
 }
 
-/** Longer than any proof of a member. */
+/** A member's credential is cut to this length, which no valid one reaches. */
 const proofLengthMax = 100
 
-/** All other requests need the role root. */
+/** The requests that any user may make. All others need the role root. */
 const requestsOfUsers: ReadonlySet<ClientRequestMessage['kind']> = new Set([
   'registerClientRequest',
   'keepAliveRequest',
@@ -347,8 +347,8 @@ const requestsOfUsers: ReadonlySet<ClientRequestMessage['kind']> = new Set([
 ])
 
 /**
- * All other requests wait while the server's users may be outdated. Commands are checked in the
- * log, a keep-alive only extends a session, and operators need the status of a lagging server.
+ * The requests that do not wait while the server's users may be outdated. Commands are checked when
+ * they are applied, a keep-alive only extends a session, and operators need the status.
  */
 const harmlessRequests: ReadonlySet<ClientRequestMessage['kind']> = new Set([
   'clientRequest',
@@ -371,7 +371,7 @@ function detailsOf(question: AdminQuestion): Record<string, string> | null {
   return { voters: listOf(question.voters), learners: listOf(question.learners) }
 }
 
-/** Returns the user with the name in a verified certificate; '' if there is no certificate. */
+/** Returns the user that a verified certificate names; anonymous if `name` is ''. */
 export function certifiedUser(name: string): Principal {
   return name === '' ? anonymous : { kind: 'user', name, passwordRevision: 0 }
 }

@@ -27,9 +27,8 @@ export class LinkedConnection extends RemoteConnection {
   }
 
   /**
-   * A watch must report every write that is made after this call. If the member does not know the
-   * current revision yet, either thread may see such a write first, so the watch starts at the
-   * lower of their two revisions.
+   * A watch must report every write that is made after this call. If the member does not have the
+   * current revision yet, both threads query it, and the watch starts at the lower result.
    */
   override nextRevision(signal?: AbortSignal): number | Promise<number> {
     const thread = this.#thread
@@ -44,7 +43,7 @@ export class LinkedConnection extends RemoteConnection {
     return beginning
   }
 
-  /** Waits for a takeover, because after a reload no worker has started the member itself. */
+  /** Loads a module into the member. A worker process first waits until it runs the member. */
   async extend(moduleUrl: string, settings: unknown): Promise<unknown> {
     if (this.server.sharesInProcess) {
       throw new OptionError('store', 'must be the result of the first openStore of this process')
@@ -69,7 +68,7 @@ export class LinkedConnection extends RemoteConnection {
     return resultOf(await this.#call('largeResult', undefined, index), 'applied')
   }
 
-  /** A value that is too large for a message comes directly from the member of this process. */
+  /** Reads changes that are too large for a message directly from this process's member. */
   protected override nextChanges(query: ChangesRequest, signal: AbortSignal): Promise<Uint8Array> {
     return super.nextChanges(query, signal).catch((error) => {
       if (this.server.own === null || !isTooLarge(error)) throw error

@@ -39,10 +39,10 @@ export interface UpkeepLimits {
   readonly keptQuotaBytes?: number
 }
 
-/** How long this server may be behind the one that has returned a large result. */
+/** How long to wait until this server has applied a command whose result was too large to send. */
 const largeResultMs = 5000
 
-/** This many changes of a watch are reported in one turn of the event loop, at most. */
+/** A watch yields to the event loop after this many changes. */
 const changesPerTurn = 1000
 
 /** Reaches a store through its server in this process. Its own requests are always allowed. */
@@ -50,7 +50,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   readonly name: string
   readonly server: Server
   readonly machine: StoreMachine
-  /** Commands for clients (see `actingFor`) that the cluster has not answered. A batch is one. */
+  /** The number of failed proposals of `actingFor` connections. A batch counts as one. */
   failedProposals = 0
   #host: Host | null = null
 
@@ -104,12 +104,12 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     })
   }
 
-  /** Returns a connection for the requests of a client. Its `changes` are not checked. */
+  /** Returns a connection with the permissions of `principal`. Its `changes` skip the check. */
   actingFor(principal: Principal, operationsMax?: number): StoreConnection {
     return new Delegate(this, new PrincipalPrefix(principal), operationsMax)
   }
 
-  /** Answers a query from this server's store as it is. Only a long one returns a promise. */
+  /** Answers a query from the local replica, without a read index. A long one returns a promise. */
   read(query: StoreQuery, by: Principal): ListedResult | Promise<ListedResult> {
     return this.inTurns(this.machine.answerInSteps(query, by))
   }
@@ -137,7 +137,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     let resume = (): void => {}
     const wake = (): void => resume()
     const wanted = { ...wholeWatch, keys, fromRevision: await fromRevision }
-    // The digits of a revision, such as those of an HTTP header, work too.
+    // A revision may also be a string of digits, for example from an HTTP header.
     if (!/^\d+$/.test(plainText(wanted.fromRevision ?? 0))) throw new StoreError('malformed')
     const watch = this.machine.watches.open(wanted, wake)
     const cancellations = [onAbort(this.closed, wake), onAbort(signal, wake)]
@@ -181,9 +181,9 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
 
   /**
    * Learns the cluster's current revision as early as possible, because a new watch begins there,
-   * and would miss the changes that other clients make until then. It asks the leader. It also
-   * takes the revision at the first entry of a term in which this server has voted since its start:
-   * that entry is no command, and all changes after the start come later in the log.
+   * and would miss the changes that other clients make until then. It asks the leader. It also uses
+   * the revision at the first entry of a term in which this server has voted since its start: that
+   * entry is a no-op, and all changes after the start come later in the log.
    */
   #findCurrentRevision(startTerm: Term): void {
     const { server } = this
@@ -196,7 +196,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       if (this.seenRevision > 0) server.off('commit', applied)
       else if (entry.term > pastTerm) {
         const { term, votedFor } = server.status()
-        // A status for each entry would slow down a member that catches up.
+        // Read the status only once per term, or it would slow down a member that catches up.
         pastTerm = entry.term
         if (term !== entry.term || votedFor === null) return
         this.answered(this.revision)
@@ -219,7 +219,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       const result = this.machine.largeResult(index)
       if (result !== null) return result
       this.closed.throwIfAborted()
-      // A long command in progress is no sign that this server is cut off.
+      // Extend the deadline while a long command runs, because this server is making progress.
       if (this.machine.isExecuting) deadline = this.runtime.now() + largeResultMs
       const leftMs = deadline - this.runtime.now()
       if (leftMs < 1) return super.largeResult(index)

@@ -33,10 +33,10 @@ function scryptHash(password: string, salt: Buffer): Promise<string> {
   })
 }
 
-/** Another function for hashes than scrypt. It must not block the event loop. */
+/** A password hash function other than scrypt. It must not block the event loop. */
 export interface OtherHashes {
   accepts(hash: string): boolean
-  /** Returns the hash of a password, with the salt and the cost of an accepted hash. */
+  /** Hashes a password with the salt and the cost of a hash that `accepts` has accepted. */
   repeat(password: string, hash: string): Promise<string>
   /** Replaces scrypt for new passwords. */
   readonly create?: ((password: string) => Promise<string>) | undefined
@@ -54,19 +54,19 @@ function signatureOf(key: string | Buffer, ...texts: readonly string[]): string 
 
 /* Limits. */
 
-/** Wrong passwords from one address in a minute: for one user, and for all of them. */
+/** The limits of wrong passwords from one address per minute: for one user, and for all users. */
 const failuresOfUserMax = 10
 const failuresOfAddressMax = 100
 const failuresMs = 60_000
 
 /**
- * Hashes that may wait. One is computed at a time, since the log needs the same threads. After a
- * restart, all users of a store can log in at once, and they can be behind one proxy.
+ * The limits of queued password hashes. One runs at a time, since the log needs the same threads.
+ * The limits are high, because after a restart all users may log in at once through one proxy.
  */
 const waitingHashesOfAddressMax = 10_000
 const waitingHashesMax = 5 * waitingHashesOfAddressMax
 
-/** Returns what counts as one address. With IPv6, one machine can use a whole network of /64. */
+/** Returns the key for rate limits: the address, or for IPv6 its /64, which one host can own. */
 function networkOf(address: string): string {
   const host = address.replace(/%.*/, '').replace(/^::ffff:(?=\d+\.)/i, '')
   if (!isIPv6(host)) return host
@@ -75,7 +75,7 @@ function networkOf(address: string): string {
   return [...before, ...zeros, ...after].slice(0, 4).join(':')
 }
 
-/** The size of each table of tokens, checked passwords and failures. */
+/** The most entries in each cache of tokens, checked passwords and failed logins. */
 const rememberedMax = 50_000
 
 /** Adds an entry to a table. A full table loses its older half. */
@@ -98,13 +98,13 @@ export interface PasswordSettings {
   readonly onFailedLogin?: (user: string, address: string) => void
 }
 
-/** Runs one task at a time. Networks take turns, so a long queue delays only its own network. */
+/** Runs one task at a time, round-robin by network, so a long queue delays only its own network. */
 class Turns {
-  /** The first network is the next one. */
+  /** The waiting tasks of each network. The first network in the Map is served next. */
   readonly #queues = new Map<string, (() => Promise<void>)[]>()
   #unfinished = 0
 
-  /** Throws if too many tasks are waiting. */
+  /** Queues a task, and resolves with its result. Throws if too many tasks are waiting. */
   take<Result>(network: string, task: () => Promise<Result>): Promise<Result> {
     const queue = this.#queues.get(network) ?? []
     if (queue.length >= waitingHashesOfAddressMax || this.#unfinished >= waitingHashesMax) {
@@ -134,7 +134,7 @@ export class Passwords {
   readonly #access: AccessState
   readonly #now: () => number
   readonly #ownKey = randomBytes(hashBytes)
-  /** Earlier checks, so that many clients of one user, or repeated attempts, need one hash. */
+  /** Caches password checks, so that repeated logins with the same password cost one hash. */
   readonly #checks = new Map<string, Promise<boolean>>()
   readonly #failures = new Map<string, Failures>()
   readonly #turns = new Turns()
@@ -215,7 +215,7 @@ export function newSecret(): string {
   return randomBytes(hashBytes).toString('base64url')
 }
 
-/** As in etcd. */
+/** The default lifetime of a token, as in etcd. */
 export const defaultTokenTtlMs: number = 5 * 60 * 1000
 
 interface UsedToken {
@@ -224,7 +224,7 @@ interface UsedToken {
 }
 
 export class Tokens {
-  /** A member accepts a token for this time after it was issued, or last used at that member. */
+  /** A member accepts a token for this long after its issue, or after its last use there. */
   readonly ttlMs: number
   readonly #access: AccessState
   readonly #wallClock: () => number
@@ -258,7 +258,7 @@ export class Tokens {
     return this.#signed(`${this.#access.revision}.${content.toString('base64url')}`)
   }
 
-  /** Whether a token claims to be issued after a change that this server has not applied. */
+  /** Whether a token claims an access revision that this server has not applied yet. */
   isAhead(token: string): boolean {
     return Number.parseInt(token, 10) > this.#access.revision
   }
@@ -271,13 +271,13 @@ export class Tokens {
     return used.user
   }
 
-  /** Counts a use of a token that was checked before. An expired token stays expired. */
+  /** Extends the lifetime of a token that was checked before. An expired token stays expired. */
   renew(token: string): void {
     const used = this.#used.get(token)
     if (used !== undefined) this.#use(token, used)
   }
 
-  /** Returns false if the token has expired. */
+  /** Records a use of a token. Returns false if the token has expired. */
   #use(token: string, used: UsedToken): boolean {
     const now = this.#wallClock()
     if (now - used.usedAt > this.ttlMs) return false
@@ -299,7 +299,7 @@ export class Tokens {
     return `${text}.${signatureOf(this.#currentKeys.signing, text)}`
   }
 
-  /** A new password of root has a new salt. That makes the secret in older backups useless. */
+  /** The signing keys. A new root password changes them, which makes old backups' keys useless. */
   get #currentKeys(): { readonly signing: string; readonly member: string } {
     const { revision, secret } = this.#access
     if (revision === this.#keys.revision || secret === '') return this.#keys

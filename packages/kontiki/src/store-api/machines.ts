@@ -97,7 +97,7 @@ export function withMachines<Target extends object>(
   time: ReturnType<typeof realTime> = realTime(timeoutMs),
 ): Target {
   if (machines === undefined) return store
-  // A trial changes nothing, so it comes before the migrations of databases.
+  // Dry runs change nothing, so they are added before the migrations of databases.
   if (member !== undefined) addPreparation(store, trialsOf(member))
   const calls = Object.entries(machines).map(([name, machine]) => {
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
@@ -114,9 +114,9 @@ function named({ finish, problem }: Preparation, name: string): Preparation {
   return { finish, problem: () => problem()?.replace(/^/, `${name}: `) ?? null }
 }
 
-/** Waits until the member has tried the migrations of its state machines. */
+/** Returns the `ready()` step that waits for the dry runs of the state machines' migrations. */
 function trialsOf({ server }: Member): Preparation {
-  // Set only by `ready`. A trial that fails later must not remove instances that serve well.
+  // Only `ready` sets this, so that a later failed dry run does not make the instance unhealthy.
   let failure: string | null = null
   return {
     async finish(deadline) {

@@ -1,4 +1,4 @@
-/** The direct calls of a linked store to a member of its process, in this or another thread. */
+/** The direct calls from a `LinkedConnection` to a member in its process, in any thread. */
 import { Pace } from '../base/steps.ts'
 import type { LogIndex } from '../raft/index.ts'
 import { clusterMember, encodeInSteps, type ListedResult, type StoreQuery } from '../store/index.ts'
@@ -13,7 +13,7 @@ export function callsOf(member: RunningStore): Record<StoreCall, Call> {
   const encode = (result: ListedResult) => member.inTurns(encodeInSteps(result, new Pace()))
   return {
     nextRevision: (signal) => member.nextRevision(signal),
-    // Returns null if only the cluster has the next revision.
+    // Returns null if the member would have to ask the cluster for the revision.
     knownNextRevision: (_, seenRevision: number) => {
       member.answered(seenRevision)
       const next = member.nextRevision(AbortSignal.abort())

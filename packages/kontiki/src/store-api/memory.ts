@@ -30,7 +30,7 @@ function availableBytes(): number {
   return Math.min(containerBytes(), totalmem())
 }
 
-/** Returns the default quota of 0.2.0. A store keeps it, because its data may need it. */
+/** Returns the default quota of 0.2.0. A store that has this quota keeps it, as it may need it. */
 export function quarterOf(memoryBytes: number = reportedBytes()): number {
   return Math.min(firstQuotaBytes, Math.floor(memoryBytes / 4))
 }

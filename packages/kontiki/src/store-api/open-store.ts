@@ -114,7 +114,7 @@ export async function openStore<Value = unknown>(
   checkValues(values)
   checkMachines(settings.machines, thread)
   checkTelemetry(telemetry)
-  // Once the member runs, the signal closes the store, which revokes its leases first.
+  // The signal aborts only the start here. Later it closes the store, which first revokes leases.
   const member = await withFirstOf([signal], (opening) => openOrShare(others, thread, opening))
   member.closeWith(signal)
   reportServer(member.server, telemetry)
@@ -129,7 +129,7 @@ export type Member = StoreConnection &
   Pick<RunningStore, 'server'> &
   Partial<Pick<RunningStore, 'extend' | 'machine' | 'disks'>>
 
-/** Starts the member, or uses that of another process with the same settings. */
+/** Starts the member, or attaches to that of another process with the same settings. */
 async function openOrShare(
   settings: StoreMemberSettings,
   thread: boolean | undefined,
@@ -178,7 +178,7 @@ export class MemberStore<Value = unknown> extends Store<Value> {
     const deadline = Deadline.startLeniently(settings ?? {}, this.#member.runtime, Infinity)
     await super.ready(settings)
     const { cluster } = this.server.status()
-    // A holder of an earlier release reports only the size.
+    // A member of an earlier release reports no `discovers`, only `size`.
     if (!(cluster?.discovers ?? cluster?.size)) return
     await this.server.ready(deadline.settings)
   }
@@ -192,7 +192,7 @@ export class MemberStore<Value = unknown> extends Store<Value> {
 
 export const defaultHistoryMs: number = 5 * 60 * 1000
 
-/** Starts a member without the functions of {@link Store}. */
+/** Starts a member, without the high-level API of {@link Store}. */
 export async function openStoreMember(
   given: StoreMemberSettings,
   guardSettings: GuardSettings = {},
@@ -207,7 +207,7 @@ export async function openStoreMember(
     machines,
     ...others
   } = settings
-  // Commands of the members themselves must fit as well.
+  // The limit is never below the default, because the members' own commands must fit too.
   const requestMax = Math.max(requestBytesMax ?? 0, defaultRequestBytesMax)
   checkTime('historyMs', historyMs)
   if (historyRevisions !== 0) checkCount('historyRevisions', historyRevisions)
@@ -241,14 +241,14 @@ export async function openStoreMember(
   return new RunningStore(server, machine, limits, parts)
 }
 
-/** Returns the settings that make a server one of a store, in a real or a simulated cluster. */
+/** Returns the Raft and service settings that a store's server needs, in real or simulated runs. */
 export function storeServerSettings(
   { raft, service }: Pick<ByteServerSettings, 'raft' | 'service'>,
   requestBytesMax: number = defaultRequestBytesMax,
 ): Required<Pick<ByteServerSettings, 'raft' | 'service'>> {
   if (service?.followerReads === true) warnOfOverridden('the store', service, ['followerReads'])
   return {
-    // The log also stores some bytes about each request. Clients of followers wait for commits.
+    // An entry adds overhead to its request. Commits are announced at once for followers' clients.
     raft: {
       commandBytesMax: requestBytesMax + 1024,
       announceDelayMs: 0,
@@ -275,7 +275,7 @@ export class RunningStore extends LocalConnection {
   readonly peers: GuardedServer['member']['transport']
   /** The connection slots, which all ports of the server share. */
   readonly connectionPlaces: GuardedServer['places']
-  /** The setting with which further clients of this member reach the others. */
+  /** The TLS setting, for further clients that this member opens to the other members. */
   readonly tls: StoreMemberSettings['tls']
   /** The additional on-disk state machines, by their names. */
   readonly disks: ServerParts['disks']
@@ -303,7 +303,7 @@ export class RunningStore extends LocalConnection {
     return this.#member.replica
   }
 
-  /** The shortest election timeout at the moment, without the cost of the whole status. */
+  /** The current minimum election timeout, read without building the whole status. */
   get electionTimeoutMs(): number {
     const { replica } = this.#member
     return replica?.state.options.electionTimeoutMinMs ?? this.server.status().electionTimeoutMs[0]
@@ -315,8 +315,8 @@ export class RunningStore extends LocalConnection {
   }
 
   /**
-   * Calls `done` when this server has applied all that was committed before the call (§6.4), or
-   * with false if that is refused. It does not look for a leader, and has no timeout.
+   * Calls `done` when this server has applied all entries that were committed before the call
+   * (§6.4), or with false if it gets no read index. It neither searches a leader nor times out.
    */
   whenCurrent(done: (isCurrent: boolean) => void): void {
     this.#member.handleClient(barrierRequest, ({ status }) => done(status === 'ok'))

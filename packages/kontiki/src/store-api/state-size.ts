@@ -1,7 +1,7 @@
 /**
  * The size of a state machine in memory, for the status of its member: the length of its snapshot.
- * Commands wait while a state is encoded. So only a small state is encoded for the status, and a
- * large state has the size of its last snapshot.
+ * Commands wait while a state is encoded. So only a small state is encoded for the status. For a
+ * large state, the status has the size of its last snapshot.
  */
 import { type ByteMachine, snapshotPause } from '../state-machine/index.ts'
 
@@ -9,7 +9,7 @@ import { type ByteMachine, snapshotPause } from '../state-machine/index.ts'
 const smallBytesMax = 256 * 1024
 const smallStepsMax = 4
 
-/** Each command adds this and its length to a budget. A measurement costs the state's size. */
+/** The state is measured once the commands, each with this overhead, add up to its size. */
 const bytesPerCommand = 1024
 
 /**

@@ -38,9 +38,7 @@ import {
 } from '../store/index.ts'
 import { hooksForMachines } from './machine-activations.ts'
 
-/**
- * Begins the requests and results of additional state machines, in place of the store's version.
- */
+/** The first byte of requests and results of additional state machines, instead of a version. */
 export const machineMark = 0x81
 
 /** Returns the bytes before each request for an additional state machine. */
@@ -174,7 +172,7 @@ export class StoreRouter extends Runner {
     return routed.machine.diskCallOf(routed.request)
   }
 
-  /** The additional state machine need not be active yet. */
+  /** Stamps a command through its state machine, which need not be active yet. */
   stamped(bytes: Uint8Array): Uint8Array {
     const [name, request] = addressOf(splitPrincipal(bytes)[1])
     const machine = this.#machines.get(name)
@@ -204,7 +202,7 @@ export class StoreRouter extends Runner {
     return machine?.features?.active == null ? null : machine
   }
 
-  /** A denied request uses no feature. */
+  /** Returns the unused features that a request needs; none if the request is denied. */
   #usedBy(bytes: Uint8Array, use: 'command' | 'query'): string[] {
     const [by, rest] = splitPrincipal(bytes)
     const [name, request] = addressOf(rest)
@@ -243,12 +241,12 @@ export class StoreRouter extends Runner {
 
 const marked = Uint8Array.of(machineMark)
 
-/** Returns the names by which the store has some features of an additional state machine. */
+/** Adds the prefix of an additional state machine to its feature names. */
 function within(machine: string, names: readonly string[] = []): string[] {
   return names.map((name) => `machines.${machine}.${name}`)
 }
 
-/** Returns the name of the additional state machine that a request is for, or '', and the rest. */
+/** Splits a request into the name of its additional state machine, or '', and the rest. */
 function addressOf(bytes: Uint8Array): readonly [string, Uint8Array] {
   if (bytes[0] !== machineMark) return ['', noBytes]
   const reader = new ByteReader(bytes.subarray(1))

@@ -4,7 +4,7 @@ import type { StoreConnection } from './connection/connection.ts'
 import type { StoreReader } from './queues/requests.ts'
 import { type QueueSurvey, queueGauges, surveyQueues } from './queues/survey.ts'
 
-/** Makes a store report its requests instead of its commands, because calls share a command. */
+/** Adds telemetry to each call of a store, and not to each command, which batched calls share. */
 export function reportStore(store: StoreConnection, telemetry: Telemetry | undefined): void {
   if (telemetry === undefined) return
   const reporter = new OperationReporter('kontiki.store', telemetry)
@@ -18,7 +18,7 @@ export function reportStore(store: StoreConnection, telemetry: Telemetry | undef
   store.ask = reporter.around(store.ask.bind(store), ({ kind }) => kind)
 }
 
-/** Makes a member report its queues. It reads its own copy, and only when the meter collects. */
+/** Adds gauges for the queues. They read the local replica, and only when metrics are collected. */
 export function reportQueues(member: StoreConnection, { meter }: Telemetry = {}): void {
   if (meter === undefined) return
   const reader: StoreReader = {

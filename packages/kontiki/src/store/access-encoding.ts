@@ -37,7 +37,7 @@ export function readAccessChange(reader: ByteReader): AccessChange {
   return { action, ...Object.fromEntries(fields) }
 }
 
-/** Returns copies, because views would keep a large buffer in memory. */
+/** Reads a key range and copies its bytes, because views would keep a large buffer in memory. */
 function readKeptKeys(reader: ByteReader): KeyRange {
   const keys = readKeys(reader)
   if (keys.kind === 'key') return { kind: 'key', key: keys.key.slice() }
@@ -79,11 +79,11 @@ export function readAccessState(reader: ByteReader): AccessState {
 }
 
 /*
- * The sender of a request. A server puts it before the request, and the store before the result of
- * a command. A request without it is anonymous.
+ * The sender of a request. The server prefixes the request with it, and the store prefixes the
+ * result of a command. A request without this prefix is anonymous.
  */
 
-/** Marks a sender, in place of the version. A flag for a user follows, and then its fields. */
+/** The first byte of a sender prefix. A flag follows and, for a user, the user's fields. */
 const principalMark = 0x80
 
 export function hasPrincipal(bytes: Uint8Array): boolean {
@@ -100,7 +100,7 @@ export function splitPrincipal(bytes: Uint8Array): readonly [Principal, Uint8Arr
   return [principal, reader.bytes(reader.remaining)]
 }
 
-/** A sender with its encoding. */
+/** The sender of a request, with the bytes of its prefix. */
 export class PrincipalPrefix {
   readonly principal: Principal
   readonly #bytes: Uint8Array = noBytes

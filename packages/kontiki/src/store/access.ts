@@ -15,7 +15,7 @@ export type Principal =
   | { readonly kind: 'anonymous' }
   /** A server of the cluster, or the program that embeds it. It may do everything. */
   | { readonly kind: 'member' }
-  /** `passwordRevision` is that of the password that was checked; 0 for a certificate. */
+  /** `passwordRevision` identifies the password that was checked; 0 for a certificate. */
   | { readonly kind: 'user'; readonly name: string; readonly passwordRevision: number }
 
 export const anonymous: Principal = { kind: 'anonymous' }
@@ -36,7 +36,7 @@ export interface Permission {
 export interface User {
   /** Empty for a user that needs a certificate. */
   readonly passwordHash: string
-  /** The revision of the users and roles in which the password was set. */
+  /** The access revision at which the password was set. */
   readonly passwordRevision: number
   readonly roles: readonly string[]
 }
@@ -51,7 +51,7 @@ export interface AccessState {
   readonly roles: ReadonlyMap<string, readonly Permission[]>
 }
 
-/** The changes, with their fields. The encoding depends on the order of both. */
+/** The kinds of access changes, with their fields. The encoding depends on both orders. */
 export const accessActions = {
   enable: ['secret'],
   disable: [],
@@ -97,15 +97,15 @@ const permissionKeyBytesMax = 4096
 
 const secretLengthMin = 32
 
-/** Returns the keys of a lease, or those of all leases for null. A null among them is ignored. */
+/** Iterates over the keys of a lease, or of all leases for null. Yielded nulls are skipped. */
 export type LeasedKeys = (leaseId: bigint | null) => Iterable<Uint8Array | null>
 
-/** The leases whose keys a request needs, each with the keys that its sender may use for that. */
+/** The leases that a request touches, each with the set that must contain all the lease's keys. */
 export type NeededLeases = Map<bigint | null, KeySet>
 
 /**
- * Whether the sender of one command may write all keys of a lease. The command cannot change that,
- * because it attaches and detaches only keys that its sender may write.
+ * Caches, for one command, whether its sender may write all keys of each lease. The command cannot
+ * change the answer, because it attaches and detaches only keys that its sender may write.
  */
 export type CheckedLeases = Map<bigint | null, boolean>
 
@@ -117,7 +117,7 @@ export class AccessControl implements AccessState {
   onChange: (change: AccessChange, by: Principal) => void = () => {}
   #users = new Map<string, User>()
   #roles = new Map<string, readonly Permission[]>()
-  /** Computed at a user's first request after a change. */
+  /** Caches the readable and writable keys of each user until the next access change. */
   readonly #rights = new Map<string, Rights>()
   readonly #leasedKeys: LeasedKeys
 
@@ -299,7 +299,7 @@ export class AccessControl implements AccessState {
     return rights
   }
 
-  /** The requests that are not listed here need the role root. Adds to `leases`. */
+  /** Whether the rights allow a request. Adds the leases that still need a check to `leases`. */
   #allows(rights: Rights, request: StoreCommand | StoreQuery, leases: NeededLeases): boolean {
     const { read, write } = rights
     switch (request.kind) {
@@ -368,7 +368,7 @@ interface Interval {
 
 /** A union of ranges. Several permissions together can cover the range of a request. */
 export class KeySet {
-  /** Sorted, with a gap between any two. */
+  /** Sorted intervals that neither overlap nor touch. */
   readonly #intervals: Interval[] = []
 
   constructor(ranges: readonly KeyRange[]) {

@@ -21,12 +21,12 @@ const changesBytesMax = 256 * 1024
 /** The size of a change, in addition to its key and its value. */
 const changeBytes = 32
 
-/** The total length of the names of the bookmarks. Some ten thousand of them fit. */
+/** The limit of the total length of all bookmark names. It allows tens of thousands of them. */
 const bookmarksLengthMax = 1024 * 1024
 
 /**
- * The positions at which recent results have ended within a revision. Without a bookmark, the next
- * request has to read that revision from its start.
+ * Caches the record at which a recent result ended in the middle of a revision. Without such a
+ * bookmark, the next request has to read that revision from its start.
  */
 export class Bookmarks {
   readonly #addresses = new Map<string, Address>()
@@ -84,9 +84,9 @@ export class ChangesQuery {
   }
 
   /**
-   * Returns the changes, which ends the query. Null if there are none until `ready` is called,
-   * which can be during this call. After a compaction the result can be empty. Then the client
-   * continues from a later revision, and a lost connection does not leave it behind the history.
+   * Returns the changes and ends the query, or returns null until `ready` is called, possibly
+   * during this call. After a compaction the result can be empty. It then advances the client's
+   * position, so that the client does not need compacted history after a reconnect.
    */
   take(): StoreResult | null {
     const isOutdated = this.#parts.watches.compactRevision !== this.#compactRevision
@@ -149,7 +149,7 @@ export class ChangesQuery {
   }
 
   #resultUpTo(changes: readonly KeyValue[], revision: number): StoreResult {
-    // A server that is behind must not forget which changes of a revision the client has.
+    // If this server is behind the client, return the client's own position unchanged.
     if (revision < this.#from.revision) return this.#result(changes, this.#from)
     return this.#result(changes, { revision: revision + 1, skip: 0 })
   }

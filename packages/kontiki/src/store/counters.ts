@@ -1,7 +1,7 @@
 /** The values of `increment`: safe integers in decimal digits, which are both JSON and text. */
 import { latin1Decode, latin1Encode } from '../base/bytes.ts'
 
-/** The feature of increments with `ifExists`. */
+/** The feature that enables increments with `ifExists`. */
 export const refundsFeature = 'refunds'
 
 /** A longer value is no counter, so a command never reads a large value. */

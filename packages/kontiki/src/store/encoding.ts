@@ -54,7 +54,7 @@ import {
 /** Room for everything in a put except the key and the value. */
 const putOverheadBytes = 40
 
-/** Memory for commands and queries, which are released in about the order of their creation. */
+/** Shared buffers for encoded requests, which are freed in about the order of their creation. */
 const slab = new Slab()
 
 export const codes = {
@@ -84,7 +84,7 @@ export const codes = {
   transactionBatch: 24,
 } as const
 
-/** Follows a query `withExpiries`. A command with this byte is malformed in every release. */
+/** The last byte of a query `withExpiries`. In a command, every release rejects this byte. */
 const expiriesMark = 1
 
 type Request = StoreCommand | StoreQuery
@@ -100,8 +100,8 @@ export function encodeStoreRequest(request: Request): Uint8Array {
 }
 
 /**
- * Whether bytes without a sender and a timestamp are for the store, and not for an additional state
- * machine.
+ * Whether a request, after its sender and timestamp prefixes, is for the store itself, and not for
+ * an additional state machine.
  */
 export function isStoreRequest(bytes: Uint8Array): boolean {
   return bytes[0] === formatVersion
@@ -130,7 +130,7 @@ export class BatchWriter {
     this.add(first)
   }
 
-  /** Puts with a `ttlMs` have batches of their own, because a store can refuse such a batch. */
+  /** Whether a put fits. Puts with `ttlMs` get separate batches, as an older store refuses them. */
   hasRoomFor(put: PutRequest): boolean {
     if (this.#hasTimestamp !== (put.ttlMs !== undefined)) return false
     return this.#writer.length + roomFor(put) <= batchBytesMax

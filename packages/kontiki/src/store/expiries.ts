@@ -6,25 +6,25 @@ import { latin1Decode, latin1Encode } from '../base/bytes.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import { contains, type KeyRange } from './requests.ts'
 
-/** The feature of keys that expire and of `increment`. The first such command asks for it. */
+/** The feature that enables expiring keys and `increment`. The first such command requests it. */
 export const expiryFeature = 'expiringKeys'
 
 /** The estimated memory of an expiry without its copy of the key, which counts for the quota. */
 export const expiryBytes = 160
 
-/** A Map whose keys are replaced can fail with more than 2^23 of them. */
+/** The most keys with an expiry. A V8 Map with frequent deletions can fail above 2^23 entries. */
 const expiriesMax = 8_000_000
 
 /** `hasOverdue` examines at most this many keys for a range. */
 const examinedMax = 1024
 
 /**
- * Removed keys leave the Map in groups of this size. V8 keeps a deleted entry in its bucket until
- * it rebuilds the table, so a key that is deleted and set again each time would get ever slower.
+ * Removed keys are deleted from the Map in batches of this size. V8 keeps deleted entries in their
+ * buckets until a rehash, so a key that is deleted and set repeatedly would get ever slower.
  */
 const vacantBytesMax = 512 * 1024
 
-/** The end of one key. */
+/** The expiry time of one key. */
 export interface Expiry {
   /** The key, as a text with one character for each byte. */
   readonly key: string
@@ -32,25 +32,25 @@ export interface Expiry {
   readonly dateMs: Milliseconds
 }
 
-/** The key and the expiry time never change, so a snapshot can read them later. */
+/** An expiry in the heap. Its key and time never change, so a snapshot can read them later. */
 interface HeapNode extends Expiry {
   position: number
-  /** The neighbours in the order in which the expiries were set, which is that of snapshots. */
+  /** The neighbours in the order in which the expiries were set. Snapshots use this order. */
   older: HeapNode | null
   newer: HeapNode | null
 }
 
 export class Expiries {
-  /** Null for a key in `#vacant` that has no new expiry. */
+  /** The expiry of each key; null for a removed key that is still listed in `#vacant`. */
   readonly #byKey = new Map<string, HeapNode | null>()
   readonly #vacant: string[] = []
   #vacantBytes = 0
   #newest: HeapNode | null = null
-  /** During a command in steps: the previous expiry times of its keys; Infinity for none. */
+  /** While a command is pending: the old expiry of each changed key; Infinity for none. */
   #published: Map<string, Milliseconds> | null = null
   /** A binary heap, with the earliest expiry first. */
   readonly #heap: HeapNode[] = []
-  /** The number of keys for each length, modulo 256. It spares most other keys the Map. */
+  /** Counts the keys by their length modulo 256, so that most deletions skip the Map lookup. */
   readonly #lengths = new Uint32Array(256)
   #bytes = 0
 
@@ -63,7 +63,7 @@ export class Expiries {
     return this.size === 0 && !this.#published?.size
   }
 
-  /** The size for the quota. */
+  /** The estimated memory of all expiries, which counts for the quota. */
   get bytes(): number {
     return this.#bytes
   }
@@ -125,7 +125,7 @@ export class Expiries {
     return latin1Encode(first.key)
   }
 
-  /** Whether one of these keys is overdue. For a range, it is also true if very many others are. */
+  /** Whether one of these keys has expired. For a range, also true if very many other keys have. */
   hasOverdue(keys: KeyRange, dateMs: Milliseconds): boolean {
     if (keys.kind === 'key') {
       return (this.#byKey.get(latin1Decode(keys.key))?.dateMs ?? Infinity) <= dateMs
@@ -148,7 +148,7 @@ export class Expiries {
     if (older !== null) older.newer = newer
     if (newer !== null) newer.older = older
     else this.#newest = older
-    // A snapshot in progress may hold this node, and must not hold its successors too.
+    // Clear the links, so that a snapshot that holds this node does not keep others in memory.
     node.older = node.newer = null
     this.#count(node.key, -1)
     const last = this.#heap.pop() as HeapNode
@@ -196,7 +196,7 @@ export class Expiries {
   }
 }
 
-/** The order is total, so all servers delete keys in the same order, however their heaps look. */
+/** Orders by time, then by key, so that all servers delete keys in the same order. */
 function precedes(one: Expiry, other: Expiry): boolean {
   return one.dateMs === other.dateMs ? one.key < other.key : one.dateMs < other.dateMs
 }

@@ -1,7 +1,6 @@
 /**
- * The wall-clock time on the leader. Keys expire only by the timestamps in the log, so the leader
- * adds a timestamp to commands, and lets a read wait until such a command has deleted the read's
- * overdue keys.
+ * The wall-clock time on the leader. Keys expire only by the timestamps in the log. So the leader
+ * adds a timestamp to commands, and delays a read of expired keys until a command has deleted them.
  */
 import type { Milliseconds } from '../raft/index.ts'
 import { splitPrincipal } from './access-encoding.ts'
@@ -11,7 +10,7 @@ import type { KeyRange, KeyValue, List, Operation, RangeResult, StoreQuery } fro
 import { hasTimestampPrefix, withTimestamp } from './timestamps.ts'
 
 export class ExpiryClock {
-  /** Returns the milliseconds since 1970. Null on a server without upkeep: no key expires there. */
+  /** Returns the milliseconds since 1970. Null without a `StoreUpkeep`; keys then never expire. */
   wallClock: (() => Milliseconds) | null = null
   /** Called when a read begins to wait. The upkeep then proposes the command `expire`. */
   onWaiting: () => void = () => {}
@@ -19,7 +18,7 @@ export class ExpiryClock {
   /** The timestamp that was last added to a command that needed one. */
   #askedAtMs: Milliseconds = 0
 
-  /** `expiries` returns those of the store, which a restored snapshot replaces. */
+  /** `expiries` is a function, because restoring a snapshot replaces the object. */
   constructor(expiries: () => Expiries) {
     this.#expiries = expiries
   }
@@ -31,9 +30,9 @@ export class ExpiryClock {
   }
 
   /**
-   * Adds the timestamp to a command that asks for one, and to any command while keys may be
-   * overdue. That includes the keys of entries after `appliedDateMs`, which a follower may have
-   * answered.
+   * Adds the timestamp to a command that asks for one, and to any command while keys may have
+   * expired. That includes keys from entries after `appliedDateMs`, which this leader has not
+   * applied, but which a follower may have confirmed to its client.
    */
   stamp(bytes: Uint8Array, appliedDateMs: Milliseconds): Uint8Array {
     if (this.wallClock === null) return bytes
@@ -48,7 +47,7 @@ export class ExpiryClock {
     )
   }
 
-  /** Adds the expiries to the new result of one key or of one page. */
+  /** Adds each key's `expiresAt`, and the current time, to a result, in place. */
   withExpiries<Entries extends List<KeyValue>>(
     result: RangeResult<Entries>,
   ): RangeResult<Entries | KeyValue[]> {
@@ -63,7 +62,7 @@ export class ExpiryClock {
     return Object.assign(result, { entries, dateMs: Math.max(0, Math.floor(this.wallClock())) })
   }
 
-  /** Returns null if a query reads no overdue key. Otherwise it returns the end of its wait. */
+  /** Returns null if a query reads no expired key, or else a test for the end of its wait. */
   delay(bytes: Uint8Array): (() => boolean) | null {
     const { wallClock } = this
     if (wallClock === null || !this.hasOverdueKeys) return null

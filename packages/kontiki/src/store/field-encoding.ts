@@ -77,7 +77,7 @@ export function readName<Name>(reader: ByteReader, names: readonly Name[]): Name
   return name ?? (names[0] as Name)
 }
 
-/** Writes the id as two halves, because a client can choose any 64 bits. Mostly there is none. */
+/** Writes a lease id as two 32-bit halves, because a client can choose any 64-bit id. */
 export function writeLeaseId(writer: ByteWriter, leaseId: bigint): ByteWriter {
   if (leaseId === 0n) return writer.byte(0).byte(0)
   const bits = BigInt.asUintN(64, leaseId)
@@ -100,7 +100,7 @@ export function readUrls(reader: ByteReader): [string, string[]] {
   return [reader.text(), readList(reader, () => reader.text())]
 }
 
-/** Writes a key, in results and in snapshots. In a snapshot it can be a deletion. */
+/** Writes a key with its value and revisions. In a snapshot, the entry can be a deletion. */
 export function writeEntry(writer: ByteWriter, entry: KeyValue): void {
   writer.number(entry.modRevision).number(entry.createRevision).number(entry.version)
   writeLeaseId(writer, entry.leaseId)

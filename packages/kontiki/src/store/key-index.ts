@@ -41,7 +41,7 @@ export interface Slice {
 export class KeyIndex {
   readonly #records: Records
   readonly #leafKeysMax: number
-  /** There is always one. */
+  /** The leaves in key order. There is always at least one. */
   readonly #leaves: Leaf[]
   /**
    * The lower bound of each leaf, above all keys of earlier leaves. The bounds are stored outside
@@ -55,9 +55,9 @@ export class KeyIndex {
   /** The position of the key in its leaf, or that of the next higher key. */
   #position = 0
   #isFound = false
-  /** The most bytes that the key has in common with another key of its leaf. */
+  /** The longest prefix that the searched key shares with a key of its leaf. */
   #common = 0
-  /** Whether the key shares `#common` bytes with the key before the position. */
+  /** Whether that longest prefix is shared with the key before `#position`. */
   #isAbove = false
 
   /** Tests use small leaves. */
@@ -133,15 +133,15 @@ export class KeyIndex {
     return (this.#leaves[this.#leafAt] as Leaf).addresses[this.#position] as number
   }
 
-  /** Whether the last search has found an equal key. Transactions name one key several times. */
+  /** Whether the last search has found this key. Transactions often use a key several times. */
   #wasFound(key: Uint8Array): boolean {
     if (!this.#isFound || this.#searched === null || this.#common !== key.length) return false
     return this.#records.commonKeyLength(this.#foundAddress, key) === key.length
   }
 
   /**
-   * Finds the last leaf that does not begin above the key. A binary search only compares the bytes
-   * after those that the key has in common with both ends.
+   * Finds a key's leaf and its position there. The binary search over the leaves skips the prefix
+   * that the key shares with both current bounds.
    */
   #search(key: Uint8Array): void {
     const firsts = this.#firsts
@@ -170,8 +170,8 @@ export class KeyIndex {
     this.#position = 0
     this.#isFound = false
     if (count === 0) return
-    // Find a key that has the most bytes in common with this one, without reading any of them. If
-    // this key is below a branch, it is below all keys there, which have more bytes in common.
+    // Find a key with the longest common prefix, using only `commons` and `branches`. If the
+    // searched key sorts before a branch, it sorts before all keys under it, so skip those.
     let nearest = 0
     for (let at = 1; at < count; ) {
       const common = commons[at] as number
@@ -222,7 +222,7 @@ export class KeyIndex {
   /** Makes room for a new key in the leaf that was searched. */
   #split(key: Uint8Array): void {
     const leaf = this.#leaves[this.#leafAt] as Leaf
-    // Keys that are added in ascending order fill their leaves completely.
+    // A key after the end starts a new leaf, so that ascending inserts leave full leaves.
     const isLast = this.#position === leaf.count
     const middle = isLast ? leaf.count : leaf.count >>> 1
     const first = isLast ? key : this.#records.key(leaf.addresses[middle] as number)
@@ -278,7 +278,7 @@ export class KeyIndex {
   }
 }
 
-/** Returns -1 after the end, because a key comes before the longer ones that begin with it. */
+/** Returns a key's byte, or -1 after its end, so that a prefix sorts before longer keys. */
 function byteAt(key: Uint8Array, at: number): number {
   return at < key.length ? (key[at] as number) : -1
 }

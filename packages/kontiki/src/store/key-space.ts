@@ -9,19 +9,19 @@ import type { KeyRange, KeyValue } from './requests.ts'
 
 /**
  * Receives the record of a key, and returns false to end the scan. The address is valid only during
- * the call. It may change that key, but no other.
+ * the call. The visitor may change that key, but no other.
  */
 export type Visitor = (address: Address) => boolean
 
-/** A walk through a range. */
+/** The state of a scan over a range of keys. */
 interface Scan {
   readonly revision: number
   readonly countsAll: boolean
   readonly pace: Pace
-  /** Null if no more keys are needed. */
+  /** Receives each key; null if the remaining keys are only counted. */
   visit: Visitor | null
   count: number
-  /** The record at which the search in the first key's history resumes; 0 for its latest one. */
+  /** Where the next step resumes in its first key's history; 0 for the key's latest record. */
   resumed: Address
 }
 
@@ -47,7 +47,7 @@ export class KeySpace {
     return this.#index.find(key)
   }
 
-  /** Returns the record, or 0 if it is a deletion or there is none. */
+  /** Returns `address` if its record is a live key; 0 for a deletion or no record. */
   existing(address: Address): Address {
     return address === 0 || this.records.createRevision(address) === 0 ? 0 : address
   }
@@ -66,7 +66,7 @@ export class KeySpace {
     this.#index.set(entry.key, this.records.append(entry, latest))
   }
 
-  /** Runs a reader. Until it ends, later compactions do not free the history. */
+  /** Runs a reader, and keeps the history from `compactRevision` in memory until it has ended. */
   *keeping<Result>(compactRevision: number, reader: Steps<Result>): Steps<Result> {
     const readers = this.#readers
     readers.set(compactRevision, (readers.get(compactRevision) ?? 0) + 1)
@@ -87,7 +87,7 @@ export class KeySpace {
 
   /** Frees the memory of all sparsely used blocks. */
   *reclaimAll(compactRevision: () => number): Steps<void> {
-    // The first round can begin in the middle of the blocks, so two rounds are needed.
+    // Two passes are needed, because the first can begin in the middle of the blocks.
     for (let rounds = 0; rounds < 2; yield) {
       if (this.records.reclaim(this.#reclaimableRevision(compactRevision()), this.#index))
         rounds += 1
@@ -161,8 +161,8 @@ export class KeySpace {
   }
 
   /**
-   * Follows the history of a key back to a revision. If the step's work is used up first, it
-   * returns a later record. That is newer than the compaction, so its address remains valid.
+   * Follows a key's history back to `revision`. If the step's work budget runs out, it returns a
+   * later record to resume from. Compaction does not move that record, so its address stays valid.
    */
   #recordAsOf(from: Address, revision: number, pace: Pace): Address {
     let address = from

@@ -24,9 +24,9 @@ export class LeaderClocks {
   readonly leases: LeaseClock = new LeaseClock()
   readonly checkpoints: LeaseCheckpoints = new LeaseCheckpoints(this.leases)
   readonly expiry: ExpiryClock
-  /** The store is restoring a snapshot. */
+  /** Whether the store is restoring a snapshot. */
   isRestoring = false
-  /** The store is deleting overdue keys. */
+  /** Whether the store is deleting expired keys. */
   isExpiring = false
   readonly #store: ClockedStore
   #commandAtTick: object | null = null
@@ -45,7 +45,7 @@ export class LeaderClocks {
   /** Returns up to `wanted` commands that revoke expired leases, and a checkpoint if one is due. */
   tick(nowMs: Milliseconds, wanted: number): StoreCommand[] {
     const command = this.#store.commandInProgress()
-    // Renewals wait for a long command, and for a snapshot that is being restored.
+    // Pause the lease timers during a long command or a restore, as renewals cannot be answered.
     const isLong = command !== null && command === this.#commandAtTick
     if (isLong || this.isRestoring || this.isExpiring) this.leases.skip(nowMs)
     this.#commandAtTick = command
@@ -62,8 +62,8 @@ export class LeaderClocks {
   }
 
   /**
-   * Lets a query wait until its overdue keys have left the expiries. Readers see those keys until
-   * the command that deletes them has ended, so the query also waits for that one command.
+   * Delays a query until its expired keys are deleted. Readers still see those keys until the
+   * deleting command has ended, so the query also waits for the end of that command.
    */
   delayQuery(bytes: Uint8Array): (() => boolean) | null {
     const haveKeysLeft = this.expiry.delay(bytes)
@@ -81,7 +81,7 @@ export class LeaderClocks {
     if (this.leases.term === null) return refusal('notLeader')
     const lease = this.#store.leases().get(leaseId)
     if (lease === undefined || !this.leases.renew(lease)) return refusal('leaseNotFound')
-    // Clients repeat the renewal after this error.
+    // The lease's checkpoint must be removed first. `notLeader` makes the client retry.
     if (!this.checkpoints.allowsRenewal(lease)) return refusal('notLeader')
     return this.describeLease(leaseId, revision)
   }

@@ -2,9 +2,9 @@
  * Checkpoints of leases: the leader writes the remaining time of long leases to the log, so that
  * its successor does not reset them to their full TTL.
  *
- * A lease must never end early. So one with a checkpoint is renewed only after the log has removed
- * that. A lost command can still be applied much later. Therefore commands belong to rounds: the
- * first one that is applied ends its round, and the others have no effect.
+ * A lease must never end early. So a lease with a checkpoint is renewed only after a command has
+ * removed the checkpoint. A delayed command could bring it back, so each command has a round
+ * number: the first command of a round to be applied ends the round, and the others have no effect.
  */
 import type { Milliseconds, Term } from '../raft/index.ts'
 import type { LeaseClock } from './lease-clock.ts'
@@ -13,19 +13,19 @@ import type { CheckpointCommand } from './requests.ts'
 
 export const checkpointsFeature = 'leaseCheckpoints'
 
-/** The time between two sweeps through all leases. No checkpoint saves less than this. */
+/** The time between two passes over all leases, and the least that a checkpoint must save. */
 const sweepMs: Milliseconds = 60_000
 
 /**
- * A checkpoint saves at least this fraction of the TTL. `store.lease` retries a refused renewal
- * after half of that time, and must not find the next checkpoint.
+ * A lease gets a checkpoint only after this fraction of its TTL is used. `store.lease` retries a
+ * refused renewal after half of that time, so the retry comes before the next checkpoint.
  */
 const savedShareMin = 0.1
 
 /** The most leases that are examined for one command. */
 const examinedMax = 4096
 
-/** The next command waits this long for the end of the round. */
+/** How long the leader waits for a checkpoint command to be applied before it sends another. */
 const roundMs: Milliseconds = 1000
 
 /** The replicated state. The lists have a number for each lease, in the order of their grants. */
@@ -36,13 +36,13 @@ export interface Checkpoints {
 }
 
 export class LeaseCheckpoints {
-  /** The number of commands that had an effect. The other fields are only for the leader. */
+  /** The number of applied checkpoint commands. It is replicated, unlike the other fields. */
   round = 0
   readonly #clock: LeaseClock
   #sweep: Iterator<Lease> | null = null
   #nextSweepMs: Milliseconds = 0
   #nextCommandMs: Milliseconds = 0
-  /** The leases that may get a checkpoint in this round. */
+  /** The leases with a checkpoint that was proposed in this round, and may still be applied. */
   readonly #proposed = new Set<bigint>()
   /** The leases whose renewal waits for the removal of a checkpoint. */
   readonly #renewed = new Set<bigint>()
@@ -51,7 +51,7 @@ export class LeaseCheckpoints {
     this.#clock = clock
   }
 
-  /** Call it for each change of role. */
+  /** Forgets the leader's progress. Call it at each change of role. */
   reset(): void {
     this.#sweep = null
     this.#nextSweepMs = 0
@@ -65,7 +65,7 @@ export class LeaseCheckpoints {
     return { round: this.round, seconds, grantRounds: leases.map((lease) => lease.grantRound) }
   }
 
-  /** Whether a renewal would survive a change of the leader. If not, it soon will. */
+  /** Whether a lease has no checkpoint, and may be renewed. Otherwise schedules the removal. */
   allowsRenewal({ leaseId, checkpointSeconds }: Lease): boolean {
     if (checkpointSeconds === 0 && !this.#proposed.has(leaseId)) return true
     this.#renewed.add(leaseId)
@@ -96,13 +96,13 @@ export class LeaseCheckpoints {
     if (command.term !== term || command.round !== this.round) return
     for (const [leaseId, seconds] of command.checkpoints) {
       const lease = leases.get(leaseId)
-      // Otherwise the command can be for an earlier lease with the same id.
+      // Skip a lease that was granted in this round: the command may mean an older one with its id.
       if (lease !== undefined && lease.grantRound < this.round) lease.checkpointSeconds = seconds
     }
     this.round += 1
     this.#proposed.clear()
     this.#nextCommandMs = 0
-    // Only now has the leader certainly applied all removals of earlier terms.
+    // Start a pass only after a command of this leader's term, when all earlier ones are applied.
     if (term !== this.#clock.term || !this.#isSweepDue(leases)) return
     this.#sweep = leases.values()
     this.#nextSweepMs = this.#clock.timeMs + sweepMs

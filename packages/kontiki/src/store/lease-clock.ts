@@ -12,7 +12,7 @@ import type { Milliseconds, Term } from '../raft/index.ts'
 /** The maximum time that one call of `tick` counts against the leases. */
 const stepMaxMs: Milliseconds = 500
 
-/** Timers whose deadlines are in the same slot of this length are examined together. */
+/** Timers are grouped by deadline into slots of this length, as in a timing wheel. */
 const slotMs: Milliseconds = 100
 
 /** The most timers that one call of `tick` starts, and the most that it examines. */
@@ -21,11 +21,11 @@ const examinedMax = 16_384
 /** After this time `tick` returns a lease again, in case the first command was lost. */
 const repeatMs: Milliseconds = 5000
 
-/** The part of a lease that the clock uses. */
+/** The fields of a lease that `LeaseClock` uses. */
 export class Timer {
   readonly leaseId: bigint
   readonly ttlSeconds: number
-  /** The other fields are valid only while this equals the clock's period. */
+  /** The `LeaseClock` period in which the timer was started. In another, its fields are stale. */
   period = 0
   deadlineMs: Milliseconds = 0
   /** The slot in which the timer is examined next, and its position in that slot. */
@@ -41,19 +41,19 @@ export class Timer {
 export class LeaseClock {
   /** The term in which this server leads; null on a follower. */
   #term: Term | null = null
-  /** Increases with each change of role. */
+  /** A counter that increases at each change of role, and so invalidates all timers at once. */
   #period = 1
   #timeMs: Milliseconds = 0
   #leadsSinceMs: Milliseconds = 0
   #lastTickMs: Milliseconds | null = null
-  /** The leases whose timers may not have been started in this period. */
+  /** Iterates over the leases whose timers this leader has yet to start; null when all run. */
   #unstarted: Iterator<Timer> | null = null
   /**
    * The timers, by the slot in which each must be examined. A renewal does not move its timer,
    * which keeps renewals cheap.
    */
   #slots = new Map<number, Timer[]>()
-  /** This slot and the earlier ones are empty. */
+  /** The last slot that was fully examined. It and all earlier slots are empty. */
   #examinedSlot = 0
 
   get term(): Term | null {
@@ -70,8 +70,8 @@ export class LeaseClock {
   }
 
   /**
-   * Restarts all lease timers when this server becomes leader; null when it steps down. The leases
-   * are read later, and must follow the changes of the store.
+   * Restarts all lease timers when this server becomes leader. `term` is null when it steps down.
+   * `leases` is read lazily, so it must be a live iterator over the store's leases.
    */
   lead(term: Term | null, leases: Iterator<Timer>): void {
     this.#term = term
@@ -103,7 +103,7 @@ export class LeaseClock {
     return true
   }
 
-  /** Lets a lease end after this time at the latest. Only for the leader. */
+  /** Makes a lease expire in `seconds` at the latest. Only for the leader. */
   shorten(timer: Timer, seconds: number): void {
     const deadlineMs = this.#timeMs + stepMaxMs + 1000 * seconds
     if (this.#started(timer).deadlineMs <= deadlineMs) return
@@ -118,7 +118,7 @@ export class LeaseClock {
     return Math.max(0, this.#started(timer).deadlineMs - stepMaxMs - this.#timeMs)
   }
 
-  /** Does not count the time since the last tick, because no renewal could be answered. */
+  /** Does not count the time since the last tick, in which no renewal could be answered. */
   skip(nowMs: Milliseconds): void {
     this.#lastTickMs = Math.floor(nowMs)
   }
@@ -155,7 +155,7 @@ export class LeaseClock {
     return null
   }
 
-  /** Starts the timer of a lease from before this period, unless it runs already. */
+  /** Returns the timer, after starting it if this leader has not done so yet. */
   #started(timer: Timer): Timer {
     if (timer.period !== this.#period) this.#start(timer, this.#leadsSinceMs)
     return timer
@@ -175,7 +175,7 @@ export class LeaseClock {
   }
 }
 
-/** Part of the time until the next tick has already passed, so one step is added. */
+/** Returns a lease's deadline. It adds `stepMaxMs`, as the next tick also counts earlier time. */
 function deadlineOf({ ttlSeconds }: Timer, fromMs: Milliseconds): Milliseconds {
   return fromMs + stepMaxMs + 1000 * ttlSeconds
 }

@@ -10,14 +10,14 @@ import { everyKey, leasePageMax } from './requests.ts'
 export class Lease extends Timer {
   /** The attached keys, as Latin-1 strings. Null before the first. */
   keys: Set<string> | null = null
-  /** Its remaining time according to the log; 0 without a checkpoint. */
+  /** The lease's remaining time in its last checkpoint; 0 if it has none. */
   checkpointSeconds = 0
-  /** The round of checkpoints in which it was granted. */
+  /** The value of `LeaseCheckpoints.round` when the lease was granted. */
   grantRound = 0
 }
 
 export class Leases {
-  /** In the order in which they were granted. */
+  /** The leases, in the order in which they were granted. */
   readonly #leases = new Map<bigint, Lease>()
 
   get size(): number {
@@ -28,7 +28,7 @@ export class Leases {
     return this.#leases.get(leaseId)
   }
 
-  /** Returns the leases in the order in which they were granted. They can change meanwhile. */
+  /** Returns a live iterator over the leases, in the order in which they were granted. */
   values(): IterableIterator<Lease> {
     return this.#leases.values()
   }
@@ -56,8 +56,8 @@ export class Leases {
   }
 
   /**
-   * Iterates over the keys of a lease, or those of all leases for null. It also yields a null for
-   * each lease, so that a reader can count its work.
+   * Iterates over the keys of a lease, or of all leases for null. It also yields a null after each
+   * lease, so that the caller can pause even among leases without keys.
    */
   *keysOf(leaseId: bigint | null): Generator<Uint8Array | null> {
     for (const lease of leaseId === null ? this.values() : [this.get(leaseId)]) {
@@ -102,7 +102,7 @@ export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps
   const keys: Uint8Array[] = []
   let before: string | null = null
   for (const text of yield* sorted(texts, inOrder, pace)) {
-    // A lease that is ending still has the keys that are deleted already.
+    // Skip duplicates: a lease that is being revoked still lists its deleted keys.
     if (text !== before && !added.has(text)) keys.push(latin1Encode(text))
     before = text
     if (pace.spend(4 + workOfBytes(text.length))) yield
@@ -113,7 +113,7 @@ export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps
 /** Sorting and searching one key of a lease costs as much as scanning this many index keys. */
 const keysPassedPerSearch = 8
 
-/** Visits the latest records of a lease's keys in their order. No changes may be pending before. */
+/** Visits the latest record of each key of a lease, in order. No changes may be pending. */
 export function* visitKeys(
   lease: Lease,
   space: KeySpace,

@@ -13,7 +13,7 @@ export class QuotaWarnings {
   /** For each code: when its cause was last present. */
   readonly #seenAtMs = new Map<string, Milliseconds>()
 
-  /** The history counts only if it is kept for ever. Otherwise a compaction makes room in time. */
+  /** `keepsHistory`: the history is never compacted, so it counts as used space. */
   constructor(keepsHistory: boolean) {
     this.#keepsHistory = keepsHistory
   }

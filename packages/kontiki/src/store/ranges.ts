@@ -54,7 +54,7 @@ function isQueueSearch({ limit, sortBy, countOnly, sortsFirstKeys }: RangeReques
   return limit === 1 && sortBy === 'createRevision' && !countOnly && sortsFirstKeys !== true
 }
 
-/** Finds that key in one pass, without collecting and sorting the others. */
+/** Finds the oldest or newest key of a range in one pass, without sorting. */
 function* searchQueue(space: KeySpace, request: RangeRequest, asOf: number, pace: Pace) {
   const { records } = space
   const [sign, hasBounds] = [request.descending ? -1 : 1, isBounded(request)]
@@ -92,7 +92,7 @@ export function* readPage(
   return { kind: 'range', revision, entries, count: entries.length, more }
 }
 
-/** Decides a condition without steps. Null for a range, and for a key that has changed since. */
+/** Evaluates a condition on one key at once. Null for a range, or a key changed after the view. */
 export function holdsAtOnce({ space, revision, pace }: View, condition: Condition): boolean | null {
   if (condition.keys.kind !== 'key') return null
   const latest = space.latest(condition.keys.key)
@@ -121,7 +121,7 @@ function workOf(condition: Condition): number {
   return 2 + (condition.target === 'value' ? workOfBytes(condition.operand.length) : 0)
 }
 
-/** A missing key has no value, and its numbers are 0. */
+/** Evaluates a condition for a missing key, whose numbers are 0, and which matches no value. */
 function holdsWithoutKey(condition: Condition): boolean {
   if (condition.target === 'value') return false
   return isSatisfied(condition.comparison, compare<number | bigint>(0, condition.operand))

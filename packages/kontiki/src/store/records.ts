@@ -19,14 +19,14 @@ import type { KeyValue } from './requests.ts'
 import { type Part, Slabs, slabUnits } from './slabs.ts'
 
 /**
- * Where a record is: the number of its block, and its place in the block in units of eight bytes.
- * 0 is not an address.
+ * The location of a record: the id of its block, and its offset in the block in units of eight
+ * bytes. The address 0 means "no record".
  */
 export type Address = number
 
 const placeBits = 13
 
-/** The largest block, except for blocks that contain a single, longer record: 64 KiB. */
+/** The size of a block in 8-byte units: 64 KiB. Only a block with a single record can be larger. */
 export const blockUnitsMax: number = 1 << placeBits
 
 const placeMask = blockUnitsMax - 1
@@ -44,7 +44,7 @@ const versionAt = 2
 /** Revision of the key's next change; 0 if there is none. */
 const supersededAt = 3
 const leaseIdAt = 4
-/** Size of the changes that were superseded before this one. */
+/** The total size of all superseded changes at the time when this record was appended. */
 const supersededBeforeAt = 5
 /** Address of the key's change before this one. Not valid once that change is compacted. */
 const previousAt = 12
@@ -54,7 +54,7 @@ const keyLengthAt = 14
 const valueLengthAt = 15
 const headerUnits = 8
 
-/** How many old blocks are examined, and how many of them are copied, for each new block. */
+/** For each new block, `reclaim` examines and copies at most this many old blocks. */
 const examinedMax = 64
 const copiedMax = 4
 
@@ -74,11 +74,11 @@ export class Block {
   readonly leaseIds: BigInt64Array
   used = 0
   lastRevision = 0
-  /** Units of deletions, and of records that a later change has superseded. */
+  /** The 8-byte units that are taken by deletions and by superseded records. */
   superseded = 0
-  /** The compaction for which this block was examined last. */
+  /** The compaction revision for which `isSparse` has last examined this block. */
   examinedFor = -1
-  /** The id of the block that was added after this one. Not valid before the last compaction. */
+  /** The id of the next newer block. Not valid for blocks from before the last compaction. */
   followingId = 0
 
   constructor(id: number, units: number, slabs: Slabs) {
@@ -99,7 +99,7 @@ export class Block {
     return unitsFor(keyLength + valueLength)
   }
 
-  /** The size for the quota. It must not depend on how a record is stored. */
+  /** The size of a record for the quota. It must not depend on the layout in memory. */
   sizeAt(place: number): number {
     const keyLength = this.words[2 * place + keyLengthAt] as number
     return sizeOfChange(keyLength, this.words[2 * place + valueLengthAt] as number)
@@ -146,7 +146,7 @@ export class Block {
     }
   }
 
-  /** Most records have no lease, and reading one creates a BigInt. */
+  /** Returns a record's lease id. It creates no BigInt for the usual case of no lease. */
   leaseIdAt(place: number): bigint {
     const half = 2 * (place + leaseIdAt)
     if (((this.words[half] as number) | (this.words[half + 1] as number)) === 0) return 0n
@@ -167,10 +167,10 @@ export class Block {
 
 export class Records {
   readonly #blockUnits: number
-  /** By their ids. */
+  /** The blocks by their ids; null for an unused id. */
   readonly #blocks: (Block | null)[] = [null]
   readonly #freeIds: number[] = []
-  /** In the order of the revisions. The last one receives new records. */
+  /** The blocks in the order of their revisions. The last block receives new records. */
   readonly #order: Block[] = []
   readonly #slabs: Slabs
   #newest: Block
@@ -181,7 +181,7 @@ export class Records {
   #hasGrown = false
   /** Position in `#order` of the next block to examine. */
   #examinedUpTo = 0
-  /** The block that receives copies of old records. It precedes the next one to examine. */
+  /** The block into which `reclaim` copies live records. It is just before `#examinedUpTo`. */
   #copies: Block | null = null
   #firstPending: Address = 0
   #pendingCount = 0
@@ -236,8 +236,8 @@ export class Records {
   }
 
   /**
-   * Returns the part of `size` that a compaction at this revision releases. The rest is the same on
-   * all servers, whether they have restored a snapshot or not.
+   * Returns the part of `size` that a compaction at this revision releases. The remaining size is
+   * the same on all servers, whether they have restored a snapshot or not.
    */
   sizeReleasedAt(compactRevision: number): number {
     const next = this.locate(compactRevision + 1)
@@ -317,7 +317,7 @@ export class Records {
     return this.blockOf(address).words[2 * (address & placeMask) + previousAt] as number
   }
 
-  /** Like `previous`, but skips changes of the same revision, which a lax transaction can make. */
+  /** Like `previous`, but skips changes in the same revision, which `isLax` allows. */
   beforeRevisionOf(address: Address): Address {
     const revision = this.modRevision(address)
     let before = this.previous(address)
@@ -365,7 +365,7 @@ export class Records {
     return block.id * blockUnitsMax + place
   }
 
-  /** Returns the record after this one, which is not compacted; 0 if it is the last. */
+  /** Returns the next record in revision order, or 0. `address` must not be compacted. */
   after(address: Address): Address {
     const block = this.blockOf(address)
     const place = address & placeMask
@@ -379,7 +379,7 @@ export class Records {
    * and further changes do not affect them.
    */
   capture(compactRevision: number): Iterable<KeyValue> {
-    // Otherwise later copies would appear in the snapshot a second time.
+    // Close the block of copies, or records copied later would appear twice in the snapshot.
     this.#finishCopies()
     const pending = this.#firstPending
     const last = pending === 0 ? this.#newest : this.blockOf(pending)
@@ -388,9 +388,9 @@ export class Records {
   }
 
   /**
-   * Makes memory available that compactions have released. Call it when a block was added. It moves
-   * records that are older than the last compaction, and updates the index. All other addresses
-   * remain valid. Returns true if it has reached the last such block.
+   * Frees memory that compactions have released. Call it when a block was added. It moves records
+   * from before the last compaction, and updates the index. All other addresses remain valid.
+   * Returns true when it has reached the end of the blocks from before the compaction.
    */
   reclaim(compactRevision: number, index: KeyIndex): boolean {
     this.#hasGrown = false
@@ -445,7 +445,7 @@ export class Records {
 
   /** Adds a block for new records, with room for one of `units`. */
   #addBlock(units: number): Block {
-    // A long record can leave much of the block before it unused.
+    // Shrink the previous block if a long record that does not fit leaves much of it unused.
     if (8 * this.#newest.used < 7 * this.#newest.units) this.#shrinkBlock(this.#order.length - 1)
     this.#newest = this.#newBlock(Math.max(units, this.#blockUnits))
     const before = this.#order.at(-1)
@@ -496,7 +496,7 @@ export class Records {
     }
     const copy = to.used
     to.numbers.set(from.numbers.subarray(place, place + units), copy)
-    // The previous change of the key is compacted.
+    // Clear the link to the key's previous change, which is compacted.
     to.words[2 * copy + previousAt] = 0
     to.used += units
     to.lastRevision = from.numbers[place + modRevisionAt] as number
@@ -504,7 +504,7 @@ export class Records {
     return to.id * blockUnitsMax + copy
   }
 
-  /** Ends the block of copies. */
+  /** Closes the block that receives copied records, and frees its unused memory. */
   #finishCopies(): void {
     if (this.#copies !== null) this.#shrinkBlock(this.#examinedUpTo - 1)
     this.#copies = null

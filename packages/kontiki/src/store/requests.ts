@@ -30,7 +30,7 @@ export interface KeyValue {
   readonly version: number
   /** The lease that deletes the key when it ends; 0n if there is none. */
   readonly leaseId: bigint
-  /** The key's current expiry, if it has one, and a query has asked `withExpiries`. */
+  /** The time at which the key expires. Only for a query `withExpiries`, and a key with a TTL. */
   readonly expiresAt?: Milliseconds
 }
 
@@ -50,7 +50,7 @@ export interface RangeRequest {
   readonly limit: number
   readonly sortBy: SortTarget
   readonly descending: boolean
-  /** Bounds, inclusive. 0 is no bound. */
+  /** Inclusive bounds for the revisions of the returned keys; 0 for no bound. */
   readonly minModRevision: number
   readonly maxModRevision: number
   readonly minCreateRevision: number
@@ -59,9 +59,9 @@ export interface RangeRequest {
   readonly keysOnly: boolean
   /** Returns only the number of keys. */
   readonly countOnly: boolean
-  /** Sorts only the first keys, one more than the limit. It needs {@link etcdRulesFeature}. */
+  /** Sorts only the first `limit + 1` keys, as etcd does. It needs {@link etcdRulesFeature}. */
   readonly sortsFirstKeys?: true
-  /** With `revision` 0: fails if this is below the last compaction. It needs the same feature. */
+  /** With `revision` 0: fails if this is below the last compaction. Needs `etcdRulesFeature`. */
   readonly negativeRevision?: number
   /**
    * Adds `expiresAt` to the keys, and `dateMs` to the result. Only for the query of a page, or
@@ -78,13 +78,13 @@ export type SortTarget = (typeof sortTargets)[number]
 export const everyKey: KeyRange = { kind: 'range', first: noBytes, end: null }
 
 /**
- * Reads all keys in their order. Use it for the options of other ranges: `{ ...wholeRange, keys }`.
+ * A range request for all keys, with default options. Derive others as `{ ...wholeRange, keys }`.
  */
 export const wholeRange: RangeRequest = plainRange(everyKey)
 
 /**
- * Returns a range without options, to which a property may be added. V8 is thirty times slower if a
- * property is added to a copy that `...` has made.
+ * Returns a new range request with default options. It uses no spread, because adding a property to
+ * a spread copy is thirty times slower in V8.
  */
 export function plainRange(keys: KeyRange): RangeRequest {
   return {
@@ -110,7 +110,7 @@ export const datedRange: RangeRequest = { ...wholeRange, withExpiries: true }
 export interface PutRequest {
   readonly kind: 'put'
   readonly key: Uint8Array
-  /** Null keeps the value of an existing key. */
+  /** The new value. Null keeps the value of an existing key. */
   readonly value: Uint8Array | null
   /** 0n removes the key's lease and its expiry. Null keeps those of an existing key. */
   readonly leaseId: bigint | null
@@ -129,7 +129,7 @@ export interface IncrementRequest {
   readonly key: Uint8Array
   readonly by: number
   readonly ttlMs?: Milliseconds
-  /** A missing key gives `keyNotFound`. Such a command needs the feature `refunds`. */
+  /** Fails with `keyNotFound` if the key is missing. It needs the feature `refunds`. */
   readonly ifExists?: true
 }
 
@@ -152,13 +152,13 @@ export interface TransactionRequest {
   readonly success: readonly Operation[]
   readonly failure: readonly Operation[]
   /**
-   * Allows a put and a deletion of the same key where etcd does not detect them. Only for the
+   * Allows a put and a deletion of the same key in the cases that etcd's check misses. Only for the
    * outermost transaction. It needs {@link etcdRulesFeature}.
    */
   readonly isLax?: true
 }
 
-/** The feature of the commands that only etcd's API sends, to give the same answers as etcd. */
+/** The feature for the options that only etcd's API sends, to reproduce etcd's edge cases. */
 export const etcdRulesFeature = 'etcdRules'
 
 export function needsEtcdRules(command: StoreCommand): boolean {
@@ -205,26 +205,26 @@ export type StoreCommand =
   /** Independent puts, each with its own revision. They do not return the previous values. */
   | { readonly kind: 'batch'; readonly puts: readonly PutRequest[] }
   | IncrementRequest
-  /** Has only the effect of its timestamp, which deletes the expired keys. */
+  /** Carries only a timestamp, which makes the store delete the expired keys. */
   | { readonly kind: 'expire' }
   /** Deletes the history before a revision. The keys as of that revision can still be read. */
   | { readonly kind: 'compact'; readonly revision: number }
   /** Creates a lease. The leader has chosen the id, which is not 0n, and the time to live. */
   | { readonly kind: 'grantLease'; readonly leaseId: bigint; readonly ttlSeconds: number }
   /**
-   * Ends a lease, and deletes its keys. If the leader does this because the lease has expired,
-   * `term` is its term. Then the command has no effect in a later term, in which another leader may
-   * have renewed the lease. Otherwise it is null.
+   * Ends a lease, and deletes its keys. If the leader revokes an expired lease, `term` is the
+   * leader's term, and the command has no effect in a later term, in which another leader may have
+   * renewed the lease. For a client's revocation, `term` is null.
    */
   | { readonly kind: 'revokeLease'; readonly leaseId: bigint; readonly term: Term | null }
   | CheckpointCommand
-  /** Stores the URLs at which clients reach a server. It has no revision. */
+  /** Stores the URLs at which clients reach a server. It does not increase the revision. */
   | { readonly kind: 'publish'; readonly serverId: string; readonly urls: readonly string[] }
   /** Sets the maximum size of the store. */
   | { readonly kind: 'setQuota'; readonly quotaBytes: number }
   /** Raises or clears the alarm that the store is full. */
   | { readonly kind: 'setAlarm'; readonly isFull: boolean }
-  /** Changes the users and roles. It has no revision. */
+  /** Changes the users and roles. It does not increase the revision. */
   | { readonly kind: 'access'; readonly change: AccessChange }
 
 /** Stores the remaining seconds of leases; 0 removes a checkpoint. See lease-checkpoints.ts. */
@@ -235,7 +235,7 @@ export interface CheckpointCommand {
   readonly checkpoints: readonly (readonly [leaseId: bigint, seconds: number])[]
 }
 
-/** This many ids of leases fit into an answer. */
+/** The most lease ids in one page, so that it fits into an answer. */
 export const leasePageMax = 200_000
 
 /** The queries, which change nothing. A transaction may only read. */
@@ -245,7 +245,7 @@ export type StoreQuery =
   | { readonly kind: 'lease'; readonly leaseId: bigint; readonly withoutKeys?: true }
   /** Resets a lease to its full TTL. Only the leader does this, and it is not in the log. */
   | { readonly kind: 'renewLease'; readonly leaseId: bigint }
-  /** With `from`, the answer has only the lowest {@link leasePageMax} ids from that one on. */
+  /** Lists the lease ids. With `from`, only the lowest {@link leasePageMax} from that id on. */
   | { readonly kind: 'leases'; readonly from?: bigint }
   | { readonly kind: 'stats' }
   /** Lists the users and roles. It needs the role root. */
@@ -322,15 +322,15 @@ export type StoreResult<Entries = readonly KeyValue[]> =
   | ({ readonly kind: 'stats' } & StoreStats)
   | { readonly kind: 'users'; readonly revision: number; readonly access: AccessState }
   /**
-   * The result is too large for a message. Each server keeps it for some time, as that of the log
-   * entry at `index`.
+   * The result is too large for a message. Each server keeps it for some time, under the log index
+   * of its command.
    */
   | { readonly kind: 'large'; readonly revision: number; readonly index: LogIndex }
   | ChangesResult
   /** The request has changed nothing. */
   | { readonly kind: 'error'; readonly code: StoreErrorCode }
 
-/** A result whose keys need not be in arrays. Later changes of the store do not affect it. */
+/** A result whose keys may be lazy lists. Later changes of the store do not affect it. */
 export type ListedResult = StoreResult<List<KeyValue>>
 
 /** The revision of a put in a batch, or why the put has changed nothing. */
@@ -367,7 +367,7 @@ export type StoreStats = {
   readonly bytes: number
   /** The part of `bytes` that compactions can release. */
   readonly historyBytes: number
-  /** The maximum of `bytes`. */
+  /** The quota: the limit for `bytes`. */
   readonly quotaBytes: number
   /** The alarm that the store is full: a change did not fit into the quota. */
   readonly isFull: boolean
@@ -381,7 +381,7 @@ export const storeErrorCodes = [
   /** The bytes are not a request, or a number is not an integer in its bounds. */
   'malformed',
   'keyEmpty',
-  /** A put was to keep the value or the lease of a key that does not exist. */
+  /** A put with a null value or lease was made on a key that does not exist. */
   'keyNotFound',
   'leaseNotFound',
   'leaseExists',
@@ -397,7 +397,7 @@ export const storeErrorCodes = [
   'duplicateKey',
   /** The change does not fit into the quota. */
   'noSpace',
-  /** The ranges of a transaction contain the same keys too often. */
+  /** The ranges of a transaction overlap so much that it would read too many keys. */
   'tooManyKeys',
   // Access control.
   'userEmpty',
@@ -435,7 +435,7 @@ export const defaultOperationsMax = 128
  */
 export const transactionPartsMax = 10_000
 
-/** The quota until the leader has set another one. */
+/** The quota of a new store, until the leader sets the configured quota. */
 export const firstQuotaBytes: number = 2 * 1024 ** 3
 
 /** Maximum depth of nested transactions. */
@@ -540,14 +540,14 @@ function isWhole(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 0
 }
 
-/** Whether a branch has several operations. Most have one, which needs no further checks. */
+/** Whether a branch has several operations or a nested transaction, and so may repeat a key. */
 function mayRepeatKeys({ success, failure }: TransactionRequest): boolean {
   return [success, failure].some((branch) => {
     return branch.length > 1 || branch[0]?.kind === 'transaction'
   })
 }
 
-/** The keys that operations change: single keys by their text, and the ranges of deletions. */
+/** The keys that operations change: single keys as Latin-1 strings, and deleted ranges. */
 interface Writes {
   readonly puts: string[]
   readonly deletedKeys: string[]

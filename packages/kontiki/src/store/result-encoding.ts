@@ -80,7 +80,7 @@ export function* encodeInSteps(result: ListedResult, pace: Pace): Steps<Uint8Arr
 /** Results with at most this many keys or operations are encoded in one step. */
 const fewItems = 128
 
-/** Whether a result is worth {@link encodeInSteps}. */
+/** Whether a result is large enough to need {@link encodeInSteps}. */
 export function hasManyItems(result: ListedResult): boolean {
   return itemsIn(result) > fewItems
 }
@@ -117,7 +117,7 @@ function writtenResult(result: ListedResult): ByteWriter {
   return writer
 }
 
-/** Writes the result without its lists first, and then inserts their items. */
+/** Encodes a result in steps: first all but its lists, and then the list items in between. */
 function* writeInSteps(writer: ByteWriter, result: ListedResult, pace: Pace): Steps<void> {
   const frame = new ByteWriter()
   const lists: { at: number; items: List<unknown>; write: ItemWriter<never> }[] = []

@@ -1,4 +1,4 @@
-/** The sizes of results, and those that are too large for a message. */
+/** Estimates the sizes of results, and keeps the results that are too large for a message. */
 import { Pace, type Steps } from '../base/steps.ts'
 import type { LogIndex, Milliseconds } from '../raft/index.ts'
 import type { KeyValue, List, ListedResult, StoreErrorCode, StoreResult } from './requests.ts'
@@ -7,7 +7,7 @@ import { Selection } from './selection.ts'
 /** Larger results of commands do not fit into a message of 2 MiB. */
 const resultBytesMax = 2_000_000
 
-/** The overhead of a key in a result, in addition to its name and value. */
+/** The bounds of a key's encoding overhead in a result, beyond its name and value. */
 const entryOverheadBytes = { least: 7, most: 50 }
 
 export function refusal(code: StoreErrorCode): StoreResult {
@@ -88,7 +88,7 @@ const keptBytesMax = 128 * 1024 * 1024
 interface Kept {
   readonly result: ListedResult
   readonly bytes: number
-  /** Null until the next tick. */
+  /** When `tick` first saw this result; null until then. */
   sinceMs: Milliseconds | null
 }
 

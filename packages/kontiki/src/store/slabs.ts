@@ -9,23 +9,23 @@ export const slabUnits: number = (32 * 1024 * 1024) / 8
 
 export interface Slab {
   readonly memory: ArrayBuffer
-  /** Units that were given to blocks. */
+  /** The 8-byte units that have been allocated to blocks. */
   taken: number
-  /** Units of the blocks that the store still has. */
+  /** The 8-byte units of blocks that have not been released. */
   held: number
 }
 
-/** The memory of one block. */
+/** The part of a slab that holds one block. */
 export interface Part {
   readonly slab: Slab
-  /** The first unit in the slab. */
+  /** The offset in the slab, in 8-byte units. */
   readonly start: number
 }
 
 /** V8 starts a garbage collection when it sees this much new memory outside of its heap. */
 const collectionBytes = 128 * 1024 * 1024
 
-/** A collection is repeated, because a snapshot or a reader can keep a slab for a while. */
+/** After a slab's release, these ticks trigger a GC. A reader may keep the slab for a while. */
 const collectionTicks = [1, 4, 16, 64, 256]
 
 export class Slabs {
@@ -33,7 +33,7 @@ export class Slabs {
   /** The slab from which new blocks are taken. */
   #open: Slab | null = null
   #heldUnits = 0
-  /** Calls of `collect` since a slab was released. */
+  /** The number of calls of `collect` since a slab was last released. */
   #ticks = Number.POSITIVE_INFINITY
 
   constructor(units: number) {
@@ -57,7 +57,7 @@ export class Slabs {
     return { slab, start }
   }
 
-  /** Reclaims the unused end of the newest part. Returns false for any other part. */
+  /** Shrinks the slab's most recent allocation in place. Returns false for any other allocation. */
   shorten({ slab, start }: Part, units: number, usedUnits: number): boolean {
     if (slab !== this.#open || start + units !== slab.taken) return false
     slab.taken -= units - usedUnits
@@ -71,14 +71,14 @@ export class Slabs {
     if (slab.held === 0 && slab.memory.byteLength === 8 * slabUnits) this.#ticks = 0
   }
 
-  /** Whether an eighth of the part's slab is released, so that its other blocks should move. */
+  /** Whether over an eighth of a block's slab is released, so that the block should move out. */
   isSparse({ slab }: Part): boolean {
     return slab !== this.#open && 8 * slab.held < 7 * slab.taken
   }
 
   /**
-   * Makes V8 collect the released slabs, which it would keep as long as the server is idle. Call it
-   * regularly. The buffer that causes a collection is never touched, and takes no memory.
+   * Makes V8 collect the released slabs, which it would keep while the server is idle. Call it
+   * regularly. It triggers the GC with a large buffer that is never touched, and takes no memory.
    */
   collect(): void {
     this.#ticks += 1

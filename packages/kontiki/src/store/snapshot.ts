@@ -32,7 +32,7 @@ import {
 import { type Checkpoints, checkpointsFeature } from './lease-checkpoints.ts'
 import { firstRevision, type KeyValue } from './requests.ts'
 
-/** Snapshots of version 1 have no features. */
+/** The version of the snapshot format. Version 1 has no list of features. */
 const snapshotVersion = 2
 
 /** Approximate size of a chunk. An entry is never split. */
@@ -44,7 +44,7 @@ export interface SnapshotHeader {
   readonly features: Features
   readonly revision: number
   readonly compactRevision: number
-  /** In the order in which they were granted. */
+  /** The leases, in the order in which they were granted. */
   readonly leases: readonly { readonly leaseId: bigint; readonly ttlSeconds: number }[]
   /** The URLs at which clients reach each server. */
   readonly clientUrls: ReadonlyMap<string, readonly string[]>
@@ -52,7 +52,7 @@ export interface SnapshotHeader {
   readonly isFull: boolean
   /** The users and roles; present if and only if their feature is active. */
   readonly access?: AccessState | undefined
-  /** Only if their feature is active. Without them, all leases have their full TTL. */
+  /** The lease checkpoints, if their feature is active. Without them, leases get their full TTL. */
   readonly checkpoints?: Checkpoints | undefined
   /** The times at which keys expire. Only if their feature is active. */
   readonly expiries?: readonly Expiry[] | undefined
@@ -137,7 +137,7 @@ interface StoreSnapshot {
   readonly entries: Iterable<KeyValue>
 }
 
-/** Like {@link readStoreSnapshot}, in steps. The first one passes the features to `check`. */
+/** Like {@link readStoreSnapshot}, in steps. The first step passes the features to `check`. */
 export function* openStoreSnapshot(
   chunks: Iterable<Uint8Array>,
   pace: Pace,
@@ -184,7 +184,7 @@ function* snapshotEntries(
     }
     if (!reader.isComplete) throw damagedSnapshotError()
   }
-  // A restored backup can continue at a compacted revision that has no change.
+  // A restored backup skips ahead to a compacted revision, which has no record.
   const isSkipped = lastRevision < revision && compactRevision === revision
   if (lastRevision !== revision && !isSkipped) throw damagedSnapshotError()
 }

@@ -84,13 +84,13 @@ import {
 import { type Action, type Branch, decideTransaction } from './transactions.ts'
 import { Watches } from './watch.ts'
 
-/** Sizes of the parts of the memory. Tests use small ones. */
+/** The sizes of the store's internal structures. Tests use small sizes. */
 export interface StoreSizes {
   readonly blockUnits: number
   readonly leafKeys: number
   /** The size of one answer to a remote watch. */
   readonly changesBytes?: number
-  /** The work of one step; see {@link Pace}. */
+  /** The work budget of one step; see {@link Pace}. */
   readonly stepWork?: number
 }
 
@@ -109,7 +109,7 @@ const leaseBytes = 512
 /** The approximate overhead of a change in a snapshot, in addition to its key and value. */
 const snapshotEntryBytes = 12
 
-/** This many expired keys share a revision, which etcd's API sends to a watch as one message. */
+/** The most expired keys that one revision deletes. etcd's API sends a revision as one message. */
 const expiredPerRevision = 1000
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
@@ -139,7 +139,7 @@ export class StoreMachine implements ByteMachine {
   readonly features: ActiveFeatures = new ActiveFeatures(storeFeatures, storeFeatures.names)
   readonly access: AccessControl = new AccessControl((leaseId) => this.#leases.keysOf(leaseId))
   readonly watches: Watches
-  /** What this server has executed since its start. A range counts as one deletion. */
+  /** Counts of the operations that this server has executed. Deleting a range counts once. */
   readonly executed: { puts: number; deletions: number } = { puts: 0, deletions: 0 }
   readonly describeCommand: typeof describeCommand = describeCommand
   readonly #clocks = new LeaderClocks({
@@ -164,7 +164,7 @@ export class StoreMachine implements ByteMachine {
   #releasedSize = 0
   #quotaBytes = firstQuotaBytes
   #isFull = false
-  /** The store's numbers before the command in progress; null if no command is in progress. */
+  /** The statistics from before the command in progress; null if no command is in progress. */
   #beforeCommand: StoreStats | null = null
 
   constructor(sizes: StoreSizes = defaultSizes) {
@@ -255,7 +255,7 @@ export class StoreMachine implements ByteMachine {
     return finish(withArrays(finish(this.executeInSteps(command, term, by))))
   }
 
-  /** No other command may begin until the last step. */
+  /** Executes a command in steps. No other command may begin until the last step. */
   *executeInSteps(
     command: StoreCommand,
     term: Term,
@@ -367,7 +367,7 @@ export class StoreMachine implements ByteMachine {
   /** Frees the memory that compactions have released, without waiting for further changes. */
   defragment(): Steps<void> {
     const space = this.#space
-    // After a restored snapshot, the earlier records are only read.
+    // If a snapshot has replaced this key space meanwhile, free nothing more in it.
     return space.reclaimAll(() => (space === this.#space ? this.#compactRevision : -1))
   }
 
@@ -487,7 +487,7 @@ export class StoreMachine implements ByteMachine {
     this.watches.restored(records, this.#revision, this.#compactRevision)
   }
 
-  /** Executes a command, or one transaction of a batch. `entry` begins with any timestamp. */
+  /** Executes a command, or one transaction of a batch. `entry` has any timestamp prefix. */
   *#resultOf(
     entry: Uint8Array,
     command: StoreCommand,
@@ -537,7 +537,7 @@ export class StoreMachine implements ByteMachine {
         : encodeStoreResult(result)
       results.push(encoded)
       size += encoded.length
-      // A server keeps one large result for each entry.
+      // Stop after a large result too, because a server keeps only one for each entry.
       if (size > batchResultsBytesMax || result.kind === 'large') break
     }
     return encodeTransactionResults(results)
@@ -610,7 +610,7 @@ export class StoreMachine implements ByteMachine {
     return query.withExpiries ? this.expiryClock.withExpiries(result) : result
   }
 
-  /** Carries out a command's put, or its plain read or deletion of one key. Otherwise null. */
+  /** Executes a put, or a plain read or deletion of one key, without steps. Otherwise null. */
   #carryOutAtOnce(part: Action | Branch): StoreResult | null {
     if (part.kind === 'put') return this.#put(part)
     if (part.kind === 'branch' || part.keys.kind !== 'key') return null
@@ -635,7 +635,7 @@ export class StoreMachine implements ByteMachine {
     const { records } = this.#space
     let size = records.size
     for (const put of puts) {
-      // A put that keeps its value can be far longer than its command.
+      // Count the bytes written: a put that keeps its value copies far more than its own size.
       if (pace.spend(workOfBytes(records.size - size))) yield
       size = records.size
       let denial = this.access.check(by, put)
@@ -668,7 +668,7 @@ export class StoreMachine implements ByteMachine {
   *#takeTimestamp(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
     const [dateMs] = splitTimestamp(bytes)
     if (dateMs === null) return false
-    // An older program cannot decode a refund, and so deletes no key at its timestamp.
+    // Until `refunds` is active, expire no keys here: older programs cannot decode this command.
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
     if (!this.#uses(feature, command, by)) return false
@@ -713,7 +713,7 @@ export class StoreMachine implements ByteMachine {
     const { records } = this.#space
     yield* visitKeys(lease, this.#space, this.#revision, pace, (address) => {
       const key = records.key(address)
-      // The lease keeps its set of keys, which ends with it.
+      // Bypass `#append`: the lease's set of keys need not be updated, as the lease is deleted.
       this.#space.append(this.#deletionOf(key), address)
       pace.add(changeWork + workOfBytes(key.length))
     })
@@ -787,7 +787,7 @@ export class StoreMachine implements ByteMachine {
 
   /* Leases. */
 
-  /** The permission is checked for exactly the keys that are returned. */
+  /** Describes a lease with its keys, and checks the permission for exactly those keys. */
   *#leaseWithKeys(leaseId: bigint, needed: NeededLeases | null, pace: Pace): Steps<StoreResult> {
     const lease = this.#leases.get(leaseId)
     const result = this.#clocks.describeLease(leaseId, this.#revision)
@@ -799,7 +799,7 @@ export class StoreMachine implements ByteMachine {
 
   /* Ranges, puts, deletions and transactions. */
 
-  /** Everything that can fail is checked before the first change. */
+  /** Executes an operation or a transaction. All checks come before the first change. */
   *#operate(operation: Operation, view: View, isCommand: boolean): Steps<ListedResult> {
     const isAlone = operation.kind !== 'transaction'
     const actions: Action[] = isAlone ? [operation] : []
@@ -833,7 +833,7 @@ export class StoreMachine implements ByteMachine {
     return !this.#isFull
   }
 
-  /** Does not wait for the next change, because load balancers avoid a server with an alarm. */
+  /** Clears the full-store alarm as soon as there is space, since load balancers react to it. */
   #endAlarmIfFree(): void {
     this.#isFull &&= this.#size > (1 - alarmClearShare) * this.#quotaBytes
   }
@@ -946,7 +946,7 @@ export class StoreMachine implements ByteMachine {
     if (leaseBefore !== entry.leaseId) this.#leases.move(entry.key, leaseBefore, entry.leaseId)
   }
 
-  /** The store's revision for the command that is being executed, which sees its own changes. */
+  /** The revision that the running command sees: one higher once it has made a change. */
   get #ownRevision(): number {
     return this.#space.records.firstPending === 0 ? this.#revision : this.#revision + 1
   }

@@ -1,15 +1,14 @@
 /**
- * The timestamp of a command: the wall-clock time at which the leader has added the command to the
- * log. It is a prefix after that of the sender: a mark, and the milliseconds since 1970 plus one. A
- * client sends the prefix with 0 if its command needs a timestamp, and the leader replaces that
- * number.
+ * The timestamp of a command: the wall-clock time at which the leader appended it to the log. It is
+ * a prefix that follows the sender's prefix: `timestampMark`, and the milliseconds since 1970 plus
+ * one. A client sends the number 0 to request a timestamp, and the leader replaces it.
  */
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import type { Milliseconds } from '../raft/index.ts'
 import type { StoreCommand, StoreQuery } from './requests.ts'
 
-/** Marks a timestamp, in place of the version. Earlier releases answer `malformed`. */
+/** The first byte of a timestamp prefix. Earlier releases reject such a command as `malformed`. */
 const timestampMark = 0x82
 
 /** The highest timestamp of a `Date`. With any time to live added, it is still a safe integer. */
@@ -18,7 +17,7 @@ const dateMsMax = 8.64e15
 /** The prefix with which a client requests a timestamp. */
 export const timestampRequest: Uint8Array = Uint8Array.of(timestampMark, 0)
 
-/** Whether a request is valid only with a timestamp, and so only after the feature's activation. */
+/** Whether a request needs a timestamp, and therefore the feature `expiringKeys`. */
 export function needsTimestamp(request: StoreCommand | StoreQuery): boolean {
   switch (request.kind) {
     case 'put':
@@ -44,7 +43,7 @@ export function splitTimestamp(command: Uint8Array): readonly [Milliseconds | nu
   return [dateMs >= 0 && dateMs <= dateMsMax ? dateMs : null, reader.bytes(reader.remaining)]
 }
 
-/** Returns a command with this timestamp in place of any other. `sender` is its prefix. */
+/** Returns the bytes of `sender`, a new timestamp, and the command without its old timestamp. */
 export function withTimestamp(sender: Uint8Array, command: Uint8Array, dateMs: number): Uint8Array {
   const writer = new ByteWriter(sender.length + command.length + 9).raw(sender).byte(timestampMark)
   writer.number(Math.max(0, Math.floor(dateMs)) + 1)

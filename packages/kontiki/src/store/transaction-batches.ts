@@ -18,18 +18,18 @@ export const transactionBatchesFeature = 'transactionBatches'
  */
 export const batchResultsBytesMax: number = 8 * batchBytesMax
 
-/** The batch asks for a timestamp if its first transaction does. */
+/** Encodes a batch, which requests a timestamp if its first transaction does. */
 export function encodeTransactions(transactions: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter()
   if (transactions[0] && hasTimestampPrefix(transactions[0])) writer.raw(timestampRequest)
   return withParts(writer, codes.transactionBatch, transactions)
 }
 
-/** Takes a command without its sender. Returns null if the command is not a valid batch. */
+/** Splits a batch, without its sender prefix, into transactions. Null if it is invalid. */
 export function decodeTransactions(command: Uint8Array): Uint8Array[] | null {
   const [, batch] = splitTimestamp(command)
   const parts = batch.length > batchBytesMax ? null : partsOf(batch, codes.transactionBatch)
-  // A put of the key-value machine can have the same header and lengths, and must stay malformed.
+  // Check each part, because a put of the old key-value machine can look like a batch.
   return parts?.every(beginsAsTransaction) ? parts : null
 }
 

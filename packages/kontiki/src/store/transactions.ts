@@ -24,13 +24,13 @@ export interface Branch {
   readonly parts: readonly (Action | Branch)[]
 }
 
-/** A transaction can read or delete each key of the store twice, and this many keys in addition. */
+/** A transaction may read or delete twice the store's number of keys, plus this many. */
 const repeatedKeysMax = 100_000
 
 /** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
 export const rangesMax = 1024
 
-/** Returns what a transaction does, or why it is refused. `actions` receives all its actions. */
+/** Returns the branch that a transaction takes, or an error. Adds its operations to `actions`. */
 export function* decideTransaction(
   view: View,
   transaction: TransactionRequest,

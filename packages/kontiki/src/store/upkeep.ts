@@ -18,7 +18,7 @@ const tickMs: Milliseconds = 250
 /** The maximum number of pending lease revocations, so that clients' commands fit in between. */
 const revocationsMax = 512
 
-/** The memory of a compaction is freed in turns of at most this time, and this many steps. */
+/** Memory is freed after a compaction in slices of at most this time, and this many steps. */
 const freeingMs: Milliseconds = 4
 const freeingStepsMax = 256
 
@@ -58,7 +58,7 @@ export class StoreUpkeep {
     this.#keptQuotaBytes = keptQuotaBytes
   }
 
-  /** Proposes commands from now on. Call it on every server. Returns the function that ends it. */
+  /** Starts the periodic upkeep. Call it on every server. Returns the function that stops it. */
   start(host: UpkeepHost, everyMs: Milliseconds = tickMs): () => void {
     let waiting = 0
     let tickedAt = host.now()
@@ -109,12 +109,12 @@ export class StoreUpkeep {
     const clock = this.#machine.expiryClock
     let isProposing = false
     /**
-     * Whether a read has begun to wait since the last proposal, whose timestamp may be too early.
+     * Whether a read has begun to wait since the last `expire`, whose timestamp may be too early.
      */
     let isAwaited = false
     const expire = (): void => {
       if (isProposing) return
-      // A read waits for the next entry, even if the clock has been set back meanwhile.
+      // A waiting read needs another entry, even if the clock has been set back meanwhile.
       const isNeeded = isAwaited || clock.hasOverdueKeys
       isAwaited = false
       if (!isNeeded || !host.isLeader()) return
@@ -126,7 +126,7 @@ export class StoreUpkeep {
     }
     clock.wallClock = host.wallClock ?? null
     clock.onWaiting = () => {
-      // The server is answering a query, and must not get a proposal during that call.
+      // Deferred, because the server cannot accept a proposal while it answers a query.
       if (!isAwaited) host.after(0, expire)
       isAwaited = true
     }
@@ -140,7 +140,7 @@ export class StoreUpkeep {
   tick(nowMs: Milliseconds, isLeader: boolean, endingsWanted?: number): StoreCommand[] {
     const commands = this.#machine.tick(nowMs, endingsWanted)
     const stats = this.#machine.describe()
-    // The quota in the log can be that of an import or a backup, which is about to be replaced.
+    // A quota from an import or a backup is about to be replaced, so use the configured quota.
     const isReplaced = ![this.#quotaBytes, this.#keptQuotaBytes].includes(stats.quotaBytes)
     const quotaBytes = isReplaced ? this.#quotaBytes : stats.quotaBytes
     const revision = this.#compaction.tick(nowMs, { ...stats, quotaBytes })
@@ -154,7 +154,7 @@ export class StoreUpkeep {
 export class PeriodicCompaction {
   readonly #keptMs: Milliseconds
   readonly #keptRevisions: number
-  /** Revisions of the store in the past, oldest first. */
+  /** Samples of the store's revision over time, oldest first. */
   readonly #marks: { readonly timeMs: Milliseconds; readonly revision: number }[] = []
 
   /**
@@ -179,7 +179,7 @@ export class PeriodicCompaction {
     const old = this.#marks.findIndex(({ timeMs }) => nowMs - timeMs < this.#keptMs)
     const olderHalf = isShort ? Math.ceil(this.#marks.length / 2) : 0
     const aged = this.#marks.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
-    // A very long retention time records no marks at which the history could be compacted.
+    // A practically infinite retention takes no samples, so compact half of the history instead.
     const isUnmarked = this.#keptMs >= Number.MAX_SAFE_INTEGER && !stats.isFull
     const middle = isUnmarked ? Math.ceil((stats.compactRevision + stats.revision) / 2) : Infinity
     const due = Math.min(aged, isShort ? middle : stats.revision - this.#keptRevisions)

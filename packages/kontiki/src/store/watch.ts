@@ -74,7 +74,7 @@ const searching = { kind: 'searching' } as const
 /** How many changes one call of `take` examines: about a millisecond. */
 export const examinedMax = 10_000
 
-/** The value of the next revision to report while there is none. */
+/** The value of `#nextRevision` while a watch has nothing to report. */
 const upToDate = Infinity
 
 /** The changes of a message, as references to their records. */
@@ -120,13 +120,13 @@ export class Watch {
   readonly request: WatchRequest
   readonly #watches: Watches
   readonly #ready: () => void
-  /** No earlier revision is reported. Infinity if the watch has ended. */
+  /** The lowest revision that may be reported; Infinity if the watch has ended. */
   #firstRevision: number
   /** All revisions before this one have been reported or skipped. */
   #nextRevision: number
   /** The next change to examine. Only valid if its revision is not before the last compaction. */
   #next: Address = 0
-  /** The changes before `#next` that wait for the rest of their revision. */
+  /** The changes collected so far from a revision that is only partly examined. */
   #partialChanges: ChangeList | null = null
 
   /** Use {@link Watches.open}. */
@@ -147,7 +147,7 @@ export class Watch {
     return this.#nextRevision === upToDate
   }
 
-  /** No earlier revision has changes to report. Infinity if the watch is up to date. */
+  /** The first revision that may have changes to report; Infinity if the watch is up to date. */
   get nextRevision(): number {
     return this.#nextRevision
   }
@@ -191,8 +191,8 @@ export class Watch {
   }
 
   /**
-   * Skips some changes that need no report. Returns false if there is no message until `ready` is
-   * called.
+   * Skips ahead over changes that this watch does not report. Returns false if there is no message
+   * until `ready` is called.
    */
   seek(): boolean {
     const { records, compactRevision } = this.#watches
@@ -277,9 +277,9 @@ export class Watches {
   readonly #ofKeys = new WatchTable()
   readonly #ofPrefixes = new WatchTable()
   readonly #others = new Set<Watch>()
-  /** While the watches of a revision are searched: each group with its first change. */
+  /** During `prepare`: each affected set of watches, with the first change that affects it. */
   #affected: Map<Set<Watch> | Watch, Address> | null = null
-  /** The watches that were opened during that search. */
+  /** The watches that were opened during `prepare`, which may have missed them. */
   readonly #openedInSearch = new Set<Watch>()
   /** Called at each compaction. During that call, watches can still take the changes before it. */
   readonly onCompaction: Set<() => void> = new Set()
@@ -307,7 +307,7 @@ export class Watches {
 
   /**
    * Opens a watch. Call its `take` until that returns null, and again after each call of `ready`.
-   * This function is called while a command is applied, so it must neither throw nor use the store.
+   * `ready` is called while a command is applied, so it must neither throw nor use the store.
    */
   open(request: WatchRequest, ready: () => void): Watch {
     const watch = new Watch(this, request, ready)
@@ -317,7 +317,7 @@ export class Watches {
     if (keys.kind === 'key') this.#ofKeys.add(keys.key, watch)
     else if (prefix !== null) this.#ofPrefixes.add(prefix, watch)
     else this.#others.add(watch)
-    // The search may have passed its keys already.
+    // A running `prepare` may already have passed the keys of this watch.
     if (this.#affected !== null) this.#openedInSearch.add(watch)
     return watch
   }
@@ -332,7 +332,7 @@ export class Watches {
     if (isRemoved) this.#size -= 1
   }
 
-  /** Searches the watches of many pending changes in steps, so that `changed` need not do it. */
+  /** Finds the watches that the pending changes affect, in steps, so that `changed` is quick. */
   *prepare(pace: Pace): Steps<void> {
     const records = this.#records
     const affected = new Map<Set<Watch> | Watch, Address>()
@@ -352,7 +352,7 @@ export class Watches {
     }
   }
 
-  /** Called when a revision is published, with its first change. Several need `prepare`. */
+  /** Notifies the watches of a new revision. If it has several changes, call `prepare` first. */
   changed(first: Address, revision: number): void {
     const affected = this.#affected
     this.#revision = revision
@@ -401,7 +401,7 @@ export class Watches {
 /** Watches by a key or a prefix, as a Latin-1 string. */
 class WatchTable {
   readonly #watches = new Map<string, Set<Watch>>()
-  /** The lengths of those strings, each with the number of strings of that length. */
+  /** The number of watched keys or prefixes of each length. */
   readonly lengths: Map<number, number> = new Map()
 
   /** The number of watched keys or prefixes. */

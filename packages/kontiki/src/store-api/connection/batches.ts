@@ -15,13 +15,13 @@ export abstract class Batch {
   abstract send(): void
 }
 
-/** This many batches are sent at once, so that the leader can begin while more are encoded. */
+/** A batch is sent early if this many are waiting, so the leader can begin with them. */
 const waitingMax = 8
 
 /** The batches of a connection that wait for the end of the turn, in the order of their calls. */
 export class Batches {
   readonly #soon: (send: () => void) => void
-  /** Full batches wait for the last one, so that all share network messages and one fsync. */
+  /** The unsent batches. Full ones wait too, so that all share network messages and one fsync. */
   readonly #waiting: Batch[] = []
   #isScheduled = false
 

@@ -51,9 +51,7 @@ import { WatchBeginnings } from './watch-beginnings.ts'
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
 export const requestBytesMax: number = 1.5 * 1024 * 1024
 
-/**
- * After a server of an earlier release has refused to read expiries, none are read for this long.
- */
+/** If an earlier release rejects a read `withExpiries`, reads omit that option for this long. */
 const noExpiriesMs = 1000
 
 /** The clocks and random numbers of a store's client. Simulated clusters have their own. */
@@ -63,7 +61,7 @@ export interface StoreRuntime extends CallClock {
   /** The total time that `now` has missed, because the host was suspended. */
   suspendedMs?(): number
   leaseId(): bigint
-  /** Reports what has happened to a task. A simulated program has no process that could warn. */
+  /** Emits warnings of tasks and queues. Absent in a simulation, which has no process. */
   readonly warn?: typeof warnOnce
   /** The host and pid that are stored in lock keys. A simulated program has none. */
   readonly instance?: { readonly host: string; readonly pid: number }
@@ -78,7 +76,7 @@ const nodeRuntime: StoreRuntime = {
   instance: { host: hostname(), pid: process.pid },
 }
 
-/** What a client over TCP knows of the leader, and can ask it. */
+/** The connected leader of a TCP client, and the method to request its status. */
 export type LeaderContact = Pick<
   TcpClient<unknown, unknown, unknown, unknown>,
   'connectedLeader' | 'statusAt'
@@ -92,13 +90,13 @@ export abstract class StoreConnection {
   /** Maximum number of conditions, and of operations in each branch, of a transaction. */
   readonly operationsMax: number
   #givenTimeoutMs: number | null = null
-  /** Traces a request that another call sent on behalf of this one. Null without telemetry. */
+  /** Adds a span to the caller's trace for a request that it shares. Null without telemetry. */
   reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
-  /** When a leader has last answered a call of the store. */
+  /** The time at which a leader last answered a call of this store. */
   confirmedAtMs: number = Number.NEGATIVE_INFINITY
-  /** Null unless the store is a client over TCP. */
+  /** The TCP client, for health checks; null if the store is not a client over TCP. */
   leaderContact: LeaderContact | null = null
-  /** Null unless the store's member runs in this thread. */
+  /** Reads from the local replica; null unless the store's member runs in this thread. */
   #localReads: LocalReads | null = null
   readonly #client: ByteClient
   readonly #closed = new AbortController()
@@ -121,7 +119,7 @@ export abstract class StoreConnection {
     const result = await this.#resultOf(command, response, unexpected)
     return result.kind === 'sum' ? result.sum : unexpected(result)
   }
-  /** See `TransactionSender`. A simulation lowers it, because its programs make few calls. */
+  /** The concurrent transactions per second from which batching begins. Simulations lower it. */
   sharingMin = 100
   readonly #transactions = new TransactionBatches(this.#batches, {
     propose: (command, settings) => this.#client.propose(command, settings),
@@ -156,7 +154,7 @@ export abstract class StoreConnection {
     this.#givenTimeoutMs = ms
   }
 
-  /** The default limit of an update that keeps losing to other writes. */
+  /** The default time limit of an `update` that keeps conflicting with other writes. */
   get conflictsMs(): number {
     return this.#givenTimeoutMs ?? 3 * defaultClientOptions.timeoutMs
   }
@@ -171,8 +169,8 @@ export abstract class StoreConnection {
   }
 
   /**
-   * Iterates over the changes of some keys, each converted by `itemOf`. It receives the key after
-   * the change. After a deletion, its `createRevision` is 0.
+   * Iterates over the changes of some keys, each converted by `itemOf`. `itemOf` receives the key
+   * after the change. For a deletion, its `createRevision` is 0.
    */
   abstract changes<Item>(
     keys: KeyRange,
@@ -203,14 +201,14 @@ export abstract class StoreConnection {
     return this.#closed.signal
   }
 
-  /** The highest revision in an answer. */
+  /** The highest revision that any answer has contained. */
   protected get seenRevision(): number {
     return this.#seenRevision
   }
 
   /**
-   * Runs an action with a signal that aborts when the store is closed, or with the given one. After
-   * that, a failure is reported with the reason of the signal.
+   * Runs an action with a signal that aborts when the store is closed or `signal` aborts. After an
+   * abort, any error of the action is replaced by the abort reason.
    */
   until<Result>(
     signal: AbortSignal | undefined,
@@ -228,7 +226,7 @@ export abstract class StoreConnection {
     return signal === undefined ? run(this.closed) : withFirstOf([this.closed, signal], run)
   }
 
-  /** Throws if the command is invalid. Not `async`, to save memory for each pending call. */
+  /** Sends a command. Throws at once if it is invalid: it is not `async`, which saves memory. */
   propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
     return this.#propose(command, settings, (result) => this.inTurns(withArrays(result)))
   }
@@ -238,7 +236,7 @@ export abstract class StoreConnection {
     return this.#propose(command, settings, (result) => result)
   }
 
-  /** Sends bytes to the additional state machines, in their order with other commands. */
+  /** A raw client for the additional state machines. It keeps the order with batched commands. */
   readonly bytes: ByteClient = {
     propose: (command, settings) => {
       this.#batches.send()
@@ -247,7 +245,7 @@ export abstract class StoreConnection {
     query: (query, settings) => this.#client.query(query, settings),
   }
 
-  /** Runs the first step now, and the others in later turns. */
+  /** Runs the first step now, and the other steps in later turns of the event loop. */
   inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
     const first = steps.next()
     if (first.done === true) return first.value
@@ -297,12 +295,12 @@ export abstract class StoreConnection {
       result = resultOf(response, 'notApplied')
     }
     if (settings?.consistency !== 'stale') this.confirmedAtMs = this.runtime.now()
-    // A member treats its first answer as the current revision, so that must not be a stale read.
+    // A stale read must not set the first `seenRevision`, which a member takes to be current.
     if (settings?.consistency !== 'stale' || this.#seenRevision > 0) this.answered(result.revision)
     return result
   }
 
-  /** From now on, linearizable reads of one key use the store of this member. */
+  /** Makes linearizable reads of single keys use this member's local replica. */
   readFrom(member: ReadingMember, machine: StoreMachine): void {
     this.#localReads = new LocalReads(member, machine, (ms, action) =>
       this.runtime.after(ms, action),
@@ -368,7 +366,7 @@ export abstract class StoreConnection {
     return this.beginnings.follow(answered)
   }
 
-  /** Like `put`, for callers that have a promise of their own. */
+  /** Like `put`, but reports the outcome to `caller` instead of creating a promise. */
   beginPut(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
     const problem = problemOf(put)
     const last = this.#batches.lastWith(settings)
@@ -398,8 +396,8 @@ export abstract class StoreConnection {
   }
 
   /**
-   * Resolves with the revision of the first change of some keys after `revision`. After a
-   * compaction it resolves with 0, also without a change.
+   * Resolves with the revision of the first change of some keys after `revision`. Resolves with 0
+   * if that history is compacted, even if no key has changed.
    */
   async changed(keys: KeyRange, revision: number, signal: AbortSignal): Promise<number> {
     try {
@@ -411,7 +409,7 @@ export abstract class StoreConnection {
     return 0
   }
 
-  /** Sends the batches after the callbacks of promises that are already resolved. */
+  /** Schedules `send` as a microtask, so that calls that are made together share a batch. */
   soon(send: () => void): void {
     void Promise.resolve().then(send)
   }
@@ -489,8 +487,8 @@ export function textOf(bytes: Uint8Array): string {
   return decoder.decode(bytes)
 }
 
-/** Returns a positive number of 63 bits, as other clients of etcd do. */
+/** Returns a random positive 63-bit lease id, as other clients of etcd do. */
 export function randomLeaseId(): bigint {
-  // Unlike `randomBytes`, `randomInt` fetches many numbers at once. Each job's id needs one.
+  // `randomInt` is faster than `randomBytes`, as it buffers. That matters for the ids of jobs.
   return (BigInt(randomInt(2 ** 31)) << 32n) | BigInt(randomInt(2 ** 32)) | 1n
 }

@@ -3,7 +3,7 @@ import { OptionError, plainText } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
 import { timerMsMax, warnOnce } from '../../library/index.ts'
 
-/** The limit of times that no timer of this process measures. */
+/** The limit, in days, of durations that need not fit into a Node.js timer. */
 export const longDaysMax = 36_500
 
 /** Returns the seconds of an option such as `10s`. */
@@ -23,8 +23,8 @@ export function secondsOf(option: string, given: number | string, daysMax?: numb
 }
 
 /**
- * Warns of a time that is a round number of milliseconds, but no usual number of seconds: neither
- * whole hours up to two days, nor whole days up to a year, nor a few years.
+ * Warns of a number of seconds that was probably meant as milliseconds: a multiple of 1000 that is
+ * not whole hours up to two days, whole days up to a year, or a few whole years.
  */
 export function warnOfMilliseconds(time: unknown, option = 'ttl'): void {
   if (typeof time !== 'number' || time % 1000 !== 0) return

@@ -8,7 +8,7 @@ import type { IncrementRequest } from '../../store/index.ts'
 import { Batch } from './batches.ts'
 import { StoreError } from './errors.ts'
 
-/** Resolves with the new count. */
+/** Sends an increment, and resolves with the new count. */
 export type SendIncrement = (
   command: IncrementRequest,
   settings: ProposeSettings,
@@ -32,7 +32,7 @@ export class IncrementBatch extends Batch {
     this.#first = first
   }
 
-  /** All increments of a batch have one sign, so each intermediate count is a safe integer too. */
+  /** Whether an increment can join. Signs must match, so that all partial sums stay safe. */
   accepts(command: IncrementRequest): boolean {
     const first = this.#first
     return (

@@ -1,7 +1,7 @@
 /**
- * Tells the keys of locks, elections, tasks and queues from a program's data. They share one key
- * space, because etcd's clients and earlier releases expect a candidate at `NAME/LEASE`, where
- * `LEASE` is the id of the key's own lease in hexadecimal.
+ * Distinguishes the keys of locks, elections, tasks and queues from a program's data. They share
+ * one key space, because etcd's clients and earlier releases expect a lock's key at `NAME/LEASE`,
+ * where `LEASE` is the id of the key's own lease in hexadecimal.
  */
 import { bytesEqual, commonLength, utf8Encode } from '../../base/bytes.ts'
 import type { Codec } from '../../state-machine/index.ts'
@@ -10,7 +10,7 @@ import type { KeyValue } from '../../store/index.ts'
 /** `store.every` keeps its records and locks below this prefix. */
 export const tasksPrefix = 'every/'
 
-/** `store.queue` keeps its keys below this prefix. Programs have keys of their own in `queues/`. */
+/** The prefix of the keys of `store.queue`. Programs may use `queues/` for their own keys. */
 export const queuesPrefix = '_kontiki/queues/'
 
 /** All keys with these prefixes are internal. */
@@ -18,7 +18,7 @@ export const reservedPrefixes: readonly string[] = [tasksPrefix, queuesPrefix]
 
 const reservedBytes = reservedPrefixes.map(utf8Encode)
 
-/** The last bits of the lease of a lock or an election. Other random ids of leases are odd. */
+/** The low bits of the lease ids of locks and elections. All other random lease ids are odd. */
 const lockTag = 0x10cn
 const lockTagMask = 0xfffn
 
@@ -27,7 +27,7 @@ export function lockLeaseId(random: bigint): bigint {
   return (random & ~lockTagMask) | lockTag
 }
 
-/** Returns what follows the name of a lock in the key of a candidate. */
+/** Returns the suffix `/LEASE` that follows a lock's name in the key of a holder or waiter. */
 export function candidateSuffix(leaseId: bigint): Uint8Array {
   return utf8Encode(`/${leaseId.toString(16)}`)
 }
@@ -60,8 +60,8 @@ export function isInternal(
 }
 
 /**
- * Whether a key ends like that of a candidate. A deletion has no lease and no value, so only the
- * entry before the deletion shows whether such a key was internal.
+ * Whether a key ends like a lock's key. A deletion has no lease and no value, so only the entry
+ * before the deletion shows whether such a key was internal.
  */
 export function mayBeCandidate(key: Uint8Array): boolean {
   return /\/-?[0-9a-f]{8,16}$/.test(String.fromCharCode(...key.subarray(-18)))

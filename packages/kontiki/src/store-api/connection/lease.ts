@@ -9,7 +9,7 @@ interface LeaseActions {
   revoke(): Promise<void>
   /** Called when the lease is closed or lost, before its signal aborts. */
   readonly stopped?: (() => void) | undefined
-  /** Called when nothing is left to do for the lease. */
+  /** Called once the lease is revoked or lost, and needs no further request. */
   ended?(): void
 }
 
@@ -76,7 +76,7 @@ export class Lease {
       .revoke()
       .catch(() => {})
       .then(this.#actions.ended)
-    // A new leader may have extended a lost lease. An outage must not delay the caller, though.
+    // Do not wait for the revocation of a lost lease, since the cluster may be unreachable.
     if (!this.#isLost) await this.#revoked
   }
 
@@ -87,7 +87,7 @@ export class Lease {
   async #renew(): Promise<void> {
     const sentAt = this.#actions.runtime.now()
     try {
-      // The lease seems to be over after the wall clock was set forward. A renewal corrects that.
+      // Allow a third of the TTL even past `#validUntil`, as the wall clock may only have jumped.
       await this.#actions.renew(Math.max(this.#ttlMs / 3, this.#validUntil - sentAt))
       if (this.#end === null) this.#extend(sentAt)
     } catch (error) {
@@ -97,7 +97,7 @@ export class Lease {
     }
   }
 
-  /** The lease was renewed after this time, so it lasts for its time to live from then on. */
+  /** Makes the lease valid for one TTL from `renewedAt`, and schedules the next renewal. */
   #extend(renewedAt: number): void {
     this.#validUntil = renewedAt + this.#ttlMs
     this.#cancelDeadline()

@@ -15,12 +15,12 @@ const holdersMs = 5000
 /** How long `close` waits for the revocation of the leases. Otherwise they expire. */
 const revocationsMs = 1000
 
-/** A call that gives up waits this long for the deletion of its keys. */
+/** A failed lock call waits at most this long for the deletion of its keys. */
 export const leaveMs = 250
 
 /** The lock or election that a lease is for. */
 export interface LockOfLease {
-  /** A renewal counts only if this resolves too. The code `leaseNotFound` ends the lease. */
+  /** Checks the lock's keys at each renewal. A rejection with `leaseNotFound` ends the lease. */
   confirm(timeoutMs: number): Promise<void>
   /**
    * Deletes the keys of the lease, in place of a revocation. Resolves with true if no key is left,
@@ -29,7 +29,7 @@ export interface LockOfLease {
   readonly release?: (() => Promise<boolean>) | undefined
   /** Called when the lease is closed or lost. */
   stopped(): void
-  /** Called while the grant or renewal is on its way, so that the keys can follow it at once. */
+  /** Called once the grant or renewal is sent, so that the lock can put its keys at once. */
   readonly requested?: ((leaseId: bigint) => void) | undefined
   /** If true, the lock gets a new lease even if there is a spare one. */
   readonly needsGrant: boolean
@@ -38,9 +38,9 @@ export interface LockOfLease {
 export class Leases {
   readonly #connection: StoreConnection
   readonly #beginnings: WatchBeginnings
-  /** The leases that may still exist. A lock's lease maps to a promise for its action's end. */
+  /** The leases that may still exist, each with a promise for the end of its lock's action. */
   readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
-  /** The leases whose grant or renewal is on its way, together with the keys of a lock. */
+  /** The leases with a pending grant or renewal, for which a lock has already sent its keys. */
   readonly #requested = new Set<Grant>()
   readonly #spares = new SpareLeases()
   /** This clock includes the suspends of the host, because a lease also ages during those. */
@@ -75,7 +75,7 @@ export class Leases {
     const takesSpare = lock?.release !== undefined && !lock.needsGrant
     const spare = takesSpare ? await this.#takeSpare(ttlSeconds, lock, settings) : null
     const grant = spare ?? (await this.#grant(ttlSeconds, lock, settings))
-    // `close` has revoked the lease if it has keys. Otherwise the lease expires.
+    // If the store has closed meanwhile, the lease was revoked or has no keys, and expires.
     this.#connection.closed.throwIfAborted()
     const lease = new Lease(grant.id, ttlSeconds * 1000, grant.renewedAt, this.#connection.closed, {
       runtime: this.#clock,
@@ -105,7 +105,7 @@ export class Leases {
     return grant
   }
 
-  /** Lets a lock put its keys without awaiting the lease. A failure removes those keys. */
+  /** Awaits a grant or renewal while the lock puts its keys. Revokes the lease on failure. */
   async #withKeys(
     grant: Grant,
     lock: LockOfLease | undefined,
@@ -153,7 +153,7 @@ export class Leases {
   async #endLease(grant: Grant, lock: LockOfLease | undefined): Promise<void> {
     if (lock?.release !== undefined && !this.#connection.closed.aborted) {
       const hasNoKeys = await lock.release().catch(() => null)
-      // The caller has already waited for one request that the cluster has not answered.
+      // The release has failed. Revoke in the background, so the caller does not wait again.
       if (hasNoKeys === null) return void this.#revoke(grant).catch(() => {})
       if (
         hasNoKeys &&
@@ -172,7 +172,7 @@ export class Leases {
     await this.#connection.propose({ kind: 'revokeLease', leaseId, term: null })
   }
 
-  /** Runs an action, and then closes the lease. `close` does not revoke it before that. */
+  /** Runs an action, and then closes the lease. Closing the store waits for the action. */
   async holding<Result>(lease: Lease, action: () => Promise<Result> | Result): Promise<Result> {
     let end = (): void => {}
     const used = new Promise<void>((resolve) => {
@@ -187,7 +187,7 @@ export class Leases {
     }
   }
 
-  /** The waits are limited, because an action can ignore its signal or wait for `close` itself. */
+  /** Revokes all leases. Waits are limited: an action may ignore its signal, or await this. */
   async close(): Promise<void> {
     const unused = [...this.#spares.takeAll(this.#clock.now()), ...this.#requested]
     const leases = this.#leases.entries()

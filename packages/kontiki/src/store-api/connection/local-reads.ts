@@ -21,7 +21,7 @@ import {
 } from '../../store/index.ts'
 import { clientQueryRequest } from '../../wire/index.ts'
 
-/** A member that needs longer for a read index is behind, or has lost its leader. */
+/** The timeout for a read index. A slower member is behind, or has lost its leader. */
 export const confirmationMsMax = 200
 
 /** `guess` searches this many unapplied entries for a change of the key. */
@@ -29,7 +29,7 @@ const searchedEntries = 16
 
 const barrier = clientQueryRequest(1, 'linearizable', readBarrier)
 
-/** Memory for the keys and values of answers, which their callers soon decode. */
+/** Shared buffers for copies of returned keys and values, which are short-lived. */
 const copies = new Slab()
 
 export type ReadingMember = Pick<ClusterMember, 'handleClient' | 'replica'>
@@ -39,9 +39,9 @@ export class LocalReads {
   readonly #member: ReadingMember
   readonly #machine: StoreMachine
   readonly #after: After
-  /** The read index that is not requested yet. A new read must not use an earlier one. */
+  /** The next read index request, not sent yet. New reads join it, as a sent one may be too old. */
   #next: Promise<boolean> | null = null
-  /** A read index has taken too long. Reads go to the leader until one arrives in time. */
+  /** Set after a read index has timed out. Reads go to the leader until one arrives in time. */
   #isSlow = false
   /** The number of read index requests that have neither an answer nor a timeout. */
   #pending = 0
@@ -62,7 +62,7 @@ export class LocalReads {
       return null
     if (signal !== undefined && (!signal?.addEventListener || signal.aborted)) return null
     if (this.#isSlow) {
-      // This confirmation only shows whether the member has recovered.
+      // Request a read index only to find out whether the member has recovered.
       if (this.#pending === 0) void this.#confirm()
       return null
     }
@@ -87,7 +87,7 @@ export class LocalReads {
     return this.#answer(query)
   }
 
-  /** Resolves with false as soon as the signal aborts. The other reads continue to wait. */
+  /** Waits for a read index. Resolves with false if the signal aborts, without affecting others. */
   #confirmUnless(signal: AbortSignal | undefined): Promise<boolean> {
     if (signal === undefined) return this.#confirm()
     return new Promise((resolve) => {
@@ -127,7 +127,7 @@ export class LocalReads {
     })
   }
 
-  /** Whether the key's time to live is over. The leader deletes it before it answers. */
+  /** Whether the key has expired. Such a read goes to the leader, which deletes the key first. */
   #mustWait(query: RangeRequest): boolean {
     const machine = this.#machine
     if (!machine.isExecuting && !machine.expiryClock.hasOverdueKeys) return false

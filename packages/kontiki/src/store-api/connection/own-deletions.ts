@@ -1,6 +1,6 @@
 /**
- * An action can delete the key of its own lock, by deleting the prefix that has the lock's name.
- * This file tells such a deletion from the loss of a lock.
+ * Detects that an action has deleted the key of its own lock, for example by deleting a prefix.
+ * That is not the same as losing the lock.
  */
 import { BusyMap } from '../../base/busy-map.ts'
 import {
@@ -32,7 +32,7 @@ export class OwnDeletions {
     }
   }
 
-  /** Call it with each command of the connection that has been applied. */
+  /** Records whether an applied command of this connection has deleted the keys of a held lock. */
   note(command: StoreCommand, result: StoreResult & { readonly revision: number }): void {
     if (this.#held.size === 0) return
     for (const range of deletedRanges(command, result)) {

@@ -29,7 +29,7 @@ export async function* readEntries(
     try {
       page = await read({ ...range, kind, keys, limit, revision })
     } catch (error) {
-      // Servers of earlier releases have no pages.
+      // Servers of earlier releases reject `page` queries, so fall back to `range`.
       if (kind === 'page' && error instanceof StoreError && error.code === 'malformed')
         kind = 'range'
       else if (!isTooLarge(error) || limit === 1) throw error

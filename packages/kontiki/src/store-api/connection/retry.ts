@@ -28,7 +28,7 @@ export async function patiently<Result>(
   signal: AbortSignal | undefined,
   attempt: (ended: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
-  // The signal of a polyfill works here too.
+  // Any object with `addEventListener` is accepted, such as a polyfilled signal.
   if (!signal?.addEventListener) checkSignal(signal)
   return await connection.until(signal, async (ended) => {
     for (;;) {
@@ -62,7 +62,7 @@ export async function changedOrFailed(
 
 const lasting = new WeakSet<LockLostError>()
 
-/** Marks the loss of a lock that no outage has caused, so that it ends the attempts. */
+/** Marks a lock loss as permanent, so that `isTemporary` is false and the call is not retried. */
 export function notTemporary(error: LockLostError): LockLostError {
   lasting.add(error)
   return error
@@ -71,7 +71,7 @@ export function notTemporary(error: LockLostError): LockLostError {
 /** Whether an attempt that has failed with this error can succeed later. */
 export function isTemporary(error: unknown): boolean {
   if (error instanceof LockLostError) return !lasting.has(error)
-  // The result of the command is too large, and would be so again.
+  // The command was applied, but its result is too large, and a retry would not change that.
   if (error instanceof KontikiError && error.outcome === 'applied') return false
   return error instanceof StoreError
     ? error.code === 'leaseNotFound' || error.code === 'compacted'

@@ -1,7 +1,7 @@
 /**
- * The leases of locks that a program has released. They have no keys, so the next lock can use one
- * of them, and needs no command to grant or revoke a lease. A spare lease is not renewed, and
- * expires if no lock takes it.
+ * Keeps the leases of released locks for reuse. They have no keys, so the next lock can take one,
+ * and needs no command to grant or revoke a lease. A spare lease is not renewed, and expires if no
+ * lock takes it.
  */
 
 export interface Grant {
@@ -13,11 +13,11 @@ export interface Grant {
   renewedAt: number
 }
 
-/** Further leases are revoked, so that a burst of locks leaves little behind in the store. */
+/** The most spare leases. Others are revoked, so that a burst of locks leaves few behind. */
 const sparesMax = 256
 
 export class SpareLeases {
-  /** The lease that was released last is at the end. */
+  /** The spare leases, in the order of their release. */
   #grants: Grant[] = []
 
   get isEmpty(): boolean {
@@ -40,7 +40,7 @@ export class SpareLeases {
     return at < 0 ? null : (this.#grants.splice(at, 1)[0] as Grant)
   }
 
-  /** Removes and returns all leases that are worth revoking. */
+  /** Removes all spare leases, and returns those that are still within their first TTL. */
   takeAll(now: number): Grant[] {
     const grants = this.#usable(now)
     this.#grants = []

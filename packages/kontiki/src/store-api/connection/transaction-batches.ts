@@ -31,7 +31,7 @@ interface Call {
   resolve(response: Uint8Array | Promise<Uint8Array>): void
 }
 
-/** The bytes of a batch's header, or of a transaction's length, at most. */
+/** The most bytes that a batch's header, or a transaction's length prefix, can take. */
 const framingBytes = 2
 
 /** A connection asks at most this often whether the cluster accepts batches. */
@@ -42,10 +42,10 @@ export class TransactionBatches {
   readonly #sender: TransactionSender
   /** The number of transactions that wait for their response. */
   #pending = 0
-  /** No batch is sent until the feature is active, since a refusal would reorder commands. */
+  /** Whether the cluster accepts batches. A refused batch would reorder commands. */
   #isActive = false
   #nextProbeAt = -Infinity
-  /** The transactions that could have shared a command, in the second that ends at `endsAt`. */
+  /** Counts the transactions that could have been batched, in the second that ends at `endsAt`. */
   #missed = { count: 0, endsAt: -Infinity }
 
   constructor(batches: Batches, sender: TransactionSender) {
@@ -53,7 +53,7 @@ export class TransactionBatches {
     this.#sender = sender
   }
 
-  /** Resolves with the response to a transaction. A lone one is sent at once. */
+  /** Resolves with the response to a transaction. It is sent at once if no other is pending. */
   propose(
     command: TransactionRequest,
     bytes: Uint8Array,
@@ -95,7 +95,7 @@ export class TransactionBatches {
     }
   }
 
-  /** Returns whether the load justifies activating batches, which rules out a downgrade. */
+  /** Counts unbatched transactions. True if the load is worth activating the batch feature. */
   #noteMissed(count: number): boolean {
     const now = this.#sender.now()
     if (now >= this.#missed.endsAt) this.#missed = { count: 0, endsAt: now + 1000 }
@@ -109,7 +109,7 @@ export class TransactionBatches {
     const results = await this.#sender
       .propose(encodeTransactions(calls.map(({ bytes }) => bytes)), settings)
       .then(decodeTransactionResults, noneIfTooLarge)
-    // For example, the cluster was restored from a backup without the feature.
+    // The cluster has refused the batch, for example after a restore from an older backup.
     if (results === null) this.#isActive = false
     const again = (bytes: Uint8Array): Promise<Uint8Array> => {
       const response = this.#sender.propose(bytes, { ...settings, ...deadline.settings })
@@ -119,8 +119,8 @@ export class TransactionBatches {
   }
 
   /**
-   * Sends an empty batch, which no call waits for. The first one starts the activation. That
-   * prevents a rollback, so a transaction that the store has refused causes no probe.
+   * Sends an empty batch to find out whether batches are active. The first one requests their
+   * activation, which prevents a rollback, so no probe follows a refused transaction.
    */
   readonly #probe = (after: Uint8Array): void => {
     if (this.#isActive || this.#sender.now() < this.#nextProbeAt) return

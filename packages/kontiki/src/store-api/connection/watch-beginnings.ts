@@ -1,23 +1,23 @@
 /**
- * Finds the revision at which a watch "from now on" begins, if only the cluster has the current
- * revision. The watch asks for it, but later requests of the same client can overtake that query.
- * So their answers count too: the watch reports the later changes of this client, and everything
- * that its later reads do not contain.
+ * Finds the start revision of a watch "from now on" when this client lacks the current revision.
+ * The watch queries the revision, but later requests of the same client can overtake that query. So
+ * their answers also limit the start: the watch must report this client's later changes, and every
+ * change that its later reads do not contain.
  */
 import type { StoreResult } from '../../store/index.ts'
 
 type Answer = StoreResult | { readonly revision: number }
 
-/** A list node: the highest start revision that the requests from here to `next` allow. */
+/** A node in a linked list of upper bounds for the start revisions of waiting watches. */
 interface Limit {
   revision: number | Promise<number>
   next: Limit | null
 }
 
 export class WatchBeginnings {
-  /** The number of watches whose query is on its way. */
+  /** The number of watches that wait for the current revision. */
   #waiting = 0
-  /** The empty end of the list. Each waiting watch holds the link that was the end at its start. */
+  /** The empty tail of the list. A waiting watch keeps the node that was the tail at its start. */
   #end: Limit = { revision: Infinity, next: null }
 
   /** Whether a watch waits for the answer to its query. */
@@ -25,7 +25,7 @@ export class WatchBeginnings {
     return this.#waiting > 0
   }
 
-  /** Resolves with the beginning of a watch, `least` or more. `ask` sends a linearizable query. */
+  /** Resolves with a watch's start revision, at least `least`. `ask` sends a linearizable query. */
   add(least: number, ask: () => Promise<StoreResult>): Promise<number> {
     const first = this.#end
     this.#waiting += 1
@@ -37,7 +37,7 @@ export class WatchBeginnings {
     return beginning
   }
 
-  /** The watches that wait begin at this revision at the latest. */
+  /** Makes all waiting watches start at this revision or earlier. */
   limit(revision: number | Promise<number>): void {
     if (!this.isWaiting) return
     const next = { revision: Infinity, next: null }
@@ -45,13 +45,13 @@ export class WatchBeginnings {
     this.#end = next
   }
 
-  /** Call it with each request that begins. Returns the request. */
+  /** Lets a request's answer limit the start of waiting watches. Call it for each new request. */
   follow<Result extends Answer>(request: Promise<Result>): Promise<Result> {
     if (this.isWaiting) this.limit(request.then(boundOf, () => Infinity))
     return request
   }
 
-  /** Returns the lowest limit from a link on. Merges the links, so other watches share the work. */
+  /** Returns the lowest bound from `first` on, and caches it in the nodes for other watches. */
   #lowest(first: Limit): Limit['revision'] {
     const links: Limit[] = []
     for (let link = first; link.next !== null; link = link.next) links.push(link)
@@ -68,7 +68,7 @@ async function lower(one: Limit['revision'], other: Limit['revision']): Promise<
   return Math.min(await one, await other)
 }
 
-/** Returns the revision of a request's change or, without one, the next revision. */
+/** Returns the revision of a request's change, or the next revision if it changed nothing. */
 function boundOf(answer: Answer): number {
   if (!('revision' in answer)) return Infinity
   return !('kind' in answer) || hasChanged(answer) ? answer.revision : answer.revision + 1

@@ -16,9 +16,9 @@ export class DataChanges {
   readonly #keys: KeyRange
   readonly #values: Codec<unknown>
   readonly #signal: AbortSignal | undefined
-  /** The keys of candidates that exist. A deletion itself does not show what its key was. */
+  /** The existing keys of locks and elections. A deletion alone does not show the kind of key. */
   readonly #candidates = new Set<string>()
-  /** Whether `#candidates` also has those from before the watch began. */
+  /** Whether `#candidates` includes the keys from before the watch began. */
   #isComplete = false
 
   constructor(
@@ -33,7 +33,7 @@ export class DataChanges {
     this.#signal = signal
   }
 
-  /** Whether a change is one of the program's data. Most answers need no request. */
+  /** Whether a change is to the program's own data. Returns a promise only if it needs a read. */
   isData(change: KeyValue): boolean | Promise<boolean> {
     const { key, createRevision, modRevision } = change
     if (isReserved(key)) return false
@@ -49,7 +49,7 @@ export class DataChanges {
     return this.#findCandidates(modRevision - 1).then(() => !wasCandidate())
   }
 
-  /** Reads all keys once. A read for each deletion would be slow for data with hexadecimal ids. */
+  /** Finds all lock keys in one scan. A read per deletion would be slow for data with hex ids. */
   #findCandidates(revision: number): Promise<void> {
     const connection = this.#connection
     const range = { ...wholeRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }

@@ -40,7 +40,7 @@ export function decodeValue<Value>(
       const text = textOf(value)
       if (!text.includes('\ufffd') || isUtf8(value)) return decodeText(text)
     }
-    // The bytes are part of a larger block, which a decoded value must not keep in memory.
+    // Copy the bytes, so that the decoded value does not keep their large buffer in memory.
     return values.decode(new Uint8Array(value))
   } catch (error) {
     if (!(error instanceof JsonError)) throw error
@@ -49,7 +49,7 @@ export function decodeValue<Value>(
   }
 }
 
-/** Not enumerable, so that an entry still equals a plain object with its fields. */
+/** The `toJSON` of entries. Not enumerable, so that an entry still equals a plain object. */
 const toJson: PropertyDescriptor = {
   value(this: StoreEntry<unknown>) {
     return { ...this, leaseId: String(this.leaseId) }
@@ -71,7 +71,7 @@ export function decodeEntry<Value>(
   return Object.defineProperty(entry, 'toJSON', toJson)
 }
 
-/** Encodes a value. A string in place of bytes would be stored as zeros, and null not at all. */
+/** Encodes a value, and throws if the codec returns no bytes, which would be stored wrongly. */
 export function encodeStored<Value>(values: Codec<Value>, value: Value): Uint8Array {
   const bytes = values.encode(value)
   if (bytes?.BYTES_PER_ELEMENT === 1 || Array.isArray(bytes)) return bytes
@@ -95,7 +95,7 @@ export function tryDecodeEntry<Value>(
 }
 
 function warnOfBadValue(error: unknown, key: string): void {
-  // The message of a program's check can contain the value, and so any characters.
+  // Quote the message, because a user's check may put the value, with any characters, into it.
   const message = quoted(error instanceof Error ? error.message : error)
   const problem = error instanceof JsonError ? 'is not JSON' : `is not valid (${message})`
   warnOnce(

@@ -28,12 +28,10 @@ import { StoreError } from '../connection/errors.ts'
 import type { EndOfPut } from './key-end.ts'
 import type { Updates } from './updates.ts'
 
-/**
- * The first refused command asks for the feature. Calls wait this long for its activation, once.
- */
+/** How long calls wait for a feature's activation, which the first refused command requests. */
 const activationMs = 2000
 
-/** The pauses between the attempts during that time. Each is twice as long as the one before. */
+/** The first pause between attempts while a feature is activated. Each next pause is doubled. */
 const firstPauseMs = 10
 const pauseMsMax = 320
 
@@ -52,12 +50,12 @@ export function parseTtl(given: number | string): number {
   throw new OptionError('ttl', `${forms}, above 0 and up to 100 years; it is ${quoted(given)}`)
 }
 
-/** Returns the end of a put for a `ttl`. Null removes the key's expiry and its lease. */
+/** Returns the expiry fields of a put for a `ttl`. Null removes the key's expiry and its lease. */
 export function endOfTtl(ttl: number | string | null): EndOfPut {
   return ttl === null ? { leaseId: 0n } : { leaseId: 0n, ttlMs: parseTtl(ttl) }
 }
 
-/** Returns the settings for the next request of a call. */
+/** Returns the settings for the next request of a call, with the remaining timeout. */
 type Left = () => ProposeSettings
 
 export class ExpiringWrites {
@@ -81,7 +79,7 @@ export class ExpiringWrites {
 
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
     const send = (left: Left) => this.#connection.propose(command, left())
-    // An invalid condition is `malformed` too, which must not look like an inactive feature.
+    // Send an invalid transaction directly, or its `malformed` would look like an inactive feature.
     if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
     return this.#ifActive(send, (left) => this.#transactWithLeases(command, left), settings)
   }
@@ -101,7 +99,7 @@ export class ExpiringWrites {
   ): Promise<Result> {
     const { runtime, timeoutMs } = this.#connection
     const deadline = Deadline.start(settings, runtime, timeoutMs)
-    // Calls share their first command only if their settings are equal.
+    // The first attempt keeps the caller's settings, because only equal settings share a batch.
     let left: Left = () => settings
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
       try {

@@ -1,6 +1,6 @@
 /**
- * The expiry or the lease that the updates of a key have last seen. If the key vanishes during an
- * update, the new value gets the same expiry or lease, and so does not stay for ever.
+ * Remembers the expiry or lease that a key had when its updates last read it. If the key vanishes
+ * during an update, the new value gets the same expiry or lease, and so does not stay forever.
  */
 import type { PutRequest, RangeResult } from '../../store/index.ts'
 
@@ -12,7 +12,7 @@ export class KeyEnd {
   #expiresAtMs = Infinity
   #missedAtMs = Infinity
 
-  /** Notes the answer to a read `withExpiries`. */
+  /** Records the key's lease and expiry from the answer to a read `withExpiries`. */
   read({ entries: [entry], dateMs = 0 }: RangeResult, nowMs: number): void {
     if (entry === undefined) return
     this.stored({ leaseId: entry.leaseId, ttlMs: (entry.expiresAt ?? Infinity) - dateMs }, nowMs)

@@ -180,7 +180,7 @@ function leaseIdOf(lease: Lease | undefined): bigint {
   return lease?.id ?? 0n
 }
 
-/** Throws if the function of `update` has not returned a value. That would erase the old one. */
+/** Throws if the callback of `update` has returned nothing or a promise, to keep the old value. */
 function checkChanged(value: unknown): void {
   if (value === undefined) {
     const advice = 'return the new value, or call delete to remove the key'
@@ -202,19 +202,19 @@ function codecWithCheck<Value>(check: (value: unknown) => Value): Codec<Value> {
   return jsonCodec((value) => {
     const checked = check(value)
     refusePromise('the check of a keyspace', checked)
-    // Null may stand for a missing value.
+    // For null, keep the undefined result, because a check may map null to "no value".
     return checked === undefined && value !== null ? (value as Value) : checked
   })
 }
 
-/** Returns the keys by which an error names a transaction: those of its first part. */
+/** Returns the keys of a transaction's first condition or operation, for error messages. */
 function firstKeysOf({ if: conditions, do: success }: StoreTransaction<unknown>): unknown {
   const first: Partial<Record<'key' | 'get' | 'put' | 'delete', unknown>> | undefined =
     conditions?.[0] ?? success?.[0]
   return first?.key ?? first?.get ?? first?.put ?? first?.delete
 }
 
-/** What all keyspaces of one store share. */
+/** The objects for updates and expiring writes, which all keyspaces of one store share. */
 interface Writers {
   readonly updates: Updates
   readonly expiring: ExpiringWrites
@@ -541,7 +541,7 @@ export class Keyspace<Value = unknown> {
       return { succeeded: result.succeeded, revision: result.revision, entries }
     } catch (error) {
       const named = this.#named(error, 'transaction', firstKeysOf(transaction))
-      // A value that the transaction has read cannot be decoded, but its changes are made.
+      // If only decoding a read value has failed, the error must report that the changes were made.
       if (!isApplied || !(named instanceof KontikiError)) throw named
       throw Object.assign(named, { outcome: 'applied' })
     }
@@ -624,7 +624,7 @@ export class Keyspace<Value = unknown> {
     for (let last: { revision: number; state?: string } = { revision: 0 }; ; ) {
       const { revision, found } = await patiently(connection, signal, read)
       const isNew = ({ modRevision }: KeyValue): boolean => modRevision > last.revision
-      // This text stays the same if only internal keys have changed.
+      // The revisions identify the data, so a change of only internal keys is not reported.
       const state = found.map(({ modRevision }) => modRevision).join()
       if (state !== last.state) {
         yield found.flatMap((entry) => {
@@ -704,13 +704,13 @@ export class Keyspace<Value = unknown> {
     return decodeEntry(this.#values, this.#nameOf(entry.key), entry)
   }
 
-  /** Whether internal keys are left out. They are not for a single key or a reserved prefix. */
+  /** Whether internal keys are filtered out. Never for a single key, or below a reserved prefix. */
   #isDataOnly(keys: Keys, internal: boolean | undefined): boolean {
     if (internal === true || typeof keys === 'string') return false
     return !reservedPrefixes.some((one) => (this.#prefix + keys.prefix).startsWith(one))
   }
 
-  /** Returns an error with the call and its whole key before the message. */
+  /** Prefixes an error's message with the name of the call and the full key. */
   #named(error: unknown, call: string, keys: unknown): unknown {
     const prefix = (keys as { readonly prefix?: unknown } | undefined)?.prefix
     const whole = typeof prefix === 'string' ? { prefix: this.#prefix + prefix } : keys

@@ -1,27 +1,27 @@
 /**
- * Gives a turn to a program whose update keeps losing, such as a distant client beside a busy
- * member. That program grants a lease whose id is a hash of the key. Programs that update the key
- * often look for the lease, and pause while it exists. Unlike a key, a lease needs no permission,
- * and no watch reports it. Turns are only advice: the condition of each write keeps updates safe.
+ * Gives priority to a program whose update keeps conflicting, such as a distant client next to a
+ * busy member. That program takes a "turn": a lease whose id is a hash of the key. Frequent
+ * updaters of the key pause while the lease exists. Unlike a key, a lease needs no permission, and
+ * no watch reports it. Turns are only advisory: the condition of each write keeps updates safe.
  */
 import { createHash } from 'node:crypto'
 import type { StoreConnection } from '../connection/connection.ts'
 
-/** If a program fails during its turn, the turn ends after this time. */
+/** The TTL of the priority lease, which ends it if its program crashes. */
 const turnSeconds = 2
 
-/** While a program keeps updating a key, it checks for another's turn at this interval. */
+/** How often a frequent updater checks whether another program has priority for the key. */
 const lookEveryMs = 100
 
-/** The polling interval while another program has the turn. */
+/** The polling interval while another program has priority. */
 const pauseMs = 20
 
-/** Updated keys are forgotten after this time, so rare updates never check for a turn. */
+/** Updated keys are forgotten after this time, so rare updates never check for priority. */
 const recentMs = 1000
 
 export class UpdateTurns {
   readonly #connection: StoreConnection
-  /** For each recently updated key: when to check next for another program's turn. */
+  /** For each recently updated key: when to check next whether another program has priority. */
   readonly #lookAtMs = new Map<string, number>()
   #forgetAtMs = 0
 
@@ -29,7 +29,7 @@ export class UpdateTurns {
     this.#connection = connection
   }
 
-  /** Notes an update of a key. Returns true if that update must call `yieldToOthers` first. */
+  /** Records an update of a key. Returns true if that update must call `yieldToOthers` first. */
   isTimeToLook(name: string): boolean {
     const now = this.#connection.runtime.now()
     if (now >= this.#forgetAtMs) {
@@ -42,7 +42,7 @@ export class UpdateTurns {
     return lookAtMs !== undefined
   }
 
-  /** Waits while another program has the turn, at most until the time that `endMs` returns. */
+  /** Waits while another program has priority for the key, at most until `endMs()`. */
   async yieldToOthers(name: string, endMs: () => number, signal: AbortSignal): Promise<void> {
     const connection = this.#connection
     const query = { kind: 'lease', leaseId: leaseIdOf(name), withoutKeys: true } as const
@@ -57,7 +57,7 @@ export class UpdateTurns {
     }
   }
 
-  /** Resolves with false if another program has the turn, or the cluster refuses the lease. */
+  /** Requests priority for a key. False if another program has it, or the lease is refused. */
   take(name: string): Promise<boolean> {
     const grant = { kind: 'grantLease', leaseId: leaseIdOf(name), ttlSeconds: turnSeconds } as const
     return this.#connection.propose(grant).then(
@@ -66,7 +66,7 @@ export class UpdateTurns {
     )
   }
 
-  /** Ends the turn in the background. If that fails, the lease expires. */
+  /** Gives up priority by revoking the lease in the background. On failure, the lease expires. */
   end(name: string): void {
     const revocation = { kind: 'revokeLease', leaseId: leaseIdOf(name), term: null } as const
     this.#connection.propose(revocation).catch(() => {})

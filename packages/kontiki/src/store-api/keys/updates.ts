@@ -1,7 +1,7 @@
 /**
- * Changes values depending on their current ones. The updates of one key take turns: those that
- * wait are computed one after the other, and their last result is written by one transaction, if
- * the key is still unchanged. So conflicts arise only between programs, not between calls.
+ * Read-modify-write updates. The waiting updates of one key form a round: they are computed one
+ * after the other, and one transaction writes the last result if the key is still unchanged. So
+ * conflicts arise only between programs, not between the calls of one program.
  */
 import { AsyncResource } from 'node:async_hooks'
 import { latin1Decode } from '../../base/bytes.ts'
@@ -34,7 +34,7 @@ export interface Update {
 
 type Transact = (command: TransactionRequest, settings: ProposeSettings) => Promise<StoreResult>
 
-/** An update whose caller waits. */
+/** A pending call of `update`. */
 interface Call {
   readonly update: Update
   /** The async context of the caller, in which its function runs and its spans begin. */
@@ -45,42 +45,42 @@ interface Call {
   readonly signal: AbortSignal | undefined
   /** Whether the call or its store has set a timeout. */
   readonly hasTimeout: boolean
-  /** The round that has taken the call; null while the call is in the queue. */
+  /** The batch that is processing this call; null while the call is queued. */
   round: Round | null
-  /** Ends the call, with an error if there is one. Only the first call of it has an effect. */
+  /** Resolves the call, or rejects it with `failure`. Later calls of `settle` have no effect. */
   settle(failure?: { readonly error: unknown }): void
 }
 
-/** The calls of one key that wait for a later round. */
+/** The queued updates of one key. */
 interface Queue {
   readonly key: Uint8Array
   readonly name: string
   end: KeyEnd
   readonly calls: Set<Call>
-  /** When the cluster last answered a write of these updates. */
+  /** When the cluster last answered a write of this key. */
   answeredAtMs: number
-  /** When the most urgent call has used half of its time. No round yields after that. */
+  /** When the most urgent call has used half its timeout, and stops waiting for other programs. */
   urgentAtMs: number
 }
 
-/** Calls that share their requests. */
+/** A batch of updates of one key, which share one read and one write. */
 interface Round {
   readonly queue: Queue
   readonly startedAtMs: number
   readonly yieldsUntilMs: number
-  /** A call leaves this set when it ends. */
+  /** The calls that are not settled yet. */
   readonly calls: Set<Call>
-  /** The deadline of the current request: the latest one of the calls. */
+  /** The deadline of the current request: the latest deadline among the calls. */
   deadlineMs: number
   /** Aborts when no call is left. */
   readonly abandoned: AbortController
-  /** Whether a transaction is on its way. */
+  /** Whether a transaction has been sent and not answered yet. */
   isWriting: boolean
-  /** Resolves with whether other programs yield to this round; null unless it has asked. */
+  /** Resolves with whether this round has priority over other programs; null if not requested. */
   turn: Promise<boolean> | null
 }
 
-/** The errors that the functions of calls have thrown. */
+/** The errors that the `change` callbacks have thrown, by call. */
 type Failures = ReadonlyMap<Call, { readonly error: unknown }>
 
 /** The result of one attempt of a round. `entry` is the base of the next attempt. */
@@ -90,26 +90,26 @@ type Attempt =
   | { readonly kind: 'conflict'; readonly entry: KeyValue | undefined }
   | { readonly kind: 'again'; readonly entry: KeyValue | undefined }
 
-/** The most calls in a round. The functions of a round run without a pause of the event loop. */
+/** The most updates in one round. Their callbacks run without yielding to the event loop. */
 const roundCallsMax = 1000
 
-/** The timer of a request can be this much later than the timer of its call. */
+/** A call's timer waits this much longer, so that its request can time out first. */
 const requestLagMs = 50
 
 /** The default timeout is rounded up to this step, so that rounds can share a command. */
 const timeoutStepMs = requestLagMs / 2
 
-/** A round that has had conflicts for this long asks for a turn: see update-turns.ts. */
+/** After conflicts for this long, a round requests priority for its key: see update-turns.ts. */
 const losingMs = 250
 
-/** A round yields to other programs for at most this time. */
+/** The longest time that a round waits for another program that has priority. */
 const yieldMs = 1000
 
 export class Updates {
   readonly #connection: StoreConnection
   readonly #transact: Transact
   readonly #turns: UpdateTurns
-  /** Each key that has a round in progress has a queue. */
+  /** The queue of each key that has an update in progress. */
   readonly #queues = new Map<string, Queue>()
 
   constructor(connection: StoreConnection, transact: Transact) {
@@ -157,7 +157,7 @@ export class Updates {
       }
       const checkDeadline = (): void => {
         const leftMs = deadlineMs() - runtime.now()
-        // The request of the round fails at the same time, with an error that names the servers.
+        // Let the request time out first, because its error names the servers.
         const waitMs = call.round?.deadlineMs === deadlineMs() ? leftMs + requestLagMs : leftMs
         const problem = `it timed out after ${Math.round(deadlineMs() - startedAtMs)} ms`
         if (waitMs >= 1) cancellations.push(runtime.after(waitMs, checkDeadline))
@@ -184,7 +184,7 @@ export class Updates {
     this.#queues.delete(queue.name)
   }
 
-  /** Settles all these calls. */
+  /** Processes these calls as one batch, and settles each of them. */
   async #runRound(queue: Queue, calls: readonly Call[]): Promise<void> {
     const startedAtMs = this.#connection.runtime.now()
     const round: Round = {
@@ -211,7 +211,7 @@ export class Updates {
     void round.turn?.then((hasTurn) => hasTurn && this.#turns.end(queue.name))
   }
 
-  /** Writes the changes of a round. The first attempt does not wait for the read, if it can. */
+  /** Computes and writes a round's value. The first attempt may use the local replica's value. */
   async #write(key: Uint8Array, round: Round): Promise<void> {
     const connection = this.#connection
     const query = { ...datedRange, keys: { kind: 'key', key } } as const
@@ -222,7 +222,7 @@ export class Updates {
     let attempt = await this.#attemptEarly(round, query, reading)
     const { end, calls: laterCalls } = round.queue
     if (attempt?.kind === 'stored') {
-      // Only the calls that already wait need the read. The next round yields all the same.
+      // Only calls that are already queued may inherit the expiry from the pending read.
       if (laterCalls.size === 0) round.queue.end = new KeyEnd()
       settle(round, attempt.failures)
     }
@@ -241,8 +241,8 @@ export class Updates {
   }
 
   /**
-   * Makes an attempt on the member's own copy of the key. The condition of the write checks that
-   * copy. Any other result counts only if `reading` confirms the copy; otherwise this returns null.
+   * Tries the update on the local replica's value, before `reading` is answered. A write is safe,
+   * since it is conditional. Any other result counts only if `reading` confirms the value.
    */
   async #attemptEarly(
     round: Round,
@@ -255,7 +255,7 @@ export class Updates {
     const own = this.#connection.guess(query)
     if (own === null) return null
     const [entry] = own.entries
-    // A key that may end during the call is read first, so that the new value ends with it.
+    // If the key may expire during the call, wait for the read, so the new value keeps the expiry.
     const leftMs = (entry?.expiresAt ?? Infinity) - (own.dateMs ?? 0)
     if ((entry?.leaseId ?? 0n) !== 0n || leftMs < this.#connection.conflictsMs) return null
     const isCurrent = async () => (await reading).entries[0]?.modRevision === entry?.modRevision
@@ -282,7 +282,7 @@ export class Updates {
       end = { leaseId: await changes[0].update.leaseOfNewKey(this.#limitsOf(round)) }
     }
     if (value === null || end === null) return { kind: 'unchanged', failures }
-    // The value must not contain the change of a call that has given up meanwhile.
+    // Recompute if a call has timed out or aborted meanwhile: its change must not be written.
     if (calls.size !== callsBefore) return { kind: 'again', entry }
     const [keys, operand] = [{ kind: 'key', key: queue.key } as const, entry?.modRevision ?? 0]
     const command: TransactionRequest = {
@@ -316,7 +316,7 @@ export class Updates {
     return { kind: 'conflict', entry: found.entries[0] }
   }
 
-  /** Returns the lease or the expiry of a new value; null if that value would end at once. */
+  /** Returns the lease or the expiry for the new value; null if that value would expire at once. */
   #endOf(queue: Queue, changes: readonly Call[], entry: KeyValue | undefined): EndOfPut | null {
     const given = changes.findLast(({ update }) => update.end !== undefined)?.update.end
     if (given !== undefined || entry !== undefined) return given ?? { leaseId: null }
@@ -367,7 +367,7 @@ export class Updates {
   }
 }
 
-/** Ends the calls of a round. A function may have thrown because of an earlier call's change. */
+/** Settles a round's calls. Errors come only now, as an earlier call's change may cause them. */
 function settle({ calls }: Round, failures: Failures): void {
   for (const call of calls) call.settle(failures.get(call))
 }
@@ -408,7 +408,7 @@ interface Ending {
 
 const aborted: Ending = { code: 'ABORTED', problem: 'it was aborted' }
 
-/** Ends a call before its round does. The other calls of the round continue. */
+/** Rejects one call on its timeout or abort. The other calls of its round continue. */
 function giveUp(call: Call, { code, problem, cause }: Ending): void {
   const { round } = call
   const [outcome, effect] = round?.isWriting
@@ -423,7 +423,7 @@ function unlessLeaseEnded(error: unknown): null {
   throw error
 }
 
-/** Only the result of a conflict contains a value. So a result that is too large means no write. */
+/** Only a conflict returns a value, so a result that is too large means that the write failed. */
 function unlessResultTooLarge(error: unknown): 'tooLarge' {
   const isLost = error instanceof KontikiError && error.code === 'ANSWER_LOST'
   if (isLost && error.outcome === 'applied') return 'tooLarge'

@@ -13,7 +13,7 @@ export interface LockHolder {
   readonly member?: string
 }
 
-/** What a connection knows about its process. */
+/** The fields of a connection that identify its process. */
 interface Identity {
   /** `MEMBER`, `MEMBER:PID` for a worker, `HOST:PID` for a client, or a simulated program. */
   readonly name: string
@@ -35,7 +35,7 @@ export function encodeHolder(holder: LockHolder): Uint8Array {
 /** Longer values are not parsed. The name of a host has at most 255 bytes. */
 const holderBytesMax = 2048
 
-/** Returns null for any other value. Any client can write the texts, so escape them for display. */
+/** Returns null for an invalid value. Any client can write the texts: escape them for display. */
 export function decodeHolder(value: Uint8Array): LockHolder | null {
   if (value.length > holderBytesMax) return null
   try {

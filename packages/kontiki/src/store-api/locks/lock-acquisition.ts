@@ -40,36 +40,36 @@ export interface LockSettings {
   readonly wait?: boolean | number | string | undefined
 }
 
-/** The key of a holder, or the first of several. It is deleted and lost with the lease. */
+/** The locks that one call holds, with the key of the first lock. All end with the lease. */
 export interface Holding extends Place, HeldKeys {
   readonly lease: Lease
-  /** Resolves with false if a lock was lost. In an outage, the clock decides. */
+  /** Resolves with false if a lock was lost. In an outage, the lease's local expiry decides. */
   wasKept(): Promise<boolean>
   /** Whether the lease is valid, and the clock has not jumped since the locks were acquired. */
   seemsKept(): boolean
-  /** Resolves with whether a revision has deleted all keys, and the locks are unused since. */
+  /** Resolves with whether `revision` deleted all the keys, and no client has queued since. */
   areUnusedSince(revision: number): Promise<boolean>
-  /** After a lease of `sharesLease` has been closed: whether a key was gone before its release. */
+  /** With `sharesLease`, after the release: whether a key had already been deleted. */
   readonly wasGoneAtRelease: () => boolean
 }
 
-/** A request gets at least this time, so that a free lock is acquired however short `wait` is. */
+/** The minimum timeout of a request, so that a free lock is acquired however short `wait` is. */
 const requestMs = 1000
 
-/** A call for several locks that blocks others requeues after this time, which then doubles. */
+/** A call for several locks requeues after this time if it blocks others. The time doubles. */
 const yieldMs = 1000
 
-/** A lock's key is watched only after this time. An earlier release detects a deletion itself. */
+/** The delay before a lock's key is watched. A shorter lock detects a deletion at its release. */
 const unwatchedMs = 10
 
-/** A wait of this length for one action of the same program causes a warning. */
+/** A warning is emitted if a lock waits this long for an action of the same program. */
 const ownActionMs = 10_000
 
 /** The locks of one connection, by name. */
 interface OwnLocks {
-  /** The leases of the locks that it holds. */
+  /** The lease of each lock that the connection holds. */
   readonly held: BusyMap<string, Lease>
-  /** Settles when no call so far waits for its lease any more. */
+  /** For each name: settles when all calls so far have got their leases, or have failed. */
   readonly requested: BusyMap<string, Promise<unknown>>
 }
 
@@ -81,8 +81,8 @@ export function queueNamed(connection: StoreConnection, name: string): LockQueue
 }
 
 /**
- * Waits until this client has the oldest candidate's key below each name. With `sharesLease`, the
- * lease may have served an earlier lock, and may serve a later one. No other key may then use it.
+ * Acquires the named locks: waits until this client's key is the oldest in each queue. With
+ * `sharesLease`, the lease is reused between locks, so no other key may be attached to it.
  */
 export async function acquire(
   connection: StoreConnection,
@@ -133,7 +133,7 @@ class Attempt {
   #places = new Map<LockQueue, EnteredPlace>()
   /** The queues in which another candidate is ahead. */
   readonly #waiting = new Set<LockQueue>()
-  /** Null until all locks are held. */
+  /** The lease that holds the locks; null until all of them are acquired. */
   #heldWith: Lease | null = null
   /** The request that puts the keys, if it was sent together with the request for the lease. */
   #earlyKeys: Entered | null = null
@@ -148,7 +148,7 @@ class Attempt {
     ownLocks.set(connection, this.#own)
   }
 
-  /** Resolves with null if a key or the lease has ended. The next attempt waits behind others. */
+  /** Resolves with null if a key or the lease was lost while waiting. The caller then requeues. */
   async run(): Promise<Holding | null> {
     const connection = this.#connection
     const { signal } = this.#request
@@ -169,23 +169,23 @@ class Attempt {
     }
   }
 
-  /** Resolves after the leases of earlier calls for the same names, to keep their order. */
+  /** Gets a lease, after earlier calls for the same locks have theirs, to keep the order. */
   #lease(): Promise<Lease> {
     const { names, ttl, signal, sharesLease } = this.#request
     const { requested } = this.#own
     const earlier = names.filter((name) => requested.has(name)).map((name) => requested.get(name))
     const own = this.#connection.leases.open(ttl, this.#settings(signal), {
-      // The watch of `guard` can be on a server that is behind, so each renewal reads the keys too.
+      // Each renewal also reads the keys, because their watch can be on a server that is behind.
       confirm: (timeoutMs) => this.#confirm(timeoutMs),
       release: sharesLease ? () => this.#release() : undefined,
       requested: earlier.length === 0 ? (leaseId) => this.#putKeysEarly(leaseId) : undefined,
       stopped: () => this.#stopped(),
-      // In an outage, this call then fails by its own timeout, and not by that of an earlier one.
+      // A grant of its own makes this call fail by its own timeout, not that of an earlier call.
       needsGrant: earlier.length > 0,
     })
     const inOrder = (lease: Lease) => Promise.allSettled(earlier).then(() => lease)
     const lease = earlier.length === 0 ? own : own.then(inOrder)
-    // This call can fail while an earlier one still waits.
+    // Later calls must also wait for the earlier ones, even if this call fails first.
     const all = earlier.length === 0 ? lease : Promise.allSettled([lease, ...earlier])
     const forget = (): void => {
       for (const name of names) if (requested.get(name) === all) requested.delete(name)
@@ -195,7 +195,7 @@ class Attempt {
     return lease
   }
 
-  /** Whether a request has used up a limited `wait`, so that no time is left for a new lease. */
+  /** Whether a request has timed out under a finite `wait`, which leaves no time for a retry. */
   #hasTimedOut(error: unknown): boolean {
     const isLimited = this.#request.waitMs < Infinity
     return isLimited && error instanceof KontikiError && error.code === 'TIMEOUT'
@@ -222,13 +222,13 @@ class Attempt {
 
   #putKeysEarly(leaseId: bigint): void {
     this.#earlyKeys = this.#putKeys(leaseId)
-    // If the request for the lease fails, its error is the one that counts.
+    // Avoid an unhandled rejection: if the lease request fails, its error is reported instead.
     this.#earlyKeys.catch(() => {})
   }
 
   async #enter(lease: Lease): Promise<void> {
     const { waitMs } = this.#request
-    // During a change of the leader, the keys can overtake the grant of their lease.
+    // Retry once, because after a leader change the put can arrive before its lease's grant.
     const again = (error: unknown) =>
       isGone(error) ? this.#putKeys(lease.id) : Promise.reject(error)
     const entered = await (this.#earlyKeys?.catch(again) ?? this.#putKeys(lease.id))
@@ -322,12 +322,12 @@ class Attempt {
     const { suspendedMs } = leases
     const hasJumped = (): boolean => leases.suspendedMs > suspendedMs
     const wasKept = async (): Promise<boolean> => {
-      // Only the cluster can tell a suspend from a wall clock that was set forward.
+      // The clock has jumped: the host was suspended, or its time was set. So ask the cluster.
       if (hasJumped() && !lease.signal.aborted) {
         const [{ status }] = await Promise.allSettled([this.#confirm(requestMs)])
         if (status === 'fulfilled') return true
       }
-      // A program that closes its store gives its locks up, and must not fail because of that.
+      // A lease that ended because the store was closed does not count as a lost lock.
       if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
       // The watch may not have reported a deletion yet, for example after a synchronous action.
       return await this.#confirm(requestMs).then(
@@ -362,7 +362,7 @@ class Attempt {
     const sentAt = connection.runtime.now()
     const places = [...this.#places.values()]
     const hasLeft = await LockQueue.leaveAll(connection, places, this.#heldWith.id)
-    // During an outage, the lease can expire between the end of the action and the command.
+    // A slow release does not count, as the lease may have expired after the action had ended.
     this.#wasGoneAtRelease = !hasLeft && connection.runtime.now() - sentAt <= requestMs
     return hasLeft
   }

@@ -20,7 +20,7 @@ import { putOf, type StoreConnection, textOf, unexpected } from '../connection/c
 import { StoreError } from '../connection/errors.ts'
 import { candidateSuffix } from '../connection/internal-keys.ts'
 
-/** The key of a candidate. */
+/** A candidate's position in a lock's queue: its key, and the revision that created it. */
 export interface Place {
   readonly key: Uint8Array
   /** The revision that created the key: the position in the queue, and the fencing token. */
@@ -32,7 +32,7 @@ export interface EnteredPlace extends Place {
   /** False if the key existed before. */
   readonly isNew: boolean
   readonly isFirst: boolean
-  /** The revision of the store at that time. */
+  /** The store's revision when the candidate entered the queue. */
   readonly enteredAt: number
 }
 
@@ -42,9 +42,9 @@ export function exists({ key, revision: operand }: Place): Condition {
 }
 
 /**
- * The keys below a lock's name that a candidate waits for. In etcd, these are all earlier keys. The
- * library skips data and the locks of longer names. The two rules exclude each other's holders,
- * because a candidate waits for all earlier candidates under either rule.
+ * Selects the keys below a lock's name that a candidate waits for. In etcd, these are all earlier
+ * keys. The library skips data keys and the locks with longer names. Mutual exclusion holds across
+ * both rules, because each rule waits for all earlier candidates.
  */
 export type Blockers = 'allKeys' | 'candidates'
 
@@ -56,7 +56,7 @@ export class LockQueue {
   readonly prefix: Uint8Array
   /** All keys below the name. */
   readonly keys: KeyRange
-  /** Reads the oldest key below the name. */
+  /** The query for the oldest key below the name. */
   readonly oldest: RangeRequest
   readonly #connection: StoreConnection
   readonly #name: Uint8Array
@@ -80,7 +80,7 @@ export class LockQueue {
     return leaseId !== 0n && bytesEqual(key, this.#keyOf(leaseId))
   }
 
-  /** Puts the key of a candidate. One that exists keeps its place, and gets the value. */
+  /** Puts a candidate's key. An existing key keeps its position, and gets the new value. */
   async enter(
     leaseId: bigint,
     value: Uint8Array,
@@ -155,14 +155,14 @@ export class LockQueue {
       const first = await this.#blocker(entries[0], this.oldest, revision, settings)
       if (first === undefined) return { revision }
       if (first === entries[0]) return { entry: first, revision }
-      // A search reads no values.
+      // The search has returned only the key, so read its value.
       const query = { ...nameOnly(first.key), keysOnly: false }
       const [entry] = (await this.#connection.range(query, settings)).entries
       if (entry?.modRevision === first.modRevision) return { entry, revision }
     }
   }
 
-  /** Resolves with whether another candidate has entered after a key. */
+  /** Resolves with whether another candidate is queued behind `place`. */
   async hasWaiterBehind(place: Place, settings: QuerySettings): Promise<boolean> {
     const later = { ...this.oldest, keysOnly: true, minCreateRevision: place.revision + 1 }
     const { entries, revision } = await this.#connection.range(later, settings)
@@ -200,7 +200,7 @@ export class LockQueue {
     }
   }
 
-  /** Resolves with whether a revision has deleted a key, and no candidate has entered since. */
+  /** Resolves with whether `revision` deleted the key, and no candidate has entered since. */
   async isUnusedSince(place: Place, revision: number): Promise<boolean> {
     let [isDeleted, last] = [false, Infinity]
     for (let from = { revision, skip: 0 }; from.revision <= last; ) {
@@ -219,7 +219,7 @@ export class LockQueue {
   async find({ key, revision }: Place, settings: QuerySettings): Promise<number | null> {
     const found = await this.#connection.range(nameOnly(key), settings)
     const [entry] = found.entries
-    // A key that was put again without its lease has become data.
+    // A key that was overwritten without its lease is ordinary data, and no longer a candidate.
     return entry?.createRevision === revision && this.#blocks(entry) ? found.revision : null
   }
 
@@ -228,8 +228,8 @@ export class LockQueue {
   }
 
   /**
-   * Takes the key that a query by `createRevision` has found at a revision. If that key does not
-   * block the lock, it searches all keys below the name for the first match that does.
+   * Returns `found`, the result of `query`, if that key blocks the lock. Otherwise it scans all
+   * keys below the name for the candidate that `query` should have found.
    */
   async #blocker(
     found: KeyValue | undefined,
@@ -268,15 +268,15 @@ export class LockQueue {
       'KONTIKI_LOCK_BLOCKED',
       `the lock or election ${name} waits for the key ${quoted(textOf(key))}, which is not one ` +
         'of its candidates: delete that key, or use another name',
-      // The keys of a lock below this one differ each time.
+      // Warn once per lock, not per key: a lock with a longer name has a new key each time.
       `lock ${name}`,
     )
   }
 }
 
 /**
- * Whether the revision has risen faster than a store can change. A cluster that is made from old
- * data skips to the time in microseconds (member/continuation.ts).
+ * Whether the revision has jumped, faster than writes can raise it. That shows a restore or a
+ * recovery, which sets the revision to the time in microseconds (member/continuation.ts).
  */
 function isSkip(revisions: number, elapsedMs: number): boolean {
   return revisions > 200 * Math.max(elapsedMs, 1000)

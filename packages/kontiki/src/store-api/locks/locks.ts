@@ -43,7 +43,7 @@ export interface LockHandle extends HeldLock {
   readonly isHeld: () => boolean
 }
 
-/** A transaction has 128 operations, and entering a queue takes two. */
+/** The most locks in one call. A transaction may have 128 operations, and each lock takes two. */
 const namesMax = 64
 
 /** Whether a value, such as a record's id, converts to a string that identifies it. */
@@ -73,15 +73,15 @@ function checkAction(action: unknown): void {
 
 const useKey = Symbol('use')
 
-/** The lease of a handle, and whether the action has used the handle to look for a loss. */
+/** The lease of a lock handle, and whether the action has read `signal` or called `isHeld`. */
 interface Use {
   readonly lease: Holding['lease']
   isWatchful: boolean
 }
 
 /**
- * All handles share this getter. V8 stores each new getter in the old generation, where it would
- * keep all objects of its lock alive until a full garbage collection.
+ * The lazy `signal` property of all lock handles. V8 would allocate a getter per handle in the old
+ * generation, where it would keep the lock's objects alive until a full garbage collection.
  */
 const lazySignal: PropertyDescriptor = {
   get(this: { [useKey]: Use }): AbortSignal {
@@ -131,13 +131,13 @@ export async function runLocked<Result>(
       const mayHaveStopped = use.isWatchful && !held.lease.isValid
       return { result, seemsKept: !mayHaveStopped && (await held.areUnusedSince(held.deletedAt)) }
     }
-    // While the lease is valid, the release finds out whether the keys still exist.
+    // While the lease is valid, no extra read is needed: the release checks that the keys exist.
     return { result, seemsKept: held.seemsKept() || (await held.wasKept()) }
   })
   if (seemsKept && !held.wasGoneAtRelease()) return result
   if (held.deletedAt === null) throw new LockLostError(names, result)
   if (seemsKept) return result
-  // Another run of the action would delete the key again.
+  // Do not retry: the action has deleted its own lock's key, and would do so again.
   throw notTemporary(new LockLostError(names, result))
 }
 

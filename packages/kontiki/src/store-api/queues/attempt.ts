@@ -12,7 +12,7 @@ export interface JobRun<Value = unknown> {
   readonly attempt: number
   /** Push puts and deletions to this list. They are made once, together with the job's success. */
   readonly changes: StoreOperation<Value>[]
-  /** Is higher for each later attempt at the job. */
+  /** A number that increases with each attempt at the job. */
   readonly fencingToken: number
   /**
    * Aborts at the time limit, at a shutdown, when the job is cancelled, and when the worker loses
@@ -41,7 +41,7 @@ export class PermanentError extends KontikiError<'PERMANENT'> {
   }
 }
 
-/** An attempt without success. The attempt of a `returned` job does not count. */
+/** An unsuccessful attempt. `returned` requeues the job without counting the attempt. */
 export interface Setback {
   readonly kind: 'failed' | 'returned'
   readonly error: unknown
@@ -54,9 +54,9 @@ export type Outcome =
 export class Attempt {
   readonly #lease: Lease
   readonly #stopped: AbortSignal
-  /** Created when the handler reads its signal. */
+  /** The controller of the handler's signal; null until the handler reads `signal`. */
   #controller: AbortController | null = null
-  /** Whether the handler can have noticed an interruption. */
+  /** Whether the handler has read `signal` or called `isHeld`, and so may have stopped early. */
   #isWatchful = false
   #interruption: Setback | null = null
   #end: ((outcome: Outcome) => void) | null = null
@@ -66,7 +66,7 @@ export class Attempt {
     this.#stopped = stopped
   }
 
-  /** Aborts the signal. This is the outcome, unless a handler that ignores the signal succeeds. */
+  /** Aborts the signal. `setback` is the outcome, unless the handler ignores it and succeeds. */
   interrupt(setback: Setback): void {
     this.#interruption ??= setback
     this.#controller?.abort(setback.error)
@@ -102,11 +102,11 @@ export class Attempt {
   async #call(handle: (run: JobRun) => unknown, run: JobRun): Promise<Outcome> {
     try {
       const result = await handle(run)
-      // A handler can obey its signal by returning early.
+      // A handler that has watched its signal may have returned early, so it has not succeeded.
       if (this.#isWatchful && this.#interruption) return this.#interruption
       return { kind: 'done', result, changes: run.changes }
     } catch (error) {
-      // A handler may use the worker's signal, which aborts before the grace period ends.
+      // An error after the worker's own signal has aborted does not count: it may be that abort.
       const isExcused = this.#stopped.aborted && !(error instanceof PermanentError)
       return this.#interruption ?? { kind: isExcused ? 'returned' : 'failed', error }
     }

@@ -1,6 +1,6 @@
 /**
- * What one worker knows of its queue: the first waiting jobs, and the other workers. It selects the
- * job that the worker claims next. That choice affects only the speed and the order of jobs: the
+ * One worker's view of its queue: the first waiting jobs, and the other workers. It selects the job
+ * that the worker claims next. That choice affects only the speed and the order of jobs: the
  * transaction of a claim decides which worker gets a job.
  */
 import { commonLength } from '../../base/bytes.ts'
@@ -13,23 +13,23 @@ import { type Candidate, Lane, pageSize } from './lane.ts'
 import { lanes } from './layout.ts'
 import { readPage } from './requests.ts'
 
-/** The bounds of a turn: the time for which a worker leaves a job to other workers. */
+/** The bounds of the delay unit for which a worker leaves a job to other workers. */
 const turnMs = { min: 5, max: 100 }
 
-/** A worker prefers its own jobs to earlier ones of other workers for at most this time. */
+/** For at most this time, a worker prefers its assigned jobs to earlier jobs of other workers. */
 const overtakingMs = 1000
 
 /** The wall clock is read again after this time: it can be set, and the host can be suspended. */
 const sleepMsMax = 500
 
 export interface BacklogListener {
-  /** `take` may have a job now. */
+  /** Called when `take` may return a job. */
   changed(): void
-  /** Jobs may be running under a worker that is not among these. */
+  /** Called when a worker may have ended with running jobs. `remaining` are the live workers. */
   workerEnded(remaining: readonly string[]): void
-  /** The job of one of this worker's claims was cancelled. */
+  /** Called when a job that this worker has claimed is cancelled. */
   cancelled(claim: Uint8Array): void
-  /** The worker cannot continue. */
+  /** Called with an error after which the worker cannot continue. */
   readonly failed: (error: unknown) => void
 }
 
@@ -42,9 +42,9 @@ export class Backlog {
   #lanes: readonly Lane[] = []
   /** The names of all workers, sorted. */
   #workers: readonly string[] = []
-  /** The turns that a worker waits, by its distance from a job's owner. */
+  /** How many delay units a worker waits for a job, by its distance from the assigned worker. */
   #turns: readonly number[] = []
-  /** The recent duration of a claim. */
+  /** The moving average of the time that a claim takes. */
   #claimMs = 10
   #alarm: { readonly atMs: number; readonly cancel: () => void } | null = null
 
@@ -71,12 +71,12 @@ export class Backlog {
   }
 
   /**
-   * Removes and returns a due job for which it is this worker's turn; null if there is none until
-   * `changed` is called. A worker keeps its last free slot for a job of a higher lane that it has
-   * passed, because the other workers may all be busy.
+   * Removes and returns a due job that this worker may claim now; null if there is none until
+   * `changed` is called. A worker keeps its last free slot for a higher-priority job that it has
+   * left to others, because those may all be busy.
    *
-   * A slower worker is probably claiming its first jobs just now. So a worker takes its own jobs
-   * first, and then those of others in an order of its own.
+   * A worker takes its assigned jobs first. It then takes the jobs of others in a pseudo-random
+   * order, because a slower worker is probably claiming its own first jobs just now.
    */
   take(isLastSlot: boolean, exceptId?: string): Candidate | null {
     const { runtime } = this.#queue.connection
@@ -117,9 +117,9 @@ export class Backlog {
   }
 
   /**
-   * All workers see the same first jobs, and would all claim them. So each job belongs to one
-   * worker, by its hash. Another worker claims it only after that one had the time to do so. The
-   * number of workers that may claim the job doubles with each such turn.
+   * Returns how long this worker waits before it claims a job. All workers see the same first jobs,
+   * so each job is assigned to one worker by its hash. The others wait, and the number of workers
+   * that may claim the job doubles with each delay unit.
    */
   #delayOfTurn({ hash }: Candidate, rank: number): number {
     const turns = this.#turns[(hash + rank) % this.#turns.length] as number

@@ -24,7 +24,7 @@ const backoffMsMax = 600_000
 /** The limits of a stored error. The short length applies if the store is nearly full. */
 const errorMax = { length: 2000, shortLength: 40, parts: 10 }
 
-/** A failed job that is kept at most this long frees its space soon enough by itself. */
+/** A failed job that is kept at most this long gets its expiry even if the store is nearly full. */
 const briefMs = 60_000
 
 /** A job that a worker has claimed. */
@@ -84,15 +84,15 @@ export class Endings {
   }
 
   /**
-   * The job's worker has ended. One of its jobs may have crashed it, so each job gets a random part
-   * of the backoff. Otherwise all would run together again, and use up their attempts together.
+   * Fails the attempt of a worker that has died. One job may have crashed it, so each job gets a
+   * random part of the backoff. Otherwise all would run together again, and use up their attempts.
    */
   orphaned(job: ClaimedJob, error: unknown): Promise<TransactionRequest> {
     const share = Number(this.#worker.connection.runtime.leaseId() % 1001n) / 1000
     return this.#failed(job, error, share)
   }
 
-  /** The job has no valid record. It fails, and keeps the bytes that it has. */
+  /** Fails a job whose record cannot be decoded, and keeps the stored bytes. */
   invalid(job: ClaimedJob): TransactionRequest {
     if (job.stored.length === 0) return this.#ending(job, [])
     this.#worker.report(new PermanentError(invalidRecord), job.id)
@@ -131,7 +131,7 @@ export class Endings {
     if (record.attempt >= rules.attempts || error instanceof PermanentError) {
       if (!storesError) record.error = record.error.slice(0, errorMax.shortLength)
       const failed = encodeRecord({ ...record, finishedAt: now })
-      // An expiry would make the job larger than it was, so a long backlog could fill the store.
+      // An expiry takes space, so it is omitted when space is short: many could fill the store.
       const expires = storesError || retention.failed <= briefMs
       return this.#finished(job, 'failed', failed, expires ? retention.failed : undefined)
     }
@@ -145,7 +145,7 @@ export class Endings {
     ])
   }
 
-  /** Replaces the record of a job by one that expires after `keepMs`, or never without it. */
+  /** Moves a job to `done` or `failed`. It expires after `keepMs`, if that is set. */
   #finished(
     job: ClaimedJob,
     state: 'done' | 'failed',

@@ -1,21 +1,21 @@
 /**
- * Sends the transactions that a worker's slots begin together as one transaction, which costs the
- * members far less. If the store refuses a group, each of its parts is sent again alone. So one
- * job's invalid changes affect no other job.
+ * Combines the transactions that a worker's concurrent jobs begin together into one transaction,
+ * which costs the members far less. If the store refuses it, each is sent again alone. So one job's
+ * invalid changes affect no other job.
  */
 import type { Condition, Operation } from '../../store/index.ts'
 import { asTransaction, type TransactionResult, when } from './requests.ts'
 import { endless, sendPatiently } from './sending.ts'
 import type { Worker } from './worker.ts'
 
-/** The records of this many jobs fit into one answer. */
+/** The most transactions that are combined. The job records of this many fit into one answer. */
 const partsMax = 24
 
-/** While this many flushes wait for their answers, further parts gather for the next one. */
+/** The most pending flushes. Further transactions are collected for the next flush. */
 const flushesMax = 2
 
 interface Part {
-  /** `isRepeated` is true if an earlier form of these operations may have been applied. */
+  /** Returns the operations. `isRepeated` is true if an earlier attempt may have been applied. */
   readonly operationsOf: (isRepeated: boolean) => Operation[]
   readonly resolve: (result: TransactionResult | Promise<TransactionResult>) => void
 }
@@ -27,7 +27,7 @@ export class Groups {
   readonly #waiting: Part[] = []
   #flushes = 0
 
-  /** All transactions have these conditions. The signal ends their repetitions. */
+  /** `conditions` are added to each transaction. `signal` stops the retries. */
   constructor(worker: Worker, conditions: readonly Condition[], signal: AbortSignal) {
     this.#worker = worker
     this.#conditions = conditions

@@ -60,13 +60,13 @@ export interface Job<Input = unknown, Result = unknown> {
   readonly finishedAt?: number
 }
 
-/** One queue, as one connection reaches it. */
+/** A connection, with the keys of one queue. */
 export interface QueueAccess<Connection = StoreConnection> {
   readonly connection: Connection
   readonly keys: QueueKeys
 }
 
-/** One queue, for the functions that only read it. */
+/** Like `QueueAccess`, for functions that only read. */
 export type QueueReader = QueueAccess<StoreReader>
 
 function jobOf(id: string, state: JobState, value: Uint8Array): Job {
@@ -114,7 +114,7 @@ export async function* listJobs(
   }
 }
 
-/** Counts the keys of some folders at one revision. The store reads none of those keys for it. */
+/** Counts the keys under some of the queue's prefixes, at one revision, without fetching them. */
 export async function countKeys<Name extends Exclude<Folder, 'jobs'>>(
   { connection, keys }: QueueReader,
   folders: readonly Name[],
@@ -162,7 +162,7 @@ export async function* listQueues(
   }
 }
 
-/** Lets a failed job wait again, with all its attempts. Resolves with false for any other job. */
+/** Requeues a failed job, and resets its attempts. Resolves with false for any other job. */
 export async function retryJob(
   queue: QueueAccess,
   id: string,
@@ -183,7 +183,7 @@ export async function retryJob(
   return asTransaction(await connection.propose(command, settings)).succeeded
 }
 
-/** Deletes a job that is waiting, is running or has failed. Resolves with whether it has. */
+/** Deletes a waiting, running or failed job. Resolves with false if there is no such job. */
 export async function cancelJob(
   queue: QueueAccess,
   id: string,

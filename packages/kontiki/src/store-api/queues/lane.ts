@@ -1,7 +1,7 @@
 /**
- * A worker's copy of the first keys of one lane. Pages extend the copy at its end, and the worker's
- * watch keeps it current. So a worker reads each key once: it never reads the start of the lane
- * again, where the store keeps the deleted keys until it compacts its history.
+ * A worker's cache of the first waiting jobs of one lane (see layout.ts). Pages extend it, and the
+ * worker's watch keeps it current. So a worker reads each key once: it never reads the start of the
+ * lane again, where the store keeps the deleted keys until it compacts its history.
  */
 import { latin1Decode, latin1Encode } from '../../base/bytes.ts'
 import { crc32 } from '../../base/crc32.ts'
@@ -12,7 +12,7 @@ export const pageSize = 512
 
 /** A waiting job. Another worker may have claimed it a moment ago. */
 export interface Candidate {
-  /** The key, with one character for each byte. Such texts have the order of the store's keys. */
+  /** The key as a Latin-1 string, which sorts like the store's keys. */
   readonly key: string
   readonly revision: number
   readonly id: string
@@ -20,24 +20,24 @@ export interface Candidate {
   readonly dueMs: number
   /** Decides which worker tries the job first. It has 30 bits, so V8 divides it as an integer. */
   readonly hash: number
-  /** When this worker has first left the job to another one. */
+  /** When this worker first left the job to another worker; null if it has not. */
   passedAtMs: number | null
 }
 
 export class Lane {
-  /** In the order of their keys. */
+  /** The cached waiting jobs, in the order of their keys. */
   readonly candidates: Candidate[] = []
   readonly #keys: QueueKeys
-  /** The copy has all keys up to this one. Null if it has all keys of the lane. */
+  /** The last key that the cache covers; null if it covers the whole lane. */
   #end: string | null = ''
-  /** While a page is being read: the changes after the end, which that page may lack. */
+  /** While a page is being read: the changes after `#end`, which that page may lack. */
   #missed: KeyValue[] | null = null
 
   constructor(keys: QueueKeys) {
     this.#keys = keys
   }
 
-  /** Whether the lane may have jobs, although the copy has none. */
+  /** Whether the cache is empty although the store may have more jobs in this lane. */
   get isUnknown(): boolean {
     return this.#end !== null && this.candidates.length === 0
   }
@@ -46,7 +46,7 @@ export class Lane {
     return this.#end !== null && this.#missed === null && this.candidates.length < pageSize
   }
 
-  /** Appends the page that follows the copy. `read` must be linearizable. */
+  /** Reads the next page into the cache. `read` must be linearizable. */
   async extend(read: (after: Uint8Array | null) => Promise<RangeResult>): Promise<void> {
     const missed: KeyValue[] = []
     this.#missed = missed
@@ -57,7 +57,7 @@ export class Lane {
     for (const change of missed) this.apply(change)
   }
 
-  /** Applies a change of the watch. If a page was newer, the following changes correct that. */
+  /** Applies a watched change. If the cache is already newer, later changes repair the result. */
   apply(change: KeyValue): void {
     const { candidates } = this
     const key = latin1Decode(change.key)

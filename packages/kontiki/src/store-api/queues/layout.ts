@@ -12,8 +12,8 @@ export const priorities = ['high', 'normal', 'low'] as const
 export type JobPriority = (typeof priorities)[number]
 
 /**
- * Each priority has two lanes, which workers serve in the order of their numbers: one for jobs with
- * a delay, and one for jobs without. No clock decides when a job of the second lane is due.
+ * Each priority has two lanes: lists of waiting jobs, which workers serve in numeric order. The
+ * first has the delayed jobs. The second has all others, which are due whatever the clock shows.
  */
 export const lanes: readonly number[] = [0, 1, 2, 3, 4, 5]
 
@@ -57,7 +57,7 @@ export function encodeRecord(record: JobRecord): Uint8Array {
   return Buffer.from(JSON.stringify(record))
 }
 
-/** Returns null for any other value. */
+/** Decodes a job's record. Returns null if the value is invalid. */
 export function decodeRecord(value: Uint8Array): JobRecord | null {
   try {
     const record = JSON.parse(textOf(value)) as JobRecord
@@ -72,7 +72,7 @@ export function decodeRecord(value: Uint8Array): JobRecord | null {
 /** The error of a job whose record cannot be decoded. */
 export const invalidRecord = 'the stored record of the job is not valid'
 
-/** Returns the value of `running/ID`. A worker counts its claims, so no two are equal. */
+/** Returns the value of `running/ID`: the worker's name and its claim counter, so it is unique. */
 export function encodeClaim(worker: string, count: number): Uint8Array {
   return bytesOf(`"${worker}/${count}"`)
 }
@@ -81,13 +81,13 @@ export function workerOfClaim(claim: Uint8Array): string {
   return /^"(\w+)\//.exec(textOf(claim))?.[1] ?? ''
 }
 
-/** `jobs` has the record of each job that is waiting or running. */
+/** The key prefixes of a queue. `jobs` has the record of each waiting or running job. */
 export type Folder = 'jobs' | 'running' | 'done' | 'failed' | 'waiting' | 'workers'
 
 /** The keys of one queue. */
 export class QueueKeys {
   readonly name: string
-  /** A role needs the rights to read and write this prefix. */
+  /** The prefix of all keys of the queue. A role needs read and write permission for it. */
   readonly root: string
   readonly #prefix: string
 

@@ -122,7 +122,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       const { id, command } = this.#adding(input, settings)
       const given: ProposeSettings = pick(settings, proposeOptions)
       const result = await space.admit(sizeOf(command.success), deadline, () => {
-        // Calls with equal settings share a log entry, so a short wait leaves them as they are.
+        // Keep the caller's settings after a short wait, because only equal settings share a batch.
         const hasWaited = deadline.leftMs < 0.9 * deadline.timeoutMs
         return parts.send(command, hasWaited ? { ...given, ...deadline.settings } : given)
       })
@@ -231,7 +231,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
   }
 
   /**
-   * Lets a failed job wait again, with all its attempts. Resolves with false for any other job.
+   * Requeues a failed job, and resets its attempts. Resolves with false for any other job.
    *
    * @example
    * ```ts
@@ -245,7 +245,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
   }
 
   /**
-   * Deletes a job that is waiting, is running or has failed, and resolves with whether it has. The
+   * Deletes a waiting, running or failed job, and resolves with whether it has deleted one. The
    * signal of a running handler aborts, and its changes are not made.
    *
    * @example
@@ -269,12 +269,12 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     const delayMs = delayOf(delay, now)
     const place =
       delayMs > 0 ? delayedPlace(priority, now + delayMs) : { lane: laneOf(priority, false), time }
-    // Ids that increase are neighbours in the store's index, and list jobs in their order.
+    // Generated ids increase, so they are adjacent in the store's index, and sort by age.
     const { id = time.toString(36).padStart(11, '0') + connection.runtime.leaseId().toString(36) } =
       settings
     checkIdentifier('id', id)
     const record = keys.of('jobs', id)
-    // No other job can have a generated id.
+    // A generated id is unique, and needs no check for duplicates.
     const isNew = settings.id === undefined ? [] : [absent(record), absent(keys.of('done', id))]
     const command = when(
       [...isNew, ...conditions.map(this.#context.parts.condition)],

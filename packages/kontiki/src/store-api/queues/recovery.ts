@@ -1,4 +1,4 @@
-/** Ends the claims of workers whose leases have ended. Every other worker of the queue tries it. */
+/** Recovers the running jobs of workers whose leases have ended. All other workers attempt it. */
 import { noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import type { Condition, KeyValue } from '../../store/index.ts'
@@ -11,8 +11,8 @@ import { sendPatiently } from './sending.ts'
 import type { Worker } from './worker.ts'
 
 /**
- * Skips the claims of `living` workers, since this is called again when one of them ends. But a
- * restore can bring back a claim that this worker has ended, which only this worker can end again.
+ * Requeues or fails the jobs of dead workers, and skips those of `living` ones. It also recovers
+ * claims that this worker has already finished (`hasEnded`), which a restore can bring back.
  */
 export function recoverJobs(
   worker: Worker,
@@ -27,7 +27,7 @@ export function recoverJobs(
         const name = workerOfClaim(claim.value)
         if (hasEnded(claim.value)) return recoverIf([], worker, claim, signal)
         if (living.includes(name)) return null
-        // The key of a worker never returns, so an orphaned claim stays so until it is deleted.
+        // A deleted worker key is never recreated, so this claim cannot become valid again.
         return recoverIf([absent(keys.of('workers', name))], worker, claim, signal)
       })
       await Promise.all(recoveries)
@@ -52,6 +52,6 @@ async function recoverIf(
     { id, claim, stored: read.entries[0]?.value ?? noBytes },
     error,
   )
-  // Only the worker that has ended the claim reports it.
+  // Only the worker whose transaction has succeeded reports the error.
   if ((await sendPatiently(worker, ending, signal)).succeeded) worker.report(error, id)
 }

@@ -16,7 +16,7 @@ import { putOf, type StoreConnection, unexpected } from '../connection/connectio
 /** The part of a connection that is enough to read jobs. */
 export type StoreReader = Pick<StoreConnection, 'runtime' | 'ask'>
 
-/** Only a read with a limit can share a log entry with other transactions. */
+/** Returns a read of one key. It has a limit, so that its transaction can be batched. */
 export function get(key: Uint8Array): Operation {
   return { ...wholeRange, keys: { kind: 'key', key }, limit: 1 }
 }
@@ -88,7 +88,7 @@ export async function readPage(
   return result.kind === 'range' ? result : unexpected(result)
 }
 
-/** Reads all keys with a prefix. Each page has its own revision, so no compaction ends this. */
+/** Reads all keys with a prefix, each page at the current revision, to survive compactions. */
 export async function* readPages(
   connection: StoreReader,
   prefix: Uint8Array,

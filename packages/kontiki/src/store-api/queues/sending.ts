@@ -7,7 +7,7 @@ import { isTemporary } from '../connection/retry.ts'
 import { asTransaction, type TransactionResult } from './requests.ts'
 import type { Worker } from './worker.ts'
 
-/** The pauses between two attempts double. A refusal is reported from the longest pause on. */
+/** The bounds of the doubling pause between retries. Refusals are reported at the longest pause. */
 const pauseMs = { first: 10, longest: 1000 }
 
 /** With no timeout, the client session retries a command until the outage is over. */
@@ -41,7 +41,7 @@ function canPass(error: unknown): boolean {
   return error.code === 'noSpace' || error.code === 'malformed'
 }
 
-/** A member refuses requests with this error before its store has finished closing. */
+/** Whether an error is `CLOSED`, which a member returns even before its store has closed. */
 export function isClosed(error: unknown): boolean {
   return error instanceof KontikiError && error.code === 'CLOSED'
 }

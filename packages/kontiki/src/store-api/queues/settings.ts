@@ -9,7 +9,7 @@ import { secondsOf, warnOfMilliseconds } from '../connection/durations.ts'
 import type { StoreCondition, StoreOperation } from '../keys/keyspace.ts'
 import type { JobPriority } from './layout.ts'
 
-/** Settings of `store.queue`. Those of the worker that finishes a job apply to that job. */
+/** Settings of `store.queue`. For each job, the settings of the worker that ends it apply. */
 export interface QueueSettings {
   /**
    * How long a job that is done keeps its result and its id: seconds, or a text such as `1d`. False
@@ -24,7 +24,7 @@ export interface QueueSettings {
 export interface JobSettings<Value = unknown> extends ProposeSettings {
   /** No job is added while one with this id is waiting, running or done. Default: a new id. */
   readonly id?: string | undefined
-  /** The job starts no earlier: seconds, a text such as `5m`, or a date. Default: no delay. */
+  /** The earliest start of the job: seconds, a text such as `5m`, or a date. Default: no delay. */
   readonly delay?: number | string | Date | undefined
   /** `high`, `normal` or `low`. Default: `normal`. */
   readonly priority?: JobPriority | undefined

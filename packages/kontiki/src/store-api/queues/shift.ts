@@ -1,7 +1,7 @@
 /**
- * The work of a worker under one lease. Each slot runs one job after another, and ends a job in the
- * transaction that claims the next one. Those transactions require the worker's key, which ends
- * with the lease. So a worker that was paused for too long changes nothing.
+ * A worker's activity under one lease. Each of its `concurrency` slots runs one job after another,
+ * and ends a job in the transaction that claims the next. Those transactions require the worker's
+ * key, which ends with the lease. So a worker that was paused for too long changes nothing.
  */
 import { bytesEqual, latin1Encode, noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
@@ -31,10 +31,10 @@ import {
 import { isClosed } from './sending.ts'
 import type { Worker } from './worker.ts'
 
-/** A handler has this long to stop after its abort. `close` outwaits this plus `endingsMs`. */
+/** How long a handler may run after its abort. `close` waits longer than this plus `endingsMs`. */
 const handlersMs = 3000
 
-/** A worker that is stopped waits this long for the transactions that end its last jobs. */
+/** How long a stopping worker waits for the transactions that store its last outcomes. */
 const endingsMs = 1500
 
 /** The claim of one job, from the time at which it is sent until its handler has ended. */
@@ -62,13 +62,13 @@ export class Shift {
   readonly #groups: Groups
   readonly #slots = new Set<Promise<void>>()
   readonly #claims = new Set<Claim>()
-  /** The values of the claims that the store may have. Each stays until its ending is answered. */
+  /** The claims that may be in the store. Each is removed once its job's outcome is stored. */
   readonly #held = new Set<Uint8Array>()
   /** Aborts when the lease is lost, the store is closed, or the store refuses the worker. */
   readonly #lost = new AbortController()
-  /** Aborts when nothing may be sent any more. */
+  /** Aborts when the shift is over, and no further transaction may be sent. */
   readonly #over = new AbortController()
-  /** Null while the shift claims no jobs. */
+  /** The view of the waiting jobs; null before the shift starts, and once it stops claiming. */
   #backlog: Backlog | null = null
   #claimCount = 0
 
@@ -83,10 +83,10 @@ export class Shift {
     onAbort(lease.signal, () => this.#lose(lease.signal.reason))
   }
 
-  /** Rejects with the reason of the shift's end, after its jobs are finished or returned. */
+  /** Runs jobs until the worker stops or loses its lease. Then it drains them, and rejects. */
   async run(): Promise<void> {
     const stopped = this.#stopped
-    // A handler can use this signal too, and then throws before the draining has begun.
+    // Interrupt at once, since a handler that uses the same signal throws before `#drain` runs.
     const forget = onAbort(stopped, () => {
       if (this.#worker.rules.graceMs === 0) this.#interrupt('returned', stopped.reason)
     })
@@ -120,7 +120,7 @@ export class Shift {
     throw signal.reason
   }
 
-  /** Whether this shift has made the claim, and has ended it. */
+  /** Whether this shift has made the claim, and has already stored its outcome. */
   #hasEnded(claim: Uint8Array): boolean {
     if (workerOfClaim(claim) !== this.#name) return false
     return ![...this.#held].some((value) => bytesEqual(value, claim))
@@ -165,7 +165,7 @@ export class Shift {
     }
   }
 
-  /** Sends an ending and a claim. Resolves with null if another worker has the claimed job. */
+  /** Stores one job's outcome and claims the next job. Null if no job was claimed. */
   async #exchange(
     ending: Ending | null,
     claim: Claim | null,
@@ -192,7 +192,7 @@ export class Shift {
     return read ? { stored: read.entries[0]?.value ?? noBytes, revision: result.revision } : null
   }
 
-  /** Returns the transaction that claims a job and reads it. A repetition finds its own claim. */
+  /** Returns the transaction that claims and reads a job. A retry also accepts its own claim. */
   #claiming({ candidate, value }: Claim, isRepeated: boolean): Operation {
     const { keys } = this.#worker
     const [waiting, running] = [latin1Encode(candidate.key), keys.of('running', candidate.id)]
@@ -209,7 +209,7 @@ export class Shift {
     const job = { id: claim.candidate.id, claim: claim.value, stored }
     const record = decodeRecord(stored)
     if (!record) return { job, operation: this.#endings.invalid(job), isSuccess: false }
-    // A handler does not start if the shift has ended while its claim was on the way.
+    // Return the job unstarted if the shift has stopped while the claim was pending.
     if (this.#backlog === null) claim.attempt.interrupt({ kind: 'returned', error: null })
     const outcome = await claim.attempt.run(
       (run) => handle(record.input, run),
@@ -231,7 +231,7 @@ export class Shift {
     }
   }
 
-  /** Fails the running attempts, as one may have blocked the renewals. A close returns them. */
+  /** Ends the shift. Running attempts count as failed, as one may have blocked the renewals. */
   #lose(reason: unknown): void {
     this.#lost.abort(reason)
     const hasExpired = reason instanceof StoreError && reason.code === 'leaseNotFound'
@@ -254,7 +254,7 @@ export class Shift {
     // Wait half the time to live at most, because a closed store does not renew the lease.
     await wait(Math.min(handlersMs, (1000 * rules.ttlSeconds) / 2), idle)
     for (const { attempt } of this.#claims) attempt.abandon()
-    // After an outage, the new leader has extended the lease, and accepts the finished jobs.
+    // Keep waiting in an outage: a new leader extends the lease, and accepts the outcomes.
     await untilAborted(stopped, idle)
     await wait(endingsMs, idle)
   }

@@ -11,36 +11,36 @@ import { adviceOnSpace } from './survey.ts'
 /** No job is added above this share of the quota. The history does not count. */
 const addingShare = 0.8
 
-/** What the store can spare for the outcome of an attempt, above a share of its quota. */
+/** How much of a job's outcome is kept once the store uses more than `share` of its quota. */
 export interface Allowance {
   readonly share: number
   /** The longest time for which a done job is kept. A failed job is never deleted early. */
   readonly keepMs: number
-  /** Whether a job may grow by its whole error, and by an expiry when it has failed. */
+  /** Whether a job's record may grow by the full error text, and by an expiry after its failure. */
   readonly storesError: boolean
 }
 
 const plenty: Allowance = { share: 0, keepMs: Infinity, storesError: true }
 
 const shortages: readonly Allowance[] = [
-  // The outcomes of a long backlog can be larger than its inputs.
+  // Nearly full: keep very little, as the outcomes of a backlog can be larger than its inputs.
   { share: 0.85, keepMs: 1000, storesError: false },
-  // Done jobs leave room for new ones.
+  // Close to `addingShare`: done jobs expire soon, to leave room for new jobs.
   { share: 0.7, keepMs: 10_000, storesError: true },
-  // A steady load stays at this share.
+  // Under a steady load, the usage settles at this share.
   { share: 0.6, keepMs: 60_000, storesError: true },
 ]
 
 /**
- * Jobs can fill a small store with history between two compactions. So above this share, with the
- * history, queues wait for the compaction that is then due.
+ * Jobs can fill a small store with history between two compactions. So if the size with the history
+ * exceeds this share of the quota, queues pause until the compaction has run.
  */
 const compaction = { share: 0.95, pauseMs: 100, pausesMax: 10 }
 
-/** What the keys of a job and their history take, beside its input or its result. */
+/** The estimated size of a job's keys and their history, without its input or result. */
 const jobBytes = 512
 
-/** The size of the store is read again after this time, and after writes of this share. */
+/** The store's size is read again after `ageMsMax`, or after writes of `share` of the quota. */
 const reading = { ageMsMax: 1000, share: 1 / 256 }
 
 /** The advice in a refusal is cached this long, because it costs several queries per queue. */
@@ -50,7 +50,7 @@ export class StoreSpace {
   readonly #connection: StoreConnection
   #stats = { bytes: 0, historyBytes: 0, quotaBytes: Infinity }
   #readAtMs = -Infinity
-  /** What this connection has written since that time. */
+  /** The bytes that this connection has written since the size was last read. */
   #writtenBytes = 0
   #reading: Promise<void> | null = null
   #lastAdd: Promise<unknown> | null = null
@@ -71,7 +71,7 @@ export class StoreSpace {
     }
     if (!this.#fits(bytes)) {
       const problem = `the store would use more than ${100 * addingShare} % of its quota`
-      // The client may lack the time or the permission to read all queues.
+      // Fall back to general advice if there is no time or no permission to read all queues.
       const advice = await deadline
         .within(this.#advise(), problem)
         .catch(() => 'let the workers catch up, retry or cancel failed jobs, delete keys')
@@ -83,7 +83,7 @@ export class StoreSpace {
     return added
   }
 
-  /** Call it before a worker writes an outcome of this size. It never refuses one. */
+  /** Counts an outcome of this size, and returns how much of it may be kept. It never refuses. */
   async allowanceFor(bytes: number): Promise<Allowance> {
     try {
       while (this.#isOutdated) await this.#read()
@@ -125,7 +125,7 @@ export class StoreSpace {
     return this.#reading !== null || ageMs > reading.ageMsMax || this.#hasWrittenMuch
   }
 
-  /** All callers share one query. After its timeout, each decides whether it waits for another. */
+  /** Reads the store's size, with one query for all callers. Callers retry after a timeout. */
   #read(): Promise<void> {
     this.#reading ??= this.#askForStats()
       .catch((error) => {
@@ -138,7 +138,7 @@ export class StoreSpace {
   }
 
   async #askForStats(): Promise<void> {
-    // A query can overtake commands, and would then not count a burst of new jobs.
+    // Wait for the last `add`, because a query could overtake it and miss a burst of new jobs.
     if (this.#hasWrittenMuch) await this.#lastAdd?.catch(() => {})
     const connection = this.#connection
     for (let pauses = 0; ; pauses++) {

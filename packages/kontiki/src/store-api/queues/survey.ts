@@ -1,4 +1,4 @@
-/** The figures of a store's queues, for the metrics, the findings and the console. */
+/** The statistics of a store's queues, for the metrics, the diagnosis and the console. */
 import { counted } from '../../base/counted.ts'
 import { printable } from '../../base/printable.ts'
 import { quoted } from '../../library/index.ts'
@@ -6,7 +6,7 @@ import { countKeys, type JobState, jobStates, listQueues, oldestDueJob } from '.
 import { QueueKeys } from './layout.ts'
 import { readPage, type StoreReader } from './requests.ts'
 
-/** The survey reads this many queues, the first ones by their names. */
+/** The most queues in a survey, which reads them in the order of their names. */
 const queuesMax = 100
 
 export interface QueueFigures extends Readonly<Record<JobState | 'workers', number>> {
@@ -66,7 +66,7 @@ export interface QueueGauge {
   readonly samples: (survey: QueueSurvey) => [labels: Record<string, string>, value: number][]
 }
 
-/** The gauges by the ends of their names. */
+/** The gauges of queues, by the suffixes of their metric names. */
 export const queueGauges: Readonly<Record<string, QueueGauge>> = {
   jobs: {
     description: 'Jobs of a queue, by their state',

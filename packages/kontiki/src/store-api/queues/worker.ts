@@ -1,4 +1,4 @@
-/** `queue.work`: one shift after another, each with a new lease, until the worker is stopped. */
+/** `queue.work`: runs jobs under a lease, and gets a new lease after each loss, until stopped. */
 import { withSubject } from '../../base/errors.ts'
 import { quoted, waitAtMost } from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
@@ -12,13 +12,13 @@ import type { Retention, WorkRules, WorkSettings } from './settings.ts'
 import { Shift } from './shift.ts'
 import type { StoreSpace } from './space.ts'
 
-/** A worker that the store has refused tries again after this time. */
+/** The pause before a worker retries after a permanent error, such as a denied permission. */
 const refusedMs = 1000
 
 /** A worker waits this long for the revocation of its lease. Otherwise the lease expires. */
 const revocationMs = 1000
 
-/** An error of the worker itself is reported once in this time. */
+/** The same error of the worker itself is reported at most once in this time. */
 const repetitionMs = 60_000
 
 /** What the parts of a worker share. */
@@ -29,7 +29,7 @@ export interface Worker extends QueueAccess {
   readonly handle: (input: unknown, run: JobRun) => unknown
   /** Throws if the changes are not valid. */
   readonly encodeChanges: (changes: unknown) => Operation[]
-  /** Reports the error of a job, or without an id one of the worker. It never throws. */
+  /** Reports a job's error, or the worker's own error if `id` is absent. It never throws. */
   readonly report: (error: unknown, id?: string) => void
 }
 
@@ -53,7 +53,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
   }
 }
 
-/** Returns the `report` of a worker. */
+/** Returns the function that passes a worker's errors to `onError`, or emits them as warnings. */
 export function reporterOf(
   { connection: { runtime }, keys }: QueueAccess,
   onError: WorkSettings['onError'],

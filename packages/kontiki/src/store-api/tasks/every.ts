@@ -1,7 +1,7 @@
 /**
- * `store.every`: a task that runs once in each slot of time. A lock keeps runs apart, and a record
- * has the time of the last slot. A client runs a slot only after it has written that record. An
- * operator can request an extra run, which takes the same lock and leaves the record as it is.
+ * `store.every`: a task that runs once in each time slot. A lock prevents overlapping runs, and a
+ * key, the record, has the time of the last slot. A client runs a slot only after writing the
+ * record. An operator can request an extra run, which takes the lock but leaves the record alone.
  */
 import { withSubject } from '../../base/errors.ts'
 import { checkCount } from '../../base/options.ts'
@@ -47,7 +47,7 @@ export interface EverySettings {
   readonly timeLimit?: number | string | undefined
 }
 
-/** Intervals of a periodic task had no run. They are not made up for. */
+/** Reports intervals in which a periodic task did not run. They are not run later. */
 export class MissedRunsError extends KontikiError<'MISSED_RUNS'> {
   static override readonly brand: string = 'kontiki.MissedRunsError'
   override readonly name = 'MissedRunsError'
@@ -82,7 +82,7 @@ const clockErrorMaxMs = 60_000
 /** The clock is read again after this time: it can be set, and the host can be suspended. */
 const sleepMaxMs = 60_000
 
-/** A task that is stopped waits this long for its claim, and again for giving the slot back. */
+/** A stopping task waits this long for a pending claim of a slot, and again to undo that claim. */
 const stopMs = 2000
 
 const times = jsonCodec<string>()
@@ -96,7 +96,7 @@ function recordedTime(record: Uint8Array): number {
   }
 }
 
-/** One client's part in a periodic task. */
+/** Runs a periodic task in one client, in competition with the other clients. */
 export class PeriodicTask {
   readonly #connection: StoreConnection
   readonly #name: string
@@ -109,9 +109,9 @@ export class PeriodicTask {
   readonly #attempts: TaskAttempts
   /** The earliest slot that is run if the task has no record yet. */
   readonly #firstMs: number
-  /** Earlier slots are from before this client began, or it has seen them recorded. */
+  /** The first slot that can count as missed. Earlier ones predate this client, or had a run. */
   #dueMs: number
-  /** The last slot that this client has tried to get. */
+  /** The last slot that this client has tried to claim. */
   #triedMs = 0
 
   constructor(
@@ -122,7 +122,7 @@ export class PeriodicTask {
     { onError: report = warn, attempts = 1, timeLimit }: EverySettings,
   ) {
     checkCount('attempts', attempts)
-    // A reporter that rejects, for example in an outage of its own, must not end the process.
+    // An `onError` that rejects must not crash the process.
     const onError = (error: unknown): void => void Promise.resolve(report(error)).catch(warn)
     const timeLimitMs = timeLimit === undefined ? null : secondsOf('timeLimit', timeLimit) * 1000
     this.#connection = connection
@@ -139,7 +139,7 @@ export class PeriodicTask {
     this.#attempts = new TaskAttempts(connection, attempt, attempts)
   }
 
-  /** Tries to get each slot and each requested run, until the signal aborts. */
+  /** Competes for each slot and each requested run, until the signal aborts. */
   async repeat(signal: AbortSignal): Promise<void> {
     const stop = new AbortController()
     await withFirstOf([signal, stop.signal], (ended) => {
@@ -164,7 +164,7 @@ export class PeriodicTask {
         if (error instanceof KontikiError && error.code === 'CLOSED') return
         const isDenied = error instanceof StoreError && error.code === 'permissionDenied'
         const need = `the task ${quoted(this.#name)} reads and writes the prefix ${tasksPrefix}`
-        // A full store can have space again in the next slot.
+        // Report the error and continue: a full store may have space again in the next slot.
         if (!ended.aborted) this.#onError(isDenied ? withSubject(error, need) : error)
         this.#attempts.postpone()
       }
@@ -190,13 +190,13 @@ export class PeriodicTask {
         for (;;) await patiently(connection, ended, followOne)
       } catch (error) {
         if (!ended.aborted && !(error instanceof KontikiError)) throw error
-        // The store is full, or the client may not use these keys. The schedule needs neither key.
+        // The store is full or denies these keys. Retry later: scheduled runs do not need them.
         await connection.sleep(sleepMaxMs, ended).catch(() => {})
       }
     }
   }
 
-  /** Deletes the request, which takes it away from all other clients, and runs the task. */
+  /** Claims an operator's request by deleting its key, and runs the task. */
   async #runRequested(lock: HeldLock, held: Holding, ended: AbortSignal): Promise<void> {
     const keys = { kind: 'key', key: bytesOf(this.#requestKey) } as const
     const isRequested = { keys, comparison: 'greater', target: 'version', operand: 0 } as const
@@ -250,7 +250,7 @@ export class PeriodicTask {
     const operand = last?.modRevision ?? 0
     const isUnchanged = { keys, comparison: 'equal', target: 'modRevision', operand } as const
     const afterLastMs = lastMs < slotMs ? this.#schedule.after(lastMs) : 0
-    // A slot that has had an attempt is not missed.
+    // A slot that is being retried does not count as missed.
     const ownMs = isTaken ? nextMs : slotMs
     const dueMs = isTaken ? nextMs : Math.min(slotMs, Math.max(afterLastMs, this.#dueMs))
     const conditions = [exists(held), isUnchanged]
@@ -284,7 +284,7 @@ export class PeriodicTask {
     } else this.#attempts.failed(number, slot.fencingToken)
   }
 
-  /** Records a slot, so that no other client runs it or the earlier slots from `dueMs` on. */
+  /** Writes the slot to the record, so that no other client runs it. Returns the fencing token. */
   async #claim(
     dueMs: number,
     slotMs: number,
@@ -308,12 +308,12 @@ export class PeriodicTask {
       throw error
     })
     if (result.kind !== 'transaction') return unexpected(result)
-    // This client has lost the lock. It tries again.
+    // This client has lost the lock. The error makes it acquire the lock again.
     if (!result.succeeded) throw new StoreError('leaseNotFound')
     return result.revision
   }
 
-  /** Restores the record, so that another client gets the slot. Resolves with whether it has. */
+  /** Undoes the claim of a slot, so that another client can run it. False if that fails. */
   async #giveBack(
     claimedAt: number,
     last: KeyValue | undefined,
@@ -348,7 +348,7 @@ export class PeriodicTask {
   }
 }
 
-/** Aborts the signal of a run, which ends what the task has left running. */
+/** Releases the lock. That aborts the run's signal, which stops any work left running. */
 function release(held: Holding): void {
   void held.lease.close()
 }

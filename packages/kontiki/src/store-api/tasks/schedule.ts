@@ -11,17 +11,17 @@ export interface Schedule {
   readonly text: string
   /** Null for an interval. */
   readonly timeZone: string | null
-  /** Returns the last time that is not after `ms`. */
+  /** Returns the start of the slot that contains `ms`: the last scheduled time at or before it. */
   slotAt(ms: number): number
-  /** Returns the first time after `ms`. */
+  /** Returns the first scheduled time after `ms`. */
   after(ms: number): number
   /** Returns the earliest slot that a new task runs, if it begins at `ms`. */
   firstAt(ms: number): number
-  /** Counts the times from one of them up to, but without, `toMs`. */
+  /** Counts the scheduled times from `fromMs`, which is one of them, up to but excluding `toMs`. */
   count(fromMs: number, toMs: number): number
 }
 
-/** Counting stops here, because computing each time of a cron expression blocks the event loop. */
+/** The most cron times that are counted, because computing them blocks the event loop. */
 const countedMax = 100
 
 /** Throws an {@link OptionError} if the schedule or the time zone is invalid. */
@@ -41,7 +41,7 @@ export function scheduleOf(given: number | string, timeZone?: string): Schedule 
   }
 }
 
-/** The default is not the zone of the host, because all programs must agree. */
+/** Returns the schedule of a cron expression. The default zone is UTC, as all hosts must agree. */
 function calendarOf(expression: string, timeZone = 'UTC'): Schedule {
   const cron = cronOf(expression, timeZone)
   const after = (ms: number): number => cron.nextRun(new Date(ms))?.getTime() ?? Infinity
@@ -69,7 +69,7 @@ function cronOf(expression: string, timeZone: string): Cron {
     throw new OptionError('timeZone', `must be like 'Europe/Berlin'; it is ${quoted(timeZone)}`)
   }
   try {
-    // Without a function, the object starts no timer.
+    // Without a callback, `Cron` starts no timer.
     const rules = { mode: '5-or-6-parts', fixedTimeRule: 'no-wildcard' } as const
     const cron = new Cron(expression.trim(), { timezone: timeZone, ...rules })
     if (cron.getOnce() === null && cron.nextRun() !== null) return cron

@@ -1,7 +1,7 @@
 /**
- * The attempts at one slot of a periodic task. The claim of a slot writes a key with their number,
- * and a successful run deletes that key. So a client that holds the task's lock and finds the key
- * knows that the last attempt has failed or was interrupted.
+ * The attempts at one slot of a periodic task. Claiming a slot writes the attempt's number to a
+ * key, and a successful run deletes that key. So if the next holder of the task's lock finds the
+ * key, the last attempt has failed or was interrupted.
  */
 import type { KeyValue, StoreCommand } from '../../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
@@ -15,7 +15,7 @@ type Operation = Extract<StoreCommand, { kind: 'transaction' }>['success'][numbe
 
 /** An attempt that a client may claim. */
 export interface Attempt {
-  /** From 1. */
+  /** The number of the attempt, from 1. */
   readonly number: number
   /** The additional operations of the transaction that claims the slot. */
   readonly claim: readonly Operation[]
@@ -23,7 +23,7 @@ export interface Attempt {
   readonly undo: readonly Operation[]
 }
 
-/** Returns the operation that gives a key the value of an earlier read. */
+/** Returns the operation that restores a key to `before`, or deletes it if it did not exist. */
 export function restoring(key: Uint8Array, before: KeyValue | undefined): Operation {
   if (before !== undefined) return putOf(key, before.value, 0n)
   return { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false }
@@ -45,7 +45,7 @@ export class TaskAttempts {
   readonly #connection: StoreConnection
   readonly #key: string
   readonly #max: number
-  /** The unsuccessful attempt that this client has seen, by the revision of its claim. */
+  /** The failed attempt in its backoff: the revision of its claim, and the backoff's end. */
   #waiting: { readonly revision: number; readonly until: number } | null = null
 
   constructor(connection: StoreConnection, key: string, max: number) {
@@ -64,11 +64,11 @@ export class TaskAttempts {
     return this.#attempt(1, undefined)
   }
 
-  /** Returns the attempt after the one that has written the task's record; null if none is due. */
+  /** Returns the retry of the attempt that wrote `record`; null if no retry is due. */
   async after(record: KeyValue): Promise<Attempt | null> {
     if (this.#max === 1) return null
     const { entry } = await readKey(this.#connection, this.#key)
-    // A program without attempts can have claimed a later slot, and left the key as it was.
+    // Ignore a stale counter: a client without `attempts` claims slots without updating it.
     const made =
       entry?.modRevision === record.modRevision ? Number(textOf(entry.value)) : Number.NaN
     if (!(made < this.#max)) this.forget()
@@ -76,7 +76,7 @@ export class TaskAttempts {
     return this.leftMs > 0 ? null : this.#attempt(made + 1, entry)
   }
 
-  /** Begins the delay after an attempt that was claimed at this revision. */
+  /** Starts the backoff after a failed attempt that was claimed at this revision. */
   failed(number: number, revision: number): void {
     const delayMs = Math.min(firstDelayMs * 2 ** (number - 1), delayMaxMs)
     if (number < this.#max)

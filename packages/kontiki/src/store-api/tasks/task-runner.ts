@@ -6,7 +6,7 @@ import type { HeldLock, Holding } from '../locks/locks.ts'
 import type { Schedule } from './schedule.ts'
 import { StatusWriter, taskKeys } from './task-status.ts'
 
-/** One run of a periodic task, which no other client of the store gets. */
+/** One run of a periodic task. No other client of the store executes the same run. */
 export interface Slot extends HeldLock {
   /**
    * When the slot began: a multiple of the interval since 1970, or a time of the expression. A run
@@ -60,7 +60,7 @@ export class TaskRunner {
     let written: Promise<void> | undefined
     try {
       const result = await this.#call({ ...slot, isHeld: () => held.lease.isValid })
-      // A function can obey its signal by returning early.
+      // With retries, a return after an abort counts as a failure: the task may have stopped early.
       if (this.#definition.attempts > 1) slot.signal.throwIfAborted()
       if (this.#connection.closed.aborted) {
         this.#warnOfInterruption(slotAt, held.revision, 'its store has closed before its end')
@@ -74,7 +74,7 @@ export class TaskRunner {
       return false
     } finally {
       cancelWarning()
-      // A run that has neither its lock nor a result counts as interrupted.
+      // Keep the lock until the status is written, or the run would look interrupted.
       await new Promise<void>((resolve) => {
         const cancel = this.#connection.runtime.after(statusMs, resolve)
         void written?.then(cancel).then(resolve)
@@ -82,7 +82,7 @@ export class TaskRunner {
     }
   }
 
-  /** Rejects at the time limit, even if the function ignores its signal. */
+  /** Calls the task. Rejects at the time limit, even if the task ignores its signal. */
   #call(slot: Slot): unknown {
     const { task, timeLimitMs } = this.#definition
     if (timeLimitMs === null) return task(slot)
@@ -108,7 +108,7 @@ export class TaskRunner {
     })
   }
 
-  /** Warns at most once an hour for a task. Returns the function that cancels the warning. */
+  /** Warns, at most hourly, if a run outlasts its interval. Returns a cancel function. */
   #warnIfLong(slotAt: number): () => void {
     const { runtime } = this.#connection
     const { name, schedule } = this.#definition

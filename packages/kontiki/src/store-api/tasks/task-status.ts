@@ -11,19 +11,19 @@ import type { Schedule } from './schedule.ts'
 
 /** The keys of one task. */
 export interface TaskKeys {
-  /** The time of the last slot that has had a run. This key is also the name of the task's lock. */
+  /** The key with the time of the last slot that had a run, and the name of the task's lock. */
   readonly record: string
-  /** The {@link TaskStatus}, as JSON. */
+  /** The key with the {@link TaskStatus}, as JSON. */
   readonly status: string
-  /** Exists while an operator's request for an extra run waits. */
+  /** The key that exists while an operator's request for an extra run is pending. */
   readonly request: string
-  /** With the setting `attempts`: their number, until one has succeeded. */
+  /** The key with the number of attempts at the current slot, until one succeeds. */
   readonly attempt: string
 }
 
 /**
- * The name is encoded, because the lock of `a` would include the keys of `a/b`. For the same
- * reason, the other keys are not below the record.
+ * Returns the keys of a task. The name is URL-encoded, because the lock `a` would include the keys
+ * of a task `a/b`. For the same reason, the other keys use `:` and not `/`.
  */
 export function taskKeys(name: string): TaskKeys {
   const record = tasksPrefix + encodeURIComponent(name)
@@ -41,7 +41,7 @@ export interface TaskStatus {
   readonly schedule: string
   /** Null for an interval. */
   readonly timeZone: string | null
-  /** The first slot of the task, as long as the task has no record. */
+  /** The task's first slot. It matters only until the first run. */
   readonly firstAt: number
   /** A run that has begun, and has not reported its end. */
   readonly running: TaskRun | null
@@ -51,7 +51,7 @@ export interface TaskStatus {
 }
 
 export interface TaskRun {
-  /** The revision that has created the key of the run's lock. Later runs have higher ones. */
+  /** The creation revision of the run's lock key. Later runs have higher revisions. */
   readonly lock: number
   readonly slotAt: number
   readonly beganAt: number
@@ -71,13 +71,13 @@ const outcomes = ['ok', 'failed', 'stopped', 'lost'] as const
 
 const textLengthMax = 500
 
-/** A longer value is not a status. */
+/** A longer value is treated as invalid, and is not parsed. */
 const statusBytesMax = 16 * 1024
 
-/** A change is given up after this many conflicts with other instances. */
+/** A status update is abandoned after this many conflicts with other instances. */
 const attemptsMax = 5
 
-/** Returns null for any other value. Any client can write the texts, so escape them for display. */
+/** Returns null for an invalid value. Any client can write the texts: escape them for display. */
 export function decodeTaskStatus(value: Uint8Array): TaskStatus | null {
   if (value.length > statusBytesMax) return null
   try {
@@ -100,7 +100,7 @@ function isRun({ lock, slotAt, beganAt, instance }: TaskRun): boolean {
   return hasNumbers && decodeHolder(encodeHolder(instance)) !== null
 }
 
-/** Returns what is known of a run whose instance has crashed, or could not reach the cluster. */
+/** Returns the `lost` outcome for a run whose instance has crashed, or lost the cluster. */
 export function lostRun(run: TaskRun): EndedRun {
   return { ...run, outcome: 'lost', tookMs: null, text: '' }
 }
@@ -122,7 +122,7 @@ export class StatusWriter {
   readonly #definition: Pick<TaskStatus, 'schedule' | 'timeZone' | 'firstAt'>
   readonly #onLost: (run: TaskRun) => void
 
-  /** `onLost` is called in the one client that records that a run has not reported its end. */
+  /** `onLost` is called only in the client that marks a run as lost. */
   constructor(
     connection: StoreConnection,
     key: string,
@@ -141,7 +141,7 @@ export class StatusWriter {
     return this.#change((status) => status)
   }
 
-  /** Records that a run with an earlier lock than this one is lost. Never rejects. */
+  /** Marks the running run as lost if its lock is older than `lock`. Never rejects. */
   async noteLock(lock: number): Promise<void> {
     await this.#change((status) => {
       const { running } = status
@@ -190,7 +190,7 @@ export class StatusWriter {
   }
 }
 
-/** An instance that was paused can report its run after a later run. */
+/** Records the start of a run, unless a later run is recorded: a paused instance reports late. */
 function withBeginning(status: TaskStatus, run: TaskRun): TaskStatus {
   const { running, last } = status
   if (((running ?? last)?.lock ?? 0) > run.lock) return status
