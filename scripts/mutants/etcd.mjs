@@ -51,8 +51,8 @@ export const mutantsOfEtcd = [
   {
     name: 'one-network-takes-all-turns',
     file: logins,
-    replace: 'this.#turns.take(network, ',
-    by: "this.#turns.take('', ",
+    replace: 'this.#hashQueue.take(network, ',
+    by: "this.#hashQueue.take('', ",
     bug: 'guesses from one address delay the logins from all others',
     tests: ofLogins,
   },

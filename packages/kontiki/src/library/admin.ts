@@ -251,7 +251,7 @@ export class ClusterAdmin implements Admin {
   }
 
   async removeServer(id: ServerId, settings: RemoveSettings = {}): Promise<MembersAnswer> {
-    const goal = { kind: 'remove', id: checkText('id', id) } as const
+    const goal = { kind: 'remove', id: checkAnyName('id', id) } as const
     let isKnown = settings?.known !== true
     return this.guide((view) => {
       isKnown ||= view.members.some((member) => member.id === id)
@@ -266,7 +266,7 @@ export class ClusterAdmin implements Admin {
     at: string,
     settings: ChangeSettings = {},
   ): Promise<MembersAnswer> {
-    const goal = { kind: 'update', id: checkText('id', id), address: checkAddress(at) } as const
+    const goal = { kind: 'update', id: checkAnyName('id', id), address: checkAddress(at) } as const
     const { force = false } = settings ?? {}
     return this.guide(async (view) => {
       const step = nextMembershipStep(goal, view, force)
@@ -283,7 +283,7 @@ export class ClusterAdmin implements Admin {
     settings?: ChangeSettings,
   ): Promise<MembersAnswer> {
     const address = checkAddress(at)
-    checkText('old', old)
+    checkAnyName('old', old)
     return this.#reachGoal({ kind: 'replace', old, id: checkName('id', id), address }, settings)
   }
 
@@ -313,7 +313,7 @@ export class ClusterAdmin implements Admin {
         const problem = `${answer.id} cannot take a snapshot: ${answer.failure}`
         throw new KontikiError('REFUSED', 'notApplied', problem)
       }
-      if (deadline.leftMs === 0) throw tooSlow(answer, wanted, deadline.timeoutMs)
+      if (deadline.leftMs === 0) throw snapshotTimeout(answer, wanted, deadline.timeoutMs)
       to = wanted
       await deadline.pause(pollIntervalMs)
     }
@@ -370,7 +370,7 @@ export class ClusterAdmin implements Admin {
   async #reachabilityProblem(id: ServerId, address: string): Promise<string | null> {
     const settings = { address, timeoutMs: attemptTimeoutMs }
     const found = await call(this.#core, 'status', {}, settings).then(
-      ({ json }) => idIn(json),
+      ({ json }) => serverIdInStatus(json),
       () => null,
     )
     if (found === id) return null
@@ -387,7 +387,7 @@ export class ClusterAdmin implements Admin {
     )
     if (settings.stallTimeoutMs !== undefined) checkTime('stallTimeoutMs', settings.stallTimeoutMs)
     checkFunction('onProgress', settings.onProgress ?? undefined)
-    return new Guide(this.#core, this.#clock, next, settings).run()
+    return new StepRunner(this.#core, this.#clock, next, settings).run()
   }
 }
 
@@ -422,7 +422,7 @@ function invite(id: ServerId, address: string, invitation: number): NextStep {
   }
 }
 
-function tooSlow(answer: SnapshotAnswer, wanted: number, timeoutMs: number): KontikiError {
+function snapshotTimeout(answer: SnapshotAnswer, wanted: number, timeoutMs: number): KontikiError {
   const { id, snapshotIndex } = answer
   const has = snapshotIndex === 0 ? 'has none' : `has one to ${snapshotIndex}`
   const problem = `${id} has not taken a snapshot to ${wanted} within ${timeoutMs} ms; it ${has}`
@@ -430,7 +430,7 @@ function tooSlow(answer: SnapshotAnswer, wanted: number, timeoutMs: number): Kon
 }
 
 /** Returns the server's name from its status; null if there is none. */
-function idIn(json: string): ServerId | null {
+function serverIdInStatus(json: string): ServerId | null {
   try {
     const { id } = JSON.parse(json) as { readonly id?: unknown }
     return typeof id === 'string' ? id : null
@@ -447,7 +447,7 @@ function checkAddress(given: string): string {
 }
 
 /** Accepts any non-empty name: a server to remove may have a name that is no longer valid. */
-function checkText(option: string, name: unknown): string {
+function checkAnyName(option: string, name: unknown): string {
   if (typeof name === 'string' && name !== '') return name
   throw new OptionError(option, `must be the name of a server; it is ${plainText(name)}`)
 }
@@ -523,26 +523,26 @@ export type NextStep = (view: MembersAnswer) => MembershipStep | Promise<Members
 type WaitStep = Extract<MembershipStep, { readonly kind: 'wait' }>
 
 /** Takes steps until the goal is reached, and returns the resulting members. */
-class Guide {
+class StepRunner {
   readonly #core: ClientCore
   readonly #clock: CallClock
   readonly #next: NextStep
   readonly #settings: GuideSettings
   readonly #deadline: Deadline
   /** The last line that was passed to `onProgress`. */
-  #line = ''
+  #lastProgressLine = ''
   /** The most progress that was seen in each stage of a learner's catch-up. */
-  readonly #reached = new Map<string, number>()
+  readonly #stageAmounts = new Map<string, number>()
   /** The full-disk problem since the last progress. It is kept, as a new transfer hides it. */
   #spaceProblem: string | null = null
   /** Why the leader has refused the current step. It explains a timeout of the next attempt. */
   #refusal: string | null = null
-  #progressAt: number
+  #lastProgressAt: number
   #hasAsked = false
 
   constructor(core: ClientCore, clock: CallClock, next: NextStep, settings: GuideSettings) {
     this.#clock = clock
-    this.#progressAt = clock.now()
+    this.#lastProgressAt = clock.now()
     this.#core = core
     this.#next = next
     this.#settings = settings
@@ -555,7 +555,7 @@ class Guide {
         const view = await this.#ask({ kind: 'members' }, ['members'])
         const step = await this.#next(view)
         if (step.kind === 'done') return view
-        await this.#take(step)
+        await this.#takeStep(step)
       } catch (error) {
         this.#rethrowUnlessRetryable(error)
       }
@@ -563,7 +563,7 @@ class Guide {
     }
   }
 
-  async #take(step: Exclude<MembershipStep, { readonly kind: 'done' }>): Promise<void> {
+  async #takeStep(step: Exclude<MembershipStep, { readonly kind: 'done' }>): Promise<void> {
     switch (step.kind) {
       case 'refuse':
         throw this.#failure('REFUSED', step.why)
@@ -588,7 +588,7 @@ class Guide {
     const answer = await this.#ask(question, ['changed', 'transferred', 'refused'])
     if (answer.kind !== 'refused') {
       this.#refusal = null
-      this.#progressAt = this.#clock.now()
+      this.#lastProgressAt = this.#clock.now()
       return
     }
     this.#refusal = `${what}: ${answer.message}`
@@ -608,20 +608,23 @@ class Guide {
   #rethrowUnlessRetryable(error: unknown): void {
     const isPassing =
       error instanceof KontikiError && (error.code === 'TIMEOUT' || error.code === 'ANSWER_LOST')
-    if (!isPassing || error.cause === finalErrors) throw error
+    if (!isPassing || error.cause === finalCause) throw error
     const why = this.#refusal ?? error.message
     this.#reportProgress('waits for a leader')
     this.#checkTime(why)
   }
 
   #reportProgress(line: string, progress?: WaitStep['progress']): void {
-    if (line === this.#line) return
-    this.#line = line
+    if (line === this.#lastProgressLine) return
+    this.#lastProgressLine = line
     this.#refusal = null
-    if (progress === undefined || progress.amount > (this.#reached.get(progress.stage) ?? -1)) {
-      this.#progressAt = this.#clock.now()
+    if (
+      progress === undefined ||
+      progress.amount > (this.#stageAmounts.get(progress.stage) ?? -1)
+    ) {
+      this.#lastProgressAt = this.#clock.now()
       this.#spaceProblem = null
-      if (progress !== undefined) this.#reached.set(progress.stage, progress.amount)
+      if (progress !== undefined) this.#stageAmounts.set(progress.stage, progress.amount)
     }
     this.#settings.onProgress?.(line)
   }
@@ -632,14 +635,14 @@ class Guide {
     if (this.#deadline.leftMs === 0) {
       throw this.#failure('TIMEOUT', `not done within ${timeoutMs} ms: ${why}`)
     }
-    if (now - this.#progressAt < stallTimeoutMs) return
+    if (now - this.#lastProgressAt < stallTimeoutMs) return
     throw this.#failure('TIMEOUT', `no progress for ${stallTimeoutMs} ms: ${why}`)
   }
 
   #failure(code: 'REFUSED' | 'TIMEOUT', problem: string): KontikiError {
-    return new KontikiError(code, this.#hasAsked ? 'unknown' : 'notApplied', problem, finalErrors)
+    return new KontikiError(code, this.#hasAsked ? 'unknown' : 'notApplied', problem, finalCause)
   }
 }
 
 /** The `cause` of errors that end the operation, so that they are not retried. */
-const finalErrors = 'the guide gave up'
+const finalCause = 'the guide gave up'

@@ -62,7 +62,7 @@ export async function* takeBackup(
   { signal, onProgress = () => {} }: BackupSettings,
 ): AsyncGenerator<Uint8Array, void> {
   const settings = signal === undefined ? {} : { signal }
-  const { address, status, first } = await beginAtAnySource(core, admin, settings)
+  const { address, status, first } = await openBackupSource(core, admin, settings)
   const { id, cluster, machine, voters, addresses } = status
   const { lastIndex, lastTerm, size } = first
   const header: BackupHeader = {
@@ -112,14 +112,14 @@ interface Source {
 }
 
 /** Starts the backup on a follower, and tries the next one if that fails, as on a full disk. */
-async function beginAtAnySource(
+async function openBackupSource(
   core: ClientCore,
   admin: BackupAdmin,
   settings: OperationSettings,
 ): Promise<Source> {
-  const index = await newEntry(core, settings)
+  const index = await commitNewEntry(core, settings)
   let failure: KontikiError | undefined
-  for (const member of sourcesOf(await admin.members(settings))) {
+  for (const member of backupSourcesOf(await admin.members(settings))) {
     const address = member.movedTo ?? member.address
     try {
       while ((await admin.takeSnapshot(address, settings)).snapshotIndex < index) {
@@ -131,7 +131,9 @@ async function beginAtAnySource(
       const status = JSON.parse(json) as ServerStatus
       const begin = () => readFirstPart(core, address, settings)
       const { onDisk } = status.machine
-      const first = await (onDisk === true ? withFiles(core, address, settings, begin) : begin())
+      const first = await (onDisk === true
+        ? awaitDiskCopy(core, address, settings, begin)
+        : begin())
       return { address, status, first }
     } catch (error) {
       if (!isCopyFailure(error)) throw error
@@ -150,7 +152,7 @@ function isCopyFailure(error: unknown): error is KontikiError {
 }
 
 /** Commits an entry and returns its index, which is above that of every completed change. */
-async function newEntry(core: ClientCore, settings: OperationSettings): Promise<LogIndex> {
+async function commitNewEntry(core: ClientCore, settings: OperationSettings): Promise<LogIndex> {
   const { clientId } = await call(core, 'register', {}, settings)
   await call(core, 'closeSession', { clientId }, settings)
   return clientId
@@ -160,17 +162,17 @@ async function newEntry(core: ClientCore, settings: OperationSettings): Promise<
  * Calls `begin`, which makes a server copy its on-disk state machines into a snapshot, and waits
  * for the copy. Each snapshot needs a new entry: this one, and the small one that replaces it.
  */
-async function withFiles<Part>(
+async function awaitDiskCopy<Part>(
   core: ClientCore,
   address: string,
   settings: OperationSettings,
   begin: () => Promise<Part>,
 ): Promise<Part> {
   for (let mayRepeat = true; ; ) {
-    await newEntry(core, settings)
+    await commitNewEntry(core, settings)
     try {
       const part = await begin()
-      await newEntry(core, settings)
+      await commitNewEntry(core, settings)
       return part
     } catch (error) {
       if (isCopyFailure(error)) throw error
@@ -184,7 +186,7 @@ async function withFiles<Part>(
 }
 
 /** Returns the followers, the most advanced first. The leader is left out, because it is busier. */
-function sourcesOf({ members, leaderId }: MembersAnswer): Member[] {
+function backupSourcesOf({ members, leaderId }: MembersAnswer): Member[] {
   const followers = members
     .filter(({ id, part, silentMs }) => {
       return id !== leaderId && part === 'voter' && silentMs !== null && silentMs < 1000

@@ -58,7 +58,7 @@ export async function lockDataDirectory(
   if (dataDir === null) {
     return { open: (clock) => openMemory(clock, machine), release: () => {}, lock: null }
   }
-  const { disk, lock } = await takeDirectory(dataDir, isShared, signal)
+  const { disk, lock } = await createAndLockDirectory(dataDir, isShared, signal)
   disk.guardWith(lock)
   const open: LockedStorage['open'] = (clock, failed) => {
     requireComplete(dataDir)
@@ -134,7 +134,7 @@ function ignoreInGit(disk: Disk): void {
   }
 }
 
-async function takeDirectory(
+async function createAndLockDirectory(
   path: string,
   isShared: boolean,
   signal?: AbortSignal,

@@ -200,7 +200,7 @@ export function realTime(timeoutMs: number = defaultClientOptions.timeoutMs): Ti
 const startingPauseMs = 20
 
 /** The longest pause between retries. A deploy can take long, and each retry is a log entry. */
-const absentPauseMaxMs = 500
+const retryPauseMaxMs = 500
 
 /** Sends a call and returns its value. Retries while the state machine is not active yet. */
 export async function resultOf(
@@ -226,7 +226,7 @@ export async function resultOf(
     if (deadline.leftMs === 0) {
       throw deadline.error(`${what} was not executed in time: the cluster is still starting`)
     }
-    if (isAbsent) pauseMs = Math.min(2 * pauseMs, absentPauseMaxMs)
+    if (isAbsent) pauseMs = Math.min(2 * pauseMs, retryPauseMaxMs)
     reply = (await send({ ...settings, ...deadline.settings })) as Reply
   }
   return reply.typed === undefined ? reply.value : decodeTyped(reply.typed)

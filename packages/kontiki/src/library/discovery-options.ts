@@ -97,7 +97,7 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
   }
   if (discover === undefined) {
     // An unset environment variable must not make each instance a single-server cluster.
-    refuseAny(settings, ['size', 'advertise', 'replaceAfterMs', 'clusterName'], 'needs discover')
+    rejectIfSet(settings, ['size', 'advertise', 'replaceAfterMs', 'clusterName'], 'needs discover')
     if (isProtected && 'discover' in settings && isAlone(settings)) {
       const remedy = 'give it a value, or leave it out for a server that is alone'
       throw new OptionError('discover', `must not be undefined with secret or tls; ${remedy}`)
@@ -105,7 +105,7 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
     return null
   }
   const withLists = ['servers', 'bootstrap', 'join', 'joinToken', 'clusterId'] as const
-  refuseAny(settings, withLists, 'must not be set together with discover')
+  rejectIfSet(settings, withLists, 'must not be set together with discover')
   if (!Number.isInteger(size) || size < 1 || size > sizeMax) {
     throw new OptionError(
       'size',
@@ -117,7 +117,7 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
   const source = addressSource(discover)
   const listen = listenOf(settings.listen, source)
   const advertise = settings.advertise === undefined ? null : plainAddress(`${settings.advertise}`)
-  if (advertise !== null && isWildcard(parsed('advertise', advertise, 1).host)) {
+  if (advertise !== null && isWildcard(parseHostAndPort('advertise', advertise, 1).host)) {
     throw new OptionError('advertise', `must be the address of one machine; it is ${advertise}`)
   }
   if (!isLoopback(listen.host) && !isProtected && insecure !== true) {
@@ -128,18 +128,18 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
   return { source, size, ...timeouts, clusterName: clusterName ?? '', listen, advertise }
 }
 
-function refuseAny(settings: Given, names: readonly (keyof Given)[], problem: string): void {
+function rejectIfSet(settings: Given, names: readonly (keyof Given)[], problem: string): void {
   const name = names.find((one) => settings[one] !== undefined && settings[one] !== false)
   if (name !== undefined) throw new OptionError(name, problem)
 }
 
 function listenOf(listen: unknown, { port }: AddressSource): HostAndPort {
-  if (listen !== undefined) return parsed('listen', String(listen), 0)
+  if (listen !== undefined) return parseHostAndPort('listen', String(listen), 0)
   if (port !== null) return { host: '', port }
   throw new OptionError('listen', 'must be given, because discover names no port')
 }
 
-function parsed(option: string, address: string, portMin: number): HostAndPort {
+function parseHostAndPort(option: string, address: string, portMin: number): HostAndPort {
   const parts = hostAndPort(address, portMin)
   if (parts !== null) return parts
   throw new OptionError(option, `must be an address; ${addressProblem(address)}`)

@@ -158,7 +158,7 @@ export class DefinedRunner extends DiskRunner {
   readonly definition: DiskMachineDefinition<unknown>
   /** The open files. Set by `opened` before the server starts. */
   state!: DiskState
-  readonly #users: ((state: DiskState) => void)[] = []
+  readonly #openListeners: ((state: DiskState) => void)[] = []
 
   constructor(definition: DiskMachineDefinition<unknown>) {
     super(definition.version, definition.features ?? [], definition.use)
@@ -172,12 +172,12 @@ export class DefinedRunner extends DiskRunner {
   /** Must be called with each result of the definition's `open`. */
   opened(state: DiskState): void {
     this.state = state
-    for (const use of this.#users) use(state)
+    for (const use of this.#openListeners) use(state)
   }
 
   /** Calls back with the open state now, and with each state that replaces it later. */
   whenOpen(use: (state: DiskState) => void): void {
-    this.#users.push(use)
+    this.#openListeners.push(use)
     use(this.state)
   }
 }

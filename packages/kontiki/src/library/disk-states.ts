@@ -58,8 +58,8 @@ function foldersIn(root: string, machine: Runner): FolderPort {
     for (const [name, runner] of machine.diskRunners()) {
       if (!(runner instanceof DefinedRunner)) continue
       const directory = join(root, folder, name || 'main')
-      await makeDurably(dirname(directory))
-      await makeDurably(directory)
+      await createDirectoryDurably(dirname(directory))
+      await createDirectoryDurably(directory)
       const state = await runner.definition.open(directory)
       states.push(state)
       runner.open(adapt(portOf(state)), await state.stored())
@@ -93,7 +93,7 @@ function freeBytesIn(directory: string): number {
   }
 }
 
-async function makeDurably(directory: string): Promise<void> {
+async function createDirectoryDurably(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
   await syncPath(dirname(directory))
 }
@@ -126,7 +126,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
     snapshot: (done, isForMember) =>
       settle(async () => streamOf(await state.snapshot(isForMember)), done),
     restore: (chunks, done) => {
-      settle(() => state.restore(inTurns(chunks, pause)).then(() => state.stored()), done)
+      settle(() => state.restore(withPauses(chunks, pause)).then(() => state.stored()), done)
     },
     comparedIndex: () => state.comparedIndex?.() ?? null,
     unconfirmedIndex: () => state.unconfirmedIndex?.() ?? null,
@@ -190,7 +190,7 @@ function streamOf({ chunks, bytes = 0 }: DiskSnapshot): StateStream {
   }
 }
 
-async function* inTurns(
+async function* withPauses(
   chunks: Iterable<Uint8Array>,
   pause: () => Promise<void>,
 ): AsyncGenerator<Uint8Array> {

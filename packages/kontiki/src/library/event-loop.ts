@@ -105,11 +105,11 @@ export class EventLoopWatch {
     }
     const delayMs = this.#delayAt(now)
     this.#longest[0] = Math.max(this.#longest[0] ?? 0, delayMs)
-    if (delayMs > pauseMs) this.#paused(delayMs, now)
+    if (delayMs > pauseMs) this.#recordPause(delayMs, now)
     this.#setTimer()
   }
 
-  #paused(delayMs: number, now: number): void {
+  #recordPause(delayMs: number, now: number): void {
     const { quietMs, pauseMs } = this.#options
     this.#pauses += 1
     this.#latestPause = { ms: delayMs, endedAt: now }

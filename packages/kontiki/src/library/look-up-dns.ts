@@ -35,7 +35,7 @@ export async function resolveTarget({ server, name, port }: DnsTarget): Promise<
       const { found, fullName } = await findHosts(name, names, resolver, !server)
       return { addresses: found.map((host) => formatAddress(host, port)), fullName }
     }
-    const { found, fullName } = await search(names, (one) => records(resolver.resolveSrv(one)))
+    const { found, fullName } = await search(names, (one) => orNoRecords(resolver.resolveSrv(one)))
     // The target '.' means that the service is not available (RFC 2782).
     const targets = found.filter((target) => target.name !== '' && target.name !== '.')
     const addresses = targets.map(async (target) => {
@@ -58,7 +58,7 @@ interface Found<Item> {
   readonly fullName: string | null
 }
 
-const nothing: Found<never> = { found: [], fullName: null }
+const notFound: Found<never> = { found: [], fullName: null }
 
 async function findHosts(
   name: string,
@@ -72,12 +72,12 @@ async function findHosts(
   const system = systemHosts(name).then((found) => ({ found, fullName: null }))
   const graceIsOver = new Promise<Found<string>>((resolve) => {
     const begin = ({ found }: Found<string>): void => {
-      if (found.length > 0) setTimeout(resolve, graceMs, nothing).unref()
+      if (found.length > 0) setTimeout(resolve, graceMs, notFound).unref()
     }
     for (const answer of [direct, system]) answer.then(begin, () => {})
   })
   const inTime = (answer: Promise<Found<string>>): Promise<Found<string>> => {
-    return Promise.race([answer.catch(() => nothing), graceIsOver])
+    return Promise.race([answer.catch(() => notFound), graceIsOver])
   }
   const [fromServers, fromSystem] = await Promise.all([inTime(direct), inTime(system)])
   if (fromSystem.found.length === 0) return fromServers.found.length > 0 ? fromServers : system
@@ -103,14 +103,14 @@ async function search<Item>(
     }
   }
   if (failure !== null) throw failure
-  return nothing
+  return notFound
 }
 
 /** Queries the A and AAAA records of a full name. */
 async function queryHosts(name: string, resolver: dns.promises.Resolver): Promise<string[]> {
   if (isIP(name) !== 0) return [name]
   const queries = name === 'localhost' ? [] : [resolver.resolve4(name), resolver.resolve6(name)]
-  const answers = await Promise.allSettled(queries.map(records))
+  const answers = await Promise.allSettled(queries.map(orNoRecords))
   const hosts = answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []))
   const failure = answers.find((answer) => answer.status === 'rejected')
   if (hosts.length === 0 && failure !== undefined) throw failure.reason
@@ -124,11 +124,11 @@ function systemHosts(name: string): Promise<string[]> {
       else resolve((found as LookupAddress[]).map(({ address }) => address))
     })
   })
-  return records(answer)
+  return orNoRecords(answer)
 }
 
 /** Turns the errors for "no records" into an empty list. Other DNS errors are rethrown. */
-function records<Item>(answer: Promise<Item[]>): Promise<Item[]> {
+function orNoRecords<Item>(answer: Promise<Item[]>): Promise<Item[]> {
   return answer.catch((error: unknown) => {
     if (['ENOTFOUND', 'ENODATA'].includes(systemCode(error))) return []
     throw error

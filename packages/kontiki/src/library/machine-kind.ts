@@ -116,7 +116,7 @@ function countKeyValues(chunks: Iterable<Uint8Array>): number {
 /** Returns the features in the first or second chunk of a `defineMachine` snapshot, or null. */
 function featuresIn([first = noBytes, second = noBytes]: Iterable<Uint8Array>): Features | null {
   const decode = (chunk: Uint8Array) => jsonCodec<Features>().decode(chunk)
-  const found = [first, second].find((chunk) => holds(() => isOfDefinition(decode(chunk))))
+  const found = [first, second].find((chunk) => tryTest(() => isOfDefinition(decode(chunk))))
   return found === undefined ? null : decode(found)
 }
 
@@ -126,7 +126,7 @@ function isOfDefinition({ names }: Features): boolean {
   return names.length > 0 && names.every((name) => /^(commands|queries)\./.test(name))
 }
 
-function holds(test: () => boolean): boolean {
+function tryTest(test: () => boolean): boolean {
   try {
     return test()
   } catch {

@@ -88,7 +88,7 @@ export class MachineRecord implements Migration {
         else disk.remove(storeMarkName)
       }
       const bytes = utf8Encode(this.#text)
-      if (textIn(disk) !== this.#text) disk.create(recordName, bytes, bytes.length)
+      if (readRecordText(disk) !== this.#text) disk.create(recordName, bytes, bytes.length)
     } catch (cause) {
       const error = diskFailed(disk.path, 'write', recordName, null, cause)
       // A server must be able to restart on a full disk. Its data is examined again next time.
@@ -114,8 +114,8 @@ export class MachineRecord implements Migration {
 
   /** Returns the kind of the stored data; null if an earlier release has stored no command. */
   #storedHeading(disk: ReadableDisk): Heading | null {
-    if (textIn(disk) === this.#text) return this.#heading
-    const recorded = headingIn(disk)
+    if (readRecordText(disk) === this.#text) return this.#heading
+    const recorded = readHeading(disk)
     const isMarked = disk.list().includes(storeMarkName)
     if (this.#kind === 'store' && isMigration(recorded)) return recorded
     if (this.#kind === 'store' && recorded === null && isMarked) return 'store'
@@ -155,13 +155,13 @@ function isMigration(heading: string | null): heading is Exclude<Heading, Machin
   return heading === migratedHere || heading === migratedEarlier
 }
 
-function textIn(disk: ReadableDisk): string | null {
+function readRecordText(disk: ReadableDisk): string | null {
   return disk.list().includes(recordName) ? (utf8Decode(disk.read(recordName)) ?? '') : null
 }
 
 /** Returns the first line of the file `machine`, or null. Throws if it names an unknown kind. */
-function headingIn(disk: ReadableDisk): Heading | null {
-  const line = textIn(disk)?.split('\n', 1)[0]?.trim() ?? null
+function readHeading(disk: ReadableDisk): Heading | null {
+  const line = readRecordText(disk)?.split('\n', 1)[0]?.trim() ?? null
   if (line === null || headings.includes(line)) return line as Heading | null
   throw new StorageError(
     'CORRUPT',
@@ -180,7 +180,7 @@ export function hasStore(dataDir: string): boolean {
 
 /** Whether a data directory belongs to a store whose log begins with the key-value machine. */
 export function hasMigratedStore(dataDir: string): boolean {
-  return isMigration(headingIn(new ReadOnlyDisk(dataDir)))
+  return isMigration(readHeading(new ReadOnlyDisk(dataDir)))
 }
 
 /** Marks a new data directory as that of a store. */
@@ -191,6 +191,6 @@ export function markStore(dataDir: string): void {
 /** Whether a store in this directory is, or will be, migrated from an older installation. */
 export function isMigratedDirectory(dataDir: string): boolean {
   if (!existsSync(join(dataDir, clusterRecordName))) return false
-  const heading = headingIn(new ReadOnlyDisk(dataDir))
+  const heading = readHeading(new ReadOnlyDisk(dataDir))
   return heading === null ? !hasStore(dataDir) : [migratedHere, 'keyValueMachine'].includes(heading)
 }

@@ -376,7 +376,7 @@ class TcpServer<Command, Query, Result, Answer>
       ),
       clientDialer: new TcpDialer({ limits: forwardingLimits(plan), tls: plan.tls }),
       discovery: discoveryOf(plan),
-      data: withStorage(data, (storage) => this.#timed(storage)),
+      data: withStorage(data, (storage) => this.#withSaveTiming(storage)),
       migration: data.machine,
       guard: guardOf?.(this),
       random: makeRandom(),
@@ -401,7 +401,7 @@ class TcpServer<Command, Query, Result, Answer>
   }
 
   /** Wraps the storage to measure the duration of each save. */
-  #timed(storage: Storage): Storage {
+  #withSaveTiming(storage: Storage): Storage {
     return {
       space: storage.space ?? null,
       recover: () => storage.recover(),

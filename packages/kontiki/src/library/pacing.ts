@@ -6,10 +6,10 @@
  */
 import type { CallClock } from '../calls/index.ts'
 
-type Paced = <Value>(clock: CallClock, promise: Promise<Value>) => Promise<Value>
+type Pacer = <Value>(clock: CallClock, promise: Promise<Value>) => Promise<Value>
 
 /** Returns a function that defers one method's results to the next turn if this turn is long. */
-export function createPacer(): Paced {
+export function createPacer(): Pacer {
   // Wrapping adds a microtask. To keep their order, all calls are wrapped while any one is.
   const pending = new WeakMap<CallClock, { count: number }>()
   let total = 0

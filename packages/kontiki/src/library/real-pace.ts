@@ -6,27 +6,27 @@ import { setImmediate } from 'node:timers'
 /** Calls are deferred once a turn of the event loop is this long, well below a heartbeat. */
 const turnMs = 10
 
-const callsPerReadingMax = 16
+const callsPerClockReadMax = 16
 
 /** The deadline of the current turn; null until the first call in that turn has ended. */
 let turnEndsAt: number | null = null
 let nextTurn: Promise<void> | null = null
 let calls = 0
-let nextReading = 0
+let nextClockReadAtCall = 0
 let resume = (): void => {}
 
 function endTurn(): void {
   turnEndsAt = nextTurn = null
-  calls = nextReading = 0
+  calls = nextClockReadAtCall = 0
   resume()
 }
 
 /** Returns a promise for the next turn once this turn has run too long; otherwise null. */
 export function realPace(): Promise<void> | null {
   if (nextTurn !== null) return nextTurn
-  if (++calls < nextReading) return null
+  if (++calls < nextClockReadAtCall) return null
   // Reading the clock is slow, so it is read less often as the calls in this turn add up.
-  nextReading = calls + Math.min(calls / 8, callsPerReadingMax)
+  nextClockReadAtCall = calls + Math.min(calls / 8, callsPerClockReadMax)
   const now = performance.now()
   if (turnEndsAt === null) {
     turnEndsAt = now + turnMs

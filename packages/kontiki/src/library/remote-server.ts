@@ -120,7 +120,7 @@ export async function openOrAttach<Opened extends OwnMember, Value>(
 }
 
 /** What a process needs to attach to the member of a data directory, or to take it over. */
-interface Claim<Opened> {
+interface AttachSettings<Opened> {
   readonly machine: Pick<ByteMachine, 'features'>
   /** Creates a state machine. With the setting `stateMachine`, it returns that same object. */
   readonly create?: () => TriedMachine
@@ -143,19 +143,19 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #leaderId: string | null = null
   #attachment: Attachment | null = null
   /** The arguments of `begin`, kept until this process has dry-run its migrations. */
-  #untriedClaim: Claim<Opened> | null = null
+  #pendingDryRun: AttachSettings<Opened> | null = null
   #link!: HostLink
   /** The latest status report from the other process that runs the member. */
   #report!: WorkerReport
   readonly #silence: Silence
   /** Settles when the latest attempt to start the member has ended. */
   #starting: Promise<unknown> = Promise.resolve()
-  readonly #whenOwn: ((own: Opened) => void)[] = []
+  readonly #takeoverListeners: ((own: Opened) => void)[] = []
   /** For each event that has a listener: the function that re-emits it from the local server. */
   readonly #forwarders = new Map<keyof ServerEvents, (event: unknown) => void>()
-  readonly #ending = new AbortController()
+  readonly #closing = new AbortController()
   /** Resolves the promise that `begin` awaits, with the error if attaching has failed. */
-  #began: (error: Error | null) => void = () => {}
+  #resolveBegin: (error: Error | null) => void = () => {}
   #closed: Promise<void> | null = null
 
   static {
@@ -170,14 +170,14 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   }
 
   /** Resolves when the handle has reached its member, in a thread or in another process. */
-  async begin(source: Opened | Claim<Opened>): Promise<void> {
+  async begin(source: Opened | AttachSettings<Opened>): Promise<void> {
     if ('server' in source) return this.#adopt(source)
     const { signal } = this.#settings
     const began = new Promise<Error | null>((settle) => {
-      this.#began = settle
+      this.#resolveBegin = settle
     })
     const names = source.machine.features?.known.names ?? []
-    if (names.some((name) => name.includes('migrate.'))) this.#untriedClaim = source
+    if (names.some((name) => name.includes('migrate.'))) this.#pendingDryRun = source
     this.#attachment = this.#attachmentOf(source)
     this.#attachment.begin()
     const forget = onAbort(signal, () => this.#fail(signal?.reason))
@@ -198,7 +198,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
 
   /** Calls back with the member at once if this process runs it, and otherwise after a takeover. */
   whenOwn(use: (own: Opened) => void): void {
-    if (this.own === null) this.#whenOwn.push(use)
+    if (this.own === null) this.#takeoverListeners.push(use)
     else use(this.own)
   }
 
@@ -219,10 +219,10 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     const known = knownOptions('ready', settings, operationOptions)
     const deadline = Deadline.start(known, this.#parts.clock)
     for (;;) {
-      this.#ending.signal.throwIfAborted()
+      this.#closing.signal.throwIfAborted()
       if (deadline.isOver) throw deadline.error(`server ${this.id} is not ready`)
       if (await this.#isReady(deadline)) return await this.migrationsTried(deadline)
-      if (!this.#ending.signal.aborted) await deadline.pause(retryMs)
+      if (!this.#closing.signal.aborted) await deadline.pause(retryMs)
     }
   }
 
@@ -232,13 +232,13 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     for (let attempt = 0; this.own === null; attempt++) {
       const { sendsStates, status } = this.#report
       if (!sendsStates || attempt === stateAttemptsMax) return
-      const machine = this.#untriedClaim?.create?.()
-      if (machine === undefined || machine === this.#untriedClaim?.machine) return
+      const machine = this.#pendingDryRun?.create?.()
+      if (machine === undefined || machine === this.#pendingDryRun?.machine) return
       const [active, link] = [status.features?.active ?? null, this.#link]
       if (await tryMigrations({ machine, active, link, clock: this.#parts.clock, deadline })) {
-        this.#untriedClaim = null
+        this.#pendingDryRun = null
       } else await deadline.pause(retryMs)
-      this.#ending.signal.throwIfAborted()
+      this.#closing.signal.throwIfAborted()
     }
     await migrationsTried(this, deadline)
   }
@@ -287,7 +287,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     return this.close()
   }
 
-  #attachmentOf({ machine, identity, open }: Claim<Opened>): Attachment {
+  #attachmentOf({ machine, identity, open }: AttachSettings<Opened>): Attachment {
     const { discover, handOverTimeoutMs = defaultHandOverTimeoutMs } = this.#settings
     // The working directory can change before a takeover.
     const dataDir = resolve(this.#settings.dataDir as string)
@@ -303,13 +303,13 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
         return name === null ? null : lockedBy(dataDir, pid, `, whose setting ${name} differs`)
       },
       start: (expected, done) => {
-        const opening = open({ dataDir, signal: this.#ending.signal }, { identity, expected })
+        const opening = open({ dataDir, signal: this.#closing.signal }, { identity, expected })
         this.#starting = opening.then((own) => this.#adopt(own)).then(() => done(null), done)
       },
       reported: (report, holder) => {
         this.#report = report
         this.#silence.heard()
-        this.#use(holder, report.status)
+        this.#useLink(holder, report.status)
       },
       failed: (error) => this.#fail(error),
     })
@@ -322,15 +322,15 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     this.own = own
     for (const [name, forward] of this.#forwarders) server.on(name, forward)
     // Deferred, because the client may send a command while Raft is in the middle of a step.
-    server.on('leader', () => queueMicrotask(() => this.#use(link, server.status())))
+    server.on('leader', () => queueMicrotask(() => this.#useLink(link, server.status())))
     server.on('error', (error) => this.#fail(error))
     server.on('closed', () => void this.close())
-    this.#use(link, server.status())
-    for (const use of this.#whenOwn.splice(0)) use(own)
+    this.#useLink(link, server.status())
+    for (const use of this.#takeoverListeners.splice(0)) use(own)
   }
 
   /** Routes new requests over `link`, to the leader in the member's status. */
-  #use(link: HostLink, { id, leaderId, addresses }: ServerStatus): void {
+  #useLink(link: HostLink, { id, leaderId, addresses }: ServerStatus): void {
     this.#link = link
     if (this.id === '') this.#createClient(id)
     if (leaderId !== null && leaderId !== this.#leaderId) {
@@ -351,7 +351,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       options: ownClientOptions({ backoffMostMs, ...client, ...(timeoutMs && { timeoutMs }) }),
     })
     this.#operations = new Operations(this.#client, codecsOf(codecs), true)
-    this.#began(null)
+    this.#resolveBegin(null)
   }
 
   async #isReady(deadline: Deadline): Promise<boolean> {
@@ -361,7 +361,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       const connection = sendRequest(this.#link, { kind: 'ready' }, events)
       close = () => connection.close()
     })
-    const forget = onAbort(this.#ending.signal, close)
+    const forget = onAbort(this.#closing.signal, close)
     try {
       return await deadline.within(answered, `server ${this.id} is not ready`)
     } finally {
@@ -374,7 +374,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     if (this.#closed !== null) return
     const problem = `server ${this.id} has failed: ${error?.message}`
     this.#closed = this.#end(new KontikiError('SERVER_FAILED', 'notApplied', problem))
-    if (this.id === '') this.#began(error)
+    if (this.id === '') this.#resolveBegin(error)
     else {
       this.#client.fail('SERVER_FAILED', problem)
       this.emit('error', error)
@@ -384,7 +384,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   async #end(reason: KontikiError): Promise<void> {
     this.#attachment?.close()
     this.#silence.stop()
-    this.#ending.abort(reason)
+    this.#closing.abort(reason)
     await this.#starting
     await this.own?.server.close()
     this.emit('closed', undefined)

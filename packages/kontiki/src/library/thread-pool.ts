@@ -19,7 +19,7 @@ export class ThreadPoolWatch {
   /** The number of polls since the write in progress began; null if there is none. */
   #writePolls: number | null = null
   /** The number of polls since the probe job was submitted; null if none is pending. */
-  #jobLooks: number | null = null
+  #probePolls: number | null = null
   #quietUntil = 0
 
   /** `submit` starts the probe job. */
@@ -43,19 +43,19 @@ export class ThreadPoolWatch {
   }
 
   #poll(): void {
-    if (this.#writePolls === null && this.#jobLooks === null) {
+    if (this.#writePolls === null && this.#probePolls === null) {
       clearInterval(this.#timer)
       this.#timer = undefined
     }
     if (this.#writePolls !== null) this.#writePolls += 1
-    if (this.#jobLooks !== null) this.#jobLooks += 1
+    if (this.#probePolls !== null) this.#probePolls += 1
     if ((this.#writePolls ?? 0) < 2 || performance.now() < this.#quietUntil) return
-    if (this.#jobLooks === null) {
-      this.#jobLooks = 0
+    if (this.#probePolls === null) {
+      this.#probePolls = 0
       this.#submit(() => {
-        this.#jobLooks = null
+        this.#probePolls = null
       })
-    } else if (this.#jobLooks >= latePollsMin) {
+    } else if (this.#probePolls >= latePollsMin) {
       this.#quietUntil = performance.now() + quietMs
       const { UV_THREADPOOL_SIZE: size = '4' } = process.env
       this.#warn(

@@ -44,7 +44,7 @@ export async function tryMigrations(trial: Trial): Promise<boolean> {
     for (const began = clock.now(); ; await deadline.pause(retryMs)) {
       const chunks = await stateOf(name, trial)
       if (chunks === null) return false
-      const problem = problemWith(one, chunks, { ...known, initialStates })
+      const problem = migrationProblem(one, chunks, { ...known, initialStates })
       if (problem === null) break
       if (clock.now() - began < failureThresholdMs && !deadline.isOver) continue
       const subject = name && `machines.${name}: `
@@ -63,7 +63,7 @@ function stateOf(name: string, { link, deadline }: Trial): Promise<Iterable<Uint
   return deadline.within(fetched, problem).finally(() => fetch?.close())
 }
 
-function problemWith(
+function migrationProblem(
   machine: TriedMachine,
   chunks: Iterable<Uint8Array>,
   activation: Activation,

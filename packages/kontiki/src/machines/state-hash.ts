@@ -33,7 +33,7 @@ export class StateHasher {
   #isDisabled: boolean
 
   constructor(features: Features, initial: unknown) {
-    const walk = new Walk(hashedBytesMax)
+    const walk = new HashTraversal(hashedBytesMax)
     this.#defaults = walk.membersOf(initial) ?? new Map()
     this.#basis = hashOfText(JSON.stringify([features, ...this.#defaults.keys()]))
     this.#isDisabled = walk.isTooLarge
@@ -52,20 +52,20 @@ export class StateHasher {
   /** Returns null if the state is too large, or if the default snapshot does not support it. */
   hash(state: unknown, isUnlimited = false): StateDigest | null {
     if (this.#isDisabled && !isUnlimited) return null
-    const walk = new Walk(isUnlimited ? Number.POSITIVE_INFINITY : hashedBytesMax)
+    const walk = new HashTraversal(isUnlimited ? Number.POSITIVE_INFINITY : hashedBytesMax)
     const members = walk.membersOf(state)
     this.#isDisabled ||= walk.isTooLarge
     if (members === null) return null
     let digest = 0
-    for (const [key, hash] of members) digest = withMember(digest, key, hash)
+    for (const [key, hash] of members) digest = addToHash(digest, key, hash)
     for (const [key, hash] of this.hasDefaults ? this.#defaults : []) {
-      if (!members.has(key)) digest = withMember(digest, key, hash)
+      if (!members.has(key)) digest = addToHash(digest, key, hash)
     }
     return { digest, basis: this.#basis, bytes: walk.bytes }
   }
 }
 
-class Walk {
+class HashTraversal {
   /** The size of the values so far. A value is counted before it is read. */
   bytes = 0
   readonly #bytesMax: number
@@ -88,7 +88,7 @@ class Walk {
     if (!this.#hashObjects(state)) return null
     const parts = hasIdentity(state) ? (partsOf(state) as ObjectParts) : null
     if (parts?.kind !== 'Object') return new Map([['', this.#hashOf(state)]])
-    return new Map(membersIn(parts).map(([key, value]) => [key, this.#hashOf(value)]))
+    return new Map(hashedProperties(parts).map(([key, value]) => [key, this.#hashOf(value)]))
   }
 
   /** Hashes all reachable objects, children first, without recursion. */
@@ -121,7 +121,8 @@ class Walk {
   #hashOfParts(parts: ObjectParts): number {
     let hash = hashOfText(parts.kind)
     for (const item of parts.items) hash = mixHash(hash, this.#hashOf(item))
-    for (const [key, value] of membersIn(parts)) hash = withMember(hash, key, this.#hashOf(value))
+    for (const [key, value] of hashedProperties(parts))
+      hash = addToHash(hash, key, this.#hashOf(value))
     return hash
   }
 
@@ -132,7 +133,7 @@ class Walk {
 }
 
 /** Returns the properties that the snapshots of all releases preserve. */
-function membersIn({ kind, properties }: ObjectParts): ObjectParts['properties'] {
+function hashedProperties({ kind, properties }: ObjectParts): ObjectParts['properties'] {
   if (kind === 'Array') {
     return properties.slice(0, properties.findLastIndex(([key]) => key === 'length') + 1)
   }
@@ -141,7 +142,7 @@ function membersIn({ kind, properties }: ObjectParts): ObjectParts['properties']
 }
 
 /** Adds a property to a hash. The order of properties does not affect the result. */
-function withMember(hash: number, key: string, member: number): number {
+function addToHash(hash: number, key: string, member: number): number {
   return (hash + mixHash(hashOfText(key), member)) >>> 0
 }
 

@@ -104,9 +104,9 @@ export function areDifferent(one: unknown, other: unknown, functions: SnapshotFu
 function encodeSmallState(state: unknown, { snapshot }: SnapshotFunctions): Encoded | null {
   try {
     if (snapshot !== undefined) return joinChunks('own', snapshot(state as never))
-    const tree = finishSoon(encodeTree(state))
+    const tree = finishWithinStepLimit(encodeTree(state))
     return tree === null
-      ? joinChunks('graph', finishSoon(encodeGraph(state)))
+      ? joinChunks('graph', finishWithinStepLimit(encodeGraph(state)))
       : joinChunks('tree', tree)
   } catch {
     // If the state is not supported, the next snapshot for the disk reports why.
@@ -114,7 +114,7 @@ function encodeSmallState(state: unknown, { snapshot }: SnapshotFunctions): Enco
   }
 }
 
-function finishSoon<Result>(steps: Steps<Result>): Result {
+function finishWithinStepLimit<Result>(steps: Steps<Result>): Result {
   for (let left = encodingStepsMax; left > 0; left--) {
     const step = steps.next()
     if (step.done === true) return step.value

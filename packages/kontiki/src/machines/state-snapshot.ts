@@ -12,14 +12,14 @@ import { encodeTree } from './state-tree.ts'
  * The first chunk of a snapshot in format 2. A release without that format reads it as the active
  * features, and stops with `PROGRAM_OUTDATED`.
  */
-const graphMark = jsonCodec().encode({ version: 1, names: ['snapshot format 2'] })
+const graphFormatMarker = jsonCodec().encode({ version: 1, names: ['snapshot format 2'] })
 
 interface Encoded {
   readonly isGraph: boolean
   readonly chunks: readonly Uint8Array[]
 }
 
-function* encoded(state: unknown): Steps<Encoded> {
+function* encodeState(state: unknown): Steps<Encoded> {
   const tree = yield* encodeTree(state)
   return { isGraph: tree === null, chunks: tree ?? (yield* encodeGraph(state)) }
 }
@@ -32,7 +32,7 @@ export class StateEncoding {
 
   /** `ended` is called when the state may change again. */
   constructor(state: unknown, ended: () => void) {
-    this.#steps = encoded(state)
+    this.#steps = encodeState(state)
     this.#ended = ended
   }
 
@@ -46,7 +46,7 @@ export class StateEncoding {
     let outcome = this.#step()
     for (; outcome === null; outcome = this.#step()) yield snapshotPause
     if ('error' in outcome) throw outcome.error
-    if (outcome.isGraph) yield graphMark
+    if (outcome.isGraph) yield graphFormatMarker
     yield active
     yield* outcome.chunks
   }
@@ -70,7 +70,7 @@ export function openSnapshot(all: Iterable<Uint8Array>): Pick<Encoded, 'isGraph'
 } {
   const iterator = all[Symbol.iterator]()
   const first = firstChunkOf(iterator)
-  const isGraph = bytesEqual(first, graphMark)
+  const isGraph = bytesEqual(first, graphFormatMarker)
   const active = isGraph ? firstChunkOf(iterator) : first
   return { isGraph, active, rest: { [Symbol.iterator]: () => iterator } }
 }

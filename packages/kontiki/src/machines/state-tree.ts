@@ -129,7 +129,7 @@ function isOrdinary(shape: ObjectShape): boolean {
 }
 
 /** A JSON object or array whose closing bracket has not been read yet. */
-interface Open {
+interface OpenContainer {
   value: object
   /** True for a JSON object, false for an array. */
   readonly hasKeys: boolean
@@ -137,7 +137,7 @@ interface Open {
   key: string | null
 }
 
-const marked: ReadonlyMap<string | null, new () => object> = new Map<string, new () => object>([
+const classByTag: ReadonlyMap<string | null, new () => object> = new Map<string, new () => object>([
   ['$map', Map],
   ['$set', Set],
   ['$object', Object],
@@ -146,8 +146,8 @@ const marked: ReadonlyMap<string | null, new () => object> = new Map<string, new
 /** Reads format 1. `JSON.parse` would need the whole text in one step. */
 export function* decodeTree(chunks: Iterable<Uint8Array>): Steps<unknown> {
   const root: unknown[] = []
-  const outer: Open[] = []
-  let open: Open | undefined = { value: root, hasKeys: false, key: null }
+  const outer: OpenContainer[] = []
+  let open: OpenContainer | undefined = { value: root, hasKeys: false, key: null }
   const pace = new Pace(snapshotStepWork)
   for (const chunk of chunks) {
     const text = new TextDecoder().decode(chunk)
@@ -156,15 +156,15 @@ export function* decodeTree(chunks: Iterable<Uint8Array>): Steps<unknown> {
       end = at + 1
       if (first === '{' || first === '[') {
         outer.push(open)
-        const value: object = first === '{' ? {} : new (marked.get(open.key) ?? Array)()
+        const value: object = first === '{' ? {} : new (classByTag.get(open.key) ?? Array)()
         open = { value, hasKeys: first === '{', key: null }
       } else if (first === '}' || first === ']') {
         const { value } = open
         open = outer.pop()
-        if (open !== undefined) add(open, value)
+        if (open !== undefined) addToContainer(open, value)
       } else if (first !== ',' && first !== ':') {
         end = endOfPrimitive(text, at)
-        add(open, JSON.parse(text.slice(at, end)))
+        addToContainer(open, JSON.parse(text.slice(at, end)))
       }
       if (pace.spend(1 + workOfBytes(end - at))) yield
     }
@@ -173,11 +173,11 @@ export function* decodeTree(chunks: Iterable<Uint8Array>): Steps<unknown> {
   return root[0]
 }
 
-function add(open: Open, member: unknown): void {
+function addToContainer(open: OpenContainer, member: unknown): void {
   const { value, key } = open
   if (open.hasKeys) {
     open.key = key === null ? (member as string) : null
-    if (marked.has(key)) open.value = member as object
+    if (classByTag.has(key)) open.value = member as object
     else if (key !== null) define(value, [key, member, flag.all])
   } else if (Array.isArray(value)) value.push(member)
   else if (value instanceof Set) value.add(member)

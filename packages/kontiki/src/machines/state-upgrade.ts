@@ -23,7 +23,7 @@ export function upgradeState(old: unknown, { before, after, migrations }: Upgrad
   const oldFields = isPlainObject(old) ? Object.keys(old) : []
   let state = withNewFields(old, before, initial)
   if (migrations.length === 0) return state
-  for (const [version, migrate] of migrations) state = migrated(state, version, migrate)
+  for (const [version, migrate] of migrations) state = runMigration(state, version, migrate)
   if (initial === undefined) return state
   const name = `migrate[${migrations.at(-1)?.[0]}]`
   const advice = 'change the state in place and return nothing, or return the whole new state'
@@ -43,7 +43,11 @@ export function upgradeState(old: unknown, { before, after, migrations }: Upgrad
   return withNewFields(state, before, after())
 }
 
-function migrated(state: unknown, version: number, migrate: (state: never) => unknown): unknown {
+function runMigration(
+  state: unknown,
+  version: number,
+  migrate: (state: never) => unknown,
+): unknown {
   let result: unknown
   try {
     result = migrate(state as never)

@@ -48,7 +48,7 @@ export class StateVersions {
   readonly #features: ActiveFeatures
   #ownRecord: string | null = null
   /** The versions whose migrations were not deterministic once. A later dry run may miss that. */
-  readonly #unstable = new Set<number>()
+  readonly #unstableVersions = new Set<number>()
 
   constructor(definition: AnyDefinition<unknown>, features: ActiveFeatures) {
     this.#definition = definition
@@ -60,7 +60,7 @@ export class StateVersions {
     const { active, known } = this.#features
     if (includesFeatures(active, known)) return {}
     const initial = (): unknown => (active === null ? state : this.#definition.state())
-    this.#ownRecord ??= this.#isShared(state)
+    this.#ownRecord ??= this.#isStateShared(state)
       ? unrecorded
       : recordState(initial(), this.#definition)
     return { '': this.#ownRecord }
@@ -82,9 +82,9 @@ export class StateVersions {
     copies: Steps<StateCopies | null>,
   ): Steps<string | null> {
     const { active } = this.#features
-    if (active === null || !this.migrates(activation) || this.#isShared(state)) return null
+    if (active === null || !this.migrates(activation) || this.#isStateShared(state)) return null
     try {
-      const upgrade = this.#upgrade(active, activation, activation.initialStates?.[''])
+      const upgrade = this.#planUpgrade(active, activation, activation.initialStates?.[''])
       const source = yield* copies
       if (source === null) return null
       const first = upgradeState(yield* source.copy(), upgrade)
@@ -92,9 +92,10 @@ export class StateVersions {
       if (source.isSmall) {
         const copy = yield* source.copy()
         const second = atOtherDate(() => upgradeState(copy, upgrade))
-        if (areDifferent(first, second, this.#definition)) this.#unstable.add(activation.version)
+        if (areDifferent(first, second, this.#definition))
+          this.#unstableVersions.add(activation.version)
       }
-      if (!this.#unstable.has(activation.version)) return null
+      if (!this.#unstableVersions.has(activation.version)) return null
       throw new Error('its migration gave two results for one state, so it is not deterministic')
     } catch (error) {
       const advice = 'correct the migration and deploy again, or roll back to the previous program'
@@ -122,7 +123,7 @@ export class StateVersions {
     ) {
       // The entry activates only `runnerFeature`, which must not change the state.
       isExact = false
-    } else next = this.#upgraded(state, previous, record)
+    } else next = this.#upgradeOrFail(state, previous, record)
     if (record !== undefined) {
       this.baseline = { record: record || (this.baseline?.record ?? unrecorded), isExact }
     }
@@ -148,14 +149,14 @@ export class StateVersions {
   }
 
   /** Whether `state()` returns the live state, which a custom `restore` would then overwrite. */
-  #isShared(state: unknown): boolean {
+  #isStateShared(state: unknown): boolean {
     return this.#hasOwnRestore && this.#definition.state() === state
   }
 
-  #upgraded(state: unknown, previous: Features, record: string | undefined): unknown {
+  #upgradeOrFail(state: unknown, previous: Features, record: string | undefined): unknown {
     const active = this.#features.active as Features
     try {
-      return upgradeState(state, this.#upgrade(previous, active, record))
+      return upgradeState(state, this.#planUpgrade(previous, active, record))
     } catch (cause) {
       const problem = `the state cannot be brought to version ${active.version}: ${textOf(cause)}`
       throw new LocalFailure(`${problem}; correct the migration, and start all servers again`, {
@@ -164,7 +165,7 @@ export class StateVersions {
     }
   }
 
-  #upgrade(from: Features, to: Features, record: string | undefined): Upgrade {
+  #planUpgrade(from: Features, to: Features, record: string | undefined): Upgrade {
     return {
       before: this.#decode(this.baseline?.record ?? unrecorded),
       after: () => (record === undefined ? this.#definition.state() : this.#decode(record)),

@@ -70,7 +70,7 @@ export function withCodecs<Command, Query, Result, Answer>(
     const result = machine.apply(decodeCommand(codecs.command, bytes), context)
     return encodeResult(codecs.result, result, 'apply')
   })
-  const stepsBefore = (machine as Partial<Preparing>).stepsBeforeApply?.bind(machine)
+  const stepsBefore = (machine as Partial<HasStepsBeforeApply>).stepsBeforeApply?.bind(machine)
   function* applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
     yield* stepsBefore?.() ?? []
     return apply(bytes, context)
@@ -96,7 +96,7 @@ export function withCodecs<Command, Query, Result, Answer>(
 type Wrapper = <Given extends unknown[]>(action: (...given: Given) => Uint8Array) => typeof action
 
 /** A state machine whose commands may have to wait for other work, such as its snapshot. */
-interface Preparing {
+interface HasStepsBeforeApply {
   /** Returns the work that `apply` would do first; null if there is none. */
   stepsBeforeApply(): Steps<void> | null
 }
@@ -222,7 +222,7 @@ const valueRules: JsonRules = { depthMax: jsonDepthMax, isStrict: true }
  * The rules for decoding commands and encoding results determine the outcomes of log entries. They
  * must be the same in every release.
  */
-const rulesOfUse = {
+const jsonRulesByUse = {
   command: { depthMax: commandDepthMax, isStrict: true },
   query: valueRules,
   result: { depthMax: jsonDepthMax, isStrict: false },
@@ -234,7 +234,7 @@ export function codecFor<T>(
   codec: Codec<T> = jsonCodec(),
 ): Codec<T> {
   if (!jsonChecks.has(codec)) return codec
-  return codecWith(rulesOfUse[use], jsonChecks.get(codec)) as Codec<T>
+  return codecWith(jsonRulesByUse[use], jsonChecks.get(codec)) as Codec<T>
 }
 
 function codecWith<T>(rules: JsonRules, check = (value: unknown) => value as T): Codec<T> {
@@ -312,14 +312,14 @@ function checkMembers(value: object, where: string, depth: number, rules: JsonRu
       if (member !== undefined) checkJson(member, `${where}.${name}`, depth, rules)
     }
   }
-  const lost = rules.isStrict ? lostKeyOf(value) : undefined
+  const lost = rules.isStrict ? keyOmittedByJson(value) : undefined
   if (lost !== undefined) {
     throw new JsonError(`${where} has the property ${String(lost)}: JSON cannot hold it`)
   }
 }
 
 /** Returns the key of an enumerable property that JSON leaves out. An array has no holes here. */
-function lostKeyOf(value: object): string | symbol | undefined {
+function keyOmittedByJson(value: object): string | symbol | undefined {
   if (Array.isArray(value) && Object.values(value).length > value.length) {
     return Object.keys(value)[value.length]
   }

@@ -58,7 +58,7 @@ const resultMark = Uint8Array.of(1)
 export const fullPauseMs = 1000
 
 /** The second chunk of a snapshot. The first has the features, and the files may follow. */
-interface Mark {
+interface SnapshotHeader {
   readonly format: 1
   /** The last command that the files must contain. */
   readonly index: LogIndex
@@ -68,7 +68,7 @@ interface Mark {
 }
 
 /** The state of a snapshot that is being taken. */
-interface Taking {
+interface SnapshotInProgress {
   stream: StateStream | null
   /** The last read's result: a chunk, the end (a null value) or an error. Null while reading. */
   next: Ended<Uint8Array | null> | null
@@ -96,13 +96,13 @@ export class DiskRunner extends Runner {
   /** The results of the commands after `#appliedIndex`, through `#storedIndex`. */
   #results = new Map<LogIndex, Uint8Array>()
   /** The number of pending calls to the files, except queries. */
-  #calls = 0
+  #pendingCalls = 0
   /** Whether a call in progress prevents a new batch. */
   #isBlocked = false
-  #repeatAt = 0
+  #retryAt = 0
   /** The error of a failed batch or restore. The waiting step throws it. */
   #failure: LocalFailure | null = null
-  #taking: Taking | null = null
+  #snapshotInProgress: SnapshotInProgress | null = null
   /** The number of resets. Calls that began before the last one have no effect when they end. */
   #resets = 0
 
@@ -118,7 +118,10 @@ export class DiskRunner extends Runner {
 
   /** Must be called before the server starts. */
   open(port: DiskPort, stored: StoredCommands): void {
-    assert(this.#appliedIndex === 0 && this.#calls === 0, 'files are opened before the first entry')
+    assert(
+      this.#appliedIndex === 0 && this.#pendingCalls === 0,
+      'files are opened before the first entry',
+    )
     this.#port = port
     this.#setStored(stored)
   }
@@ -129,9 +132,9 @@ export class DiskRunner extends Runner {
     this.#resets += 1
     this.#setStored({ index: 0, results: [] })
     this.#appliedIndex = 0
-    this.#calls = 0
+    this.#pendingCalls = 0
     this.#isBlocked = false
-    this.#repeatAt = 0
+    this.#retryAt = 0
     this.#failure = null
     this.copy = null
     this.resultBytes = 0
@@ -140,7 +143,7 @@ export class DiskRunner extends Runner {
 
   /** Whether the files are exactly as of the last applied entry. A snapshot waits for that. */
   get isSettled(): boolean {
-    return this.#calls === 0 && this.#storedIndex === this.#appliedIndex
+    return this.#pendingCalls === 0 && this.#storedIndex === this.#appliedIndex
   }
 
   /** The index of the last command that the files contain. */
@@ -213,39 +216,39 @@ export class DiskRunner extends Runner {
 
   snapshot(): Iterable<Uint8Array> {
     assert(this.isSettled, 'a snapshot is taken between two batches')
-    const mark: Mark = {
+    const mark: SnapshotHeader = {
       format: 1,
       index: this.#appliedIndex,
       hasFiles: this.host.wantsFiles,
       ...(this.#storedSeed && { seed: this.#storedSeed }),
     }
-    const taking: Taking = { stream: null, next: null }
-    this.#taking = taking
+    const taking: SnapshotInProgress = { stream: null, next: null }
+    this.#snapshotInProgress = taking
     this.resultBytes = 0
-    if (mark.hasFiles) this.#pin(taking)
+    if (mark.hasFiles) this.#openFileSnapshot(taking)
     else this.#sync(taking)
     return this.#chunksOf(taking, [json.encode(this.features.active), json.encode(mark)])
   }
 
   /** Must be called when the chunks of a snapshot are no longer read. */
   endSnapshot(): void {
-    if (this.#taking === null) return
-    this.#taking.stream?.close(this.#trackCall(() => {}))
-    this.#taking = null
+    if (this.#snapshotInProgress === null) return
+    this.#snapshotInProgress.stream?.close(this.#trackCall(() => {}))
+    this.#snapshotInProgress = null
     this.copy = null
   }
 
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const rest = chunks[Symbol.iterator]()
     const active = json.decode(rest.next().value ?? noBytes) as Features | null
-    const mark = json.decode(rest.next().value ?? noBytes) as Mark | undefined
+    const mark = json.decode(rest.next().value ?? noBytes) as SnapshotHeader | undefined
     if (mark?.format !== 1)
       throw new SnapshotError('the snapshot of an on-disk state machine is not known')
     // Throws in the first step if this program is too old.
     new ActiveFeatures(this.features.known).restore(active)
     if (mark.hasFiles) this.host.foundFiles()
     // Wait until the snapshot is durable, or a crash would leave new files with the old log.
-    while (this.#calls > 0 || !this.host.isRestoredDurable) yield this.host.wait()
+    while (this.#pendingCalls > 0 || !this.host.isRestoredDurable) yield this.host.wait()
     this.hasKeptFiles = mark.hasFiles && this.#storedIndex >= Math.max(1, mark.index)
     if (mark.hasFiles && this.#storedIndex < mark.index) yield* this.#replaceFiles(rest)
     // Clear the failure, because a restore that ran out of space is tried again.
@@ -275,7 +278,7 @@ export class DiskRunner extends Runner {
 
   #setStored({ index, results, lastSeed }: StoredCommands): void {
     this.#storedIndex = index
-    this.#storedSeed = ArrayBuffer.isView(lastSeed) ? comparedPart(lastSeed) : null
+    this.#storedSeed = ArrayBuffer.isView(lastSeed) ? seedPrefixOf(lastSeed) : null
     this.#results = new Map(results)
   }
 
@@ -291,8 +294,8 @@ export class DiskRunner extends Runner {
   /** Begins the batch with the command at `index`, if that is necessary and possible. */
   #execute(index: LogIndex): void {
     if (index <= this.#storedIndex || this.#isBlocked || this.#failure !== null) return
-    if (this.host.now() < this.#repeatAt) return
-    const commands = this.host.batchFrom(index, this).map(unstamped)
+    if (this.host.now() < this.#retryAt) return
+    const commands = this.host.batchFrom(index, this).map(splitStamp)
     if (commands.length === 0) return
     const { version, names } = this.features.active as Features
     const own = names.filter((name) => name.startsWith(`${diskFeature}.`))
@@ -303,16 +306,16 @@ export class DiskRunner extends Runner {
           this.#storedIndex = (commands[at] as DiskCommand).index
           this.#results.set(this.#storedIndex, result)
         }
-        this.#storedSeed &&= comparedPart((commands[ended.value.length - 1] as DiskCommand).seed)
+        this.#storedSeed &&= seedPrefixOf((commands[ended.value.length - 1] as DiskCommand).seed)
       } else if (lacksSpace(ended.error)) {
-        this.#repeatAt = this.host.now() + fullPauseMs
+        this.#retryAt = this.host.now() + fullPauseMs
         this.host.lacksSpace()
       } else this.#failure = failure('in a batch', ended.error)
     })
     this.#port.apply({ commands, version, features }, done)
   }
 
-  #sync(taking: Taking): void {
+  #sync(taking: SnapshotInProgress): void {
     const done = this.#trackCall<void>((ended) => {
       taking.next = 'value' in ended ? { value: null } : ended
       // Stop the server: after a failed sync, a retry can report success for lost data.
@@ -323,10 +326,10 @@ export class DiskRunner extends Runner {
     this.#port.sync(this.host.snapshotIndex, done)
   }
 
-  #pin(taking: Taking): void {
+  #openFileSnapshot(taking: SnapshotInProgress): void {
     const done = this.#trackBlockingCall<StateStream>((ended) => {
       if ('error' in ended) taking.next = ended
-      else if (this.#taking !== taking) ended.value.close(this.#trackCall(() => {}))
+      else if (this.#snapshotInProgress !== taking) ended.value.close(this.#trackCall(() => {}))
       else {
         taking.stream = ended.value
         this.copy = { bytes: 0, total: ended.value.bytes }
@@ -336,7 +339,7 @@ export class DiskRunner extends Runner {
     this.#port.snapshot(done, this.host.isCopyForMember)
   }
 
-  #read(taking: Taking): void {
+  #read(taking: SnapshotInProgress): void {
     taking.next = null
     taking.stream?.next(
       this.#trackCall((ended) => {
@@ -345,7 +348,7 @@ export class DiskRunner extends Runner {
     )
   }
 
-  *#chunksOf(taking: Taking, first: readonly Uint8Array[]): Generator<Uint8Array> {
+  *#chunksOf(taking: SnapshotInProgress, first: readonly Uint8Array[]): Generator<Uint8Array> {
     yield* first
     for (;;) {
       const { next } = taking
@@ -382,7 +385,7 @@ export class DiskRunner extends Runner {
     this.copy = copy
     try {
       this.#port.restore({ [Symbol.iterator]: () => ({ next }) }, done)
-      while (this.#calls > 0) yield this.host.wait()
+      while (this.#pendingCalls > 0) yield this.host.wait()
     } finally {
       this.copy = null
     }
@@ -391,10 +394,10 @@ export class DiskRunner extends Runner {
   /** Wraps the callback of a call to the files, and counts the call as pending until it ends. */
   #trackCall<Value>(done: Done<Value>): Done<Value> {
     const resets = this.#resets
-    this.#calls += 1
+    this.#pendingCalls += 1
     return (ended) => {
       if (resets !== this.#resets) return
-      this.#calls -= 1
+      this.#pendingCalls -= 1
       done(ended)
       this.host.wake()
     }
@@ -410,13 +413,13 @@ export class DiskRunner extends Runner {
   }
 }
 
-function unstamped([index, bytes]: readonly [LogIndex, Uint8Array]): DiskCommand {
+function splitStamp([index, bytes]: readonly [LogIndex, Uint8Array]): DiskCommand {
   const end = bytes.length - stampBytes
   const dateMs = new DataView(bytes.buffer, bytes.byteOffset).getFloat64(end)
   return { command: bytes.subarray(0, end), index, dateMs, seed: bytes.subarray(end + 8) }
 }
 
-function comparedPart(seed: Uint8Array): number[] {
+function seedPrefixOf(seed: Uint8Array): number[] {
   // This runs for each batch, and a loop is several times faster than `Array.from`.
   const part: number[] = []
   const length = Math.min(seed.length, comparedSeedBytes)

@@ -97,7 +97,7 @@ export class ActiveFeatures implements FeatureStatus {
   #names: ReadonlySet<string> = new Set()
   #unused: readonly string[] = []
   #areAllActive = false
-  readonly #unwanted: Set<string>
+  readonly #unrequestedOnDemand: Set<string>
   /** Called when an on-demand feature is requested for the first time. */
   onWanted: () => void = () => {}
   /** Called when the server should take a snapshot, because its log must not be replayed. */
@@ -111,12 +111,12 @@ export class ActiveFeatures implements FeatureStatus {
    */
   constructor(known: Features, onDemand: readonly string[] = []) {
     this.known = known
-    this.#unwanted = new Set(onDemand)
+    this.#unrequestedOnDemand = new Set(onDemand)
   }
 
   /** The features that this server would activate as leader: all but unrequested on-demand ones. */
   get offered(): FeatureStatus {
-    const names = this.known.names.filter((name) => !this.#unwanted.has(name))
+    const names = this.known.names.filter((name) => !this.#unrequestedOnDemand.has(name))
     return { known: { ...this.known, names }, active: this.#active && withUnused(this.#active) }
   }
 
@@ -140,17 +140,17 @@ export class ActiveFeatures implements FeatureStatus {
 
   /** Adds features of the program. Call it before the first entry. */
   add(names: readonly string[], onDemand: readonly string[] = []): void {
-    for (const name of onDemand) this.#unwanted.add(name)
+    for (const name of onDemand) this.#unrequestedOnDemand.add(name)
     this.#areAllActive = false
     this.known = unionOf(this.known, { version: 1, names })
   }
 
   want(name: string): void {
-    if (this.#unwanted.delete(name)) this.onWanted()
+    if (this.#unrequestedOnDemand.delete(name)) this.onWanted()
   }
 
   isUnwanted(name: string): boolean {
-    return this.#unwanted.has(name)
+    return this.#unrequestedOnDemand.has(name)
   }
 
   /** Returns the features that a request needs, and that are not in use yet. */
@@ -199,17 +199,17 @@ export class ActiveFeatures implements FeatureStatus {
 function activeAfter(previous: Features | null, { version, names }: Features): Features {
   if (previous === null) return { version, names }
   // The entry may still list a feature as unused after its first use. The feature stays used.
-  const fresh = names.filter((name) => !hasName(previous, unmarked(name)))
+  const fresh = names.filter((name) => !hasName(previous, withoutUnusedPrefix(name)))
   const used = previous.names.filter((name) => !name.startsWith(unusedPrefix))
   return unionOf({ ...previous, names: used }, { version, names: fresh })
 }
 
 /** Returns the features that clients can use: all names, without `unusedPrefix`. */
 export function withUnused({ version, names }: Features): Features {
-  return { version, names: names.map(unmarked).sort() }
+  return { version, names: names.map(withoutUnusedPrefix).sort() }
 }
 
-function unmarked(name: string): string {
+function withoutUnusedPrefix(name: string): string {
   return name.startsWith(unusedPrefix) ? name.slice(unusedPrefix.length) : name
 }
 
@@ -218,14 +218,16 @@ function namesAfterPrefix(prefix: string, names: readonly string[]): string[] {
   return names.filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length))
 }
 
-const needless = /^(unused|(machines\.[\w-]+\.)?queries)\./
+const optionalFeatures = /^(unused|(machines\.[\w-]+\.)?queries)\./
 
 /**
  * Returns the active features that a program lacks, and without which it cannot run. Queries and
  * unused features do not count, because neither the log nor the state depends on them.
  */
 export function neededFeatures(known: Features, active: Features): string[] {
-  const missing = active.names.filter((name) => !hasName(known, name) && !needless.test(name))
+  const missing = active.names.filter(
+    (name) => !hasName(known, name) && !optionalFeatures.test(name),
+  )
   return known.version < active.version ? [`version ${active.version}`, ...missing] : missing
 }
 

@@ -376,7 +376,7 @@ export class SectionReader {
   #number(): number {
     let value = 0
     for (let factor = 1; ; factor *= 0x80) {
-      if (!this.#fill()) throw tooShort()
+      if (!this.#fill()) throw truncatedSnapshotError()
       const byte = this.#chunk[this.#at++] as number
       value += (byte & 0x7f) * factor
       if (!Number.isSafeInteger(value)) throw new SnapshotError('a length is out of bounds')
@@ -388,7 +388,7 @@ export class SectionReader {
     if (length <= this.#chunk.length - this.#at) return this.#slice(length)
     const parts: Uint8Array[] = []
     for (let missing = length; missing > 0; ) {
-      if (!this.#fill()) throw tooShort()
+      if (!this.#fill()) throw truncatedSnapshotError()
       const part = this.#slice(Math.min(missing, this.#chunk.length - this.#at))
       parts.push(part)
       missing -= part.length
@@ -413,6 +413,6 @@ export class SectionReader {
   }
 }
 
-function tooShort(): SnapshotError {
+function truncatedSnapshotError(): SnapshotError {
   return new SnapshotError('the snapshot ends too early')
 }

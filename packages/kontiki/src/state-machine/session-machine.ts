@@ -52,7 +52,7 @@ export class SessionMachine {
   /** Passes a query to an on-disk state machine, or returns false. Undefined if there is none. */
   readonly queryLater: ByteMachine['queryLater']
   readonly #machine: Runner
-  readonly #threw: ExceptionListener
+  readonly #onException: ExceptionListener
   /** Buffer for the input of the digest. */
   readonly #digestInput = new ByteWriter()
   readonly #digestOf: (memory: Uint8Array, length: number) => number
@@ -70,7 +70,7 @@ export class SessionMachine {
     const machine = runnerOf(given)
     this.#machine = machine
     this.queryLater = machine.diskRunners().size > 0 ? this.#queryLater.bind(this) : undefined
-    this.#threw = threw
+    this.#onException = threw
     this.#digestOf = (memory, length) => {
       return length <= builtInCrcBytesMax
         ? crc32(memory, this.#digest, length)
@@ -367,7 +367,7 @@ export class SessionMachine {
     } catch (error) {
       if (error instanceof CommandRefused) return { kind: 'refused', message: error.message, index }
       if (isLocalFailure(error)) throw error
-      this.#threw(error, index)
+      this.#onException(error, index)
       return { kind: 'failed', message: textOf(error), index }
     }
   }

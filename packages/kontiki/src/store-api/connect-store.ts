@@ -133,7 +133,7 @@ export abstract class RemoteConnection extends StoreConnection {
   }
 }
 
-const silentWaitMs = 10_000
+const noLeaderWarningMs = 10_000
 
 /** The connection of `connectStore`, over TCP. */
 export class StoreClient extends RemoteConnection {
@@ -151,7 +151,7 @@ export class StoreClient extends RemoteConnection {
 
   /** Warns after a while, because a wrong address would make the program hang and print nothing. */
   override async ready(settings: QuerySettings): Promise<void> {
-    const cancel = this.runtime.after(silentWaitMs, () => {
+    const cancel = this.runtime.after(noLeaderWarningMs, () => {
       const advice = 'check that a majority of the servers runs, and check their addresses'
       warnOnce('KONTIKI_NO_LEADER', `ready() is still waiting for a leader; ${advice}`)
     })

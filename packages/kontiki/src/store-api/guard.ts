@@ -61,7 +61,7 @@ export class StoreGuard implements ServerGuard {
   readonly onMembers: NonNullable<GuardSettings['onMembers']>
   readonly #server: GuardedServer
   readonly #clock: CallClock
-  readonly #exceptions: ((question: AdminQuestion) => boolean)[] = []
+  readonly #publicRequestFilters: ((question: AdminQuestion) => boolean)[] = []
   /** The log index at which `hasOldUsers` continues its search; null once the server is current. */
   #searchedIndex: number | null = 0
   #searchedState: RaftState | undefined
@@ -83,12 +83,12 @@ export class StoreGuard implements ServerGuard {
 
   /** Allows the selected admin requests without a login, such as those of a joining server. */
   allow(isSelected: (question: AdminQuestion) => boolean): void {
-    this.#exceptions.push(isSelected)
+    this.#publicRequestFilters.push(isSelected)
   }
 
   /** Whether a request needs no user. */
   isPublic(question: AdminQuestion): boolean {
-    return this.#exceptions.some((isSelected) => isSelected(question))
+    return this.#publicRequestFilters.some((isSelected) => isSelected(question))
   }
 
   /** Resolves when this server has the latest users and roles, or after `refreshMs`. */
@@ -178,13 +178,13 @@ function changesAccess({ kind, command }: Entry): boolean {
   return decodeStoreCommand(bytes)?.kind === 'access'
 }
 
-const notCurrent = failure('unavailable', 'the server has not applied its log yet')
+const notCaughtUp = failure('unavailable', 'the server has not applied its log yet')
 
-const loginAgain = failure('unavailable', 'the users have changed since the login')
+const staleLoginFailure = failure('unavailable', 'the users have changed since the login')
 
 const notAMember = failure('denied', 'only members can send requests in the name of a user')
 
-const foreignResult = failure('sessionExpired', 'another user has used this session')
+const otherUsersResultFailure = failure('sessionExpired', 'another user has used this session')
 
 class GuardedConnection implements ClientReplica {
   readonly id: string
@@ -218,12 +218,12 @@ class GuardedConnection implements ClientReplica {
     const question = request.kind === 'adminRequest' ? questionOf(request) : null
     const refusal = this.#refusalOf(request, question)
     if (refusal === null) {
-      this.#pass(request, question === null ? reply : this.#reported(question, reply))
+      this.#forward(request, question === null ? reply : this.#withAuditReport(question, reply))
       return
     }
     reply(responseTo(request, refusal))
     // Close the connection, so that the client reconnects and logs in again.
-    if (refusal === loginAgain || this.#loginError?.code === 'tooManyLogins') {
+    if (refusal === staleLoginFailure || this.#loginError?.code === 'tooManyLogins') {
       this.#connection.close()
     }
   }
@@ -263,10 +263,10 @@ class GuardedConnection implements ClientReplica {
     const { principal } = this.#sender
     const needed = requestsOfUsers.has(request.kind) ? 'user' : 'root'
     // The entries that the server has not applied yet may enable access control, or revoke a role.
-    if (!harmlessRequests.has(request.kind) && this.#guard.mustWait(needed)) return notCurrent
+    if (!nonWaitingRequests.has(request.kind) && this.#guard.mustWait(needed)) return notCaughtUp
     // The store would deny this command permanently, although the password may be right.
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
-    if (isEarly && this.#guard.hasOldUsers) return notCurrent
+    if (isEarly && this.#guard.hasOldUsers) return notCaughtUp
     if (principal.kind === 'member') return null
     if ('command' in request && hasPrincipal(request.command)) return notAMember
     if ('query' in request && hasPrincipal(request.query)) return notAMember
@@ -274,7 +274,7 @@ class GuardedConnection implements ClientReplica {
     const code = access.refusalOf(principal, question?.kind === 'members' ? 'user' : needed)
     if (code === null) return null
     const isOutdated = this.#hasSentPassword && this.#checkedAt !== access.revision
-    if (isOutdated && code !== 'permissionDenied') return loginAgain
+    if (isOutdated && code !== 'permissionDenied') return staleLoginFailure
     return failure('denied', (this.#loginError ?? new StoreError(code)).message)
   }
 
@@ -282,16 +282,16 @@ class GuardedConnection implements ClientReplica {
    * Passes a request on, with the name of its user. The name is added even while access control is
    * off, because access control may be enabled before the request is applied.
    */
-  #pass(request: ClientRequestMessage, reply: Reply): void {
+  #forward(request: ClientRequestMessage, reply: Reply): void {
     const { member } = this.#server
     const sender = this.#sender
-    const isNamed = this.#isNamed
+    const isNamed = this.#hasKnownUser
     if (isNamed && request.kind === 'clientRequest') {
       member.handleClient({ ...request, command: sender.before(request.command) }, (response) => {
         // A session caches results, and its id is easy to guess, so check whose result this is.
         const isResult = response.status === 'ok' && 'response' in response
         const isForeign = isResult && !sender.begins(response.response)
-        reply(isForeign ? responseTo(request, foreignResult) : response)
+        reply(isForeign ? responseTo(request, otherUsersResultFailure) : response)
       })
     } else if (isNamed && 'query' in request) {
       member.handleClient({ ...request, query: sender.before(request.query) }, reply)
@@ -301,22 +301,22 @@ class GuardedConnection implements ClientReplica {
         const answer =
           'changes' in response ? response.changes : 'response' in response && response.response
         if (!answer || !bytesEqual(answer, needsSender)) return reply(response)
-        reply(responseTo(request, loginAgain))
+        reply(responseTo(request, staleLoginFailure))
         this.#connection.close()
       })
     } else member.handleClient(request, reply)
   }
 
-  get #isNamed(): boolean {
+  get #hasKnownUser(): boolean {
     return this.#sender.principal.kind === 'user' && this.#guard.access.users.size > 0
   }
 
   /** Whether the client has credentials that this server may accept once it has caught up. */
   get #isUnverified(): boolean {
-    return !this.#isNamed && (this.#hasSentPassword || this.#sender.principal.kind === 'user')
+    return !this.#hasKnownUser && (this.#hasSentPassword || this.#sender.principal.kind === 'user')
   }
 
-  #reported(question: AdminQuestion, reply: Reply): Reply {
+  #withAuditReport(question: AdminQuestion, reply: Reply): Reply {
     const details = detailsOf(question)
     if (details === null) return reply
     const { principal } = this.#sender
@@ -350,7 +350,7 @@ const requestsOfUsers: ReadonlySet<ClientRequestMessage['kind']> = new Set([
  * The requests that do not wait while the server's users may be outdated. Commands are checked when
  * they are applied, a keep-alive only extends a session, and operators need the status.
  */
-const harmlessRequests: ReadonlySet<ClientRequestMessage['kind']> = new Set([
+const nonWaitingRequests: ReadonlySet<ClientRequestMessage['kind']> = new Set([
   'clientRequest',
   'keepAliveRequest',
   'statusRequest',

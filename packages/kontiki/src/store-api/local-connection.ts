@@ -40,7 +40,7 @@ export interface UpkeepLimits {
 }
 
 /** How long to wait until this server has applied a command whose result was too large to send. */
-const largeResultMs = 5000
+const largeResultTimeoutMs = 5000
 
 /** A watch yields to the event loop after this many changes. */
 const changesPerTurn = 1000
@@ -106,7 +106,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
 
   /** Returns a connection with the permissions of `principal`. Its `changes` skip the check. */
   actingFor(principal: Principal, operationsMax?: number): StoreConnection {
-    return new Delegate(this, new PrincipalPrefix(principal), operationsMax)
+    return new DelegatedConnection(this, new PrincipalPrefix(principal), operationsMax)
   }
 
   /** Answers a query from the local replica, without a read index. A long one returns a promise. */
@@ -214,13 +214,13 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
 
   /** Waits until this server has applied the command too, and returns the result from there. */
   override async largeResult(index: LogIndex): Promise<ListedResult> {
-    let deadline = this.runtime.now() + largeResultMs
+    let deadline = this.runtime.now() + largeResultTimeoutMs
     for (;;) {
       const result = this.machine.largeResult(index)
       if (result !== null) return result
       this.closed.throwIfAborted()
       // Extend the deadline while a long command runs, because this server is making progress.
-      if (this.machine.isExecuting) deadline = this.runtime.now() + largeResultMs
+      if (this.machine.isExecuting) deadline = this.runtime.now() + largeResultTimeoutMs
       const leftMs = deadline - this.runtime.now()
       if (leftMs < 1) return super.largeResult(index)
       await nextCommit(this.server, this.runtime, leftMs, this.closed)
@@ -229,7 +229,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
 }
 
 /** Sends requests through a member, with the permissions of one of its clients. */
-class Delegate extends StoreConnection {
+class DelegatedConnection extends StoreConnection {
   readonly name: string
   readonly changes: StoreConnection['changes']
   readonly #member: LocalConnection<MemberServer>

@@ -43,7 +43,7 @@ export interface OtherHashes {
 }
 
 /** Compares two strings in constant time. */
-function isSame(one: string, other: string): boolean {
+function safeEqual(one: string, other: string): boolean {
   const [a, b] = [Buffer.from(one), Buffer.from(other)]
   return a.length === b.length && timingSafeEqual(a, b)
 }
@@ -57,7 +57,7 @@ function signatureOf(key: string | Buffer, ...texts: readonly string[]): string 
 /** The limits of wrong passwords from one address per minute: for one user, and for all users. */
 const failuresOfUserMax = 10
 const failuresOfAddressMax = 100
-const failuresMs = 60_000
+const failureWindowMs = 60_000
 
 /**
  * The limits of queued password hashes. One runs at a time, since the log needs the same threads.
@@ -76,12 +76,12 @@ function networkOf(address: string): string {
 }
 
 /** The most entries in each cache of tokens, checked passwords and failed logins. */
-const rememberedMax = 50_000
+const cacheEntriesMax = 50_000
 
 /** Adds an entry to a table. A full table loses its older half. */
-function remember<Value>(table: Map<string, Value>, key: string, value: Value): Value {
-  if (table.size >= rememberedMax) {
-    for (const old of [...table.keys()].slice(0, rememberedMax / 2)) table.delete(old)
+function addToCache<Value>(table: Map<string, Value>, key: string, value: Value): Value {
+  if (table.size >= cacheEntriesMax) {
+    for (const old of [...table.keys()].slice(0, cacheEntriesMax / 2)) table.delete(old)
   }
   table.set(key, value)
   return value
@@ -99,7 +99,7 @@ export interface PasswordSettings {
 }
 
 /** Runs one task at a time, round-robin by network, so a long queue delays only its own network. */
-class Turns {
+class RoundRobinQueue {
   /** The waiting tasks of each network. The first network in the Map is served next. */
   readonly #queues = new Map<string, (() => Promise<void>)[]>()
   #unfinished = 0
@@ -137,7 +137,7 @@ export class Passwords {
   /** Caches password checks, so that repeated logins with the same password cost one hash. */
   readonly #checks = new Map<string, Promise<boolean>>()
   readonly #failures = new Map<string, Failures>()
-  readonly #turns = new Turns()
+  readonly #hashQueue = new RoundRobinQueue()
 
   constructor(
     access: AccessState,
@@ -152,7 +152,7 @@ export class Passwords {
   /** Returns what is stored for a new password. */
   async hash(password: string): Promise<string> {
     if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
-    return this.#turns.take('', () => hashPassword(password, this.#settings.otherHashes))
+    return this.#hashQueue.take('', () => hashPassword(password, this.#settings.otherHashes))
   }
 
   /** Returns the user. Rejects with `wrongPassword` or `tooManyLogins`. */
@@ -181,8 +181,10 @@ export class Passwords {
     if (check === undefined) {
       requireAttempt()
       // The limits are checked again after queueing, so concurrent guesses cannot exceed them.
-      check = this.#turns.take(network, () => verify(() => this.#matches(password, passwordHash)))
-      remember(this.#checks, key, check).catch(() => this.#checks.delete(key))
+      check = this.#hashQueue.take(network, () =>
+        verify(() => this.#matches(password, passwordHash)),
+      )
+      addToCache(this.#checks, key, check).catch(() => this.#checks.delete(key))
     }
     if (await check) return { kind: 'user', name, passwordRevision }
     throw new StoreError('wrongPassword')
@@ -191,8 +193,8 @@ export class Passwords {
   #failuresOf(key: string, countMax: number): Failures {
     const known = this.#failures.get(key)
     const now = this.#now()
-    if (known === undefined || now - known.since >= failuresMs) {
-      return remember(this.#failures, key, { count: 0, since: now })
+    if (known === undefined || now - known.since >= failureWindowMs) {
+      return addToCache(this.#failures, key, { count: 0, since: now })
     }
     if (known.count >= countMax) throw new StoreError('tooManyLogins')
     return known
@@ -202,9 +204,9 @@ export class Passwords {
   async #matches(password: string, stored: string): Promise<boolean> {
     const { otherHashes } = this.#settings
     if (otherHashes?.accepts(stored))
-      return isSame(await otherHashes.repeat(password, stored), stored)
+      return safeEqual(await otherHashes.repeat(password, stored), stored)
     const [salt = ''] = stored.slice(scryptPrefix.length).split('$')
-    return isSame(await scryptHash(password, Buffer.from(salt, 'base64url')), stored)
+    return safeEqual(await scryptHash(password, Buffer.from(salt, 'base64url')), stored)
   }
 }
 
@@ -250,7 +252,7 @@ export class Tokens {
   }
 
   isMemberProof(given: string): boolean {
-    return given !== '' && isSame(given, this.memberProof)
+    return given !== '' && safeEqual(given, this.memberProof)
   }
 
   issue(user: Principal): string {
@@ -266,7 +268,7 @@ export class Tokens {
   /** Returns the user of a token. Throws `invalidToken` if it is forged or has expired. */
   check(token: string): Principal {
     if (this.#currentKeys.signing === '') throw new StoreError('invalidToken')
-    const used = this.#used.get(token) ?? remember(this.#used, token, this.#read(token))
+    const used = this.#used.get(token) ?? addToCache(this.#used, token, this.#read(token))
     if (!this.#use(token, used)) throw new StoreError('invalidToken')
     return used.user
   }
@@ -291,7 +293,8 @@ export class Tokens {
 
   #read(token: string): UsedToken {
     const [revision, content = ''] = token.split('.', 2)
-    if (!isSame(token, this.#signed(`${revision}.${content}`))) throw new StoreError('invalidToken')
+    if (!safeEqual(token, this.#signed(`${revision}.${content}`)))
+      throw new StoreError('invalidToken')
     return JSON.parse(Buffer.from(content, 'base64url').toString()) as UsedToken
   }
 

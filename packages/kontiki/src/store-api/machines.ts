@@ -98,24 +98,24 @@ export function withMachines<Target extends object>(
 ): Target {
   if (machines === undefined) return store
   // Dry runs change nothing, so they are added before the migrations of databases.
-  if (member !== undefined) addPreparation(store, trialsOf(member))
+  if (member !== undefined) addPreparation(store, dryRunPreparation(member))
   const calls = Object.entries(machines).map(([name, machine]) => {
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
     const own = member && diskMemberOf(member, name)
     const made = machine.callsOf(targetOf(name, client, codecs), time, own)
     const work = preparations.get(made as object)
-    if (work) addPreparation(store, named(work, `machines.${name}`))
+    if (work) addPreparation(store, withNamePrefix(work, `machines.${name}`))
     return [name, made]
   })
   return Object.assign(store, { machines: Object.fromEntries(calls) })
 }
 
-function named({ finish, problem }: Preparation, name: string): Preparation {
+function withNamePrefix({ finish, problem }: Preparation, name: string): Preparation {
   return { finish, problem: () => problem()?.replace(/^/, `${name}: `) ?? null }
 }
 
 /** Returns the `ready()` step that waits for the dry runs of the state machines' migrations. */
-function trialsOf({ server }: Member): Preparation {
+function dryRunPreparation({ server }: Member): Preparation {
   // Only `ready` sets this, so that a later failed dry run does not make the instance unhealthy.
   let failure: string | null = null
   return {

@@ -25,7 +25,7 @@ export function withStateSize(machine: ByteMachine): ByteMachine {
     return command
   }
   const counted = (chunks: Iterable<Uint8Array>): Iterable<Uint8Array> => {
-    return counting(chunks, (bytes) => {
+    return countBytes(chunks, (bytes) => {
       size = bytes > smallBytesMax ? { snapshotBytes: bytes } : { stateBytes: bytes }
     })
   }
@@ -49,7 +49,7 @@ export function withStateSize(machine: ByteMachine): ByteMachine {
 }
 
 /** Passes on the chunks, and reports their length at the end. The reader may stop and continue. */
-function counting(chunks: Iterable<Uint8Array>, done: (bytes: number) => void) {
+function countBytes(chunks: Iterable<Uint8Array>, done: (bytes: number) => void) {
   const source = chunks[Symbol.iterator]()
   let bytes = 0
   const next = (): IteratorResult<Uint8Array> => {

@@ -47,7 +47,7 @@ export function machinePrefix(name: string): Uint8Array {
 }
 
 /** A request for an additional state machine that is active. */
-interface Routed {
+interface RoutedRequest {
   readonly machine: Runner
   readonly request: Uint8Array
   /** The bytes before the state machine's result, or the whole result if `isDenied`. */
@@ -63,7 +63,7 @@ export class StoreRouter extends Runner {
   readonly #store: Runner
   readonly #machines: ReadonlyMap<string, Runner>
   /** The features of the store when they were last passed to the additional state machines. */
-  #passed: Features | null = null
+  #propagatedFeatures: Features | null = null
 
   constructor(store: MigratingStore, machines: ReadonlyMap<string, Runnable>) {
     super()
@@ -78,10 +78,10 @@ export class StoreRouter extends Runner {
       if (features === undefined) continue
       this.features.add(
         qualifiedFeatures(name, features.known),
-        within(name, features.use?.onDemand),
+        qualifiedNames(name, features.use?.onDemand),
       )
-      additions.push(...within(name, features.use?.additions))
-      onDemand.push(...within(name, features.use?.onDemand))
+      additions.push(...qualifiedNames(name, features.use?.additions))
+      onDemand.push(...qualifiedNames(name, features.use?.onDemand))
       features.onSnapshotWanted = () => this.features.onSnapshotWanted()
     }
     this.features.hooks = hooksForMachines(this.features, this.#machines)
@@ -96,7 +96,7 @@ export class StoreRouter extends Runner {
     const routed = this.#route(bytes, 'command')
     if (routed === null) return this.#store.applyInSteps(bytes, context)
     const { machine, request, head, isDenied } = routed
-    return after(head, isDenied ? null : machine.applyInSteps(request, context))
+    return withResultPrefix(head, isDenied ? null : machine.applyInSteps(request, context))
   }
 
   answering(bytes: Uint8Array, bytesMax: number): Answering {
@@ -104,7 +104,7 @@ export class StoreRouter extends Runner {
     if (routed === null) return this.#store.answering(bytes, bytesMax)
     const { machine, request, head, isDenied } = routed
     const answering = isDenied ? null : machine.answering(request, bytesMax)
-    if (typeof answering !== 'function') return after(head, answering)
+    if (typeof answering !== 'function') return withResultPrefix(head, answering)
     return (done) => {
       answering((ended) => {
         done('value' in ended ? { value: concatBytes([head, ended.value]) } : ended)
@@ -149,7 +149,7 @@ export class StoreRouter extends Runner {
     const names = [...this.#machines.keys()].sort()
     return names.flatMap((name) => {
       const chunks = this.#active(name)?.snapshot()
-      return chunks === undefined ? [] : [named(name, startedChunks(chunks))]
+      return chunks === undefined ? [] : [withNameChunk(name, startedChunks(chunks))]
     })
   }
 
@@ -174,7 +174,7 @@ export class StoreRouter extends Runner {
 
   /** Stamps a command through its state machine, which need not be active yet. */
   stamped(bytes: Uint8Array): Uint8Array {
-    const [name, request] = addressOf(splitPrincipal(bytes)[1])
+    const [name, request] = splitMachineName(splitPrincipal(bytes)[1])
     const machine = this.#machines.get(name)
     if (machine === undefined) return this.#store.stamped(bytes)
     const stamped = machine.stamped(request)
@@ -192,11 +192,11 @@ export class StoreRouter extends Runner {
 
   #active(name: string): Runner | null {
     const { active } = this.features
-    if (active !== this.#passed && active !== null) {
+    if (active !== this.#propagatedFeatures && active !== null) {
       for (const [one, { features }] of this.#machines) {
         features?.restore(featuresOfMachine(one, active))
       }
-      this.#passed = active
+      this.#propagatedFeatures = active
     }
     const machine = this.#machines.get(name)
     return machine?.features?.active == null ? null : machine
@@ -205,11 +205,11 @@ export class StoreRouter extends Runner {
   /** Returns the unused features that a request needs; none if the request is denied. */
   #usedBy(bytes: Uint8Array, use: 'command' | 'query'): string[] {
     const [by, rest] = splitPrincipal(bytes)
-    const [name, request] = addressOf(rest)
+    const [name, request] = splitMachineName(rest)
     const features = this.#machines.get(name)?.features
     if (features === undefined) return []
     const whole = this.#active(name) === null ? [`machines.${name}`] : []
-    const used = [...whole, ...within(name, features.lackedBy(request, use))]
+    const used = [...whole, ...qualifiedNames(name, features.lackedBy(request, use))]
     return used.length > 0 && this.#refusalOf(by, name, use) === null ? used : []
   }
 
@@ -225,29 +225,29 @@ export class StoreRouter extends Runner {
   }
 
   /** Returns null for a request that the store answers itself. */
-  #route(bytes: Uint8Array, use: 'command' | 'query'): Routed | null {
+  #route(bytes: Uint8Array, use: 'command' | 'query'): RoutedRequest | null {
     const isNamed = hasPrincipal(bytes) && this.features.has(accessFeature)
     if (!isNamed && bytes[0] !== machineMark) return null
     const [by, rest] = splitPrincipal(bytes)
-    const [name, request] = addressOf(rest)
+    const [name, request] = splitMachineName(rest)
     const machine = this.#active(name)
     if (machine === null) return null
     const code = this.#refusalOf(by, name, use)
     const sender = use === 'command' ? bytes.subarray(0, bytes.length - rest.length) : noBytes
-    const end = code === null ? marked : encodeStoreResult({ kind: 'error', code })
+    const end = code === null ? machineMarkBytes : encodeStoreResult({ kind: 'error', code })
     return { machine, request, head: concatBytes([sender, end]), isDenied: code !== null }
   }
 }
 
-const marked = Uint8Array.of(machineMark)
+const machineMarkBytes = Uint8Array.of(machineMark)
 
 /** Adds the prefix of an additional state machine to its feature names. */
-function within(machine: string, names: readonly string[] = []): string[] {
+function qualifiedNames(machine: string, names: readonly string[] = []): string[] {
   return names.map((name) => `machines.${machine}.${name}`)
 }
 
 /** Splits a request into the name of its additional state machine, or '', and the rest. */
-function addressOf(bytes: Uint8Array): readonly [string, Uint8Array] {
+function splitMachineName(bytes: Uint8Array): readonly [string, Uint8Array] {
   if (bytes[0] !== machineMark) return ['', noBytes]
   const reader = new ByteReader(bytes.subarray(1))
   const name = reader.text()
@@ -255,11 +255,11 @@ function addressOf(bytes: Uint8Array): readonly [string, Uint8Array] {
 }
 
 /** Puts `head` before the result of a state machine. `steps` is null if the request was denied. */
-function* after(head: Uint8Array, steps: Steps<Uint8Array> | null): Steps<Uint8Array> {
+function* withResultPrefix(head: Uint8Array, steps: Steps<Uint8Array> | null): Steps<Uint8Array> {
   return steps === null ? head : concatBytes([head, yield* steps])
 }
 
-function* named(name: string, chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+function* withNameChunk(name: string, chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   yield utf8Encode(name)
   yield* chunks
 }

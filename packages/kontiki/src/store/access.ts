@@ -375,13 +375,13 @@ export class KeySet {
     const sorted = ranges.filter((keys) => !isEmpty(keys)).map(intervalOf)
     for (const next of sorted.sort((a, b) => compareBytes(a.first, b.first))) {
       const last = this.#intervals.at(-1)
-      if (last === undefined || !reaches(last, next.first)) this.#intervals.push(next)
-      else if (!reaches(last, next.end)) last.end = next.end
+      if (last === undefined || !extendsTo(last, next.first)) this.#intervals.push(next)
+      else if (!extendsTo(last, next.end)) last.end = next.end
     }
   }
 
   has(key: Uint8Array): boolean {
-    const found = this.#lastFrom(key)
+    const found = this.#intervalAtOrBefore(key)
     return found !== undefined && (found.end === null || compareBytes(key, found.end) < 0)
   }
 
@@ -396,12 +396,12 @@ export class KeySet {
   covers(keys: KeyRange): boolean {
     if (keys.kind === 'key') return this.has(keys.key)
     // No key is empty, so a permission from the lowest key on covers the whole store.
-    const found = this.#lastFrom(keys.first.length === 0 ? zero : keys.first)
-    return found !== undefined && reaches(found, keys.end)
+    const found = this.#intervalAtOrBefore(keys.first.length === 0 ? zero : keys.first)
+    return found !== undefined && extendsTo(found, keys.end)
   }
 
   /** Returns the last interval that does not begin after a key. */
-  #lastFrom(key: Uint8Array): Interval | undefined {
+  #intervalAtOrBefore(key: Uint8Array): Interval | undefined {
     let [low, high] = [0, this.#intervals.length]
     while (low < high) {
       const middle = (low + high) >>> 1
@@ -414,7 +414,7 @@ export class KeySet {
 
 const zero = Uint8Array.of(0)
 
-function reaches({ end }: Interval, bound: Uint8Array | null): boolean {
+function extendsTo({ end }: Interval, bound: Uint8Array | null): boolean {
   return end === null || (bound !== null && compareBytes(bound, end) <= 0)
 }
 
@@ -435,5 +435,5 @@ function isEmpty(keys: KeyRange): boolean {
 function isSameRange(one: KeyRange, other: KeyRange): boolean {
   if (!bytesEqual(firstOf(one), firstOf(other))) return false
   const [a, b] = [intervalOf(one), intervalOf(other)]
-  return reaches(a, b.end) && reaches(b, a.end)
+  return extendsTo(a, b.end) && extendsTo(b, a.end)
 }

@@ -275,16 +275,16 @@ function writeRequest(writer: ByteWriter, request: Request): void {
 }
 
 /** The codes for a put's lifetime: unchanged, the lease that follows, or a time to live. */
-const endCodes = { kept: 0, lease: 1, ttl: 2 } as const
+const lifetimeCodes = { kept: 0, lease: 1, ttl: 2 } as const
 
 function writePut(writer: ByteWriter, put: PutRequest): void {
   const { key, value, leaseId, withPrevious, ttlMs } = put
   writer.bytes(key)
   if (value === null) writer.byte(0)
   else writer.byte(1).bytes(value)
-  if (ttlMs !== undefined) writer.byte(endCodes.ttl).number(ttlMs)
-  else if (leaseId === null) writer.byte(endCodes.kept)
-  else writeLeaseId(writer.byte(endCodes.lease), leaseId)
+  if (ttlMs !== undefined) writer.byte(lifetimeCodes.ttl).number(ttlMs)
+  else if (leaseId === null) writer.byte(lifetimeCodes.kept)
+  else writeLeaseId(writer.byte(lifetimeCodes.lease), leaseId)
   writeFlag(writer, withPrevious)
 }
 
@@ -409,12 +409,12 @@ function readPut(reader: ByteReader): PutRequest {
   const key = reader.bytes()
   const value = readFlag(reader) ? reader.bytes() : null
   const end = reader.byte()
-  if (end === endCodes.ttl) {
+  if (end === lifetimeCodes.ttl) {
     const ttlMs = readTtl(reader)
     return { kind: 'put', key, value, leaseId: 0n, withPrevious: readFlag(reader), ttlMs }
   }
-  if (end > endCodes.ttl) reader.fail()
-  const leaseId = end === endCodes.lease ? readLeaseId(reader) : null
+  if (end > lifetimeCodes.ttl) reader.fail()
+  const leaseId = end === lifetimeCodes.lease ? readLeaseId(reader) : null
   return { kind: 'put', key, value, leaseId, withPrevious: readFlag(reader) }
 }
 

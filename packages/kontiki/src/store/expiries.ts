@@ -22,7 +22,7 @@ const examinedMax = 1024
  * Removed keys are deleted from the Map in batches of this size. V8 keeps deleted entries in their
  * buckets until a rehash, so a key that is deleted and set repeatedly would get ever slower.
  */
-const vacantBytesMax = 512 * 1024
+const removedBytesMax = 512 * 1024
 
 /** The expiry time of one key. */
 export interface Expiry {
@@ -41,17 +41,17 @@ interface HeapNode extends Expiry {
 }
 
 export class Expiries {
-  /** The expiry of each key; null for a removed key that is still listed in `#vacant`. */
+  /** The expiry of each key; null for a removed key that is still listed in `#removedKeys`. */
   readonly #byKey = new Map<string, HeapNode | null>()
-  readonly #vacant: string[] = []
-  #vacantBytes = 0
+  readonly #removedKeys: string[] = []
+  #removedBytes = 0
   #newest: HeapNode | null = null
   /** While a command is pending: the old expiry of each changed key; Infinity for none. */
-  #published: Map<string, Milliseconds> | null = null
+  #oldExpiries: Map<string, Milliseconds> | null = null
   /** A binary heap, with the earliest expiry first. */
   readonly #heap: HeapNode[] = []
   /** Counts the keys by their length modulo 256, so that most deletions skip the Map lookup. */
-  readonly #lengths = new Uint32Array(256)
+  readonly #lengthCounts = new Uint32Array(256)
   #bytes = 0
 
   get size(): number {
@@ -60,7 +60,7 @@ export class Expiries {
 
   /** Whether `expiryOf` returns Infinity for every key. */
   get isEmpty(): boolean {
-    return this.size === 0 && !this.#published?.size
+    return this.size === 0 && !this.#oldExpiries?.size
   }
 
   /** The estimated memory of all expiries, which counts for the quota. */
@@ -82,17 +82,17 @@ export class Expiries {
 
   /** Hides the following changes from `expiryOf`, until `publish`. */
   beginPending(): void {
-    this.#published = new Map()
+    this.#oldExpiries = new Map()
   }
 
   publish(): void {
-    this.#published = null
+    this.#oldExpiries = null
   }
 
   /** Returns the time at which a key expires; Infinity if it does not. */
   expiryOf(key: Uint8Array): Milliseconds {
     const name = latin1Decode(key)
-    return this.#published?.get(name) ?? this.#byKey.get(name)?.dateMs ?? Infinity
+    return this.#oldExpiries?.get(name) ?? this.#byKey.get(name)?.dateMs ?? Infinity
   }
 
   hasRoomFor(key: Uint8Array): boolean {
@@ -102,7 +102,7 @@ export class Expiries {
   /** Adds the expiry of a key that has none. */
   add({ key, dateMs }: Expiry): void {
     const node = { key, dateMs, position: this.#heap.length, older: this.#newest, newer: null }
-    if (this.#published?.has(key) === false) this.#published.set(key, Infinity)
+    if (this.#oldExpiries?.has(key) === false) this.#oldExpiries.set(key, Infinity)
     if (this.#newest !== null) this.#newest.newer = node
     this.#newest = node
     this.#byKey.set(key, node)
@@ -113,7 +113,8 @@ export class Expiries {
 
   /** Removes the expiry of a key, if the key has one. */
   delete(key: Uint8Array): void {
-    const node = this.#lengths[key.length % 256] === 0 ? null : this.#byKey.get(latin1Decode(key))
+    const node =
+      this.#lengthCounts[key.length % 256] === 0 ? null : this.#byKey.get(latin1Decode(key))
     if (node) this.#remove(node)
   }
 
@@ -142,8 +143,8 @@ export class Expiries {
   }
 
   #remove(node: HeapNode): void {
-    if (this.#published?.has(node.key) === false) this.#published.set(node.key, node.dateMs)
-    this.#vacate(node.key)
+    if (this.#oldExpiries?.has(node.key) === false) this.#oldExpiries.set(node.key, node.dateMs)
+    this.#markRemoved(node.key)
     const { older, newer } = node
     if (older !== null) older.newer = newer
     if (newer !== null) newer.older = older
@@ -159,16 +160,16 @@ export class Expiries {
 
   #count({ length }: string, change: 1 | -1): void {
     this.#bytes += change * (expiryBytes + length)
-    this.#lengths[length % 256] = (this.#lengths[length % 256] as number) + change
+    this.#lengthCounts[length % 256] = (this.#lengthCounts[length % 256] as number) + change
   }
 
-  #vacate(key: string): void {
+  #markRemoved(key: string): void {
     this.#byKey.set(key, null)
-    this.#vacant.push(key)
-    this.#vacantBytes += expiryBytes + key.length
-    if (this.#vacantBytes < vacantBytesMax) return
-    this.#vacantBytes = 0
-    for (const one of this.#vacant.splice(0)) {
+    this.#removedKeys.push(key)
+    this.#removedBytes += expiryBytes + key.length
+    if (this.#removedBytes < removedBytesMax) return
+    this.#removedBytes = 0
+    for (const one of this.#removedKeys.splice(0)) {
       if (this.#byKey.get(one) === null) this.#byKey.delete(one)
     }
   }

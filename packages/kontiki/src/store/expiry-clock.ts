@@ -16,7 +16,7 @@ export class ExpiryClock {
   onWaiting: () => void = () => {}
   readonly #expiries: () => Expiries
   /** The timestamp that was last added to a command that needed one. */
-  #askedAtMs: Milliseconds = 0
+  #lastStampMs: Milliseconds = 0
 
   /** `expiries` is a function, because restoring a snapshot replaces the object. */
   constructor(expiries: () => Expiries) {
@@ -37,8 +37,8 @@ export class ExpiryClock {
   stamp(bytes: Uint8Array, appliedDateMs: Milliseconds): Uint8Array {
     if (this.wallClock === null) return bytes
     const [, command] = splitPrincipal(bytes)
-    const mayBeOverdue = this.#askedAtMs > appliedDateMs || this.hasOverdueKeys
-    if (hasTimestampPrefix(command)) this.#askedAtMs = Math.floor(this.wallClock())
+    const mayBeOverdue = this.#lastStampMs > appliedDateMs || this.hasOverdueKeys
+    if (hasTimestampPrefix(command)) this.#lastStampMs = Math.floor(this.wallClock())
     else if (!mayBeOverdue || !isStoreRequest(command)) return bytes
     return withTimestamp(
       bytes.subarray(0, bytes.length - command.length),

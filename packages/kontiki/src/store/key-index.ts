@@ -47,10 +47,10 @@ export class KeyIndex {
    * The lower bound of each leaf, above all keys of earlier leaves. The bounds are stored outside
    * of the leaves, because a search reads many of them. The first is the empty key.
    */
-  readonly #firsts: Uint8Array[] = [noBytes]
+  readonly #lowerBounds: Uint8Array[] = [noBytes]
 
   /* The result of the last search, because a key is often read and then set. */
-  #searched: Uint8Array | null = null
+  #searchedKey: Uint8Array | null = null
   #leafAt = 0
   /** The position of the key in its leaf, or that of the next higher key. */
   #position = 0
@@ -69,14 +69,14 @@ export class KeyIndex {
 
   /** Returns the address of a key's latest record; 0 if there is none. */
   find(key: Uint8Array): Address {
-    if (this.#wasFound(key)) this.#searched = key
+    if (this.#wasFound(key)) this.#searchedKey = key
     else this.#search(key)
     return this.#isFound ? this.#foundAddress : 0
   }
 
   /** Adds a key, or replaces the address of its latest record. */
   set(key: Uint8Array, address: Address): void {
-    if (this.#searched !== key && !this.#wasFound(key)) this.#search(key)
+    if (this.#searchedKey !== key && !this.#wasFound(key)) this.#search(key)
     if (!this.#isFound) {
       this.#insert(key, address)
       return
@@ -90,7 +90,7 @@ export class KeyIndex {
   delete(key: Uint8Array): void {
     this.#search(key)
     if (!this.#isFound) return
-    this.#searched = null
+    this.#searchedKey = null
     const leaf = this.#leaves[this.#leafAt] as Leaf
     const { addresses, commons, branches } = leaf
     const at = this.#position
@@ -135,7 +135,7 @@ export class KeyIndex {
 
   /** Whether the last search has found this key. Transactions often use a key several times. */
   #wasFound(key: Uint8Array): boolean {
-    if (!this.#isFound || this.#searched === null || this.#common !== key.length) return false
+    if (!this.#isFound || this.#searchedKey === null || this.#common !== key.length) return false
     return this.#records.commonKeyLength(this.#foundAddress, key) === key.length
   }
 
@@ -144,7 +144,7 @@ export class KeyIndex {
    * that the key shares with both current bounds.
    */
   #search(key: Uint8Array): void {
-    const firsts = this.#firsts
+    const firsts = this.#lowerBounds
     let low = 1
     let high = firsts.length
     let lowCommon = 0
@@ -161,7 +161,7 @@ export class KeyIndex {
         highCommon = common
       }
     }
-    this.#searched = key
+    this.#searchedKey = key
     this.#leafAt = low - 1
     this.#searchLeaf(this.#leaves[low - 1] as Leaf, key)
   }
@@ -215,7 +215,7 @@ export class KeyIndex {
     }
     if (at > 0) branches[at] = key[commons[at] as number] as number
     leaf.count += 1
-    this.#searched = null
+    this.#searchedKey = null
     this.#count(leaf, address)
   }
 
@@ -230,7 +230,7 @@ export class KeyIndex {
     const upper = new Leaf(this.#leafKeysMax)
     this.#leaves.splice(this.#leafAt + 1, 0, upper)
     // The bound is the shortest prefix of the key that is above the previous key.
-    this.#firsts.splice(this.#leafAt + 1, 0, first.slice(0, common + 1))
+    this.#lowerBounds.splice(this.#leafAt + 1, 0, first.slice(0, common + 1))
     upper.addresses.set(leaf.addresses.subarray(middle))
     upper.commons.set(leaf.commons.subarray(middle))
     upper.branches.set(leaf.branches.subarray(middle))
@@ -245,8 +245,8 @@ export class KeyIndex {
     const following = leaves[this.#leafAt + 1]
     if (leaf.count === 0 && leaves.length > 1) {
       leaves.splice(this.#leafAt, 1)
-      this.#firsts.splice(this.#leafAt, 1)
-      this.#firsts[0] = noBytes
+      this.#lowerBounds.splice(this.#leafAt, 1)
+      this.#lowerBounds[0] = noBytes
     } else if (following !== undefined && 2 * (leaf.count + following.count) < this.#leafKeysMax) {
       const { count } = leaf
       leaf.addresses.set(following.addresses.subarray(0, following.count), count)
@@ -258,7 +258,7 @@ export class KeyIndex {
       leaf.branches[count] = key[common] as number
       leaf.count += following.count
       leaves.splice(this.#leafAt + 1, 1)
-      this.#firsts.splice(this.#leafAt + 1, 1)
+      this.#lowerBounds.splice(this.#leafAt + 1, 1)
       this.#recount(leaf)
     }
   }

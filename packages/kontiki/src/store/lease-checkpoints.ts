@@ -26,7 +26,7 @@ const savedShareMin = 0.1
 const examinedMax = 4096
 
 /** How long the leader waits for a checkpoint command to be applied before it sends another. */
-const roundMs: Milliseconds = 1000
+const roundTimeoutMs: Milliseconds = 1000
 
 /** The replicated state. The lists have a number for each lease, in the order of their grants. */
 export interface Checkpoints {
@@ -45,7 +45,7 @@ export class LeaseCheckpoints {
   /** The leases with a checkpoint that was proposed in this round, and may still be applied. */
   readonly #proposed = new Set<bigint>()
   /** The leases whose renewal waits for the removal of a checkpoint. */
-  readonly #renewed = new Set<bigint>()
+  readonly #awaitingRemoval = new Set<bigint>()
 
   constructor(clock: LeaseClock) {
     this.#clock = clock
@@ -57,7 +57,7 @@ export class LeaseCheckpoints {
     this.#nextSweepMs = 0
     this.#nextCommandMs = 0
     this.#proposed.clear()
-    this.#renewed.clear()
+    this.#awaitingRemoval.clear()
   }
 
   capture(leases: readonly Lease[]): Checkpoints {
@@ -68,7 +68,7 @@ export class LeaseCheckpoints {
   /** Whether a lease has no checkpoint, and may be renewed. Otherwise schedules the removal. */
   allowsRenewal({ leaseId, checkpointSeconds }: Lease): boolean {
     if (checkpointSeconds === 0 && !this.#proposed.has(leaseId)) return true
-    this.#renewed.add(leaseId)
+    this.#awaitingRemoval.add(leaseId)
     return false
   }
 
@@ -77,8 +77,8 @@ export class LeaseCheckpoints {
     const { term, timeMs } = this.#clock
     if (term === null || timeMs < this.#nextCommandMs) return null
     const checkpoints: [bigint, number][] = []
-    for (const leaseId of this.#renewed) {
-      this.#renewed.delete(leaseId)
+    for (const leaseId of this.#awaitingRemoval) {
+      this.#awaitingRemoval.delete(leaseId)
       if (checkpoints.push([leaseId, 0]) === examinedMax) break
     }
     for (let left = examinedMax; left > 0 && this.#sweep !== null; left--) {
@@ -87,7 +87,7 @@ export class LeaseCheckpoints {
       else this.#examine(next.value, checkpoints)
     }
     if (checkpoints.length === 0 && !this.#isSweepDue(leases)) return null
-    this.#nextCommandMs = timeMs + roundMs
+    this.#nextCommandMs = timeMs + roundTimeoutMs
     return { kind: 'checkpoint', term, round: this.round, checkpoints }
   }
 

@@ -109,7 +109,7 @@ export class LeaseClock {
     if (this.#started(timer).deadlineMs <= deadlineMs) return
     this.ended(timer)
     timer.deadlineMs = deadlineMs
-    this.#examineAt(timer, deadlineMs)
+    this.#schedule(timer, deadlineMs)
   }
 
   /** Returns the minimum remaining time of a lease; null if this server does not lead. */
@@ -141,7 +141,7 @@ export class LeaseClock {
       if (timer === null) break
       const isOver = timer.deadlineMs <= this.#timeMs
       if (isOver) expired.push(timer.leaseId)
-      this.#examineAt(timer, isOver ? this.#timeMs + repeatMs : timer.deadlineMs)
+      this.#schedule(timer, isOver ? this.#timeMs + repeatMs : timer.deadlineMs)
     }
     return expired
   }
@@ -164,10 +164,10 @@ export class LeaseClock {
   #start(timer: Timer, fromMs: Milliseconds): void {
     timer.period = this.#period
     timer.deadlineMs = deadlineOf(timer, fromMs)
-    this.#examineAt(timer, timer.deadlineMs)
+    this.#schedule(timer, timer.deadlineMs)
   }
 
-  #examineAt(timer: Timer, timeMs: Milliseconds): void {
+  #schedule(timer: Timer, timeMs: Milliseconds): void {
     timer.slot = Math.max(Math.ceil(timeMs / slotMs), this.#examinedSlot + 1)
     const timers = this.#slots.get(timer.slot) ?? []
     if (timers.length === 0) this.#slots.set(timer.slot, timers)

@@ -31,8 +31,8 @@ export function* readRange(
   const { records } = space
   const wanted = request.limit || Infinity
   const asOf = request.revision === 0 ? revision : request.revision
-  if (isQueueSearch(request)) {
-    return { kind: 'range', revision, ...(yield* searchQueue(space, request, asOf, pace)) }
+  if (wantsOneByAge(request)) {
+    return { kind: 'range', revision, ...(yield* findOldestOrNewest(space, request, asOf, pace)) }
   }
   const [needsAll, hasBounds] = [isSorted(request), isBounded(request)]
   let entries = new Selection(request.keysOnly)
@@ -50,12 +50,12 @@ export function* readRange(
 }
 
 /** Whether a range asks for its oldest or newest key, as each waiter of a lock does. */
-function isQueueSearch({ limit, sortBy, countOnly, sortsFirstKeys }: RangeRequest): boolean {
+function wantsOneByAge({ limit, sortBy, countOnly, sortsFirstKeys }: RangeRequest): boolean {
   return limit === 1 && sortBy === 'createRevision' && !countOnly && sortsFirstKeys !== true
 }
 
 /** Finds the oldest or newest key of a range in one pass, without sorting. */
-function* searchQueue(space: KeySpace, request: RangeRequest, asOf: number, pace: Pace) {
+function* findOldestOrNewest(space: KeySpace, request: RangeRequest, asOf: number, pace: Pace) {
   const { records } = space
   const [sign, hasBounds] = [request.descending ? -1 : 1, isBounded(request)]
   const entries = new Selection(request.keysOnly)
@@ -97,7 +97,7 @@ export function holdsAtOnce({ space, revision, pace }: View, condition: Conditio
   if (condition.keys.kind !== 'key') return null
   const latest = space.latest(condition.keys.key)
   if (latest !== 0 && space.records.modRevision(latest) > revision) return null
-  if (space.existing(latest) === 0) return holdsWithoutKey(condition)
+  if (space.existing(latest) === 0) return holdsForMissingKey(condition)
   pace.add(workOf(condition))
   return isSatisfied(condition.comparison, orderOf(condition, space.records, latest))
 }
@@ -114,7 +114,7 @@ export function* conditionHolds(
     return isTrueSoFar
   }
   const count = yield* space.scan(condition.keys, revision, visit, false, pace)
-  return count > 0 ? isTrueSoFar : holdsWithoutKey(condition)
+  return count > 0 ? isTrueSoFar : holdsForMissingKey(condition)
 }
 
 function workOf(condition: Condition): number {
@@ -122,7 +122,7 @@ function workOf(condition: Condition): number {
 }
 
 /** Evaluates a condition for a missing key, whose numbers are 0, and which matches no value. */
-function holdsWithoutKey(condition: Condition): boolean {
+function holdsForMissingKey(condition: Condition): boolean {
   if (condition.target === 'value') return false
   return isSatisfied(condition.comparison, compare<number | bigint>(0, condition.operand))
 }

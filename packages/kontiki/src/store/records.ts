@@ -182,7 +182,7 @@ export class Records {
   /** Position in `#order` of the next block to examine. */
   #examinedUpTo = 0
   /** The block into which `reclaim` copies live records. It is just before `#examinedUpTo`. */
-  #copies: Block | null = null
+  #copyTarget: Block | null = null
   #firstPending: Address = 0
   #pendingCount = 0
 
@@ -417,7 +417,7 @@ export class Records {
   *returnMemory(): Steps<void> {
     for (let position = 0; position < this.#order.length; position++) {
       const block = this.#order[position] as Block
-      const isOpen = block === this.#newest || block === this.#copies
+      const isOpen = block === this.#newest || block === this.#copyTarget
       if (isOpen || !this.#slabs.isSparse(block.part)) continue
       this.#replaceBlock(position)
       yield
@@ -486,11 +486,11 @@ export class Records {
   }
 
   #copy(from: Block, place: number, units: number): Address {
-    let to = this.#copies
+    let to = this.#copyTarget
     if (to === null || to.used + units > to.units) {
       this.#finishCopies()
       to = this.#newBlock(Math.max(units, this.#blockUnits))
-      this.#copies = to
+      this.#copyTarget = to
       this.#order.splice(this.#examinedUpTo, 0, to)
       this.#examinedUpTo += 1
     }
@@ -506,8 +506,8 @@ export class Records {
 
   /** Closes the block that receives copied records, and frees its unused memory. */
   #finishCopies(): void {
-    if (this.#copies !== null) this.#shrinkBlock(this.#examinedUpTo - 1)
-    this.#copies = null
+    if (this.#copyTarget !== null) this.#shrinkBlock(this.#examinedUpTo - 1)
+    this.#copyTarget = null
   }
 
   /** Frees the unused memory of a block. */

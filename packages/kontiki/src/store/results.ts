@@ -80,12 +80,12 @@ function* arrayOf(entries: List<KeyValue>, pace: Pace): Steps<KeyValue[]> {
 }
 
 /** How long large results are kept. */
-const keptMs: Milliseconds = 10_000
+const retentionMs: Milliseconds = 10_000
 
 /** The maximum total size of the kept results. A single result may exceed it. */
-const keptBytesMax = 128 * 1024 * 1024
+const retainedBytesMax = 128 * 1024 * 1024
 
-interface Kept {
+interface RetainedResult {
   readonly result: ListedResult
   readonly bytes: number
   /** When `tick` first saw this result; null until then. */
@@ -94,7 +94,7 @@ interface Kept {
 
 /** The results that are too large for a message, by the indexes of their commands. */
 export class LargeResults {
-  readonly #results = new Map<LogIndex, Kept>()
+  readonly #results = new Map<LogIndex, RetainedResult>()
   #bytes = 0
 
   add(index: LogIndex, result: ListedResult): void {
@@ -102,7 +102,7 @@ export class LargeResults {
     this.#results.set(index, { result, bytes, sinceMs: null })
     this.#bytes += bytes
     for (const [first, kept] of this.#results) {
-      if (this.#bytes <= keptBytesMax || first === index) return
+      if (this.#bytes <= retainedBytesMax || first === index) return
       this.#remove(first, kept)
     }
   }
@@ -114,11 +114,11 @@ export class LargeResults {
   tick(nowMs: Milliseconds): void {
     for (const [index, kept] of this.#results) {
       kept.sinceMs ??= nowMs
-      if (nowMs - kept.sinceMs >= keptMs) this.#remove(index, kept)
+      if (nowMs - kept.sinceMs >= retentionMs) this.#remove(index, kept)
     }
   }
 
-  #remove(index: LogIndex, { bytes }: Kept): void {
+  #remove(index: LogIndex, { bytes }: RetainedResult): void {
     this.#results.delete(index)
     this.#bytes -= bytes
   }

@@ -146,7 +146,7 @@ export class StoreMachine implements ByteMachine {
     leases: () => this.#leases,
     expiries: () => this.#expiries,
     hasCheckpoints: () => this.features.has(checkpointsFeature),
-    commandInProgress: () => this.#beforeCommand,
+    commandInProgress: () => this.#statsBeforeCommand,
   })
   readonly expiryClock: ExpiryClock = this.#clocks.expiry
   readonly #largeResults = new LargeResults()
@@ -165,7 +165,7 @@ export class StoreMachine implements ByteMachine {
   #quotaBytes = firstQuotaBytes
   #isFull = false
   /** The statistics from before the command in progress; null if no command is in progress. */
-  #beforeCommand: StoreStats | null = null
+  #statsBeforeCommand: StoreStats | null = null
 
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(firstFeatures)
@@ -191,7 +191,7 @@ export class StoreMachine implements ByteMachine {
 
   /** Whether a long command is partly executed. */
   get isExecuting(): boolean {
-    return this.#beforeCommand !== null
+    return this.#statsBeforeCommand !== null
   }
 
   /** Returns a client's command as it is written to the log. */
@@ -275,20 +275,20 @@ export class StoreMachine implements ByteMachine {
       case 'delete':
       case 'transaction':
       case 'revokeLease':
-        this.#beforeCommand = this.describe()
+        this.#statsBeforeCommand = this.describe()
         this.#expiries.beginPending()
         try {
           if (command.kind === 'revokeLease') return yield* this.#revoke(command, term, pace)
-          const result = yield* this.#operate(command, this.#view(pace), true)
+          const result = yield* this.#executeOperation(command, this.#view(pace), true)
           if (this.#space.records.pendingCount > 1) yield* this.watches.prepare(pace)
           this.#publish()
           return result
         } finally {
-          this.#beforeCommand = null
+          this.#statsBeforeCommand = null
           this.#expiries.publish()
         }
       default:
-        return this.#administer(command, term, by)
+        return this.#executeKeyless(command, term, by)
     }
   }
 
@@ -329,7 +329,7 @@ export class StoreMachine implements ByteMachine {
         const problem = query.kind === 'page' ? revisionProblem(query.revision, view) : null
         if (problem !== null) return refusal(problem)
         const reader: Steps<ListedResult> =
-          query.kind === 'page' ? readPage(view, query) : this.#operate(query, view, false)
+          query.kind === 'page' ? readPage(view, query) : this.#executeOperation(query, view, false)
         const result = yield* this.#space.keeping(this.#compactRevision, reader)
         const isDated = query.kind === 'page' && query.withExpiries && result.kind === 'range'
         return isDated ? this.expiryClock.withExpiries(result) : result
@@ -339,7 +339,7 @@ export class StoreMachine implements ByteMachine {
 
   /** Returns numbers for the status of the server. */
   describe(): StoreStats {
-    if (this.#beforeCommand !== null) return this.#beforeCommand
+    if (this.#statsBeforeCommand !== null) return this.#statsBeforeCommand
     const { heldBytes, currentSize } = this.#space.records
     const stats = {
       revision: this.#revision,
@@ -496,7 +496,7 @@ export class StoreMachine implements ByteMachine {
     pace: Pace,
   ): Steps<ListedResult> {
     const isValid = hasTimestampPrefix(entry)
-      ? yield* this.#takeTimestamp(entry, command, by)
+      ? yield* this.#applyTimestamp(entry, command, by)
       : !needsTimestamp(command)
     if (!isValid || !this.#isActive(command, by)) return refusal('malformed')
     const result =
@@ -545,14 +545,14 @@ export class StoreMachine implements ByteMachine {
 
   #isActive(command: StoreCommand, by: Principal): boolean {
     if (command.kind === 'checkpoint') return this.features.has(checkpointsFeature)
-    return !needsEtcdRules(command) || this.#uses(etcdRulesFeature, command, by)
+    return !needsEtcdRules(command) || this.#requestFeature(etcdRulesFeature, command, by)
   }
 
   /**
    * Requests the activation of a feature, and returns whether it is active. Until then its commands
    * are `malformed`, as on servers with an older program.
    */
-  #uses(feature: string, command: StoreCommand, by: Principal): boolean {
+  #requestFeature(feature: string, command: StoreCommand, by: Principal): boolean {
     if (this.features.has(feature)) return true
     // An activation prevents a rollback to an older program, so a denied command requests none.
     const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
@@ -571,7 +571,7 @@ export class StoreMachine implements ByteMachine {
       space,
       revision,
       compactRevision,
-      keys: this.#beforeCommand?.keys ?? space.count,
+      keys: this.#statsBeforeCommand?.keys ?? space.count,
       pace,
     }
   }
@@ -588,11 +588,11 @@ export class StoreMachine implements ByteMachine {
   #putAtOnce(command: StoreCommand, by: Principal): StoreResult | null {
     if (command.kind !== 'put') return null
     const denial = this.access.check(by, command)
-    if (denial === null) return this.#putAlone(command)
+    if (denial === null) return this.#putAndPublish(command)
     return denial instanceof Map ? null : refusal(denial)
   }
 
-  #putAlone(put: PutRequest): StoreResult {
+  #putAndPublish(put: PutRequest): StoreResult {
     const problem = this.#putProblem(put)
     if (problem !== null) return refusal(problem)
     if (!this.#hasSpaceFor(this.#sizeOf(put))) return refusal('noSpace')
@@ -643,7 +643,7 @@ export class StoreMachine implements ByteMachine {
         checked ??= new Map()
         denial = yield* this.access.checkLeases(denial, pace, checked)
       }
-      const result = denial === null ? this.#putAlone(put) : refusal(denial)
+      const result = denial === null ? this.#putAndPublish(put) : refusal(denial)
       outcomes.push(result.kind === 'error' ? result.code : result.revision)
     }
     return { kind: 'batch', revision: this.#revision, outcomes }
@@ -656,7 +656,7 @@ export class StoreMachine implements ByteMachine {
     if (typeof sum === 'string') return refusal(sum)
     const end = current === 0 ? { leaseId: 0n, ...(ttlMs && { ttlMs }) } : { leaseId: null }
     const value = encodeCounter(sum)
-    const result = this.#putAlone({ kind: 'put', key, value, withPrevious: false, ...end })
+    const result = this.#putAndPublish({ kind: 'put', key, value, withPrevious: false, ...end })
     return result.kind === 'error' ? result : { kind: 'sum', revision: result.revision, sum }
   }
 
@@ -665,13 +665,13 @@ export class StoreMachine implements ByteMachine {
    * see them. Returns false if the command has no valid timestamp, or if its feature is not active
    * yet.
    */
-  *#takeTimestamp(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
+  *#applyTimestamp(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
     const [dateMs] = splitTimestamp(bytes)
     if (dateMs === null) return false
     // Until `refunds` is active, expire no keys here: older programs cannot decode this command.
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
-    if (!this.#uses(feature, command, by)) return false
+    if (!this.#requestFeature(feature, command, by)) return false
     this.#dateMs = dateMs
     if (this.#expiries.nextDateMs > dateMs) return true
     const pace = this.#pace()
@@ -680,14 +680,14 @@ export class StoreMachine implements ByteMachine {
       while (this.#expiries.nextDateMs <= dateMs) yield* this.#expireSome(dateMs, pace)
     } finally {
       this.#clocks.isExpiring = false
-      this.#beforeCommand = null
+      this.#statsBeforeCommand = null
     }
     return true
   }
 
   /** Deletes the earliest overdue keys, as one revision. */
   *#expireSome(dateMs: Milliseconds, pace: Pace): Steps<void> {
-    this.#beforeCommand = this.describe()
+    this.#statsBeforeCommand = this.describe()
     this.#expiries.beginPending()
     for (let left = expiredPerRevision; left > 0; left--) {
       const key = this.#expiries.takeOverdue(dateMs)
@@ -696,9 +696,9 @@ export class StoreMachine implements ByteMachine {
       if (pace.spend(2 * changeWork + workOfBytes(key.length))) yield
     }
     if (this.#space.records.pendingCount > 1) yield* this.watches.prepare(pace)
-    this.#beforeCommand = null
+    this.#statsBeforeCommand = null
     this.#expiries.publish()
-    this.#endAlarmIfFree()
+    this.#clearAlarmIfFree()
     this.#publish()
   }
 
@@ -720,13 +720,13 @@ export class StoreMachine implements ByteMachine {
     if (records.pendingCount > 1) yield* this.watches.prepare(pace)
     this.#leases.delete(lease)
     this.#clocks.leases.ended(lease)
-    this.#endAlarmIfFree()
+    this.#clearAlarmIfFree()
     this.#publish()
     return this.#done()
   }
 
   /** Executes a command that changes no key. */
-  #administer(
+  #executeKeyless(
     command: Exclude<StoreCommand, Operation | { kind: 'batch' | 'increment' | 'revokeLease' }>,
     term: Term,
     by: Principal,
@@ -737,7 +737,7 @@ export class StoreMachine implements ByteMachine {
         if (command.revision > this.#revision) return refusal('futureRevision')
         this.#compactRevision = command.revision
         this.#releasedSize = this.#space.records.sizeReleasedAt(command.revision)
-        this.#endAlarmIfFree()
+        this.#clearAlarmIfFree()
         this.watches.compacted(command.revision)
         return this.#done()
       case 'grantLease': {
@@ -755,7 +755,7 @@ export class StoreMachine implements ByteMachine {
         this.#clocks.checkpoints.apply(command, term, this.#leases)
         return this.#done()
       case 'access': {
-        if (!this.#uses(accessFeature, command, by)) return refusal('malformed')
+        if (!this.#requestFeature(accessFeature, command, by)) return refusal('malformed')
         const problem = this.access.change(command.change, by)
         return problem === null ? this.#done() : refusal(problem)
       }
@@ -763,7 +763,7 @@ export class StoreMachine implements ByteMachine {
         return this.#done()
       case 'setQuota':
         this.#quotaBytes = command.quotaBytes
-        this.#endAlarmIfFree()
+        this.#clearAlarmIfFree()
         return this.#done()
       case 'setAlarm':
         this.#isFull = command.isFull
@@ -800,7 +800,7 @@ export class StoreMachine implements ByteMachine {
   /* Ranges, puts, deletions and transactions. */
 
   /** Executes an operation or a transaction. All checks come before the first change. */
-  *#operate(operation: Operation, view: View, isCommand: boolean): Steps<ListedResult> {
+  *#executeOperation(operation: Operation, view: View, isCommand: boolean): Steps<ListedResult> {
     const isAlone = operation.kind !== 'transaction'
     const actions: Action[] = isAlone ? [operation] : []
     const part = isAlone ? operation : yield* decideTransaction(view, operation, actions)
@@ -834,7 +834,7 @@ export class StoreMachine implements ByteMachine {
   }
 
   /** Clears the full-store alarm as soon as there is space, since load balancers react to it. */
-  #endAlarmIfFree(): void {
+  #clearAlarmIfFree(): void {
     this.#isFull &&= this.#size > (1 - alarmClearShare) * this.#quotaBytes
   }
 

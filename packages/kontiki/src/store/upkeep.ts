@@ -155,7 +155,7 @@ export class PeriodicCompaction {
   readonly #keptMs: Milliseconds
   readonly #keptRevisions: number
   /** Samples of the store's revision over time, oldest first. */
-  readonly #marks: { readonly timeMs: Milliseconds; readonly revision: number }[] = []
+  readonly #revisionSamples: { readonly timeMs: Milliseconds; readonly revision: number }[] = []
 
   /**
    * Keeps all changes of the last `keptMs` and of the last `keptRevisions`, or fewer if the store
@@ -172,13 +172,13 @@ export class PeriodicCompaction {
    */
   tick(nowMs: Milliseconds, stats: StoreStats): number | null {
     const isShort = isShortOfSpace(stats) && this.#keptMs !== Infinity
-    const last = this.#marks.at(-1)
+    const last = this.#revisionSamples.at(-1)
     if (last === undefined || isShort || nowMs - last.timeMs >= this.#keptMs / compactionSteps) {
-      this.#marks.push({ timeMs: nowMs, revision: stats.revision })
+      this.#revisionSamples.push({ timeMs: nowMs, revision: stats.revision })
     }
-    const old = this.#marks.findIndex(({ timeMs }) => nowMs - timeMs < this.#keptMs)
-    const olderHalf = isShort ? Math.ceil(this.#marks.length / 2) : 0
-    const aged = this.#marks.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
+    const old = this.#revisionSamples.findIndex(({ timeMs }) => nowMs - timeMs < this.#keptMs)
+    const olderHalf = isShort ? Math.ceil(this.#revisionSamples.length / 2) : 0
+    const aged = this.#revisionSamples.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
     // A practically infinite retention takes no samples, so compact half of the history instead.
     const isUnmarked = this.#keptMs >= Number.MAX_SAFE_INTEGER && !stats.isFull
     const middle = isUnmarked ? Math.ceil((stats.compactRevision + stats.revision) / 2) : Infinity

@@ -274,9 +274,9 @@ export class Watches {
    * Most watches are for one key or for a prefix. They are found by looking up the key and its
    * prefixes, so that a change takes no longer if there are many watches for other keys.
    */
-  readonly #ofKeys = new WatchTable()
-  readonly #ofPrefixes = new WatchTable()
-  readonly #others = new Set<Watch>()
+  readonly #keyWatches = new WatchTable()
+  readonly #prefixWatches = new WatchTable()
+  readonly #rangeWatches = new Set<Watch>()
   /** During `prepare`: each affected set of watches, with the first change that affects it. */
   #affected: Map<Set<Watch> | Watch, Address> | null = null
   /** The watches that were opened during `prepare`, which may have missed them. */
@@ -314,9 +314,9 @@ export class Watches {
     this.#size += 1
     const { keys } = request
     const prefix = prefixOf(keys)
-    if (keys.kind === 'key') this.#ofKeys.add(keys.key, watch)
-    else if (prefix !== null) this.#ofPrefixes.add(prefix, watch)
-    else this.#others.add(watch)
+    if (keys.kind === 'key') this.#keyWatches.add(keys.key, watch)
+    else if (prefix !== null) this.#prefixWatches.add(prefix, watch)
+    else this.#rangeWatches.add(watch)
     // A running `prepare` may already have passed the keys of this watch.
     if (this.#affected !== null) this.#openedInSearch.add(watch)
     return watch
@@ -327,8 +327,8 @@ export class Watches {
     const { keys } = watch.request
     const isRemoved =
       keys.kind === 'key'
-        ? this.#ofKeys.delete(keys.key, watch)
-        : this.#ofPrefixes.delete(keys.first, watch) || this.#others.delete(watch)
+        ? this.#keyWatches.delete(keys.key, watch)
+        : this.#prefixWatches.delete(keys.first, watch) || this.#rangeWatches.delete(watch)
     if (isRemoved) this.#size -= 1
   }
 
@@ -341,13 +341,13 @@ export class Watches {
     const note = (watches: Set<Watch> | Watch): void => {
       if (!affected.has(watches)) affected.set(watches, address)
     }
-    const groups = this.#ofKeys.size + this.#ofPrefixes.size + this.#others.size
+    const groups = this.#keyWatches.size + this.#prefixWatches.size + this.#rangeWatches.size
     for (; address !== 0; address = records.after(address)) {
       // The search ends when it has found all watches.
       if (affected.size === groups && this.#openedInSearch.size === 0) return
       const key = records.key(address)
       this.#find(key, note)
-      const lookups = 4 + this.#ofPrefixes.lengths.size + this.#others.size
+      const lookups = 4 + this.#prefixWatches.lengths.size + this.#rangeWatches.size
       if (pace.spend(lookups * (1 + workOfBytes(key.length)))) yield
     }
   }
@@ -370,11 +370,11 @@ export class Watches {
   /** Visits the watches of a key. */
   #find(key: Uint8Array, found: (watches: Set<Watch> | Watch) => void): void {
     const text = latin1Decode(key)
-    this.#ofKeys.find(text, found)
-    for (const length of this.#ofPrefixes.lengths.keys()) {
-      if (length <= text.length) this.#ofPrefixes.find(text.slice(0, length), found)
+    this.#keyWatches.find(text, found)
+    for (const length of this.#prefixWatches.lengths.keys()) {
+      if (length <= text.length) this.#prefixWatches.find(text.slice(0, length), found)
     }
-    for (const watch of this.#others) if (contains(watch.request.keys, key)) found(watch)
+    for (const watch of this.#rangeWatches) if (contains(watch.request.keys, key)) found(watch)
   }
 
   /** Called after a compaction. */
@@ -392,7 +392,11 @@ export class Watches {
     this.#records = records
     this.#revision = revision
     this.#compactRevision = compactRevision
-    const watches = [...this.#ofKeys.watches(), ...this.#ofPrefixes.watches(), ...this.#others]
+    const watches = [
+      ...this.#keyWatches.watches(),
+      ...this.#prefixWatches.watches(),
+      ...this.#rangeWatches,
+    ]
     for (const watch of watches) watch.restored(before)
     if (isCompacted) this.compacted(compactRevision)
   }

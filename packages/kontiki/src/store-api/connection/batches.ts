@@ -16,7 +16,7 @@ export abstract class Batch {
 }
 
 /** A batch is sent early if this many are waiting, so the leader can begin with them. */
-const waitingMax = 8
+const waitingBatchesMax = 8
 
 /** The batches of a connection that wait for the end of the turn, in the order of their calls. */
 export class Batches {
@@ -38,7 +38,7 @@ export class Batches {
   }
 
   add(batch: Batch): void {
-    if (this.#waiting.length === waitingMax) this.send()
+    if (this.#waiting.length === waitingBatchesMax) this.send()
     this.#waiting.push(batch)
     if (this.#isScheduled) return
     this.#isScheduled = true

@@ -34,7 +34,7 @@ export class Lease {
   #revoked: Promise<void> | null = null
   #cancelDeadline = (): void => {}
   #cancelRenewal = (): void => {}
-  #forgetStore = (): void => {}
+  #removeCloseListener = (): void => {}
 
   /** Use `store.lease`. */
   constructor(
@@ -48,7 +48,7 @@ export class Lease {
     this.#ttlMs = ttlMs
     this.#actions = actions
     this.#extend(grantedAt)
-    this.#forgetStore = onAbort(storeClosed, () => this.#stop(storeClosed.reason))
+    this.#removeCloseListener = onAbort(storeClosed, () => this.#stop(storeClosed.reason))
   }
 
   /** Aborts when the lease is closed, or lost because it could not be renewed in time. */
@@ -65,7 +65,7 @@ export class Lease {
    * pause of the process or a suspend of the host, when the timer of the signal has yet to fire.
    */
   get isValid(): boolean {
-    if (this.#end === null && this.#actions.runtime.now() >= this.#validUntil) this.#lose()
+    if (this.#end === null && this.#actions.runtime.now() >= this.#validUntil) this.#markLost()
     return this.#end === null
   }
 
@@ -92,7 +92,7 @@ export class Lease {
       if (this.#end === null) this.#extend(sentAt)
     } catch (error) {
       if (this.#end !== null) return
-      if (error instanceof StoreError && error.code === 'leaseNotFound') this.#lose()
+      if (error instanceof StoreError && error.code === 'leaseNotFound') this.#markLost()
       else this.#renewAfter(this.#ttlMs / 20)
     }
   }
@@ -103,7 +103,7 @@ export class Lease {
     this.#cancelDeadline()
     const { runtime } = this.#actions
     const leftMs = Math.max(0, this.#validUntil - runtime.now())
-    this.#cancelDeadline = runtime.after(leftMs, () => this.#lose())
+    this.#cancelDeadline = runtime.after(leftMs, () => this.#markLost())
     this.#renewAfter(leftMs / 3)
   }
 
@@ -111,7 +111,7 @@ export class Lease {
     this.#cancelRenewal = this.#actions.runtime.after(ms, () => void this.#renew())
   }
 
-  #lose(): void {
+  #markLost(): void {
     this.#isLost = true
     this.#actions.ended?.()
     this.#stop(new StoreError('leaseNotFound'))
@@ -120,7 +120,7 @@ export class Lease {
   #stop(reason: unknown): void {
     this.#cancelDeadline()
     this.#cancelRenewal()
-    this.#forgetStore()
+    this.#removeCloseListener()
     if (this.#end !== null) return
     this.#end = { reason }
     this.#actions.stopped?.()

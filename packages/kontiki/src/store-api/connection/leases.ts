@@ -10,10 +10,10 @@ import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
 import type { WatchBeginnings } from './watch-beginnings.ts'
 
 /** How long `close` waits for the holders of locks, whose signals it has aborted. */
-const holdersMs = 5000
+const holdersTimeoutMs = 5000
 
 /** How long `close` waits for the revocation of the leases. Otherwise they expire. */
-const revocationsMs = 1000
+const revocationsTimeoutMs = 1000
 
 /** A failed lock call waits at most this long for the deletion of its keys. */
 export const leaveMs = 250
@@ -101,12 +101,12 @@ export class Leases {
     const grantedAt = this.#clock.now()
     const grant = { id, ttlSeconds, grantedAt, renewedAt: grantedAt }
     const command = { kind: 'grantLease', leaseId: id, ttlSeconds } as const
-    await this.#withKeys(grant, lock, this.#connection.propose(command, settings))
+    await this.#awaitWhilePuttingKeys(grant, lock, this.#connection.propose(command, settings))
     return grant
   }
 
   /** Awaits a grant or renewal while the lock puts its keys. Revokes the lease on failure. */
-  async #withKeys(
+  async #awaitWhilePuttingKeys(
     grant: Grant,
     lock: LockOfLease | undefined,
     request: Promise<unknown>,
@@ -142,7 +142,7 @@ export class Leases {
     const grant = this.#spares.take(ttlSeconds, this.#clock.now())
     if (grant === null || !needsRenewal(grant, this.#clock.now())) return grant
     try {
-      await this.#withKeys(grant, lock, this.#renew(grant, settings))
+      await this.#awaitWhilePuttingKeys(grant, lock, this.#renew(grant, settings))
       return grant
     } catch (error) {
       if (error instanceof StoreError) return null
@@ -196,7 +196,7 @@ export class Leases {
       await used
       revocations.push(lease.close())
     })
-    await waitAtMost(this.#clock, holdersMs, Promise.all(released))
-    await waitAtMost(this.#clock, revocationsMs, Promise.all(revocations))
+    await waitAtMost(this.#clock, holdersTimeoutMs, Promise.all(released))
+    await waitAtMost(this.#clock, revocationsTimeoutMs, Promise.all(revocations))
   }
 }

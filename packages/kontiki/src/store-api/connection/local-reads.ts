@@ -63,11 +63,11 @@ export class LocalReads {
     if (signal !== undefined && (!signal?.addEventListener || signal.aborted)) return null
     if (this.#isSlow) {
       // Request a read index only to find out whether the member has recovered.
-      if (this.#pending === 0) void this.#confirm()
+      if (this.#pending === 0) void this.#awaitReadIndex()
       return null
     }
-    return this.#confirmUnless(signal).then((isCurrent) => {
-      const canRead = isCurrent && signal?.aborted !== true && !this.#mustWait(query)
+    return this.#awaitReadIndexOrAbort(signal).then((isCurrent) => {
+      const canRead = isCurrent && signal?.aborted !== true && !this.#isExpired(query)
       if (canRead) this.#member.replica?.countRead()
       return canRead ? this.#answer(query) : null
     })
@@ -77,7 +77,8 @@ export class LocalReads {
   guess(query: RangeRequest): RangeResult | null {
     const { replica } = this.#member
     if (query.keys.kind !== 'key' || problemOf(query) !== null || this.#isSlow) return null
-    if (replica === null || leaderIdOf(replica.state) === null || this.#mustWait(query)) return null
+    if (replica === null || leaderIdOf(replica.state) === null || this.#isExpired(query))
+      return null
     const { log } = replica.state
     const first = Math.max(replica.lastApplied + 1, log.tailIndex, log.lastIndex - searchedEntries)
     for (let index = first; index <= log.lastIndex; index++) {
@@ -88,15 +89,15 @@ export class LocalReads {
   }
 
   /** Waits for a read index. Resolves with false if the signal aborts, without affecting others. */
-  #confirmUnless(signal: AbortSignal | undefined): Promise<boolean> {
-    if (signal === undefined) return this.#confirm()
+  #awaitReadIndexOrAbort(signal: AbortSignal | undefined): Promise<boolean> {
+    if (signal === undefined) return this.#awaitReadIndex()
     return new Promise((resolve) => {
       const forget = onAbort(signal, () => resolve(false))
-      void this.#confirm().then(resolve).then(forget)
+      void this.#awaitReadIndex().then(resolve).then(forget)
     })
   }
 
-  #confirm(): Promise<boolean> {
+  #awaitReadIndex(): Promise<boolean> {
     if (this.#next !== null) return this.#next
     this.#pending += 1
     this.#next = new Promise((resolve) => {
@@ -128,7 +129,7 @@ export class LocalReads {
   }
 
   /** Whether the key has expired. Such a read goes to the leader, which deletes the key first. */
-  #mustWait(query: RangeRequest): boolean {
+  #isExpired(query: RangeRequest): boolean {
     const machine = this.#machine
     if (!machine.isExecuting && !machine.expiryClock.hasOverdueKeys) return false
     return machine.delayQuery(encodeStoreRequest(query)) !== null

@@ -6,7 +6,7 @@ import type { StoreConnection } from './connection.ts'
 import { StoreError } from './errors.ts'
 import { LockLostError } from './lock-errors.ts'
 
-const temporary: ReadonlySet<KontikiErrorCode> = new Set([
+const temporaryCodes: ReadonlySet<KontikiErrorCode> = new Set([
   'TIMEOUT',
   'ABORTED',
   'OVERLOADED',
@@ -60,20 +60,20 @@ export async function changedOrFailed(
   })
 }
 
-const lasting = new WeakSet<LockLostError>()
+const permanentLockLosses = new WeakSet<LockLostError>()
 
 /** Marks a lock loss as permanent, so that `isTemporary` is false and the call is not retried. */
 export function notTemporary(error: LockLostError): LockLostError {
-  lasting.add(error)
+  permanentLockLosses.add(error)
   return error
 }
 
 /** Whether an attempt that has failed with this error can succeed later. */
 export function isTemporary(error: unknown): boolean {
-  if (error instanceof LockLostError) return !lasting.has(error)
+  if (error instanceof LockLostError) return !permanentLockLosses.has(error)
   // The command was applied, but its result is too large, and a retry would not change that.
   if (error instanceof KontikiError && error.outcome === 'applied') return false
   return error instanceof StoreError
     ? error.code === 'leaseNotFound' || error.code === 'compacted'
-    : error instanceof KontikiError && temporary.has(error.code)
+    : error instanceof KontikiError && temporaryCodes.has(error.code)
 }

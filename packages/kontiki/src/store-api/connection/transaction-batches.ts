@@ -46,7 +46,7 @@ export class TransactionBatches {
   #isActive = false
   #nextProbeAt = -Infinity
   /** Counts the transactions that could have been batched, in the second that ends at `endsAt`. */
-  #missed = { count: 0, endsAt: -Infinity }
+  #unbatched = { count: 0, endsAt: -Infinity }
 
   constructor(batches: Batches, sender: TransactionSender) {
     this.#batches = batches
@@ -82,12 +82,12 @@ export class TransactionBatches {
 
   readonly #send = (calls: readonly Call[], settings: ProposeSettings): void => {
     if (calls.length > 1 && this.#isActive) {
-      this.#share(calls, settings).catch((error) => {
+      this.#sendBatch(calls, settings).catch((error) => {
         for (const { resolve } of calls) resolve(Promise.reject(error))
       })
       return
     }
-    const isWorthAsking = calls.length > 1 && this.#noteMissed(calls.length)
+    const isWorthAsking = calls.length > 1 && this.#countUnbatched(calls.length)
     for (const [at, { bytes, resolve }] of calls.entries()) {
       const response = this.#sender.propose(bytes, settings)
       if (at === 1 && isWorthAsking) response.then(this.#probe, () => {})
@@ -96,15 +96,15 @@ export class TransactionBatches {
   }
 
   /** Counts unbatched transactions. True if the load is worth activating the batch feature. */
-  #noteMissed(count: number): boolean {
+  #countUnbatched(count: number): boolean {
     const now = this.#sender.now()
-    if (now >= this.#missed.endsAt) this.#missed = { count: 0, endsAt: now + 1000 }
-    this.#missed.count += count
-    return this.#missed.count >= this.#sender.sharingMin()
+    if (now >= this.#unbatched.endsAt) this.#unbatched = { count: 0, endsAt: now + 1000 }
+    this.#unbatched.count += count
+    return this.#unbatched.count >= this.#sender.sharingMin()
   }
 
   /** Sends a batch. Each transaction that was not executed is sent again, in the time left. */
-  async #share(calls: readonly Call[], settings: ProposeSettings): Promise<void> {
+  async #sendBatch(calls: readonly Call[], settings: ProposeSettings): Promise<void> {
     const deadline = this.#sender.startDeadline(settings)
     const results = await this.#sender
       .propose(encodeTransactions(calls.map(({ bytes }) => bytes)), settings)

@@ -18,7 +18,7 @@ export class WatchBeginnings {
   /** The number of watches that wait for the current revision. */
   #waiting = 0
   /** The empty tail of the list. A waiting watch keeps the node that was the tail at its start. */
-  #end: Limit = { revision: Infinity, next: null }
+  #tail: Limit = { revision: Infinity, next: null }
 
   /** Whether a watch waits for the answer to its query. */
   get isWaiting(): boolean {
@@ -27,7 +27,7 @@ export class WatchBeginnings {
 
   /** Resolves with a watch's start revision, at least `least`. `ask` sends a linearizable query. */
   add(least: number, ask: () => Promise<StoreResult>): Promise<number> {
-    const first = this.#end
+    const first = this.#tail
     this.#waiting += 1
     const beginning = ask()
       .finally(() => this.#waiting--)
@@ -41,8 +41,8 @@ export class WatchBeginnings {
   limit(revision: number | Promise<number>): void {
     if (!this.isWaiting) return
     const next = { revision: Infinity, next: null }
-    Object.assign(this.#end, { revision, next })
-    this.#end = next
+    Object.assign(this.#tail, { revision, next })
+    this.#tail = next
   }
 
   /** Lets a request's answer limit the start of waiting watches. Call it for each new request. */
@@ -58,7 +58,7 @@ export class WatchBeginnings {
     let lowest: Limit['revision'] = Infinity
     for (const link of links.reverse()) {
       lowest = lower(link.revision, lowest)
-      Object.assign(link, { revision: lowest, next: this.#end })
+      Object.assign(link, { revision: lowest, next: this.#tail })
     }
     return lowest
   }

@@ -29,7 +29,7 @@ import type { EndOfPut } from './key-end.ts'
 import type { Updates } from './updates.ts'
 
 /** How long calls wait for a feature's activation, which the first refused command requests. */
-const activationMs = 2000
+const activationWaitMs = 2000
 
 /** The first pause between attempts while a feature is activated. Each next pause is doubled. */
 const firstPauseMs = 10
@@ -56,7 +56,7 @@ export function endOfTtl(ttl: number | string | null): EndOfPut {
 }
 
 /** Returns the settings for the next request of a call, with the remaining timeout. */
-type Left = () => ProposeSettings
+type NextSettings = () => ProposeSettings
 
 export class ExpiringWrites {
   readonly #connection: StoreConnection
@@ -70,37 +70,37 @@ export class ExpiringWrites {
   }
 
   put(put: PutRequest, settings: ProposeSettings): Promise<{ revision: number }> {
-    const send = (left: Left) => this.#connection.put(put, left())
-    const withLease = async (left: Left) => {
-      return this.#connection.put(await this.#leased(put, left()), left())
+    const send = (left: NextSettings) => this.#connection.put(put, left())
+    const withLease = async (left: NextSettings) => {
+      return this.#connection.put(await this.#withLease(put, left()), left())
     }
-    return this.#ifActive(send, withLease, settings)
+    return this.#tryWithFallback(send, withLease, settings)
   }
 
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
-    const send = (left: Left) => this.#connection.propose(command, left())
+    const send = (left: NextSettings) => this.#connection.propose(command, left())
     // Send an invalid transaction directly, or its `malformed` would look like an inactive feature.
     if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
-    return this.#ifActive(send, (left) => this.#transactWithLeases(command, left), settings)
+    return this.#tryWithFallback(send, (left) => this.#transactWithLeases(command, left), settings)
   }
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
-    const send = (left: Left) => this.#connection.increment(command, left())
-    const byUpdate = (left: Left) => this.#incrementByUpdate(command, left())
-    return this.#ifActive(send, byUpdate, settings, command.ifExists && 'refunds')
+    const send = (left: NextSettings) => this.#connection.increment(command, left())
+    const byUpdate = (left: NextSettings) => this.#incrementByUpdate(command, left())
+    return this.#tryWithFallback(send, byUpdate, settings, command.ifExists && 'refunds')
   }
 
   /** Makes an attempt, and calls `fallback` if the cluster refuses it for lack of the feature. */
-  async #ifActive<Result>(
-    attempt: (left: Left) => Promise<Result>,
-    fallback: (left: Left) => Promise<Result>,
+  async #tryWithFallback<Result>(
+    attempt: (left: NextSettings) => Promise<Result>,
+    fallback: (left: NextSettings) => Promise<Result>,
     settings: ProposeSettings,
     feature: 'expiringKeys' | 'refunds' = 'expiringKeys',
   ): Promise<Result> {
     const { runtime, timeoutMs } = this.#connection
     const deadline = Deadline.start(settings, runtime, timeoutMs)
     // The first attempt keeps the caller's settings, because only equal settings share a batch.
-    let left: Left = () => settings
+    let left: NextSettings = () => settings
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
       try {
         return await attempt(left)
@@ -110,7 +110,7 @@ export class ExpiringWrites {
       left = () => ({ ...settings, ...deadline.settings })
       this.#refusedAtMs[feature] ??= runtime.now()
       const waitedMs = runtime.now() + pauseMs - this.#refusedAtMs[feature]
-      if (waitedMs > Math.min(activationMs, deadline.timeoutMs / 2)) {
+      if (waitedMs > Math.min(activationWaitMs, deadline.timeoutMs / 2)) {
         return await fallback(left).catch((error) => deadline.rethrow(error))
       }
       await deadline.pause(pauseMs)
@@ -118,7 +118,7 @@ export class ExpiringWrites {
   }
 
   /** Replaces the time to live of a put by a lease of its own, which is not renewed. */
-  async #leased({ ttlMs, ...put }: PutRequest, settings: ProposeSettings): Promise<PutRequest> {
+  async #withLease({ ttlMs, ...put }: PutRequest, settings: ProposeSettings): Promise<PutRequest> {
     return ttlMs === undefined ? put : { ...put, leaseId: await this.#grant(ttlMs, settings) }
   }
 
@@ -129,10 +129,10 @@ export class ExpiringWrites {
     return leaseId
   }
 
-  async #transactWithLeases(command: TransactionRequest, left: Left): Promise<StoreResult> {
+  async #transactWithLeases(command: TransactionRequest, left: NextSettings): Promise<StoreResult> {
     const leased = (operations: readonly Operation[]): Promise<Operation[]> => {
       return Promise.all(
-        operations.map((one) => (one.kind === 'put' ? this.#leased(one, left()) : one)),
+        operations.map((one) => (one.kind === 'put' ? this.#withLease(one, left()) : one)),
       )
     }
     const [success, failure] = await Promise.all([leased(command.success), leased(command.failure)])

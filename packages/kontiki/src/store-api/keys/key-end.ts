@@ -10,7 +10,7 @@ export type EndOfPut = Pick<PutRequest, 'leaseId' | 'ttlMs'>
 export class KeyEnd {
   #leaseId = 0n
   #expiresAtMs = Infinity
-  #missedAtMs = Infinity
+  #vanishedAtMs = Infinity
 
   /** Records the key's lease and expiry from the answer to a read `withExpiries`. */
   read({ entries: [entry], dateMs = 0 }: RangeResult, nowMs: number): void {
@@ -22,7 +22,7 @@ export class KeyEnd {
     if (leaseId === null) return
     this.#leaseId = leaseId
     this.#expiresAtMs = nowMs + ttlMs
-    this.#missedAtMs = Infinity
+    this.#vanishedAtMs = Infinity
   }
 
   leaseEnded(nowMs: number): void {
@@ -31,8 +31,8 @@ export class KeyEnd {
 
   /** Returns the expiry or lease for a call that recreates the key; null if it has expired. */
   ofNewKey(startedAtMs: number, nowMs: number): EndOfPut | null {
-    this.#missedAtMs = Math.min(this.#missedAtMs, this.#expiresAtMs, nowMs)
-    if (startedAtMs > this.#missedAtMs) return { leaseId: 0n }
+    this.#vanishedAtMs = Math.min(this.#vanishedAtMs, this.#expiresAtMs, nowMs)
+    if (startedAtMs > this.#vanishedAtMs) return { leaseId: 0n }
     const ttlMs = Math.floor(this.#expiresAtMs - nowMs)
     if (ttlMs === Infinity) return { leaseId: this.#leaseId }
     return ttlMs > 0 ? { leaseId: 0n, ttlMs } : null

@@ -306,7 +306,7 @@ export class Keyspace<Value = unknown> {
     try {
       ;[entry] = (await this.#connection.range(query, known)).entries
     } catch (error) {
-      throw this.#named(error, 'get', key)
+      throw this.#withCallName(error, 'get', key)
     }
     if (entry === undefined) return null
     return typeof key === 'string' ? decodeEntry(this.#values, key, entry) : this.#entryOf(entry)
@@ -334,7 +334,7 @@ export class Keyspace<Value = unknown> {
         if (!isDataOnly || !isInternal(entry, this.#values)) yield this.#entryOf(entry)
       }
     } catch (error) {
-      throw this.#named(error, 'entries', keys)
+      throw this.#withCallName(error, 'entries', keys)
     }
   }
 
@@ -355,7 +355,7 @@ export class Keyspace<Value = unknown> {
       if (put.ttlMs === undefined) return await this.#connection.put(put, known)
       return await this.#writers.expiring.put(put, known)
     } catch (error) {
-      throw this.#named(error, 'put', key)
+      throw this.#withCallName(error, 'put', key)
     }
   }
 
@@ -375,7 +375,7 @@ export class Keyspace<Value = unknown> {
       const isAbsent = { key, version: 0 }
       return (await this.#transact([isAbsent], [put], [], pick(known, proposeOptions))).succeeded
     } catch (error) {
-      throw this.#named(error, 'putIfAbsent', key)
+      throw this.#withCallName(error, 'putIfAbsent', key)
     }
   }
 
@@ -405,7 +405,7 @@ export class Keyspace<Value = unknown> {
       return true
     } catch (error) {
       if (error instanceof StoreError && error.code === 'keyNotFound') return false
-      throw this.#named(error, 'setTtl', key)
+      throw this.#withCallName(error, 'setTtl', key)
     }
   }
 
@@ -432,7 +432,7 @@ export class Keyspace<Value = unknown> {
       return await this.#writers.expiring.increment(command, pick(known, proposeOptions))
     } catch (error) {
       if (error instanceof StoreError && error.code === 'keyNotFound') return 0
-      throw this.#named(error, 'increment', key)
+      throw this.#withCallName(error, 'increment', key)
     }
   }
 
@@ -456,7 +456,7 @@ export class Keyspace<Value = unknown> {
       if (result.kind !== 'delete') return unexpected(result)
       return { revision: result.revision, deleted: result.deleted }
     } catch (error) {
-      throw this.#named(error, 'delete', keys)
+      throw this.#withCallName(error, 'delete', keys)
     }
   }
 
@@ -499,7 +499,7 @@ export class Keyspace<Value = unknown> {
       await this.#writers.updates.run(bytes, { change: changeBytes, end }, known)
       return value as Value
     } catch (error) {
-      throw error === thrown ? error : this.#named(error, 'update', key)
+      throw error === thrown ? error : this.#withCallName(error, 'update', key)
     }
   }
 
@@ -540,7 +540,7 @@ export class Keyspace<Value = unknown> {
       })
       return { succeeded: result.succeeded, revision: result.revision, entries }
     } catch (error) {
-      const named = this.#named(error, 'transaction', firstKeysOf(transaction))
+      const named = this.#withCallName(error, 'transaction', firstKeysOf(transaction))
       // If only decoding a read value has failed, the error must report that the changes were made.
       if (!isApplied || !(named instanceof KontikiError)) throw named
       throw Object.assign(named, { outcome: 'applied' })
@@ -711,7 +711,7 @@ export class Keyspace<Value = unknown> {
   }
 
   /** Prefixes an error's message with the name of the call and the full key. */
-  #named(error: unknown, call: string, keys: unknown): unknown {
+  #withCallName(error: unknown, call: string, keys: unknown): unknown {
     const prefix = (keys as { readonly prefix?: unknown } | undefined)?.prefix
     const whole = typeof prefix === 'string' ? { prefix: this.#prefix + prefix } : keys
     const name = quoted(typeof keys === 'string' ? this.#prefix + keys : whole)

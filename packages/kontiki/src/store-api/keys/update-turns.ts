@@ -11,7 +11,7 @@ import type { StoreConnection } from '../connection/connection.ts'
 const turnSeconds = 2
 
 /** How often a frequent updater checks whether another program has priority for the key. */
-const lookEveryMs = 100
+const checkEveryMs = 100
 
 /** The polling interval while another program has priority. */
 const pauseMs = 20
@@ -22,7 +22,7 @@ const recentMs = 1000
 export class UpdateTurns {
   readonly #connection: StoreConnection
   /** For each recently updated key: when to check next whether another program has priority. */
-  readonly #lookAtMs = new Map<string, number>()
+  readonly #nextCheckAtMs = new Map<string, number>()
   #forgetAtMs = 0
 
   constructor(connection: StoreConnection) {
@@ -33,12 +33,12 @@ export class UpdateTurns {
   isTimeToLook(name: string): boolean {
     const now = this.#connection.runtime.now()
     if (now >= this.#forgetAtMs) {
-      this.#lookAtMs.clear()
+      this.#nextCheckAtMs.clear()
       this.#forgetAtMs = now + recentMs
     }
-    const lookAtMs = this.#lookAtMs.get(name)
+    const lookAtMs = this.#nextCheckAtMs.get(name)
     if (lookAtMs !== undefined && now < lookAtMs) return false
-    this.#lookAtMs.set(name, now + lookEveryMs)
+    this.#nextCheckAtMs.set(name, now + checkEveryMs)
     return lookAtMs !== undefined
   }
 

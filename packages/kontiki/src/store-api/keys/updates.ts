@@ -45,8 +45,8 @@ interface Call {
   readonly signal: AbortSignal | undefined
   /** Whether the call or its store has set a timeout. */
   readonly hasTimeout: boolean
-  /** The batch that is processing this call; null while the call is queued. */
-  round: Round | null
+  /** The round that is processing this call; null while the call is queued. */
+  round: UpdateRound | null
   /** Resolves the call, or rejects it with `failure`. Later calls of `settle` have no effect. */
   settle(failure?: { readonly error: unknown }): void
 }
@@ -64,7 +64,7 @@ interface Queue {
 }
 
 /** A batch of updates of one key, which share one read and one write. */
-interface Round {
+interface UpdateRound {
   readonly queue: Queue
   readonly startedAtMs: number
   readonly yieldsUntilMs: number
@@ -100,10 +100,10 @@ const requestLagMs = 50
 const timeoutStepMs = requestLagMs / 2
 
 /** After conflicts for this long, a round requests priority for its key: see update-turns.ts. */
-const losingMs = 250
+const priorityAfterMs = 250
 
 /** The longest time that a round waits for another program that has priority. */
-const yieldMs = 1000
+const yieldMaxMs = 1000
 
 export class Updates {
   readonly #connection: StoreConnection
@@ -166,12 +166,12 @@ export class Updates {
       queue.calls.add(call)
       if (timeoutMs !== Infinity) cancellations.push(runtime.after(timeoutMs, checkDeadline))
       cancellations.push(onAbort(signal, () => giveUp(call, { ...aborted, cause: signal?.reason })))
-      if (!this.#queues.has(name)) void this.#serve(queue)
+      if (!this.#queues.has(name)) void this.#drainQueue(queue)
     })
   }
 
   /** Runs rounds until no call waits for the key. */
-  async #serve(queue: Queue): Promise<void> {
+  async #drainQueue(queue: Queue): Promise<void> {
     this.#queues.set(queue.name, queue)
     while (queue.calls.size > 0) {
       const calls: Call[] = []
@@ -187,10 +187,10 @@ export class Updates {
   /** Processes these calls as one batch, and settles each of them. */
   async #runRound(queue: Queue, calls: readonly Call[]): Promise<void> {
     const startedAtMs = this.#connection.runtime.now()
-    const round: Round = {
+    const round: UpdateRound = {
       queue,
       startedAtMs,
-      yieldsUntilMs: Math.min(startedAtMs + yieldMs, queue.urgentAtMs),
+      yieldsUntilMs: Math.min(startedAtMs + yieldMaxMs, queue.urgentAtMs),
       calls: new Set(calls),
       deadlineMs: 0,
       abandoned: new AbortController(),
@@ -203,7 +203,7 @@ export class Updates {
       await calls[0]?.context.runInAsyncScope(() => this.#write(queue.key, round))
     } catch (error) {
       round.isWriting = false
-      if (round.calls.size > 1 && isAboutSize(error)) {
+      if (round.calls.size > 1 && isSizeError(error)) {
         // One large value must not fail the other calls.
         for (const call of round.calls) await this.#runRound(queue, [call])
       } else for (const call of round.calls) call.settle({ error })
@@ -212,14 +212,14 @@ export class Updates {
   }
 
   /** Computes and writes a round's value. The first attempt may use the local replica's value. */
-  async #write(key: Uint8Array, round: Round): Promise<void> {
+  async #write(key: Uint8Array, round: UpdateRound): Promise<void> {
     const connection = this.#connection
     const query = { ...datedRange, keys: { kind: 'key', key } } as const
     const reading = Promise.all([
       this.#send(round, 'range', (limits) => connection.range(query, limits)),
       this.#yieldToOthers(round),
     ]).then(([current]) => current)
-    let attempt = await this.#attemptEarly(round, query, reading)
+    let attempt = await this.#attemptOnLocalValue(round, query, reading)
     const { end, calls: laterCalls } = round.queue
     if (attempt?.kind === 'stored') {
       // Only calls that are already queued may inherit the expiry from the pending read.
@@ -231,7 +231,7 @@ export class Updates {
     attempt ??= await this.#attempt(round, current.entries[0])
     while (attempt.kind === 'conflict' || attempt.kind === 'again') {
       if (attempt.kind === 'conflict') {
-        this.#askForTurn(round)
+        this.#requestPriority(round)
         await this.#yieldToOthers(round)
       }
       attempt = await this.#attempt(round, attempt.entry)
@@ -244,8 +244,8 @@ export class Updates {
    * Tries the update on the local replica's value, before `reading` is answered. A write is safe,
    * since it is conditional. Any other result counts only if `reading` confirms the value.
    */
-  async #attemptEarly(
-    round: Round,
+  async #attemptOnLocalValue(
+    round: UpdateRound,
     query: RangeRequest,
     reading: Promise<RangeResult>,
   ): Promise<Attempt | null> {
@@ -264,7 +264,7 @@ export class Updates {
       if (attempt.kind === 'again') return null
       return attempt.kind !== 'unchanged' || (await isCurrent()) ? attempt : null
     } catch (error) {
-      if (!(error instanceof StoreError || isAboutSize(error))) throw error
+      if (!(error instanceof StoreError || isSizeError(error))) throw error
       round.isWriting = false
       if (await isCurrent()) throw error
       return null
@@ -272,7 +272,7 @@ export class Updates {
   }
 
   /** Computes the new value from `entry`, and writes it if the key still has that entry. */
-  async #attempt(round: Round, entry: KeyValue | undefined): Promise<Attempt> {
+  async #attempt(round: UpdateRound, entry: KeyValue | undefined): Promise<Attempt> {
     const { queue, calls } = round
     const session = [...calls].some((call) => call.session !== false)
     const callsBefore = calls.size
@@ -296,7 +296,7 @@ export class Updates {
     const result = await this.#send(round, 'transaction', (limits) => {
       return this.#transact(command, { ...limits, session })
     })
-      .catch(changes[0]?.update.leaseOfNewKey === undefined ? unlessLeaseEnded : null)
+      .catch(changes[0]?.update.leaseOfNewKey === undefined ? nullIfLeaseEnded : null)
       .catch(unlessResultTooLarge)
     round.isWriting = false
     queue.answeredAtMs = this.#connection.runtime.now()
@@ -325,7 +325,7 @@ export class Updates {
 
   /** Sends a request of a round. The trace of each call gets a span for it. */
   #send<Result>(
-    round: Round,
+    round: UpdateRound,
     kind: string,
     send: (limits: ProposeSettings) => Promise<Result>,
   ): Promise<Result> {
@@ -338,22 +338,23 @@ export class Updates {
     return sent
   }
 
-  #askForTurn(round: Round): void {
-    if (round.turn !== null || round.queue.answeredAtMs - round.startedAtMs < losingMs) return
+  #requestPriority(round: UpdateRound): void {
+    if (round.turn !== null || round.queue.answeredAtMs - round.startedAtMs < priorityAfterMs)
+      return
     round.turn = this.#turns.take(round.queue.name)
     void round.turn.then((hasTurn) => {
       if (!hasTurn) round.turn = null
     })
   }
 
-  #yieldToOthers({ queue, turn, yieldsUntilMs, abandoned }: Round): Promise<void> | null {
+  #yieldToOthers({ queue, turn, yieldsUntilMs, abandoned }: UpdateRound): Promise<void> | null {
     if (turn !== null || !this.#turns.isTimeToLook(queue.name)) return null
     const endMs = (): number => Math.min(yieldsUntilMs, queue.urgentAtMs)
     return this.#turns.yieldToOthers(queue.name, endMs, abandoned.signal)
   }
 
   /** Returns the settings for the next request of a round. Throws if its time is over. */
-  #limitsOf(round: Round): ProposeSettings {
+  #limitsOf(round: UpdateRound): ProposeSettings {
     const calls = [...round.calls]
     round.deadlineMs = Math.max(...calls.map((call) => call.deadlineMs()))
     const leftMs = round.deadlineMs - this.#connection.runtime.now()
@@ -368,7 +369,7 @@ export class Updates {
 }
 
 /** Settles a round's calls. Errors come only now, as an earlier call's change may cause them. */
-function settle({ calls }: Round, failures: Failures): void {
+function settle({ calls }: UpdateRound, failures: Failures): void {
   for (const call of calls) call.settle(failures.get(call))
 }
 
@@ -400,16 +401,16 @@ function compute(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
   return { value, changes, failures }
 }
 
-interface Ending {
+interface AbortReason {
   readonly code: 'TIMEOUT' | 'ABORTED'
   readonly problem: string
   readonly cause?: unknown
 }
 
-const aborted: Ending = { code: 'ABORTED', problem: 'it was aborted' }
+const aborted: AbortReason = { code: 'ABORTED', problem: 'it was aborted' }
 
 /** Rejects one call on its timeout or abort. The other calls of its round continue. */
-function giveUp(call: Call, { code, problem, cause }: Ending): void {
+function giveUp(call: Call, { code, problem, cause }: AbortReason): void {
   const { round } = call
   const [outcome, effect] = round?.isWriting
     ? (['unknown', 'may have taken effect'] as const)
@@ -418,7 +419,7 @@ function giveUp(call: Call, { code, problem, cause }: Ending): void {
   if (round?.calls.size === 0) round.abandoned.abort()
 }
 
-function unlessLeaseEnded(error: unknown): null {
+function nullIfLeaseEnded(error: unknown): null {
   if (error instanceof StoreError && error.code === 'leaseNotFound') return null
   throw error
 }
@@ -430,7 +431,7 @@ function unlessResultTooLarge(error: unknown): 'tooLarge' {
   throw error
 }
 
-function isAboutSize(error: unknown): boolean {
+function isSizeError(error: unknown): boolean {
   if (!(error instanceof KontikiError) || error.outcome !== 'notApplied') return false
   return ['TOO_LARGE', 'noSpace'].includes(error.code)
 }

@@ -54,16 +54,16 @@ export interface Holding extends Place, HeldKeys {
 }
 
 /** The minimum timeout of a request, so that a free lock is acquired however short `wait` is. */
-const requestMs = 1000
+const requestTimeoutMinMs = 1000
 
 /** A call for several locks requeues after this time if it blocks others. The time doubles. */
-const yieldMs = 1000
+const firstRequeueMs = 1000
 
 /** The delay before a lock's key is watched. A shorter lock detects a deletion at its release. */
-const unwatchedMs = 10
+const watchDelayMs = 10
 
 /** A warning is emitted if a lock waits this long for an action of the same program. */
-const ownActionMs = 10_000
+const selfWaitMs = 10_000
 
 /** The locks of one connection, by name. */
 interface OwnLocks {
@@ -96,7 +96,7 @@ export async function acquire(
   const waitMs = waitMsOf(wait)
   const deadline = connection.runtime.now() + waitMs
   const request = { names, queues, value, ttl, signal, waitMs, deadline, sharesLease }
-  for (let patienceMs = yieldMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
+  for (let patienceMs = firstRequeueMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
     signal?.throwIfAborted()
     const held = await new Attempt(connection, request, patienceMs).run()
     if (held !== null) return held
@@ -128,13 +128,13 @@ type Entered = ReturnType<typeof LockQueue.enterAll>
 class Attempt {
   readonly #connection: StoreConnection
   readonly #request: LockRequest
-  readonly #patienceMs: number
+  readonly #requeueAfterMs: number
   readonly #own: OwnLocks
   #places = new Map<LockQueue, EnteredPlace>()
   /** The queues in which another candidate is ahead. */
   readonly #waiting = new Set<LockQueue>()
   /** The lease that holds the locks; null until all of them are acquired. */
-  #heldWith: Lease | null = null
+  #holdingLease: Lease | null = null
   /** The request that puts the keys, if it was sent together with the request for the lease. */
   #earlyKeys: Entered | null = null
   #wasGoneAtRelease = false
@@ -143,7 +143,7 @@ class Attempt {
   constructor(connection: StoreConnection, request: LockRequest, patienceMs: number) {
     this.#connection = connection
     this.#request = request
-    this.#patienceMs = patienceMs
+    this.#requeueAfterMs = patienceMs
     this.#own = ownLocks.get(connection) ?? { held: new BusyMap(), requested: new BusyMap() }
     ownLocks.set(connection, this.#own)
   }
@@ -159,9 +159,9 @@ class Attempt {
         await withFirstOf([lease.signal, signal], (ended) => this.#waitForTurns(ended))
       }
       if (!lease.isValid) throw new StoreError('leaseNotFound')
-      return this.#holding(lease)
+      return this.#createHolding(lease)
     } catch (error) {
-      const isLost = isGone(error) || (lease.signal.aborted && !this.#hasTimedOut(error))
+      const isLost = isLeaseNotFound(error) || (lease.signal.aborted && !this.#hasTimedOut(error))
       // In an outage, the revocation continues in the background.
       await waitAtMost(connection.runtime, leaveMs, lease.close())
       if (!isLost || signal?.aborted === true) throw error
@@ -208,7 +208,7 @@ class Attempt {
     const isLimited = waitMs > 0 && waitMs < Infinity
     return {
       ...(signal && { signal }),
-      ...(isLimited && { timeoutMs: Math.max(requestMs, leftMs) }),
+      ...(isLimited && { timeoutMs: Math.max(requestTimeoutMinMs, leftMs) }),
     }
   }
 
@@ -230,7 +230,7 @@ class Attempt {
     const { waitMs } = this.#request
     // Retry once, because after a leader change the put can arrive before its lease's grant.
     const again = (error: unknown) =>
-      isGone(error) ? this.#putKeys(lease.id) : Promise.reject(error)
+      isLeaseNotFound(error) ? this.#putKeys(lease.id) : Promise.reject(error)
     const entered = await (this.#earlyKeys?.catch(again) ?? this.#putKeys(lease.id))
     if (entered instanceof LockQueue) throw new LockBusyError(entered.name)
     if (!lease.isValid) throw new StoreError('leaseNotFound')
@@ -242,13 +242,14 @@ class Attempt {
     const watch = (): void => {
       for (const [queue, place] of entered) void guard(this.#connection, queue, place, lease)
     }
-    this.#cancelWatch = this.#connection.runtime.after(unwatchedMs, watch)
+    this.#cancelWatch = this.#connection.runtime.after(watchDelayMs, watch)
   }
 
   #stopped(): void {
     this.#cancelWatch()
     const { held } = this.#own
-    for (const name of this.#request.names) if (held.get(name) === this.#heldWith) held.delete(name)
+    for (const name of this.#request.names)
+      if (held.get(name) === this.#holdingLease) held.delete(name)
   }
 
   #waitForTurns(ended: AbortSignal): Promise<unknown> {
@@ -259,7 +260,7 @@ class Attempt {
         if (revision === null) throw new StoreError('leaseNotFound')
         this.#waiting.delete(queue)
       })
-      const outcomes: Promise<unknown>[] = [Promise.all(turns), this.#warnOfOwnAction(signal)]
+      const outcomes: Promise<unknown>[] = [Promise.all(turns), this.#warnOfNestedLock(signal)]
       if (this.#request.deadline < Infinity) outcomes.push(this.#failAtDeadline(signal))
       if (this.#places.size > 1) outcomes.push(this.#yieldToOthers(signal))
       return Promise.race(outcomes)
@@ -284,7 +285,7 @@ class Attempt {
   async #yieldToOthers(signal: AbortSignal): Promise<never> {
     for (;;) {
       const waitingBefore = this.#waiting.size
-      await this.#connection.sleep(this.#patienceMs, signal)
+      await this.#connection.sleep(this.#requeueAfterMs, signal)
       if (this.#waiting.size < waitingBefore) continue
       for (const [queue, place] of this.#places) {
         if (this.#waiting.has(queue)) continue
@@ -295,17 +296,17 @@ class Attempt {
   }
 
   /** Warns of a nested lock: an action that waits for its own lock never ends. */
-  async #warnOfOwnAction(signal: AbortSignal): Promise<never> {
+  async #warnOfNestedLock(signal: AbortSignal): Promise<never> {
     for (;;) {
       const holders = [...this.#waiting].map(
         ({ name }) => [name, this.#own.held.get(name)] as const,
       )
-      await this.#connection.sleep(ownActionMs, signal)
+      await this.#connection.sleep(selfWaitMs, signal)
       for (const [name, lease] of holders) {
         if (lease === undefined || lease.signal.aborted) continue
         warnOnce(
           'KONTIKI_LOCK_NESTED',
-          `the lock or election ${quoted(name)} has waited ${ownActionMs / 1000} s for an action ` +
+          `the lock or election ${quoted(name)} has waited ${selfWaitMs / 1000} s for an action ` +
             'of the same program. If that action awaits this call, neither will end: lock once, ' +
             'in the outer function, and pass a list for several names',
         )
@@ -313,10 +314,10 @@ class Attempt {
     }
   }
 
-  #holding(lease: Lease): Holding {
+  #createHolding(lease: Lease): Holding {
     assert(this.#places.size === this.#request.queues.length, 'a holder has a key for each lock')
     assert(this.#waiting.size === 0, 'a holder is the first in the queue of each lock')
-    this.#heldWith = lease
+    this.#holdingLease = lease
     for (const name of this.#request.names) this.#own.held.set(name, lease)
     const { closed, leases } = this.#connection
     const { suspendedMs } = leases
@@ -324,15 +325,15 @@ class Attempt {
     const wasKept = async (): Promise<boolean> => {
       // The clock has jumped: the host was suspended, or its time was set. So ask the cluster.
       if (hasJumped() && !lease.signal.aborted) {
-        const [{ status }] = await Promise.allSettled([this.#confirm(requestMs)])
+        const [{ status }] = await Promise.allSettled([this.#confirm(requestTimeoutMinMs)])
         if (status === 'fulfilled') return true
       }
       // A lease that ended because the store was closed does not count as a lost lock.
       if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
       // The watch may not have reported a deletion yet, for example after a synchronous action.
-      return await this.#confirm(requestMs).then(
+      return await this.#confirm(requestTimeoutMinMs).then(
         () => true,
-        (error) => !isGone(error),
+        (error) => !isLeaseNotFound(error),
       )
     }
     const [{ key, revision }] = [...this.#places.values()] as [EnteredPlace]
@@ -357,13 +358,13 @@ class Attempt {
   }
 
   async #release(): Promise<boolean> {
-    if (this.#heldWith === null) return false
+    if (this.#holdingLease === null) return false
     const connection = this.#connection
     const sentAt = connection.runtime.now()
     const places = [...this.#places.values()]
-    const hasLeft = await LockQueue.leaveAll(connection, places, this.#heldWith.id)
+    const hasLeft = await LockQueue.leaveAll(connection, places, this.#holdingLease.id)
     // A slow release does not count, as the lease may have expired after the action had ended.
-    this.#wasGoneAtRelease = !hasLeft && connection.runtime.now() - sentAt <= requestMs
+    this.#wasGoneAtRelease = !hasLeft && connection.runtime.now() - sentAt <= requestTimeoutMinMs
     return hasLeft
   }
 
@@ -374,7 +375,7 @@ class Attempt {
   }
 }
 
-function isGone(error: unknown): boolean {
+function isLeaseNotFound(error: unknown): boolean {
   return error instanceof StoreError && error.code === 'leaseNotFound'
 }
 

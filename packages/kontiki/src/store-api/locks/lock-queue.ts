@@ -87,7 +87,7 @@ export class LockQueue {
     settings: ProposeSettings,
   ): Promise<EnteredPlace> {
     const key = this.#keyOf(leaseId)
-    const own = nameOnly(key)
+    const own = queryWithoutValue(key)
     const put = putOf(key, value, leaseId)
     const isSame = { keys: own.keys, comparison: 'equal', target: 'value', operand: value } as const
     const reads = [own, { ...this.oldest, keysOnly: true }]
@@ -124,7 +124,7 @@ export class LockQueue {
     const places = new Map<LockQueue, EnteredPlace>()
     for (const [at, queue] of queues.entries()) {
       const oldest = found[at] as KeyValue
-      const first = await queue.#blocker(oldest, queue.oldest, revision, settings)
+      const first = await queue.#findBlocker(oldest, queue.oldest, revision, settings)
       const isFirst = first?.createRevision === revision
       const key = queue.#keyOf(leaseId)
       places.set(queue, { key, revision, isNew: true, isFirst, enteredAt: revision })
@@ -139,7 +139,7 @@ export class LockQueue {
     leaseId: bigint,
   ): Promise<boolean> {
     const conditions = places.flatMap((place): Condition[] => {
-      const { keys } = nameOnly(place.key)
+      const { keys } = queryWithoutValue(place.key)
       return [exists(place), { keys, comparison: 'equal', target: 'leaseId', operand: leaseId }]
     })
     const deletions = places.map(({ key }): Operation => {
@@ -152,11 +152,11 @@ export class LockQueue {
   async holder(settings: QuerySettings): Promise<{ entry?: KeyValue; revision: number }> {
     for (;;) {
       const { entries, revision } = await this.#connection.range(this.oldest, settings)
-      const first = await this.#blocker(entries[0], this.oldest, revision, settings)
+      const first = await this.#findBlocker(entries[0], this.oldest, revision, settings)
       if (first === undefined) return { revision }
       if (first === entries[0]) return { entry: first, revision }
       // The search has returned only the key, so read its value.
-      const query = { ...nameOnly(first.key), keysOnly: false }
+      const query = { ...queryWithoutValue(first.key), keysOnly: false }
       const [entry] = (await this.#connection.range(query, settings)).entries
       if (entry?.modRevision === first.modRevision) return { entry, revision }
     }
@@ -166,7 +166,7 @@ export class LockQueue {
   async hasWaiterBehind(place: Place, settings: QuerySettings): Promise<boolean> {
     const later = { ...this.oldest, keysOnly: true, minCreateRevision: place.revision + 1 }
     const { entries, revision } = await this.#connection.range(later, settings)
-    return (await this.#blocker(entries[0], later, revision, settings)) !== undefined
+    return (await this.#findBlocker(entries[0], later, revision, settings)) !== undefined
   }
 
   /**
@@ -183,9 +183,9 @@ export class LockQueue {
     for (let [seen, seenAtMs] = [place.enteredAt, runtime.now()]; ; ) {
       const result = await this.#connection.ask(query, settings)
       const { succeeded, revision, found } = readsOf(result)
-      if (!succeeded || isSkip(revision - seen, runtime.now() - seenAtMs)) return null
+      if (!succeeded || isRevisionJump(revision - seen, runtime.now() - seenAtMs)) return null
       ;[seen, seenAtMs] = [revision, runtime.now()]
-      const before = await this.#blocker(found[0], previous, revision, settings)
+      const before = await this.#findBlocker(found[0], previous, revision, settings)
       if (before === undefined) return revision
       this.#warnIfForeign(before)
       await this.#connection.changed({ kind: 'key', key: before.key }, revision, signal)
@@ -217,7 +217,7 @@ export class LockQueue {
 
   /** Resolves with the revision of the store if a key exists, and otherwise with null. */
   async find({ key, revision }: Place, settings: QuerySettings): Promise<number | null> {
-    const found = await this.#connection.range(nameOnly(key), settings)
+    const found = await this.#connection.range(queryWithoutValue(key), settings)
     const [entry] = found.entries
     // A key that was overwritten without its lease is ordinary data, and no longer a candidate.
     return entry?.createRevision === revision && this.#blocks(entry) ? found.revision : null
@@ -231,7 +231,7 @@ export class LockQueue {
    * Returns `found`, the result of `query`, if that key blocks the lock. Otherwise it scans all
    * keys below the name for the candidate that `query` should have found.
    */
-  async #blocker(
+  async #findBlocker(
     found: KeyValue | undefined,
     query: RangeRequest,
     revision: number,
@@ -251,7 +251,7 @@ export class LockQueue {
     } catch (error) {
       if (!(error instanceof StoreError && error.code === 'compacted') || revision === 0)
         throw error
-      return this.#blocker(found, query, 0, settings)
+      return this.#findBlocker(found, query, 0, settings)
     }
     return first
   }
@@ -278,13 +278,13 @@ export class LockQueue {
  * Whether the revision has jumped, faster than writes can raise it. That shows a restore or a
  * recovery, which sets the revision to the time in microseconds (member/continuation.ts).
  */
-function isSkip(revisions: number, elapsedMs: number): boolean {
+function isRevisionJump(revisions: number, elapsedMs: number): boolean {
   return revisions > 200 * Math.max(elapsedMs, 1000)
 }
 
 const isAbsent = { comparison: 'equal', target: 'createRevision', operand: 0 } as const
 
-function nameOnly(key: Uint8Array): RangeRequest {
+function queryWithoutValue(key: Uint8Array): RangeRequest {
   return { ...wholeRange, keys: { kind: 'key', key }, keysOnly: true }
 }
 

@@ -47,7 +47,7 @@ export interface LockHandle extends HeldLock {
 const namesMax = 64
 
 /** Whether a value, such as a record's id, converts to a string that identifies it. */
-function hasOwnText(name: unknown): boolean {
+function hasMeaningfulString(name: unknown): boolean {
   if (name == null || typeof name === 'function' || Array.isArray(name)) return false
   if (typeof name === 'number') return Number.isFinite(name)
   return typeof name.toString === 'function' && !String(name).startsWith('[object ')
@@ -55,7 +55,7 @@ function hasOwnText(name: unknown): boolean {
 
 function checkedName(what: string, name: unknown): string {
   if (typeof name === 'string') return name
-  if (hasOwnText(name)) return String(name)
+  if (hasMeaningfulString(name)) return String(name)
   throw new OptionError(`the name of ${what}`, `must be a string; it is ${quoted(name)}`)
 }
 
@@ -71,10 +71,10 @@ function checkAction(action: unknown): void {
   throw new OptionError('action', `must be a function; it is ${quoted(action)}`)
 }
 
-const useKey = Symbol('use')
+const usageKey = Symbol('use')
 
 /** The lease of a lock handle, and whether the action has read `signal` or called `isHeld`. */
-interface Use {
+interface HandleUsage {
   readonly lease: Holding['lease']
   isWatchful: boolean
 }
@@ -84,9 +84,9 @@ interface Use {
  * generation, where it would keep the lock's objects alive until a full garbage collection.
  */
 const lazySignal: PropertyDescriptor = {
-  get(this: { [useKey]: Use }): AbortSignal {
-    this[useKey].isWatchful = true
-    return this[useKey].lease.signal
+  get(this: { [usageKey]: HandleUsage }): AbortSignal {
+    this[usageKey].isWatchful = true
+    return this[usageKey].lease.signal
   },
   set(value: unknown) {
     Object.defineProperty(this, 'signal', { value, writable: true })
@@ -97,13 +97,13 @@ const lazySignal: PropertyDescriptor = {
 
 function handleFor(
   { revision, lease }: Holding,
-  use: Use = { lease, isWatchful: false },
+  use: HandleUsage = { lease, isWatchful: false },
 ): LockHandle {
   const isHeld = (): boolean => {
     use.isWatchful = true
     return lease.isValid
   }
-  const handle = Object.defineProperty({ fencingToken: revision, isHeld }, useKey, { value: use })
+  const handle = Object.defineProperty({ fencingToken: revision, isHeld }, usageKey, { value: use })
   return Object.defineProperty(handle, 'signal', lazySignal) as LockHandle
 }
 
@@ -124,7 +124,7 @@ export async function runLocked<Result>(
     if (error === settings.signal?.reason) throw error
     throw withSubject(error, `lock ${names.map(quoted).join(', ')}`)
   }
-  const use: Use = { lease: held.lease, isWatchful: false }
+  const use: HandleUsage = { lease: held.lease, isWatchful: false }
   const { result, seemsKept } = await connection.leases.holding(held.lease, async () => {
     const result = await connection.ownDeletions.during(held, () => action(handleFor(held, use)))
     if (held.deletedAt !== null) {
@@ -189,7 +189,7 @@ export class Election {
   /** Use `store.election`. */
   constructor(connection: StoreConnection, name: string) {
     this.#connection = connection
-    const isPath = Array.isArray(name) && name.length > 0 && name.every(hasOwnText)
+    const isPath = Array.isArray(name) && name.length > 0 && name.every(hasMeaningfulString)
     this.#name = checkedName('an election', isPath ? String(name) : name)
   }
 
@@ -206,7 +206,7 @@ export class Election {
    */
   async campaign(settings: CampaignSettings = {}): Promise<Leadership> {
     const known = knownOptions('campaign', settings, campaignOptions)
-    const held = await this.#win(known)
+    const held = await this.#waitUntilElected(known)
     const resign = () => held.lease.close()
     return { ...handleFor(held), resign, [Symbol.asyncDispose]: resign }
   }
@@ -230,7 +230,7 @@ export class Election {
     const known = knownOptions('run', settings, campaignOptions)
     checkAction(action)
     for (;;) {
-      const held = await this.#win(known)
+      const held = await this.#waitUntilElected(known)
       const { lease } = held
       const outcome = await withFirstOf([lease.signal, known.signal], (signal) => {
         return this.#connection.leases.holding(lease, async () => {
@@ -293,7 +293,7 @@ export class Election {
     return queueNamed(this.#connection, this.#name)
   }
 
-  async #win(settings: CampaignSettings): Promise<Holding> {
+  async #waitUntilElected(settings: CampaignSettings): Promise<Holding> {
     const { candidate = this.#connection.name, signal } = settings
     const value = utf8Encode(checkedName('a candidate', candidate))
     try {

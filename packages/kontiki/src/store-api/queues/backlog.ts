@@ -14,10 +14,10 @@ import { lanes } from './layout.ts'
 import { readPage } from './requests.ts'
 
 /** The bounds of the delay unit for which a worker leaves a job to other workers. */
-const turnMs = { min: 5, max: 100 }
+const delayUnitMs = { min: 5, max: 100 }
 
 /** For at most this time, a worker prefers its assigned jobs to earlier jobs of other workers. */
-const overtakingMs = 1000
+const reorderingMaxMs = 1000
 
 /** The wall clock is read again after this time: it can be set, and the host can be suspended. */
 const sleepMsMax = 500
@@ -43,10 +43,10 @@ export class Backlog {
   /** The names of all workers, sorted. */
   #workers: readonly string[] = []
   /** How many delay units a worker waits for a job, by its distance from the assigned worker. */
-  #turns: readonly number[] = []
+  #delaysByDistance: readonly number[] = []
   /** The moving average of the time that a claim takes. */
   #claimMs = 10
-  #alarm: { readonly atMs: number; readonly cancel: () => void } | null = null
+  #wakeTimer: { readonly atMs: number; readonly cancel: () => void } | null = null
 
   constructor(queue: QueueAccess, worker: string, signal: AbortSignal, listener: BacklogListener) {
     this.#queue = queue
@@ -62,12 +62,12 @@ export class Backlog {
       await patiently(this.#queue.connection, this.#signal, (signal) => this.#readAndWatch(signal))
     } finally {
       this.#lanes = []
-      this.#alarm?.cancel()
+      this.#wakeTimer?.cancel()
     }
   }
 
   noteClaim(ms: number): void {
-    this.#claimMs += (Math.min(ms, turnMs.max) - this.#claimMs) / 8
+    this.#claimMs += (Math.min(ms, delayUnitMs.max) - this.#claimMs) / 8
   }
 
   /**
@@ -95,9 +95,9 @@ export class Backlog {
         // A transaction cannot finish a job and claim another one with the same id.
         if (candidate.id === exceptId) return null
         candidate.passedAtMs ??= now
-        const delayMs = this.#delayOfTurn(candidate, rank)
+        const delayMs = this.#claimDelayMs(candidate, rank)
         const leftMs = candidate.passedAtMs + delayMs - now
-        if (delayMs === 0 || leftMs <= -overtakingMs) return this.#takeAt(lane, at)
+        if (delayMs === 0 || leftMs <= -reorderingMaxMs) return this.#takeAt(lane, at)
         const draw = Math.imul(candidate.hash, 2 * rank + 5)
         if (leftMs > 0) waitMs = Math.min(waitMs, leftMs)
         else if (draw < lowestDraw) [spareAt, lowestDraw] = [at, draw]
@@ -121,20 +121,20 @@ export class Backlog {
    * so each job is assigned to one worker by its hash. The others wait, and the number of workers
    * that may claim the job doubles with each delay unit.
    */
-  #delayOfTurn({ hash }: Candidate, rank: number): number {
-    const turns = this.#turns[(hash + rank) % this.#turns.length] as number
-    return turns * Math.min(turnMs.min + 2 * this.#claimMs, turnMs.max)
+  #claimDelayMs({ hash }: Candidate, rank: number): number {
+    const turns = this.#delaysByDistance[(hash + rank) % this.#delaysByDistance.length] as number
+    return turns * Math.min(delayUnitMs.min + 2 * this.#claimMs, delayUnitMs.max)
   }
 
   #wakeAt(atMs: number): void {
-    if (atMs >= (this.#alarm?.atMs ?? Infinity)) return
+    if (atMs >= (this.#wakeTimer?.atMs ?? Infinity)) return
     const { runtime } = this.#queue.connection
-    this.#alarm?.cancel()
+    this.#wakeTimer?.cancel()
     const cancel = runtime.after(Math.max(1, Math.ceil(atMs - runtime.now())), () => {
-      this.#alarm = null
+      this.#wakeTimer = null
       this.#listener.changed()
     })
-    this.#alarm = { atMs, cancel }
+    this.#wakeTimer = { atMs, cancel }
   }
 
   async #readAndWatch(signal: AbortSignal): Promise<void> {
@@ -173,7 +173,7 @@ export class Backlog {
   #setWorkers(names: string[]): void {
     if (names.includes(this.#worker)) this.#workers = names.sort()
     else this.#listener.failed(new StoreError('leaseNotFound'))
-    this.#turns = this.#workers.map((_, distance) => Math.log2(1 + distance))
+    this.#delaysByDistance = this.#workers.map((_, distance) => Math.log2(1 + distance))
   }
 
   #refill(lane: Lane): void {

@@ -25,7 +25,7 @@ const backoffMsMax = 600_000
 const errorMax = { length: 2000, shortLength: 40, parts: 10 }
 
 /** A failed job that is kept at most this long gets its expiry even if the store is nearly full. */
-const briefMs = 60_000
+const shortRetentionMs = 60_000
 
 /** A job that a worker has claimed. */
 export interface ClaimedJob {
@@ -132,7 +132,7 @@ export class Endings {
       if (!storesError) record.error = record.error.slice(0, errorMax.shortLength)
       const failed = encodeRecord({ ...record, finishedAt: now })
       // An expiry takes space, so it is omitted when space is short: many could fill the store.
-      const expires = storesError || retention.failed <= briefMs
+      const expires = storesError || retention.failed <= shortRetentionMs
       return this.#finished(job, 'failed', failed, expires ? retention.failed : undefined)
     }
     const doubled = rules.backoffMs * 2 ** Math.min(before.attempt, 30)

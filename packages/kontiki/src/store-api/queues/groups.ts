@@ -9,12 +9,12 @@ import { endless, sendPatiently } from './sending.ts'
 import type { Worker } from './worker.ts'
 
 /** The most transactions that are combined. The job records of this many fit into one answer. */
-const partsMax = 24
+const groupSizeMax = 24
 
 /** The most pending flushes. Further transactions are collected for the next flush. */
 const flushesMax = 2
 
-interface Part {
+interface QueuedTransaction {
   /** Returns the operations. `isRepeated` is true if an earlier attempt may have been applied. */
   readonly operationsOf: (isRepeated: boolean) => Operation[]
   readonly resolve: (result: TransactionResult | Promise<TransactionResult>) => void
@@ -24,7 +24,7 @@ export class Groups {
   readonly #worker: Worker
   readonly #conditions: readonly Condition[]
   readonly #signal: AbortSignal
-  readonly #waiting: Part[] = []
+  readonly #waiting: QueuedTransaction[] = []
   #flushes = 0
 
   /** `conditions` are added to each transaction. `signal` stops the retries. */
@@ -35,7 +35,7 @@ export class Groups {
   }
 
   /** Resolves with the result that the operations would have in a transaction of their own. */
-  send(operationsOf: Part['operationsOf']): Promise<TransactionResult> {
+  send(operationsOf: QueuedTransaction['operationsOf']): Promise<TransactionResult> {
     return new Promise((resolve) => {
       if (this.#waiting.push({ operationsOf, resolve }) === 1) this.#flushSoon()
     })
@@ -49,7 +49,7 @@ export class Groups {
     if (this.#flushes === flushesMax || this.#waiting.length === 0) return
     const sent: Promise<void>[] = []
     while (this.#waiting.length > 0) {
-      const parts = this.#waiting.splice(0, partsMax)
+      const parts = this.#waiting.splice(0, groupSizeMax)
       sent.push(this.#sendTogether(parts).catch(() => this.#sendAlone(parts)))
     }
     this.#flushes += 1
@@ -58,7 +58,7 @@ export class Groups {
     if (this.#waiting.length > 0) this.#flushSoon()
   }
 
-  async #sendTogether(parts: readonly Part[]): Promise<void> {
+  async #sendTogether(parts: readonly QueuedTransaction[]): Promise<void> {
     this.#signal.throwIfAborted()
     const lists = parts.map(({ operationsOf }) => operationsOf(false))
     const command = when(this.#conditions, lists.flat())
@@ -69,7 +69,7 @@ export class Groups {
     }
   }
 
-  #sendAlone(parts: readonly Part[]): void {
+  #sendAlone(parts: readonly QueuedTransaction[]): void {
     for (const { operationsOf, resolve } of parts) {
       resolve(sendPatiently(this.#worker, when(this.#conditions, operationsOf(true)), this.#signal))
     }

@@ -31,7 +31,7 @@ export class Lane {
   /** The last key that the cache covers; null if it covers the whole lane. */
   #end: string | null = ''
   /** While a page is being read: the changes after `#end`, which that page may lack. */
-  #missed: KeyValue[] | null = null
+  #missedChanges: KeyValue[] | null = null
 
   constructor(keys: QueueKeys) {
     this.#keys = keys
@@ -43,17 +43,17 @@ export class Lane {
   }
 
   get needsPage(): boolean {
-    return this.#end !== null && this.#missed === null && this.candidates.length < pageSize
+    return this.#end !== null && this.#missedChanges === null && this.candidates.length < pageSize
   }
 
   /** Reads the next page into the cache. `read` must be linearizable. */
   async extend(read: (after: Uint8Array | null) => Promise<RangeResult>): Promise<void> {
     const missed: KeyValue[] = []
-    this.#missed = missed
+    this.#missedChanges = missed
     const { entries, more } = await read(this.#end ? latin1Encode(this.#end) : null)
     for (const entry of entries) this.candidates.push(this.#candidateOf(entry))
     this.#end = more ? (this.candidates.at(-1) as Candidate).key : null
-    this.#missed = null
+    this.#missedChanges = null
     for (const change of missed) this.apply(change)
   }
 
@@ -62,13 +62,13 @@ export class Lane {
     const { candidates } = this
     const key = latin1Decode(change.key)
     if (this.#end !== null && key > this.#end) {
-      this.#missed?.push({ ...change, key: latin1Encode(key) })
+      this.#missedChanges?.push({ ...change, key: latin1Encode(key) })
       return
     }
     const at = this.#positionOf(key)
     if (candidates[at]?.key === key) candidates.splice(at, 1)
     if (change.createRevision !== 0) candidates.splice(at, 0, this.#candidateOf(change))
-    if (candidates.length > 2 * pageSize && this.#missed === null) {
+    if (candidates.length > 2 * pageSize && this.#missedChanges === null) {
       candidates.length = 2 * pageSize
       this.#end = (candidates.at(-1) as Candidate).key
     }

@@ -28,7 +28,7 @@ export async function sendPatiently(
     try {
       return asTransaction(await worker.connection.propose(command, endless))
     } catch (error) {
-      if (!canPass(error)) throw error
+      if (!isTransient(error)) throw error
       if (error instanceof StoreError && ms === pauseMs.longest) worker.report(error)
     }
     await worker.connection.sleep(ms, signal)
@@ -36,7 +36,7 @@ export async function sendPatiently(
 }
 
 /** Whether the error is transient, as `malformed` is until expiring keys are activated. */
-function canPass(error: unknown): boolean {
+function isTransient(error: unknown): boolean {
   if (!(error instanceof StoreError)) return isTemporary(error)
   return error.code === 'noSpace' || error.code === 'malformed'
 }

@@ -31,11 +31,11 @@ import {
 import { isClosed } from './sending.ts'
 import type { Worker } from './worker.ts'
 
-/** How long a handler may run after its abort. `close` waits longer than this plus `endingsMs`. */
-const handlersMs = 3000
+/** How long a handler may run after its abort. `close` waits longer than this plus `outcomesMs`. */
+const handlerStopMs = 3000
 
 /** How long a stopping worker waits for the transactions that store its last outcomes. */
-const endingsMs = 1500
+const outcomesMs = 1500
 
 /** The claim of one job, from the time at which it is sent until its handler has ended. */
 interface Claim {
@@ -45,7 +45,7 @@ interface Claim {
 }
 
 /** The outcome of a job's attempt that is not stored yet. */
-interface Ending {
+interface PendingOutcome {
   readonly job: ClaimedJob
   readonly operation: Operation
   /** Whether the operation has a handler's result and changes, which the store may refuse. */
@@ -63,11 +63,11 @@ export class Shift {
   readonly #slots = new Set<Promise<void>>()
   readonly #claims = new Set<Claim>()
   /** The claims that may be in the store. Each is removed once its job's outcome is stored. */
-  readonly #held = new Set<Uint8Array>()
+  readonly #storedClaims = new Set<Uint8Array>()
   /** Aborts when the lease is lost, the store is closed, or the store refuses the worker. */
   readonly #lost = new AbortController()
   /** Aborts when the shift is over, and no further transaction may be sent. */
-  readonly #over = new AbortController()
+  readonly #finished = new AbortController()
   /** The view of the waiting jobs; null before the shift starts, and once it stops claiming. */
   #backlog: Backlog | null = null
   #claimCount = 0
@@ -79,8 +79,8 @@ export class Shift {
     this.#name = lease.id.toString(36)
     this.#key = worker.keys.of('workers', this.#name)
     this.#endings = new Endings(worker)
-    this.#groups = new Groups(worker, [present(this.#key)], this.#over.signal)
-    onAbort(lease.signal, () => this.#lose(lease.signal.reason))
+    this.#groups = new Groups(worker, [present(this.#key)], this.#finished.signal)
+    onAbort(lease.signal, () => this.#abortShift(lease.signal.reason))
   }
 
   /** Runs jobs until the worker stops or loses its lease. Then it drains them, and rejects. */
@@ -95,14 +95,14 @@ export class Shift {
     } finally {
       await this.#drain(stopped)
       forget()
-      this.#over.abort()
+      this.#finished.abort()
     }
   }
 
   async #claimJobs(signal: AbortSignal): Promise<void> {
     await this.#worker.connection.propose(putOf(this.#key, noBytes, this.#lease.id), { signal })
     const failed = (error: unknown): void => {
-      if (!signal.aborted) this.#lose(error)
+      if (!signal.aborted) this.#abortShift(error)
     }
     const backlog = new Backlog(this.#worker, this.#name, signal, {
       changed: () => this.#fillSlots(),
@@ -123,7 +123,7 @@ export class Shift {
   /** Whether this shift has made the claim, and has already stored its outcome. */
   #hasEnded(claim: Uint8Array): boolean {
     if (workerOfClaim(claim) !== this.#name) return false
-    return ![...this.#held].some((value) => bytesEqual(value, claim))
+    return ![...this.#storedClaims].some((value) => bytesEqual(value, claim))
   }
 
   #fillSlots(): void {
@@ -131,8 +131,8 @@ export class Shift {
     while (this.#slots.size < concurrency) {
       const claim = this.#nextClaim(this.#slots.size === concurrency - 1)
       if (claim === null) return
-      const slot: Promise<void> = this.#serve(claim)
-        .catch((error) => this.#lose(error))
+      const slot: Promise<void> = this.#runSlot(claim)
+        .catch((error) => this.#abortShift(error))
         .then(() => {
           this.#slots.delete(slot)
           this.#fillSlots()
@@ -147,18 +147,18 @@ export class Shift {
     const value = encodeClaim(this.#name, ++this.#claimCount)
     const claim = { candidate, value, attempt: new Attempt(this.#lease, this.#stopped) }
     this.#claims.add(claim)
-    this.#held.add(value)
+    this.#storedClaims.add(value)
     return claim
   }
 
   /** Runs jobs in one slot, until none is due. */
-  async #serve(first: Claim): Promise<void> {
+  async #runSlot(first: Claim): Promise<void> {
     let claim: Claim | null = first
-    let ending: Ending | null = null
+    let ending: PendingOutcome | null = null
     while (claim !== null || ending !== null) {
-      const granted = await this.#exchange(ending, claim)
-      if (ending !== null) this.#held.delete(ending.job.claim)
-      if (claim !== null && granted === null) this.#held.delete(claim.value)
+      const granted = await this.#finishAndClaim(ending, claim)
+      if (ending !== null) this.#storedClaims.delete(ending.job.claim)
+      if (claim !== null && granted === null) this.#storedClaims.delete(claim.value)
       ending = claim && granted && (await this.#attempt(claim, granted.stored, granted.revision))
       if (claim !== null) this.#claims.delete(claim)
       claim = this.#nextClaim(this.#slots.size === this.#worker.rules.concurrency, ending?.job.id)
@@ -166,15 +166,15 @@ export class Shift {
   }
 
   /** Stores one job's outcome and claims the next job. Null if no job was claimed. */
-  async #exchange(
-    ending: Ending | null,
+  async #finishAndClaim(
+    ending: PendingOutcome | null,
     claim: Claim | null,
     wasSent = false,
   ): Promise<{ stored: Uint8Array; revision: number } | null> {
     const { runtime } = this.#worker.connection
     const operationsOf = (isRepeated: boolean): Operation[] => {
       const operations = ending === null ? [] : [ending.operation]
-      if (claim !== null) operations.push(this.#claiming(claim, wasSent || isRepeated))
+      if (claim !== null) operations.push(this.#claimTransaction(claim, wasSent || isRepeated))
       return operations
     }
     const sentAtMs = runtime.now()
@@ -182,9 +182,9 @@ export class Shift {
     try {
       result = await this.#groups.send(operationsOf)
     } catch (error) {
-      if (!ending?.isSuccess || this.#over.signal.aborted || isClosed(error)) throw error
+      if (!ending?.isSuccess || this.#finished.signal.aborted || isClosed(error)) throw error
       const operation = await this.#endings.refused(ending.job, error)
-      return this.#exchange({ ...ending, operation, isSuccess: false }, claim, true)
+      return this.#finishAndClaim({ ...ending, operation, isSuccess: false }, claim, true)
     }
     if (!result.succeeded) throw new StoreError('leaseNotFound')
     this.#backlog?.noteClaim(runtime.now() - sentAtMs)
@@ -193,7 +193,7 @@ export class Shift {
   }
 
   /** Returns the transaction that claims and reads a job. A retry also accepts its own claim. */
-  #claiming({ candidate, value }: Claim, isRepeated: boolean): Operation {
+  #claimTransaction({ candidate, value }: Claim, isRepeated: boolean): Operation {
     const { keys } = this.#worker
     const [waiting, running] = [latin1Encode(candidate.key), keys.of('running', candidate.id)]
     const read = get(keys.of('jobs', candidate.id))
@@ -204,7 +204,7 @@ export class Shift {
     )
   }
 
-  async #attempt(claim: Claim, stored: Uint8Array, revision: number): Promise<Ending> {
+  async #attempt(claim: Claim, stored: Uint8Array, revision: number): Promise<PendingOutcome> {
     const { connection, handle, rules } = this.#worker
     const job = { id: claim.candidate.id, claim: claim.value, stored }
     const record = decodeRecord(stored)
@@ -227,12 +227,12 @@ export class Shift {
       const error = new KontikiError('ABORTED', 'unknown', 'the job was cancelled')
       claim.attempt.interrupt({ kind: 'returned', error })
       const abandon = (): void => claim.attempt.abandon()
-      this.#worker.connection.sleep(handlersMs, this.#over.signal).then(abandon, abandon)
+      this.#worker.connection.sleep(handlerStopMs, this.#finished.signal).then(abandon, abandon)
     }
   }
 
   /** Ends the shift. Running attempts count as failed, as one may have blocked the renewals. */
-  #lose(reason: unknown): void {
+  #abortShift(reason: unknown): void {
     this.#lost.abort(reason)
     const hasExpired = reason instanceof StoreError && reason.code === 'leaseNotFound'
     const problem = 'the worker has lost its lease, through an outage or a pause longer than ttl'
@@ -252,11 +252,11 @@ export class Shift {
     if (rules.graceMs > 0) await wait(rules.graceMs, untilAborted(this.#lost.signal, idle))
     this.#interrupt('returned', stopped.reason)
     // Wait half the time to live at most, because a closed store does not renew the lease.
-    await wait(Math.min(handlersMs, (1000 * rules.ttlSeconds) / 2), idle)
+    await wait(Math.min(handlerStopMs, (1000 * rules.ttlSeconds) / 2), idle)
     for (const { attempt } of this.#claims) attempt.abandon()
     // Keep waiting in an outage: a new leader extends the lease, and accepts the outcomes.
     await untilAborted(stopped, idle)
-    await wait(endingsMs, idle)
+    await wait(outcomesMs, idle)
   }
 }
 

@@ -20,9 +20,9 @@ export interface Allowance {
   readonly storesError: boolean
 }
 
-const plenty: Allowance = { share: 0, keepMs: Infinity, storesError: true }
+const fullAllowance: Allowance = { share: 0, keepMs: Infinity, storesError: true }
 
-const shortages: readonly Allowance[] = [
+const reducedAllowances: readonly Allowance[] = [
   // Nearly full: keep very little, as the outcomes of a backlog can be larger than its inputs.
   { share: 0.85, keepMs: 1000, storesError: false },
   // Close to `addingShare`: done jobs expire soon, to leave room for new jobs.
@@ -41,10 +41,10 @@ const compaction = { share: 0.95, pauseMs: 100, pausesMax: 10 }
 const jobBytes = 512
 
 /** The store's size is read again after `ageMsMax`, or after writes of `share` of the quota. */
-const reading = { ageMsMax: 1000, share: 1 / 256 }
+const statsRefresh = { ageMsMax: 1000, share: 1 / 256 }
 
 /** The advice in a refusal is cached this long, because it costs several queries per queue. */
-const adviceMs = 5000
+const adviceCacheMs = 5000
 
 export class StoreSpace {
   readonly #connection: StoreConnection
@@ -92,13 +92,13 @@ export class StoreSpace {
     }
     this.#writtenBytes += bytes + jobBytes
     const share = (this.#stats.bytes - this.#stats.historyBytes) / this.#stats.quotaBytes
-    return shortages.find((one) => share > one.share) ?? plenty
+    return reducedAllowances.find((one) => share > one.share) ?? fullAllowance
   }
 
   async #advise(): Promise<string> {
     if (this.#hasLongHistory) return 'the history takes much space: wait for its compaction'
     const atMs = this.#connection.runtime.now()
-    if (this.#advice === null || atMs - this.#advice.atMs > adviceMs) {
+    if (this.#advice === null || atMs - this.#advice.atMs > adviceCacheMs) {
       const usedBytes = this.#stats.bytes - this.#stats.historyBytes
       this.#advice = { atMs, text: adviceOnSpace(this.#connection, usedBytes) }
     }
@@ -117,12 +117,12 @@ export class StoreSpace {
   }
 
   get #hasWrittenMuch(): boolean {
-    return this.#writtenBytes > reading.share * this.#stats.quotaBytes
+    return this.#writtenBytes > statsRefresh.share * this.#stats.quotaBytes
   }
 
   get #isOutdated(): boolean {
     const ageMs = this.#connection.runtime.now() - this.#readAtMs
-    return this.#reading !== null || ageMs > reading.ageMsMax || this.#hasWrittenMuch
+    return this.#reading !== null || ageMs > statsRefresh.ageMsMax || this.#hasWrittenMuch
   }
 
   /** Reads the store's size, with one query for all callers. Callers retry after a timeout. */

@@ -37,7 +37,7 @@ export async function surveyQueues(connection: StoreReader): Promise<QueueSurvey
 }
 
 /** For each job state: the folder of its records, the overhead per job in bytes, and a remedy. */
-const occupants = [
+const spaceUseByState = [
   ['waiting', 'jobs', 250, 'let its workers catch up'],
   ['failed', 'failed', 280, 'retry or cancel them, lower keepFailed'],
   ['done', 'done', 280, 'wait until they expire, lower keep'],
@@ -48,7 +48,7 @@ export async function adviceOnSpace(connection: StoreReader, usedBytes: number):
   let most = { bytes: 0, text: '' }
   let otherBytes = usedBytes
   for (const row of (await surveyQueues(connection)).rows) {
-    for (const [state, folder, overhead, remedy] of occupants) {
+    for (const [state, folder, overhead, remedy] of spaceUseByState) {
       if (row[state] === 0) continue
       const { entries } = await readPage(connection, new QueueKeys(row.name).of(folder), null, 8)
       const size = entries.reduce((sum, { value }) => sum + value.length / entries.length, 0)

@@ -13,13 +13,13 @@ import { Shift } from './shift.ts'
 import type { StoreSpace } from './space.ts'
 
 /** The pause before a worker retries after a permanent error, such as a denied permission. */
-const refusedMs = 1000
+const refusalPauseMs = 1000
 
 /** A worker waits this long for the revocation of its lease. Otherwise the lease expires. */
 const revocationMs = 1000
 
 /** The same error of the worker itself is reported at most once in this time. */
-const repetitionMs = 60_000
+const reportIntervalMs = 60_000
 
 /** What the parts of a worker share. */
 export interface Worker extends QueueAccess {
@@ -48,7 +48,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
       const isDenied = error instanceof StoreError && error.code === 'permissionDenied'
       const need = `a worker reads and writes the prefix ${keys.root}`
       if (!isTemporary(error)) worker.report(isDenied ? withSubject(error, need) : error)
-      await connection.sleep(isTemporary(error) ? retryMs : refusedMs, stopped).catch(() => {})
+      await connection.sleep(isTemporary(error) ? retryMs : refusalPauseMs, stopped).catch(() => {})
     }
   }
 }
@@ -68,7 +68,7 @@ export function reporterOf(
   const report = async (error: unknown, id?: string): Promise<void> => {
     if (id === undefined) {
       const [message, atMs] = [messageOf(error), runtime.now()]
-      if (message === last.message && atMs - last.atMs < repetitionMs) return
+      if (message === last.message && atMs - last.atMs < reportIntervalMs) return
       last = { message, atMs }
     }
     await (onError ?? warn)(error, id)

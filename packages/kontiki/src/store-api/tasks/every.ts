@@ -85,12 +85,12 @@ const sleepMaxMs = 60_000
 /** A stopping task waits this long for a pending claim of a slot, and again to undo that claim. */
 const stopMs = 2000
 
-const times = jsonCodec<string>()
+const timeCodec = jsonCodec<string>()
 
 /** Returns NaN for a record that has no time. The next run replaces such a record. */
 function recordedTime(record: Uint8Array): number {
   try {
-    return Date.parse(times.decode(record))
+    return Date.parse(timeCodec.decode(record))
   } catch {
     return Number.NaN
   }
@@ -112,7 +112,7 @@ export class PeriodicTask {
   /** The first slot that can count as missed. Earlier ones predate this client, or had a run. */
   #dueMs: number
   /** The last slot that this client has tried to claim. */
-  #triedMs = 0
+  #triedSlotMs = 0
 
   constructor(
     connection: StoreConnection,
@@ -154,7 +154,7 @@ export class PeriodicTask {
       return this.#runOnce(lock, held, ended)
     }
     while (!ended.aborted) {
-      this.#triedMs = this.#schedule.slotAt(connection.runtime.wallClock())
+      this.#triedSlotMs = this.#schedule.slotAt(connection.runtime.wallClock())
       try {
         await patiently(connection, ended, () => {
           return holdLock(connection, this.#key, runOnce, { signal: ended })
@@ -169,7 +169,7 @@ export class PeriodicTask {
         this.#attempts.postpone()
       }
       // Wait only for the slot that was tried, so that a slot that has begun since is not skipped.
-      await this.#leaveSlot(this.#triedMs, ended)
+      await this.#waitForNextAttempt(this.#triedSlotMs, ended)
     }
   }
 
@@ -217,7 +217,7 @@ export class PeriodicTask {
   }
 
   /** Waits until the slot has ended, or its next attempt is due. */
-  async #leaveSlot(slotMs: number, ended: AbortSignal): Promise<void> {
+  async #waitForNextAttempt(slotMs: number, ended: AbortSignal): Promise<void> {
     let now = this.#connection.runtime.wallClock()
     if (this.#schedule.slotAt(now) !== slotMs) return
     const endMs = this.#schedule.after(now)
@@ -234,7 +234,7 @@ export class PeriodicTask {
     // Read the clock after the record, or a new record could seem to be in the future.
     const now = this.#connection.runtime.wallClock()
     const slotMs = this.#schedule.slotAt(now)
-    this.#triedMs = slotMs
+    this.#triedSlotMs = slotMs
     const lastMs = last === undefined ? Number.NaN : recordedTime(last.value)
     const nextMs = this.#schedule.after(now)
     const isBeforeFirst = last === undefined && slotMs < this.#firstMs
@@ -256,7 +256,7 @@ export class PeriodicTask {
     const conditions = [exists(held), isUnchanged]
     const fencingToken = await this.#claim(dueMs, slotMs, conditions, attempt, ended)
     this.#attempts.forget()
-    if (ended.aborted && (await this.#giveBack(fencingToken, last, attempt))) return
+    if (ended.aborted && (await this.#undoClaim(fencingToken, last, attempt))) return
     this.#dueMs = nextMs
     const why = 'the store was not available, a run took longer, or its instance has crashed'
     this.#reportMissed(dueMs, ownMs, why)
@@ -292,7 +292,7 @@ export class PeriodicTask {
     attempt: Attempt,
     ended: AbortSignal,
   ): Promise<number> {
-    const put = putOf(bytesOf(this.#key), times.encode(new Date(slotMs).toISOString()), 0n)
+    const put = putOf(bytesOf(this.#key), timeCodec.encode(new Date(slotMs).toISOString()), 0n)
     const claim = {
       kind: 'transaction',
       conditions,
@@ -314,7 +314,7 @@ export class PeriodicTask {
   }
 
   /** Undoes the claim of a slot, so that another client can run it. False if that fails. */
-  async #giveBack(
+  async #undoClaim(
     claimedAt: number,
     last: KeyValue | undefined,
     attempt: Attempt,

@@ -22,12 +22,12 @@ export interface Schedule {
 }
 
 /** The most cron times that are counted, because computing them blocks the event loop. */
-const countedMax = 100
+const countedTimesMax = 100
 
 /** Throws an {@link OptionError} if the schedule or the time zone is invalid. */
 export function scheduleOf(given: number | string, timeZone?: string): Schedule {
   const isCron = typeof given === 'string' && /^\s*@|\*|(\S+\s+){4}\S/.test(given.slice(0, 100))
-  if (isCron && parseDuration(given, 1) === null) return calendarOf(given, timeZone)
+  if (isCron && parseDuration(given, 1) === null) return cronScheduleOf(given, timeZone)
   if (timeZone !== undefined) warnOfIgnored('every ignores timeZone without a cron expression')
   const intervalMs = secondsOf('interval', given, longDaysMax) * 1000
   const slotAt = (ms: number): number => ms - (ms % intervalMs)
@@ -42,7 +42,7 @@ export function scheduleOf(given: number | string, timeZone?: string): Schedule 
 }
 
 /** Returns the schedule of a cron expression. The default zone is UTC, as all hosts must agree. */
-function calendarOf(expression: string, timeZone = 'UTC'): Schedule {
+function cronScheduleOf(expression: string, timeZone = 'UTC'): Schedule {
   const cron = cronOf(expression, timeZone)
   const after = (ms: number): number => cron.nextRun(new Date(ms))?.getTime() ?? Infinity
   return {
@@ -56,7 +56,7 @@ function calendarOf(expression: string, timeZone = 'UTC'): Schedule {
     firstAt: after,
     count: (fromMs, toMs) => {
       let count = 0
-      for (let ms = fromMs; ms < toMs && count < countedMax; ms = after(ms)) count += 1
+      for (let ms = fromMs; ms < toMs && count < countedTimesMax; ms = after(ms)) count += 1
       return count
     },
   }

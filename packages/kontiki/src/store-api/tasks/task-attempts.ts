@@ -44,19 +44,19 @@ export function ifWrittenAt(
 export class TaskAttempts {
   readonly #connection: StoreConnection
   readonly #key: string
-  readonly #max: number
+  readonly #attemptsMax: number
   /** The failed attempt in its backoff: the revision of its claim, and the backoff's end. */
-  #waiting: { readonly revision: number; readonly until: number } | null = null
+  #backoff: { readonly revision: number; readonly until: number } | null = null
 
   constructor(connection: StoreConnection, key: string, max: number) {
     this.#connection = connection
     this.#key = key
-    this.#max = max
+    this.#attemptsMax = max
   }
 
   /** The time until the next attempt is due; infinite if none is. */
   get leftMs(): number {
-    return (this.#waiting?.until ?? Infinity) - this.#connection.runtime.now()
+    return (this.#backoff?.until ?? Infinity) - this.#connection.runtime.now()
   }
 
   /** Returns the first attempt at a slot. */
@@ -66,40 +66,40 @@ export class TaskAttempts {
 
   /** Returns the retry of the attempt that wrote `record`; null if no retry is due. */
   async after(record: KeyValue): Promise<Attempt | null> {
-    if (this.#max === 1) return null
+    if (this.#attemptsMax === 1) return null
     const { entry } = await readKey(this.#connection, this.#key)
     // Ignore a stale counter: a client without `attempts` claims slots without updating it.
     const made =
       entry?.modRevision === record.modRevision ? Number(textOf(entry.value)) : Number.NaN
-    if (!(made < this.#max)) this.forget()
-    else if (this.#waiting?.revision !== record.modRevision) this.failed(made, record.modRevision)
+    if (!(made < this.#attemptsMax)) this.forget()
+    else if (this.#backoff?.revision !== record.modRevision) this.failed(made, record.modRevision)
     return this.leftMs > 0 ? null : this.#attempt(made + 1, entry)
   }
 
   /** Starts the backoff after a failed attempt that was claimed at this revision. */
   failed(number: number, revision: number): void {
     const delayMs = Math.min(firstDelayMs * 2 ** (number - 1), delayMaxMs)
-    if (number < this.#max)
-      this.#waiting = { revision, until: this.#connection.runtime.now() + delayMs }
+    if (number < this.#attemptsMax)
+      this.#backoff = { revision, until: this.#connection.runtime.now() + delayMs }
   }
 
   /** Delays an attempt that is due, because the store has refused its claim. */
   postpone(): void {
-    if (this.#waiting !== null && this.leftMs <= 0) this.failed(1, this.#waiting.revision)
+    if (this.#backoff !== null && this.leftMs <= 0) this.failed(1, this.#backoff.revision)
   }
 
   forget(): void {
-    this.#waiting = null
+    this.#backoff = null
   }
 
   /** Returns the command that ends the attempts after a successful run; null if none is needed. */
   succeeded(revision: number): StoreCommand | null {
     const key = bytesOf(this.#key)
-    return this.#max === 1 ? null : ifWrittenAt(key, revision, [restoring(key, undefined)])
+    return this.#attemptsMax === 1 ? null : ifWrittenAt(key, revision, [restoring(key, undefined)])
   }
 
   #attempt(number: number, before: KeyValue | undefined): Attempt {
-    if (this.#max === 1) return { number, claim: [], undo: [] }
+    if (this.#attemptsMax === 1) return { number, claim: [], undo: [] }
     const key = bytesOf(this.#key)
     return { number, claim: [putOf(key, bytesOf(`${number}`), 0n)], undo: [restoring(key, before)] }
   }

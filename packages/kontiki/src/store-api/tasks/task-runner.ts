@@ -28,7 +28,7 @@ export interface TaskDefinition {
 }
 
 /** After a run, the lock is kept at most this long while the status of the run is written. */
-const statusMs = 1000
+const statusTimeoutMs = 1000
 
 const hourMs = 3_600_000
 
@@ -76,7 +76,7 @@ export class TaskRunner {
       cancelWarning()
       // Keep the lock until the status is written, or the run would look interrupted.
       await new Promise<void>((resolve) => {
-        const cancel = this.#connection.runtime.after(statusMs, resolve)
+        const cancel = this.#connection.runtime.after(statusTimeoutMs, resolve)
         void written?.then(cancel).then(resolve)
       })
     }
