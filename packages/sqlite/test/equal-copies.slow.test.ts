@@ -5,7 +5,7 @@ import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
 import { checkVersion, openDriver } from '../src/engine/driver.ts'
-import { sharedError } from '../src/engine/errors.ts'
+import { deterministicError } from '../src/engine/errors.ts'
 import { revision2 } from '../src/engine/features.ts'
 import { HelperPool } from '../src/member/helper-pool.ts'
 import { Copy, newFolder } from './copy.ts'
@@ -42,7 +42,7 @@ describe('errors', () => {
     [{ name: 'SqliteError', code: 'UNKNOWN_SQLITE_ERROR_9226' }, undefined, undefined],
     [{ code: 'ENOSPC', syscall: 'write' }, undefined, undefined],
   ])('%o is the result %s', (fields, code, outcome) => {
-    const shared = sharedError(Object.assign(new Error('any text'), fields))
+    const shared = deterministicError(Object.assign(new Error('any text'), fields))
     expect([shared?.code, shared?.outcome]).toEqual([code, outcome])
   })
 

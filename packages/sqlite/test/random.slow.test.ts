@@ -10,7 +10,7 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts } from '../../../test/harness/waiting.ts'
 import { type Driver, openDriver } from '../src/engine/driver.ts'
-import { SqlError, sharedError } from '../src/engine/errors.ts'
+import { SqlError, deterministicError } from '../src/engine/errors.ts'
 import { type DatabaseMember, openDatabase, type Table } from '../src/index.ts'
 import { newFolder } from './copy.ts'
 import { RandomSql, type RandomStatement } from './random-sql.ts'
@@ -80,7 +80,7 @@ class Reference {
       return [batch, results]
     } catch (error) {
       if (this.driver.inTransaction()) this.driver.exec('ROLLBACK')
-      return [batch, sharedError(error)?.code ?? String(error)]
+      return [batch, deterministicError(error)?.code ?? String(error)]
     }
   }
 

@@ -55,7 +55,7 @@ test.each([
   'CREATE TABLE pragma_notes (pragma_page_count, load_extension TEXT)',
   'PRAGMA main.journal_mode = "WAL"',
 ])('%s only looks like the use of a table of SQLite', (sql) => {
-  expect(parse(sql, 'entry').unequal).toBeNull()
+  expect(parse(sql, 'entry').nonDeterministicError).toBeNull()
 })
 
 test.each([
@@ -73,7 +73,7 @@ test.each([
   'CREATE VIEW v AS SELECT * FROM sqlite_master',
   'PRAGMA table_list',
 ])('%s reads or writes what differs by server', (sql) => {
-  expect(parse(sql, 'entry').unequal?.code).toBe('REFUSED')
+  expect(parse(sql, 'entry').nonDeterministicError?.code).toBe('REFUSED')
 })
 
 test('parameters become plain ones, and strings stay as they are', () => {

@@ -1,6 +1,11 @@
 /** The leader's queue of transactions. */
 import { expect, test } from 'vitest'
-import { askEveryMs, inheritMs, leaseMs, WriteLockQueue } from '../src/engine/write-lock-queue.ts'
+import {
+  askEveryMs,
+  reservationMs,
+  leaseMs,
+  WriteLockQueue,
+} from '../src/engine/write-lock-queue.ts'
 
 /** Lets a ticket ask as a waiting client does. Returns the time at which it gets the write lock. */
 function waitForLock(queue: WriteLockQueue, ticket: string, fromMs: number): number {
@@ -46,7 +51,7 @@ test('a new leader keeps the lock free for its earlier holder, but not for long'
   queue.reclaim('a/1', 'a migration', 100)
   expect([queue.holder, queue.claim]).toEqual(['a/1', 'a migration'])
   queue.reserve(1000)
-  expect(waitForLock(queue, 'b/2', 1000)).toBe(1000 + inheritMs)
+  expect(waitForLock(queue, 'b/2', 1000)).toBe(1000 + reservationMs)
   queue.reclaim('a/1', 'a migration', 2000)
   expect([queue.holder, queue.claim]).toEqual(['b/2', ''])
 })

@@ -28,8 +28,8 @@ export function adapterSettings<Settings extends AdapterSettings>(
 const realParameter = /\(\+CAST\((\?\d*) AS REAL\)\)/g
 
 /**
- * Makes all numbers of a statement REAL, or the selected ones. The database itself binds an integer
- * as INTEGER. The plus before the CAST removes its affinity, which a parameter lacks too.
+ * Casts the number parameters of a statement to REAL: all, or those that `asReal` selects.
+ * Otherwise integers are bound as INTEGER. The plus removes the CAST's affinity, as in a parameter.
  */
 export function bind(
   sql: string,
@@ -52,7 +52,7 @@ export function bind(
   return [changed + sql.slice(from), params as Params]
 }
 
-/** Returns the names that the columns of a result would have without the changes of `bind`. */
+/** Returns the column names of a result, without the casts that `bind` has added. */
 export function columnNames({ columns }: Pick<Table, 'columns'>): string[] {
   return columns.map((name) => name.replace(realParameter, '$1'))
 }

@@ -11,7 +11,7 @@ export interface DrizzleResult extends Omit<Table, 'rows'> {
   rows: unknown[]
 }
 
-/** In a transaction, a count can cause a conflict once it is read. So this copies its getter. */
+/** Builds Drizzle's result. Copies the counters' getters: reading one could cause a conflict. */
 export function drizzleResult(
   table: Table,
   method?: DrizzleMethod,
@@ -21,7 +21,7 @@ export function drizzleResult(
   return Object.assign(result, { rows: method === 'get' ? rows[0] : rows }) as DrizzleResult
 }
 
-export function sharedConnection(sql: string): SqlError {
+export function sharedConnectionError(sql: string): SqlError {
   const advice = 'create the ORM with drizzle(db) of kontiki/drizzle, and call its transaction()'
   return refusal(`${sql.toUpperCase()} on a connection that all callers share`, advice)
 }
@@ -40,7 +40,7 @@ export function drizzleCallbacks(
 ] {
   return [
     async (sql, params, method) => {
-      if (transactionControl(sql) !== null) throw sharedConnection(sql)
+      if (transactionControl(sql) !== null) throw sharedConnectionError(sql)
       return drizzleResult(await db.table(sql, params), method)
     },
     async (batch) => {

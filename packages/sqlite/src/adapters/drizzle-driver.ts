@@ -6,11 +6,11 @@ import { createPacer } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
 import type { SqlValue, Table } from '../engine/values.ts'
 import { type AdapterSettings, adapterSettings, bind, rowObjects } from './binding.ts'
-import { type DrizzleResult, drizzleResult, sharedConnection } from './drizzle-callbacks.ts'
+import { type DrizzleResult, drizzleResult, sharedConnectionError } from './drizzle-callbacks.ts'
 import { DrizzleTransaction } from './drizzle-transactions.ts'
 import { checkDatabase, Session, transactionControl } from './session.ts'
 
-/** Loads a module of Drizzle. The entries call it late, so that they load without Drizzle too. */
+/** Loads a module of Drizzle on first use, so that importing the adapter needs no Drizzle. */
 export type Load = <Module>(name: string) => Module
 
 type Builder = Pick<BaseSQLiteDatabase<'async', unknown>, 'all' | 'get'>
@@ -43,7 +43,7 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
     (sql, params) =>
       pacer(session.clock, execute(sql, params))
   const alone = paced(async (sql, params) => {
-    if (transactionControl(sql) !== null) throw sharedConnection(sql)
+    if (transactionControl(sql) !== null) throw sharedConnectionError(sql)
     return session.table(...bind(sql, params, nativeValues))
   })
   const orm = withObjectRows(proxy, open(alone), alone, config)
@@ -62,7 +62,7 @@ export function openDrizzle<Schema extends Record<string, unknown>>(
   return Object.assign(orm, { $client: db })
 }
 
-/** For raw SQL, a proxy returns each row as an array. Drizzle's other drivers return objects. */
+/** Makes `all` and `get` return raw SQL rows as objects, as Drizzle's other drivers do. */
 function withObjectRows<Orm extends Builder>(
   proxy: typeof openProxy,
   orm: Orm,
@@ -77,7 +77,7 @@ function withObjectRows<Orm extends Builder>(
       },
       { casing, logger } as DrizzleConfig,
     )
-  // In a batch, the query receives the result of the ORM's own proxy.
+  // A batch runs through the ORM's own proxy, which returns arrays, so convert those too.
   const mapFirst = ({ columns, rows: row }: DrizzleResult) =>
     row && rowObjects({ columns, rows: [row as SqlValue[]] })[0]
   orm.all = <Row>(query: Raw) => Object.assign(raw().all<Row>(query), { mapResult: rowObjects })

@@ -9,24 +9,24 @@ import { refusal } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
 import { alreadyOpen, noResult, transactionControl } from './session.ts'
 
-type Held = Pick<OpenTransaction, 'table' | 'commit' | 'rollback'>
+type TransactionHandle = Pick<OpenTransaction, 'table' | 'commit' | 'rollback'>
 
 /** The nested transaction whose callback is running. */
 const running = new AsyncLocalStorage<DrizzleTransaction>()
 
 export class DrizzleTransaction {
-  readonly #begin: () => Promise<Held>
+  readonly #begin: () => Promise<TransactionHandle>
   readonly #outermost: DrizzleTransaction
-  #held: Held | null = null
+  #handle: TransactionHandle | null = null
   /** Resolves when the nested transactions have ended. Savepoints cannot overlap. */
   #nested: Promise<unknown> = Promise.resolve()
   #savepoints = 0
-  /** After a raw COMMIT, Drizzle's own commit has the same outcome. */
+  /** The outcome of a raw COMMIT statement, which Drizzle's own later commit reports too. */
   #commit: Promise<void> | null = null
   /** A `PRAGMA foreign_keys` between a raw COMMIT and the next BEGIN. */
   #pragma: string | null = null
 
-  constructor(begin: () => Promise<Held>, outermost?: DrizzleTransaction) {
+  constructor(begin: () => Promise<TransactionHandle>, outermost?: DrizzleTransaction) {
     this.#begin = begin
     this.#outermost = outermost ?? this
   }
@@ -35,26 +35,26 @@ export class DrizzleTransaction {
   async table(sql: string, params?: Params): Promise<Table> {
     const control = transactionControl(sql)
     if (control === 'begin') {
-      if (this.#held !== null) throw alreadyOpen()
-      this.#held = await this.#begin()
-      return this.#pragma === null ? noResult : this.#held.table(this.#pragma)
+      if (this.#handle !== null) throw alreadyOpen()
+      this.#handle = await this.#begin()
+      return this.#pragma === null ? noResult : this.#handle.table(this.#pragma)
     }
-    // The commit must not store half of a nested transaction.
+    // Wait for nested transactions, so that the commit does not store half of one.
     for (let awaited: unknown; control === 'commit' && awaited !== this.#nested; ) {
       awaited = this.#nested
       await awaited
     }
-    const held = this.#held
-    if (held === null) return this.#afterEnd(sql).then(() => noResult)
+    const held = this.#handle
+    if (held === null) return this.#runAfterEnd(sql).then(() => noResult)
     if (control === null) return held.table(sql, params)
-    this.#held = null
+    this.#handle = null
     const end = held[control]()
     this.#commit = control === 'commit' && this === this.#outermost ? end : null
     await end
     return noResult
   }
 
-  async #afterEnd(sql: string): Promise<void> {
+  async #runAfterEnd(sql: string): Promise<void> {
     const control = transactionControl(sql)
     // Drizzle also rolls back after a failed commit.
     if (control === 'rollback') return
@@ -65,17 +65,17 @@ export class DrizzleTransaction {
 
   /** Passes a nested transaction to `run`, when the earlier nested transactions have ended. */
   nest<Result>(run: (nested: DrizzleTransaction) => Promise<Result>): Promise<Result> {
-    // A nested callback that uses the outer object would otherwise wait for itself.
+    // Nest inside the running callback even if it uses the outer `tx`, or it would deadlock.
     const caller = running.getStore() ?? this
-    const isInside = caller.#outermost === this.#outermost && caller.#held !== null
-    const parent = isInside && this.#held !== null ? caller : this
+    const isInside = caller.#outermost === this.#outermost && caller.#handle !== null
+    const parent = isInside && this.#handle !== null ? caller : this
     const nested = new DrizzleTransaction(() => parent.#savepoint(), this.#outermost)
     const result = parent.#nested.then(() => running.run(nested, run, nested))
     parent.#nested = result.catch(() => {})
     return result
   }
 
-  async #savepoint(): Promise<Held> {
+  async #savepoint(): Promise<TransactionHandle> {
     const name = `kontiki_${++this.#outermost.#savepoints}`
     const send = async (verb: string): Promise<void> => void (await this.table(`${verb} ${name}`))
     await send('SAVEPOINT')

@@ -38,7 +38,7 @@ interface KnexQuery {
 
 interface KnexTransaction {
   readonly transactor: { readonly executionPromise: Promise<unknown> }
-  /** The status is 1 for COMMIT and RELEASE, and 2 for a rollback. */
+  /** Sends a statement. `status` is 1 for COMMIT and RELEASE, and 2 for a rollback. */
   query(connection: Connection, sql: string, status?: 1 | 2, value?: unknown): Promise<unknown>
 }
 
@@ -69,7 +69,7 @@ export function knexConfig(
   const { nativeValues = false, ...ofTransactions } = adapterSettings('knexConfig', settings)
   const session = new Session(db, ofTransactions)
   class KontikiClient extends (client.constructor as new () => KnexClient) {
-    /** Knex copies a client without its private fields. */
+    /** Marks the original client: Knex's copies of a client lack private fields. */
     readonly #isOriginal = true
 
     _driver(): object {
@@ -100,7 +100,7 @@ export function knexConfig(
     override processResponse(query: KnexQuery, runner: unknown): unknown {
       const isPlainInsert = 'transacting' in this && query.method === 'insert' && !query.returning
       if (!isPlainInsert) return super.processResponse(query, runner)
-      // Knex would read the rowid, which could then cause a conflict.
+      // Return the rowid lazily, because reading it could make the transaction conflict.
       return withGetters([0], ['0'], () => query.context?.lastID)
     }
 
@@ -129,7 +129,7 @@ async function runQuery(
 ): Promise<KnexQuery> {
   // Knex binds undefined for a column that one of several inserted rows lacks.
   const params = query.bindings?.map((one) => (one instanceof Date ? +one : (one ?? null)))
-  // `execute` recognizes the statements on the migrator's lock by their text.
+  // Leave the statements on the migrator's lock unchanged: `execute` matches their text.
   const asReal = nativeValues && !/_lock` (set |\()`is_locked`/.test(query.sql)
   const table = await connection.execute(...bind(query.sql, params, asReal), query.method, settings)
   const hasCounts = nativeValues && query.method === 'raw' && table.columns.length === 0
@@ -148,7 +148,7 @@ async function runQuery(
   })
 }
 
-/** Knex's own `commit()` resolves even if COMMIT has failed, or if it follows a rollback. */
+/** Makes `commit()` reject if COMMIT fails or follows a rollback. Knex's own would resolve. */
 function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
   const query = transaction.query.bind(transaction)
   let firstEnd: 1 | 2 | undefined
@@ -161,7 +161,7 @@ function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
       if (firstEnd === 2) throw rolledBack()
       return response
     })
-    // A program may await the promise of the whole transaction instead.
+    // Avoid an unhandled rejection: a program may await only the whole transaction.
     committed.catch(() => {})
     return committed
   }
@@ -172,15 +172,15 @@ function rolledBack(): Error {
   return refusal('this call', 'its transaction was rolled back')
 }
 
-/** The first statement in a transaction of the migrator. */
+/** Matches the statement by which Knex's migrator takes its lock, first in its transaction. */
 const takesMigrationLock = /^update `.*_lock` set `is_locked` = \? where `is_locked` = \?$/
 
-/** Knex changes a column by copying its table into a table with this name. */
+/** Matches the temporary table into which Knex copies a table to change a column. */
 const rebuildsTable = /^(CREATE TABLE|INSERT INTO) [`"]?_knex_temp_alter\d+/
 
 /**
- * The migrator creates its tables and the row of its lock before it has the lock. Instances that
- * start together would fail, or insert several rows, which locks the migrations for ever.
+ * Idempotent replacements for the statements that the migrator runs before it has its lock.
+ * Instances that start together would fail, or insert several lock rows, which blocks migrations.
  */
 const racingStatements: readonly (readonly [RegExp, string])[] = [
   [
@@ -200,13 +200,13 @@ const racingStatements: readonly (readonly [RegExp, string])[] = [
 class Connection extends HookConnection {
   /** Knex sets this property while one of its transactions has the connection. */
   declare readonly __knexTxId?: string
-  /** `announced`: BEGIN waits for the first statement, which shows whether a migration begins. */
+  /** `announced`: BEGIN is delayed until the first statement shows whether this is a migration. */
   #state: 'idle' | 'announced' | Promise<OpenTransaction> = 'idle'
-  /** Knex does not notice a raw COMMIT or ROLLBACK. This promise tells whether it has committed. */
-  #rawEnd: Promise<boolean> | null = null
+  /** Set by a raw COMMIT or ROLLBACK, which Knex does not notice. True means committed. */
+  #rawOutcome: Promise<boolean> | null = null
   #isMigration = false
 
-  /** `limits` apply to a statement outside of a transaction. */
+  /** Runs a statement. `limits` apply only outside of a transaction. */
   async execute(
     given: string,
     params: Params,
@@ -218,10 +218,10 @@ class Connection extends HookConnection {
     const control = isKnexs ? transactionControl(given) : null
     if (control !== null) return this.control(control, method === 'raw')
     const sql = racingStatements.reduce((text, [old, safe]) => text.replace(old, safe), given)
-    // Programs set foreign keys between COMMIT and BEGIN, and Knex checks them before its commit.
-    if (this.#rawEnd !== null && !/^\s*pragma\s+foreign_key/i.test(sql)) {
+    // After a raw COMMIT, allow the foreign key pragmas that programs and Knex still send.
+    if (this.#rawOutcome !== null && !/^\s*pragma\s+foreign_key/i.test(sql)) {
       // The migrator must still record a migration that has committed, and release its lock.
-      const mayContinue = this.#isMigration && (await this.#rawEnd)
+      const mayContinue = this.#isMigration && (await this.#rawOutcome)
       if (!mayContinue) throw refusal('this call', 'its transaction has ended')
     }
     if (this.#state === 'idle') return (await this.ready()).table(sql, params, limits)
@@ -233,7 +233,7 @@ class Connection extends HookConnection {
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
     if (rebuildsTable.test(sql) && (await transaction.table('PRAGMA foreign_keys')).rows[0]?.[0]) {
-      // The program still expects cascades, so a later statement that needs one must fail.
+      // Turn them off, but record that cascades are expected: a statement that needs one fails.
       for (const pragma of [foreignKeysOff, foreignKeysOn]) await transaction.exec(pragma)
     }
     return transaction.table(sql, params)
@@ -245,12 +245,12 @@ class Connection extends HookConnection {
       if (this.#state !== 'idle')
         throw refusal('BEGIN in a transaction', 'nest one with transaction()')
       this.#state = 'announced'
-      this.#rawEnd = null
+      this.#rawOutcome = null
       return noResult
     }
-    const earlier = this.#rawEnd
+    const earlier = this.#rawOutcome
     const hasCommitted = earlier ?? this.#end(control)
-    this.#rawEnd = isRaw ? hasCommitted : null
+    this.#rawOutcome = isRaw ? hasCommitted : null
     if (control === 'commit' && !(await hasCommitted)) throw rolledBack()
     if (earlier === null) await hasCommitted
     return noResult

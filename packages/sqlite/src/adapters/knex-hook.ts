@@ -5,8 +5,8 @@ import { statementsOf } from '../engine/sql-text.ts'
 import type { Params } from '../engine/values.ts'
 import type { Session } from './session.ts'
 
-/** These pragmas change no result. Each member tunes its own file. */
-const tuning = new RegExp(
+/** Matches tuning pragmas, which are ignored: each member tunes its own file. */
+const tuningPragmas = new RegExp(
   `^pragma\\s+(main\\.)?(${[
     'busy_timeout|cache_size|journal_mode|journal_size_limit|mmap_size|optimize',
     'synchronous|temp_store|wal_autocheckpoint',
@@ -15,7 +15,7 @@ const tuning = new RegExp(
 )
 
 export class HookConnection {
-  /** At first the session of the whole ORM. Later, each use of the connection has its own. */
+  /** The ORM's shared session while the hook runs; then a new session for each acquisition. */
   session: Session
   #statements: Promise<unknown> = Promise.resolve()
 
@@ -32,7 +32,7 @@ export class HookConnection {
   run(script: string, ...rest: unknown[]): this {
     const callback = typeof rest.at(-1) === 'function' ? rest.pop() : null
     const { session } = this
-    for (const sql of statementsOf(script).filter((one) => !tuning.test(one))) {
+    for (const sql of statementsOf(script).filter((one) => !tuningPragmas.test(one))) {
       const keys = parseForeignKeys(sql)
       const run = () => session.table(sql, rest.flat() as Params)
       // The hook runs again when the pool grows, which must not undo a later pragma.

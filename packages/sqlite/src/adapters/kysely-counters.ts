@@ -28,8 +28,8 @@ const builderResults: Record<string, readonly [className: string, ...counters: s
   DeleteQueryNode: ['DeleteResult', 'numDeletedRows'],
 }
 
-/** Gives each query of a compiler a root node of its own, which `deferredResult` can extend. */
-export function withOwnNodes<Compiler>(compiler: Compiler): Compiler {
+/** Makes a compiler copy each query's root node, so that `deferredResult` can modify it. */
+export function withCopiedRootNodes<Compiler>(compiler: Compiler): Compiler {
   const own = compiler as { compileQuery(...all: unknown[]): { query: KyselyNode } }
   const compile = own.compileQuery.bind(own)
   own.compileQuery = (...all) => {
@@ -45,7 +45,7 @@ export function plainResult(table: Table): KyselyResult {
   return { rows: rowObjects(table), ...counters }
 }
 
-/** Returns a result that reads a counter only when the program does. `kysely` is the module. */
+/** Returns a result whose counters are read lazily, by the program. `kysely` is the module. */
 export function deferredResult(table: Table, kysely: object, node?: KyselyNode): KyselyResult {
   const rows = rowObjects(table)
   const [className = '', ...counters] = builderResults[node?.kind ?? ''] ?? []

@@ -14,7 +14,7 @@ import {
   type KyselyNode,
   type KyselyResult,
   plainResult,
-  withOwnNodes,
+  withCopiedRootNodes,
 } from './kysely-counters.ts'
 import { MigrationRecord, precedesLock } from './kysely-migrator.ts'
 import {
@@ -98,7 +98,7 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
         releaseMigrationLock: onLock('unlock'),
       }),
     createIntrospector: (instance) => new kysely.SqliteIntrospector(instance),
-    createQueryCompiler: () => withOwnNodes(new kysely.SqliteQueryCompiler()),
+    createQueryCompiler: () => withCopiedRootNodes(new kysely.SqliteQueryCompiler()),
     createDriver: () => ({
       ...{ init: nothing, destroy: nothing },
       acquireConnection: async () => new Connection(kysely, session, nativeValues),
@@ -123,11 +123,11 @@ class Connection implements KyselyConnection {
   readonly #shared: Session
   readonly #session: Session
   #transaction: OpenTransaction | null = null
-  /** The last transaction that has ended. */
+  /** The most recent transaction that has ended on this connection. */
   #ended: OpenTransaction | null = null
   /** Null unless the Migrator holds its lock on this connection. */
   #record: MigrationRecord | null = null
-  /** The error of a lock that the cluster does not offer yet; null otherwise. */
+  /** Set if the cluster does not support transactions yet, so that the Migrator got no lock. */
   #notActive: SqlError | null = null
 
   static {
@@ -176,7 +176,7 @@ class Connection implements KyselyConnection {
     await this.exec('RELEASE kontiki_inner')
   }
 
-  /** Any further statement belongs to the ended transaction, which refuses it. */
+  /** Releases the connection. Later statements go to the ended transaction, which refuses them. */
   release(): void {
     this.#transaction ??= this.#ended
     this.#shared.release(this.#session)
@@ -189,7 +189,7 @@ class Connection implements KyselyConnection {
       this.#record = new MigrationRecord(this.#transaction)
     } catch (error) {
       if (!(error instanceof SqlError) || error.code !== 'NOT_ACTIVE') throw error
-      // Members of an older release remain. An instance without new migrations must still start.
+      // Some members run an older release. An instance without new migrations must still start.
       this.#notActive = error
     }
   }
@@ -207,7 +207,7 @@ class Connection implements KyselyConnection {
     }
   }
 
-  /** After a failed commit, the transaction stays until its rollback. */
+  /** Commits or rolls back. After a failed commit, the transaction stays until its rollback. */
   async #end(how: 'commit' | 'rollback'): Promise<void> {
     this.#ended = this.#transaction ?? this.#ended
     await this.#ended?.[how]()
@@ -215,7 +215,7 @@ class Connection implements KyselyConnection {
   }
 
   async #table(sql: string, params?: Params, limits?: OperationSettings): Promise<Table> {
-    // Unless the program has reserved this connection, Kysely is about to release it.
+    // Wait a turn, so that Kysely's pending release makes a late statement fail.
     if (this.#transaction === null && this.#ended !== null) await nextTurn()
     return this.#transaction?.table(sql, params) ?? this.#session.table(sql, params, limits)
   }

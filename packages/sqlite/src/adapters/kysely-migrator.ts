@@ -8,8 +8,8 @@ import { refusal } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
 import type { KyselyNode } from './kysely-counters.ts'
 
-/** Before its lock, the Migrator lists all tables, and creates its own two. */
-const preparations = [
+/** Matches what the Migrator runs before its lock: it lists all tables, and creates its own two. */
+const setupStatementPatterns = [
   /"sqlite_master" where "type" in \(\?, \?\) and "name" not like \? order by /i,
   /^create table .* primary key, "timestamp" varchar\(255\) not null\)$/i,
   /^create table .* primary key, "is_locked" integer default 0 not null\)$/i,
@@ -19,13 +19,13 @@ const preparations = [
 export function precedesLock(sql: string, [first]: readonly unknown[]): boolean {
   const isOnLockRow =
     first === 'migration_lock' && /^(select "id" |insert .*"is_locked")/i.test(sql)
-  return isOnLockRow || preparations.some((pattern) => pattern.test(sql))
+  return isOnLockRow || setupStatementPatterns.some((pattern) => pattern.test(sql))
 }
 
 /** Sets a savepoint after each recorded migration, so that a failed migration can be undone. */
 export class MigrationRecord {
   readonly #transaction: OpenTransaction
-  /** The Migrator's first statement under its lock reads the table of migrations. */
+  /** The Migrator's query of its table of migrations: the first statement under its lock. */
   #query: { sql: string; params: Params; table: object | undefined } | undefined
   #hasUnrecorded = false
 
@@ -49,7 +49,7 @@ export class MigrationRecord {
     return result
   }
 
-  /** Undoes the statements after the last record. Throws if that would undo a record too. */
+  /** Undoes the statements after the last recorded migration. Throws if that loses a record. */
   async undoUnrecorded(): Promise<void> {
     if (this.#query === undefined || !this.#hasUnrecorded) return
     const { sql, params } = this.#query

@@ -91,7 +91,7 @@ function forPrisma(
     hasEnded = true
     return transaction[how]().catch(throwForPrisma)
   }
-  // Prisma's timeout does not stop a nested write. P2028 is its code for an expired transaction.
+  // Prisma's timeout does not stop a nested write, so refuse it here with Prisma's code P2028.
   const table: Session['table'] = async (sql, params) => {
     if (!hasEnded && !isUndoingNested) return transaction.table(sql, params)
     const problem = hasEnded
@@ -112,7 +112,7 @@ function forPrisma(
   }
   return {
     ...queryable({ table }, settings),
-    // Prisma then calls `commit` and `rollback`, and sends no SQL for them.
+    // With this option, Prisma calls `commit` and `rollback` instead of sending their SQL.
     options: { usePhantomQuery: true },
     commit: () => end('commit'),
     rollback: () => end('rollback'),
@@ -140,11 +140,11 @@ function queryable(
  * P2002. Any other error stays as it is, because the program needs its `outcome`.
  */
 function throwForPrisma(error: unknown): never {
-  // From an error in a query, Prisma keeps only the code, the message and `meta`.
+  // Put the outcome into `meta`: Prisma keeps only that, the code and the message.
   if (error instanceof KontikiError) Object.assign(error, { meta: { outcome: error.outcome } })
   if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
   const cause = { originalCode: error.code, originalMessage: error.message, ...classify(error) }
-  // Prisma derives no code for the error of a commit.
+  // Set the code here, because Prisma derives none for the error of a commit.
   const code = commitCodes[error.code]
   const known = { ...(code && { code }), outcome: error.outcome }
   throw Object.assign(new Error(error.message, { cause }), { name: 'DriverAdapterError' }, known)

@@ -43,7 +43,7 @@ export interface PrismaRows {
   rows: unknown[][]
 }
 
-/** Texts and blobs are missing here, because their values show their type. */
+/** Maps declared column types to Prisma's. Text and blob types are inferred from the values. */
 const declaredTypes: readonly (readonly [RegExp, ColumnType])[] = [
   [/^((tiny|small|medium)?int|integer|int2|serial)$/i, types.int32],
   [/^(bigint|int8|unsigned big int)$/i, types.int64],
@@ -82,7 +82,7 @@ function parse(text: string, type: string | undefined): unknown {
   return type === 'bytes' ? Buffer.from(text, 'base64') : text
 }
 
-/** Only `$queryRaw` uses the types. The fields of a model have their types from the schema. */
+/** Converts a result for Prisma. Only `$queryRaw` uses the column types; models have their own. */
 export function rowsForPrisma(table: Table): PrismaRows {
   const columns = columnNames(table).map((column) => column.split('\0'))
   const columnTypes = columns.map(([, declared = ''], i) => {

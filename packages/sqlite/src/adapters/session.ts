@@ -1,4 +1,4 @@
-/** What the adapters share. They hold each transaction themselves, until the ORM drops it. */
+/** The session that all ORM adapters use to begin transactions and to run single statements. */
 import type { OperationSettings } from 'kontiki'
 import { type CallClock, paceMethods } from 'kontiki/internal/library'
 import type { Database } from '../client/database.ts'
@@ -13,10 +13,10 @@ import { SqlError } from '../engine/errors.ts'
 import { isRead, tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
 
-/** The statements before a migrator's transaction also wait for another instance's migration. */
+/** A long timeout for a migrator's first statements, which may wait for another's migration. */
 export const migratorTimeout: OperationSettings = { timeoutMs: 600_000 }
 
-/** A migration may pause between its statements, and other instances wait for its end. */
+/** Settings for a migration's transaction, which is exclusive and may pause for a long time. */
 export const migrationSettings: TransactionSettings = {
   ...migratorTimeout,
   holdMs: 600_000,
@@ -36,7 +36,7 @@ export class Session {
   readonly #db: Database
   readonly #settings: TransactionSettings
   #calls = 0
-  #hasSetKeys = false
+  #hasSetForeignKeys = false
 
   static {
     paceMethods(Session.prototype, (self) => self.clock)
@@ -48,16 +48,17 @@ export class Session {
     this.#settings = settings
   }
 
-  /** Returns the session of one connection of a pool. Its pragma affects no other connection. */
+  /** Returns a session for one pooled connection, with its own `PRAGMA foreign_keys`. */
   acquire(): Session {
     const acquired = new Session(this.#db, this.#settings)
     acquired.foreignKeys = this.foreignKeys
     return acquired
   }
 
-  /** If the pragma was the only use of a connection, the program has sent it to the whole ORM. */
+  /** Ends a pooled session. If it only set `PRAGMA foreign_keys`, that applies to the whole ORM. */
   release(acquired: Session): void {
-    if (acquired.#calls === 1 && acquired.#hasSetKeys) this.foreignKeys = acquired.foreignKeys
+    if (acquired.#calls === 1 && acquired.#hasSetForeignKeys)
+      this.foreignKeys = acquired.foreignKeys
   }
 
   async begin(settings: TransactionSettings = {}): Promise<OpenTransaction> {
@@ -83,20 +84,20 @@ export class Session {
     const wanted = parseForeignKeys(sql)
     if (wanted !== null) {
       this.foreignKeys = wanted === 'on'
-      this.#hasSetKeys = true
+      this.#hasSetForeignKeys = true
       return noResult
     }
     if (foreignKeys || isRead(sql)) return this.#db.table(sql, params, settings)
-    return this.#withoutKeys((tx) => tx.table(sql, params), settings)
+    return this.#withoutForeignKeys((tx) => tx.table(sql, params), settings)
   }
 
   tables(batch: readonly BatchStatement[]): Promise<Table[]> {
-    if (this.foreignKeys === false) return this.#withoutKeys((tx) => tx.tables(batch))
+    if (this.foreignKeys === false) return this.#withoutForeignKeys((tx) => tx.tables(batch))
     return this.#db.tables(batch)
   }
 
   /** Runs with foreign keys off, as the program has set, so that DROP and DELETE do not cascade. */
-  #withoutKeys<Result>(
+  #withoutForeignKeys<Result>(
     work: (tx: InteractiveTransaction) => Promise<Result>,
     settings?: OperationSettings,
   ): Promise<Result> {

@@ -1,4 +1,4 @@
-/** Reads the rows of a query on the schema, which can exceed the limit of one result. */
+/** Reads all rows of a schema query in pages, since they can exceed the limit of one result. */
 import { SqlError } from '../engine/errors.ts'
 import type { PackedTable } from '../engine/values.ts'
 

@@ -26,8 +26,8 @@ import {
 } from '../engine/commands.ts'
 import { changedMigration } from '../engine/engine.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import { collideWith, rehearse } from '../engine/rehearsal.ts'
-import { isRead, remembered, temporaryRefused } from '../engine/sql-text.ts'
+import { migrationsCollideWith, tryMigrationsInMemory } from '../engine/rehearsal.ts'
+import { isRead, memoized, temporaryRefused } from '../engine/sql-text.ts'
 import {
   decodeResponse,
   encode,
@@ -36,7 +36,7 @@ import {
   type Params,
 } from '../engine/values.ts'
 import type { WriteCommand } from './estimator.ts'
-import { OuterWrites, type Written } from './outer-writes.ts'
+import { OuterWrites, type WriteResults } from './outer-writes.ts'
 import { activateRevision3, catchUp, type Route, startDeadline } from './route.ts'
 import { checkMigrations, checkSchema, currentSchema, schemaOfFile } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
@@ -57,17 +57,17 @@ export interface CallSettings extends OperationSettings {
 }
 
 const noSettings: QuerySettings = {}
-const endless = { timeoutMs: Number.POSITIVE_INFINITY }
+const noTimeout = { timeoutMs: Number.POSITIVE_INFINITY }
 const importPartBytes = 512 * 1024
 
 /** How often the callback of a transaction runs before a conflict is reported. */
 const attemptsMax = 10
 
-/** The error codes that one server can cause, and that are not a fault of a migration's SQL. */
+/** Error codes that may be specific to one server, so that a failed migration is tried again. */
 const transientCodes =
   /^(TRIAL_FAILED|TIMEOUT|CLOSED|SQLITE_(BUSY|FULL|IOERR|CANTOPEN|CORRUPT|NOTADB|NOMEM))$/
 
-/** A new database that is not active after this time waits for the rest of a deploy. */
+/** How long `ready` waits for a new database to become active, which can need a whole deploy. */
 const activationMs = 3000
 
 /** Interval at which a call is repeated while its procedure is not active. */
@@ -89,7 +89,7 @@ export class Database extends Statements {
   /** Whether each recent SQL text is a query. */
   readonly #isQueryBySql = new Map<string, boolean>()
   #isMigrated: boolean
-  /** The message of a migration that would fail again. */
+  /** The error message of the last failed migration; null if none has failed. */
   #failure: string | null = null
   #migrating: Promise<void> | null = null
 
@@ -104,7 +104,8 @@ export class Database extends Statements {
     this.#lockClient = new WriteLockClient(route)
     this.#writer = new Writer(route, this.#lockClient)
     this.#migrations = migrations
-    this.#isMigrated = this.#countRun(route.copy?.migrated ?? []) === migrations.length
+    this.#isMigrated =
+      this.#countAppliedMigrations(route.copy?.migrated ?? []) === migrations.length
     preparations.set(this, {
       finish: (deadline) => this.#prepare(deadline),
       problem: () => (this.#migrating === null ? null : this.#failure),
@@ -130,7 +131,7 @@ export class Database extends Statements {
     if (typeof callback !== 'function') {
       throw new SqlError('BAD_INPUT', 'transaction takes a function; db.begin() needs none')
     }
-    const written: Written = new Map()
+    const written: WriteResults = new Map()
     for (let attempt = 1; ; attempt++) {
       const tx = await this.begin(settings)
       try {
@@ -152,7 +153,7 @@ export class Database extends Statements {
   async begin(given: TransactionSettings = {}): Promise<OpenTransaction> {
     const settings = knownOptions('a transaction', given, transactionOptions)
     const lockSettings = lockSettingsOf(settings)
-    if (!this.#isMigrated) await this.#migrated(settings)
+    if (!this.#isMigrated) await this.#awaitMigrations(settings)
     const deadline = startDeadline(this.#route, settings)
     const lock = await this.#lockClient.beginTransaction(deadline, lockSettings)
     return new OpenTransaction(this.#route, lock, this.#outerWrites, settings)
@@ -186,7 +187,7 @@ export class Database extends Statements {
     const route = this.#route
     const deadline = Deadline.start(knownOptions('ready', given, operationOptions), route.runtime)
     await catchUp(route, deadline.settings)
-    if (!this.#isMigrated) await this.#migrated(deadline.settings)
+    if (!this.#isMigrated) await this.#awaitMigrations(deadline.settings)
     await route.ready?.(deadline.settings)
     if (route.copy === null) return
     await deadline.within(route.copy.announced(), 'this member has not announced its SQLite yet')
@@ -236,9 +237,9 @@ export class Database extends Statements {
       throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
     }
     checkSchema(new Map(), schemaOfFile(path))
-    // The file takes over the record of the migrations that have run. Others run after the import.
-    if (!this.#isMigrated && collideWith(path, this.#migrations, this.#route.runtime)) {
-      await this.#migrated(settings)
+    // If the file already has the migrations' tables, run them now: the file inherits their record.
+    if (!this.#isMigrated && migrationsCollideWith(path, this.#migrations, this.#route.runtime)) {
+      await this.#awaitMigrations(settings)
     }
     const id = randomUUID()
     const send = (command: Command) => proposeImport(this.#route, command, path, settings)
@@ -261,12 +262,12 @@ export class Database extends Statements {
   ): PackedTable | Promise<PackedTable> {
     const settings = knownOptions('a statement', given, queryOptions)
     if (typeof sql !== 'string') throw new SqlError('BAD_INPUT', 'the SQL must be a string')
-    if (!(this.#isQueryBySql.get(sql) ?? remembered(this.#isQueryBySql, sql, () => isRead(sql)))) {
+    if (!(this.#isQueryBySql.get(sql) ?? memoized(this.#isQueryBySql, sql, () => isRead(sql)))) {
       const { consistency: _, ...others } = settings
       const tables = this.#write(['batch', [sql, params, null]], others) as Promise<[PackedTable]>
       return tables.then(([table]) => table)
     }
-    // A deadline would read the clock, which is a large part of the time of a stale read.
+    // Create no deadline here: reading the clock is a large part of the time of a stale read.
     const { timeoutMs = this.#route.timeoutMs, signal } = settings
     checkTime('timeoutMs', timeoutMs)
     checkSignal(signal)
@@ -274,10 +275,10 @@ export class Database extends Statements {
     const { copy } = this.#route
     const isDirect = settings.consistency === 'stale' && this.#isMigrated && signal === undefined
     if (copy !== null && isDirect) return copy.read(query)
-    // The copy keeps later changes of the caller's values out of the query.
+    // Encode now, so that later changes to the caller's values do not affect the query.
     const bytes = encode(query)
     if (this.#isMigrated) return this.#query(bytes, settings)
-    return this.#migrated(settings).then(() => this.#query(bytes, settings))
+    return this.#awaitMigrations(settings).then(() => this.#query(bytes, settings))
   }
 
   /** @internal */
@@ -299,10 +300,10 @@ export class Database extends Statements {
 
   async #write(command: WriteCommand, settings: OperationSettings): Promise<unknown> {
     const bytes = encodeCommand(command)
-    if (!this.#isMigrated) await this.#migrated(settings)
+    if (!this.#isMigrated) await this.#awaitMigrations(settings)
     const send = (): Promise<unknown> => this.#writer.write(command, bytes, settings)
     if (command[0] !== 'call') return await this.#outerWrites.once(bytes, send)
-    // The leader cannot tell from a call that its procedure creates a temporary object.
+    // The leader cannot see that a procedure needs `revision3`, so activate it and retry.
     const afterActivation = async (error: SqlError): Promise<unknown> => {
       const isEarly = error.code === 'REFUSED' && error.message === temporaryRefused().message
       if (isEarly && (await activateRevision3(this.#route, settings))) return send()
@@ -312,25 +313,25 @@ export class Database extends Statements {
   }
 
   /** Returns how many of the migrations have run. Throws if one of them had another text. */
-  #countRun(hashes: readonly unknown[]): number {
+  #countAppliedMigrations(hashes: readonly unknown[]): number {
     const run = this.#migrations.slice(0, hashes.length)
     const changed = run.findIndex((script, i) => hashOfMigration(script) !== hashes[i])
     if (changed !== -1) throw changedMigration(changed + 1)
     return run.length
   }
 
-  /** Runs the migrations, or only tries them while other members lack the database. */
+  /** Runs the migrations. While other members lack the database, only tries them in memory. */
   async #prepare(deadline: Deadline): Promise<void> {
     while (!this.#isMigrated) {
       const timeoutMs = Math.min(activationMs, Math.ceil(deadline.settings.timeoutMs / 2))
       try {
         await catchUp(this.#route, { timeoutMs, signal: deadline.signal })
-        await this.#migrated(deadline.settings)
+        await this.#awaitMigrations(deadline.settings)
       } catch (error) {
         const { code } = error as { readonly code?: unknown }
         if (code === 'NOT_ACTIVE') {
           await checkMigrations(this.#migrations, 0, async () => new Map())
-          return rehearse(this.#migrations, this.#route.runtime)
+          return tryMigrationsInMemory(this.#migrations, this.#route.runtime)
         }
         if (code === 'permissionDenied') return
         if (code !== 'TIMEOUT' || error instanceof SqlError || deadline.isOver) throw error
@@ -339,7 +340,7 @@ export class Database extends Statements {
   }
 
   /** Waits for the migrations. They continue if this call times out. */
-  #migrated(settings: OperationSettings): Promise<void> {
+  #awaitMigrations(settings: OperationSettings): Promise<void> {
     const deadline = startDeadline(this.#route, settings)
     this.#migrating ??= this.#migrate()
     const problem = 'the migrations have not ended: they take long, or there is no majority'
@@ -352,17 +353,17 @@ export class Database extends Statements {
     let [hasRead, hasBegun] = [false, false]
     this.#failure = null
     try {
-      const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), endless)
+      const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), noTimeout)
       hasRead = true
-      done = this.#countRun(rows.flat())
-      const read = () => currentSchema(this.#route, startDeadline(this.#route, endless))
+      done = this.#countAppliedMigrations(rows.flat())
+      const read = () => currentSchema(this.#route, startDeadline(this.#route, noTimeout))
       await checkMigrations(this.#migrations, done, read)
       hasBegun = true
       for (; done < this.#migrations.length; done++) {
         const command = ['migrate', done + 1, this.#migrations[done] ?? ''] as const
-        await this.#writer.write(command, encode(command), endless)
+        await this.#writer.write(command, encode(command), noTimeout)
       }
-      await catchUp(this.#route, endless)
+      await catchUp(this.#route, noTimeout)
       this.#isMigrated = true
     } catch (error) {
       this.#failure = `a migration has failed: ${(error as Error).message}`
@@ -387,7 +388,7 @@ export async function propose(
   return decodeResponse(await calls.propose(encode(command), settings))
 }
 
-/** Makes the servers compare one part of the content. Returns the position of the next. */
+/** Makes the servers compare the checksum of one range of rows. Returns the next position. */
 export async function comparePart(
   calls: DiskCalls,
   from: Position,
@@ -397,7 +398,7 @@ export async function comparePart(
   return ((await propose(calls, ['checksum', from, run], settings)) as Checksum)[1]
 }
 
-/** Compares all parts from a position on. Returns the name of this run. */
+/** Compares the checksums of all rows from a position on. Returns the id of this comparison. */
 export async function runChecksums(
   calls: DiskCalls,
   from: Position,
@@ -412,7 +413,7 @@ export async function runChecksums(
 /** A step of an import that takes this long may be waiting for disk space. */
 const slowImportMs = 5000
 
-/** Proposes one step of an import. Names the needed space if the step waits, or a disk is full. */
+/** Proposes one step of an import. Reports the needed space if it is slow, or a disk is full. */
 async function proposeImport(
   route: Route,
   command: Command,

@@ -10,7 +10,7 @@ export interface Definition {
   readonly name: string
   /** The table that it belongs to. A view belongs to itself. */
   readonly table: string
-  /** Its text after the name, or the whole text of a table's part. */
+  /** The tokens after its name; for a column or constraint of a table, all of its tokens. */
   readonly tokens: readonly Token[]
   /** The position of the statement that has created it; null if it was read from a database. */
   readonly position: number | null

@@ -18,12 +18,12 @@ export interface ScriptStatement {
   readonly line: number
 }
 
-/** Half of the default size limit of a command. */
+/** The size limit for loading a dump as one batch: half of the default limit of a command. */
 const batchBytesMax = 512 * 1024
 
 const header = ['PRAGMA foreign_keys=OFF', 'BEGIN TRANSACTION']
 const statistics = /^(ANALYZE "?sqlite_\w+"?$|INSERT INTO "?sqlite_stat\d)/
-const otherForms = [
+const otherDumpStatements = [
   /^CREATE (UNIQUE INDEX|INDEX|VIEW|TRIGGER|VIRTUAL TABLE)\s/,
   /^INSERT INTO (?:(?:"[^"]*")+|[^\s"(]+)(?:\([^)]*\))? ?VALUES\(/,
   /^(DELETE FROM "?sqlite_sequence"?|PRAGMA writable_schema=(ON|OFF))$/,
@@ -45,7 +45,7 @@ export async function* loadLeadingDump(
     const expected = header[head.length]
     isComplete = expected === undefined && value.sql === 'COMMIT'
     head.push(value)
-    // A batch has a few bytes of its own for each statement.
+    // Add the few bytes that a batch needs to frame each statement.
     bytes += Buffer.byteLength(value.sql) + 16
     if (isComplete || (expected ? value.sql === expected : isDumpStatement(value.sql))) continue
     yield* head
@@ -60,7 +60,11 @@ export async function* loadLeadingDump(
 function isDumpStatement(sql: string): boolean {
   // A driver would silently ignore the text after a NUL character.
   if (sql.includes('\0')) return false
-  return isTableDefinition(sql) || statistics.test(sql) || otherForms.some((one) => one.test(sql))
+  return (
+    isTableDefinition(sql) ||
+    statistics.test(sql) ||
+    otherDumpStatements.some((one) => one.test(sql))
+  )
 }
 
 /** Whether a statement creates an empty table. `CREATE TABLE … AS` would read other tables. */
@@ -74,7 +78,7 @@ async function loadSmallDump(
   body: readonly ScriptStatement[],
   script: AsyncIterator<ScriptStatement>,
 ): Promise<void> {
-  // A row can precede the row that it refers to, and even that row's table.
+  // Create all tables first, and defer foreign keys: a row can precede the row it refers to.
   const statements = [
     { sql: 'PRAGMA defer_foreign_keys = ON', line: 1 },
     ...body.filter(({ sql }) => isTableDefinition(sql)),
@@ -84,7 +88,7 @@ async function loadSmallDump(
     await db.batch(statements.map(({ sql }) => ({ sql })))
   } catch (error) {
     if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
-    // An import can also fill the tables that migrations have created.
+    // Fall back to an import, which can also fill tables that migrations have created.
     await importDump(db, body, script).catch((second: unknown) => {
       if (!(second instanceof SqlError) || second.code !== 'REFUSED') throw second
       const line = statements[error.statement ?? -1]?.line

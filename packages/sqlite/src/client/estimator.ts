@@ -1,7 +1,12 @@
-/** Estimates the writes of one client, and remembers the answers of the servers for a moment. */
+/** Estimates how long the writes of one client take, and caches the servers' estimates briefly. */
 import type { OperationSettings } from 'kontiki'
 import type { Command, Step } from '../engine/commands.ts'
-import { estimateByText, isOfSchema, sumEstimates, uncertainMs } from '../engine/needs-trial.ts'
+import {
+  estimateByText,
+  isSchemaStatement,
+  sumEstimates,
+  uncertainMs,
+} from '../engine/needs-trial.ts'
 import { statementsOf } from '../engine/sql-text.ts'
 import { askNearest, type Route } from './route.ts'
 
@@ -9,41 +14,41 @@ export type WriteCommand = Extract<Command, readonly ['batch' | 'call' | 'migrat
 
 export interface Estimate {
   readonly ms: number
-  /** Whether a server has just reported that plain writes must wait. */
+  /** Whether the server has reported that writes outside of transactions need the write lock. */
   readonly isHeld?: boolean
 }
 
-/** How long a client caches the answers: another client can add a trigger, or end a deploy. */
+/** How long estimates are cached. They expire, since another client can change the schema. */
 export const cacheMs = 1000
-const knownMax = 1000
-/** A longer batch needs a trial if any of its statements loops over a table. */
-const scansMax = 100
+const cachedEstimatesMax = 1000
+/** In a batch with more statements than this, any table scan makes a trial run necessary. */
+const shortBatchMax = 100
 
 export class Estimator {
   readonly #route: Route
   /** The estimate of each recent statement, in milliseconds. */
   readonly #estimates = new Map<string, number>()
-  /** The procedures whose recent trial was brief. */
+  /** The procedures whose recent trial run was fast, so that their next calls skip it. */
   readonly #briefCalls = new Set<string>()
-  #forgetAt = 0
+  #cacheExpiresAt = 0
 
   constructor(route: Route) {
     this.#route = route
   }
 
-  /** `bytes` is the length of the encoded command. */
+  /** Estimates the duration of a write. `bytes` is the length of the encoded command. */
   estimate(
     command: WriteCommand,
     bytes: number,
     settings: OperationSettings,
   ): Estimate | Promise<Estimate> {
-    this.#forget()
+    this.#expireCache()
     if (command[0] === 'call') return { ms: this.isBrief(command) ? 0 : uncertainMs }
     const statements =
       command[0] === 'migrate'
         ? statementsOf(command[2])
         : (command.slice(1) as Step[]).map(([sql]) => sql)
-    if (statements.length <= scansMax && statements.every((sql) => this.#estimates.has(sql))) {
+    if (statements.length <= shortBatchMax && statements.every((sql) => this.#estimates.has(sql))) {
       return { ms: sumEstimates(statements, this.#estimates, bytes) }
     }
     return this.#ask(statements, bytes, settings)
@@ -57,10 +62,10 @@ export class Estimator {
     if (kind === 'call') this.#briefCalls.add(`${name}@${version}`)
   }
 
-  #forget(): void {
+  #expireCache(): void {
     const now = this.#route.runtime.now()
-    if (now < this.#forgetAt && this.#estimates.size < knownMax) return
-    this.#forgetAt = now + cacheMs
+    if (now < this.#cacheExpiresAt && this.#estimates.size < cachedEstimatesMax) return
+    this.#cacheExpiresAt = now + cacheMs
     this.#estimates.clear()
     this.#briefCalls.clear()
   }
@@ -71,18 +76,18 @@ export class Estimator {
     settings: OperationSettings,
   ): Promise<Estimate> {
     const distinct = [...new Set(statements)]
-    const changesSchema = distinct.some(isOfSchema)
-    if (changesSchema) this.#forgetAt = 0
+    const changesSchema = distinct.some(isSchemaStatement)
+    if (changesSchema) this.#cacheExpiresAt = 0
     const byText = estimateByText(distinct)
     if (byText !== null) return { ms: byText }
-    const areRepeated = statements.length > scansMax
+    const areRepeated = statements.length > shortBatchMax
     const request = { kind: 'judge', statements: distinct, areRepeated } as const
     // Servers of earlier releases answer `false` in place of the estimates.
     const answer = ((await askNearest(this.#route, request, settings)) || []) as unknown[] | true
     const estimates = new Map(
       distinct.map((sql, i) => [sql, answer === true ? Infinity : Number(answer[i] ?? 0)]),
     )
-    // For several statements, `true` does not show which of them is the reason.
+    // `true` means that some statement is unbounded, but not which: cache it only for a single one.
     if (!changesSchema && (answer !== true || statements.length === 1)) {
       for (const [sql, ms] of estimates) this.#estimates.set(sql, ms)
     }

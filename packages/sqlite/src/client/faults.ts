@@ -9,14 +9,15 @@ export interface Fault {
   readonly definition: Definition
   readonly what: string
   readonly reason: string
-  /** The uses that fail, if others work and a warning is enough. If absent, every use fails. */
+  /** Describes the uses that fail, for a warning. Absent if every use fails, which is an error. */
   readonly failsIn?: string | undefined
 }
 
-const zones = "the servers can have different time zones; store UTC, and use 'localtime' in queries"
+const timeZoneReason =
+  "the servers can have different time zones; store UTC, and use 'localtime' in queries"
 const endless = 'it could be endless; write the WITH in the statement itself'
-const noColumn = 'there is no such column; write strings in single quotes'
-const notStorable = 'an index, a CHECK or a generated column must not depend on the time'
+const noColumnReason = 'there is no such column; write strings in single quotes'
+const timeDependenceReason = 'an index, a CHECK or a generated column must not depend on the time'
 
 export function findFaults(schema: Schema): Fault[] {
   const all = [...schema.values()].flat()
@@ -35,7 +36,7 @@ export function findFaults(schema: Schema): Fault[] {
   ]
 }
 
-/** `computed` has `date users` if an index, a CHECK or a column of that table calls `date`. */
+/** Returns one definition's faults. `computed` lists stored calls, such as `date users`. */
 function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<string>): Fault[] {
   const { type, table, tokens } = definition
   const faults: Fault[] = []
@@ -43,14 +44,17 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
     void faults.push({ definition, what, reason, failsIn })
   if (type === 'view') {
     for (const { what, reason } of refusedInWrites(tokens)) add(what, reason, 'writes')
-    for (const { text } of quotedStrings(definition, schema)) add(text, noColumn, 'all its uses')
-    const call = tokens.find(({ text }, i) => ofLastWrite.test(text) && tokens[i + 1]?.text === '(')
+    for (const { text } of quotedStrings(definition, schema))
+      add(text, noColumnReason, 'all its uses')
+    const call = tokens.find(
+      ({ text }, i) => lastWriteFunctions.test(text) && tokens[i + 1]?.text === '(',
+    )
     if (call !== undefined) add(`${call.text}()`, 'a query follows no write', 'queries')
     return faults
   }
   for (const { name, zone, usesNow, branch } of storedCalls(definition)) {
-    if (zone !== undefined) add(zone, zones, branch)
-    if (usesNow) add(`${name}('now')`, notStorable, branch)
+    if (zone !== undefined) add(zone, timeZoneReason, branch)
+    if (usesNow) add(`${name}('now')`, timeDependenceReason, branch)
   }
   if (type === 'index') return faults
   const evaluated = type === 'trigger' ? tokens : clausesOf(tokens, /^default$/)
@@ -72,17 +76,17 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
   if (type !== 'trigger') return faults
   for (const view of viewsOf(definition, schema)) {
     for (const { text } of quotedStrings(view, schema))
-      add(`${text} of the view ${view.name}`, noColumn)
+      add(`${text} of the view ${view.name}`, noColumnReason)
     for (const { what, reason, alias, branch } of refusedIn(view.tokens)) {
       const isRead = alias === undefined || readsColumn(tokens, alias)
       add(`${what} of the view ${view.name}`, reason, isRead ? branch : `reads of ${alias}`)
     }
   }
-  for (const { text } of quotedStrings(definition, schema)) add(text, noColumn)
+  for (const { text } of quotedStrings(definition, schema)) add(text, noColumnReason)
   return faults
 }
 
-const ofLastWrite = /^(changes|last_insert_rowid)$/
+const lastWriteFunctions = /^(changes|last_insert_rowid)$/
 
 type Refused = Pick<Fault, 'what' | 'reason'> & Partial<TimeCall>
 
@@ -90,11 +94,11 @@ type Refused = Pick<Fault, 'what' | 'reason'> & Partial<TimeCall>
 function refusedInWrites(tokens: readonly Token[]): Refused[] {
   if (isRecursive(tokens)) return [{ what: 'a recursive WITH', reason: endless }]
   return timeCalls(tokens).flatMap((one) =>
-    one.zone ? { ...one, what: one.zone, reason: zones } : [],
+    one.zone ? { ...one, what: one.zone, reason: timeZoneReason } : [],
   )
 }
 
-/** SQLite evaluates only those columns of a view that a statement reads. */
+/** Whether a statement reads a view's column. SQLite evaluates only the columns that are read. */
 function readsColumn(tokens: readonly Token[], column: string): boolean {
   const isOfRow = (i: number): boolean => /^(new|old) \.$/.test(textOf(tokens.slice(i - 2, i)))
   if (tokens.some(({ name }, i) => name === column && !isOfRow(i))) return true
@@ -118,7 +122,7 @@ function quotedStrings({ type, tokens: all }: Definition, schema: Schema): Token
   const values: Token[] = []
   for (const [i, token] of tokens.entries()) {
     const [before = '', after = ''] = [tokens[i - 1]?.text, tokens[i + 1]?.text]
-    // A later call can add the columns that the trigger sets.
+    // Accept the columns that the trigger inserts, since a later statement can add them.
     const columns = before === 'into' && after === '(' ? listAt(tokens, i + 1).flat() : []
     for (const { name } of columns) names.add(name)
     if (after === '.' || after === '(' || /^(insert|update|delete)$/.test(token.text)) continue
@@ -168,7 +172,7 @@ interface TimeCall {
   readonly branch: string | undefined
 }
 
-/** Returns the calls of date functions, with what their literal arguments show. */
+/** Returns the calls of date functions, with their literal time zone and use of 'now'. */
 function timeCalls(tokens: readonly Token[]): TimeCall[] {
   return tokens.flatMap(({ name }, i) => {
     if (!Object.hasOwn(timePositions, name) || tokens[i + 1]?.text !== '(') return []
@@ -204,7 +208,7 @@ function isInBranch(tokens: readonly Token[], at: number): boolean {
   return false
 }
 
-/** Returns the last word of the item in a view's select list that contains a token. */
+/** Returns the name of the view's column whose expression contains the token at `at`. */
 function columnAt(tokens: readonly Token[], at: number): string | undefined {
   const isOuter = (words: RegExp) => (one: Token) => one.depth === 0 && words.test(one.text)
   if (tokens.slice(0, at).findLast(isOuter(/^(select|from)$/))?.text !== 'select') return undefined

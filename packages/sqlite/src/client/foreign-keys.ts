@@ -36,7 +36,7 @@ export async function findChildren(statements: readonly string[], run: Run): Pro
   return [...children]
 }
 
-/** Counts the rows without a parent which an action of their key would have deleted or changed. */
+/** Counts the orphaned rows that an ON DELETE action would have deleted or changed. */
 export async function countMissedActions(tables: readonly string[], run: Run): Promise<number> {
   let count = 0
   for (const table of tables) {

@@ -7,14 +7,14 @@ import { createHash, randomUUID } from 'node:crypto'
 import { warnOnce } from 'kontiki/internal/library'
 import { refusal } from '../engine/errors.ts'
 
-/** The results of the writes of one run of a callback, by the hash of their command. */
-export type Written = Map<string, Promise<unknown>[]>
+/** The results of a transaction callback's writes on `db`, by the hash of their command. */
+export type WriteResults = Map<string, Promise<unknown>[]>
 
 interface Run {
-  readonly written: Written
-  /** The writes of an earlier run that this run has not repeated yet; null if there were none. */
-  readonly earlier: Written | null
-  /** The callback that has begun this transaction, if any. */
+  readonly written: WriteResults
+  /** The writes of an earlier attempt that this attempt has not repeated; null without any. */
+  readonly earlier: WriteResults | null
+  /** The attempt of the enclosing transaction's callback, if any. */
   readonly outer: Run | undefined
   isOver: boolean
 }
@@ -23,13 +23,13 @@ const advice = 'run the statement on tx, or after the transaction'
 
 export class OuterWrites {
   readonly #current = new AsyncLocalStorage<Run>()
-  /** Each database warns once. */
-  readonly #subject = randomUUID()
+  /** The key for `warnOnce`, so that each database warns once. */
+  readonly #warningKey = randomUUID()
   #running = 0
 
   /** Runs the callback of a transaction. All runs of one callback share `written`. */
   async watch<Result>(
-    written: Written,
+    written: WriteResults,
     callback: () => Result | PromiseLike<Result>,
   ): Promise<Result> {
     const copies = [...written].map(([hash, results]) => [hash, results.toReversed()] as const)
@@ -41,17 +41,17 @@ export class OuterWrites {
       return await this.#current.run(run, callback)
     } finally {
       run.isOver = true
-      // Before Node 24, an enabled storage slows down every promise of the process.
+      // Before Node 24, an enabled AsyncLocalStorage slows down every promise of the process.
       if (--this.#running === 0) this.#current.disable()
     }
   }
 
-  /** Sends a write, unless an earlier run of the calling callback has written. */
+  /** Sends a write. If an earlier attempt of the callback sent it, returns that result instead. */
   once(command: Uint8Array, send: () => Promise<unknown>): Promise<unknown> {
     const run = this.#current.getStore()
     if (run?.isOver === false) {
       const problem = 'a write on db inside db.transaction is no part of it, and waits for it'
-      warnOnce('KONTIKI_WRITE_OUTSIDE_TRANSACTION', `${problem}: ${advice}`, this.#subject)
+      warnOnce('KONTIKI_WRITE_OUTSIDE_TRANSACTION', `${problem}: ${advice}`, this.#warningKey)
     }
     return sendOnce(run, command, send)
   }

@@ -1,4 +1,4 @@
-/** Sends a write or its trial in pieces, if it is too large for one request. */
+/** Splits a write, or its trial run, into several requests if it is too large for one. */
 import { type DiskCalls, KontikiError, type OperationSettings } from 'kontiki'
 import { Deadline } from 'kontiki/internal/library'
 import { pieceBytes } from '../engine/pieces.ts'
@@ -46,7 +46,7 @@ async function proposePieces(
   pieces: readonly Uint8Array[],
   deadline: Deadline,
 ): Promise<Uint8Array> {
-  // The last entry gets the whole timeout, because only its outcome can be unknown.
+  // Give the last entry the whole timeout, because only its outcome can be unknown.
   const { settings } = deadline
   const discard = (): void => void calls.propose(encode(['join', id, 0])).catch(() => {})
   try {
@@ -63,7 +63,7 @@ async function proposePieces(
   return response
 }
 
-/** The answer to the last piece answers the whole request, unless the server has changed. */
+/** Sends a large request in pieces. Starts again if they reached different servers. */
 async function askInPieces(
   calls: DiskCalls,
   id: string,

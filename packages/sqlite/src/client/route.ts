@@ -19,49 +19,49 @@ export interface Route extends DiskCalls {
   /** The timeout of operations that set none themselves. */
   readonly timeoutMs: number
   readonly runtime: Runtime
-  /** Null unless this process has the member's file. A takeover or a repair sets it anew. */
+  /** The local copy; null unless this process has the file. A takeover or a repair replaces it. */
   copy: OwnCopy | null
-  /** Compares the members' reports. Without it, only the servers compare their results. */
+  /** Compares the checksums that all members report. Absent in a simulation. */
   readonly compare?: (settings: OperationSettings & { timeoutMs: number }) => Promise<void>
   /** Waits for the same conditions as a member's `ready`. */
   readonly ready?: (settings: OperationSettings) => Promise<void>
-  /** Waits for the activation of a procedure. Without it, the call fails at once. */
+  /** Pauses before a call of an inactive procedure is retried. If absent, the call just fails. */
   readonly pauseFor?: (name: string) => Promise<void> | undefined
 }
 
 /** A member's own copy of the database. */
 export interface OwnCopy {
   read(query: Query, signal?: AbortSignal): PackedTable | Promise<PackedTable>
-  /** Writes a plain file. */
+  /** Writes a backup as a plain SQLite file. */
   backup(path: string, signal?: AbortSignal): Promise<void>
-  /** Returns a promise that waits until the copy has a command; null if it already has it. */
+  /** Returns a promise that resolves when the copy has applied `index`; null if it already has. */
   reaching(index: number): Promise<void> | null
   /** Waits until the member has announced its build of SQLite, against which writes are checked. */
   announced(): Promise<void>
   /** The hashes of the migrations that the copy had run when it was opened. */
   migrated: readonly unknown[]
-  /** Null if the copy is in another thread. Requests then go through `query`. */
+  /** Answers lock and trial requests directly; null if the copy is in another thread. */
   readonly requests: OwnRequests | null
 }
 
 export interface OwnRequests {
   answer(request: Request): Promise<unknown>
   isHeld(): boolean
-  /** The last command that the copy has. */
+  /** Returns the log index of the last command that the copy has applied. */
   index(): number
   status(): { readonly term: number }
 }
 
 const noBytes = new Uint8Array(0)
-const lateMs = 1000
+const answerGraceMs = 1000
 const malformedMessage = malformed().message
 
-/** Starts the time of a call. Throws for an invalid timeout or signal. */
+/** Starts the deadline of a call. Throws for an invalid timeout or signal. */
 export function startDeadline(route: Route, settings: OperationSettings): Deadline {
   return Deadline.start(settings, route.runtime, route.timeoutMs)
 }
 
-/** Sends a request to the leader. Another server can answer it, after all completed writes. */
+/** Sends a request as a linearizable query. Retries in the format of earlier releases if needed. */
 export function ask(route: Route, request: Request, limits?: OperationSettings): Promise<unknown> {
   const send = async (form: Request): Promise<unknown> =>
     decodeResponse(await route.query(encodeRequest(form), limits))
@@ -71,7 +71,7 @@ export function ask(route: Route, request: Request, limits?: OperationSettings):
   })
 }
 
-/** Like `ask`, for a request that a member's own copy can answer. */
+/** Like `ask`, but uses the member's local copy if there is one. */
 export function askNearest(
   route: Route,
   request: Request,
@@ -91,7 +91,7 @@ export async function activateRevision3(route: Route, limits: OperationSettings)
   return !(await sent.then(decodeResponse).catch(isUnknownToServer))
 }
 
-/** Whether to retry in the form of earlier releases, which is shorter: they accept no pieces. */
+/** Whether to retry a request in the shorter format of earlier releases, which accept no pieces. */
 export function needsEarlierForm(error: KontikiError): boolean {
   return (
     isUnknownToServer(error) ||
@@ -103,21 +103,25 @@ export function needsEarlierForm(error: KontikiError): boolean {
 export async function catchUp(route: Route, settings: QuerySettings = {}): Promise<void> {
   const deadline = startDeadline(route, settings)
   const index = await latestIndex(route, settings)
-  if (route.copy !== null) await reach(route, index, deadline)
+  if (route.copy !== null) await waitForIndex(route, index, deadline)
 }
 
-/** Requests the index at which a copy has all writes that were completed. */
+/** Asks the cluster for the log index that covers all completed writes. */
 export async function latestIndex(route: Route, settings: QuerySettings): Promise<number> {
   return decode(await route.query(noBytes, settings)) as number
 }
 
-/** Waits until a member's own copy has a command. */
-export function reach(route: Route, index: number, deadline: Deadline): Promise<void> | undefined {
+/** Waits until the member's local copy has applied the command at `index`. */
+export function waitForIndex(
+  route: Route,
+  index: number,
+  deadline: Deadline,
+): Promise<void> | undefined {
   const reaching = route.copy?.reaching(index) ?? undefined
   return reaching && deadline.within(reaching, 'this server has not applied the latest writes yet')
 }
 
-/** Runs a trial, on a member's own copy if there is one. `make` returns each request. */
+/** Runs a trial, on the member's local copy if there is one. `make` builds each request. */
 export async function runTrial(
   route: Route,
   deadline: Deadline,
@@ -126,8 +130,8 @@ export async function runTrial(
   for (let place: Place | null = null; ; ) {
     const { timeoutMs, signal } = deadline.settings
     const request = make(place, Math.min(timeoutMs, 2 ** 31))
-    // The server ends the trial in time, and its error has the better explanation.
-    const answering = askNearest(route, request, { timeoutMs: timeoutMs + lateMs, signal })
+    // Wait longer than the server's own timeout, whose error has the better explanation.
+    const answering = askNearest(route, request, { timeoutMs: timeoutMs + answerGraceMs, signal })
     const untilAborted = signal && Deadline.start({ signal }, route.runtime)
     const answer = (await (untilAborted?.within(answering, 'the trial was aborted') ??
       answering)) as TrialAnswer

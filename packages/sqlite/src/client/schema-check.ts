@@ -1,7 +1,7 @@
 /**
  * Finds new definitions that the engine would refuse when a write uses them. The client checks them
- * before the log, so that no entry gets another result. It judges only the schema at the end of a
- * call, because a later migration may drop what an earlier one creates.
+ * before it proposes, so that no log entry changes its result. It checks only the schema at the end
+ * of a call, because a later migration may drop what an earlier one creates.
  */
 import { realpathSync, statSync } from 'node:fs'
 import { printable } from 'kontiki/internal/base/printable.js'
@@ -15,16 +15,16 @@ import { type Schema, schemaAfter } from './definitions.ts'
 import { type Fault, findFaults } from './faults.ts'
 import type { Route } from './route.ts'
 
-/** Each row fits into one result. */
+/** Reads the schema's SQL, truncated so that each row fits into one result. */
 const schemaQuery = 'SELECT substr(sql, 1, 250000) FROM sqlite_schema WHERE sql NOT NULL'
 
-const suspects =
+const needsCheckPattern =
   /\b(trigger|view|_?rowid_?|oid)\b|(date|time|julianday|unixepoch|timediff)\W?\s*[(/-]/i
 
 /** Whether a statement can create a definition that needs the check. */
-export function needsCheck(sql: string): boolean {
+export function needsSchemaCheck(sql: string): boolean {
   // The first test avoids searching the whole text of a bulk insert.
-  if (!/^\s*(create|alter|;|--|\/\*)/i.test(sql) || !suspects.test(sql)) return false
+  if (!/^\s*(create|alter|;|--|\/\*)/i.test(sql) || !needsCheckPattern.test(sql)) return false
   return /^(create|alter)\b/i.test(statementsOf(sql)[0] ?? '')
 }
 
@@ -51,7 +51,7 @@ export async function checkMigrations(
   done: number,
   read: () => Promise<Schema>,
 ): Promise<void> {
-  if (!migrations.slice(done).some((script) => suspects.test(script))) return
+  if (!migrations.slice(done).some((script) => needsCheckPattern.test(script))) return
   const steps = migrations.slice(done).flatMap((script, i) => {
     return statementsOf(script).map((sql, position) => ({ sql, position, number: done + i + 1 }))
   })
@@ -61,12 +61,12 @@ export async function checkMigrations(
     checkSchema(before, schemaAfter(statements, before))
   } catch (error) {
     const { code, message, statement } = error as SqlError
-    const step = steps[statement ?? statements.findLastIndex(needsCheck)] ?? steps.at(-1)
+    const step = steps[statement ?? statements.findLastIndex(needsSchemaCheck)] ?? steps.at(-1)
     throw new SqlError(code, `migration ${step?.number}: ${message}`, step?.position)
   }
 }
 
-/** Returns an empty schema without a driver, or for an unreadable file (the import reports it). */
+/** Returns a file's schema; empty without a driver, or if unreadable (the import reports that). */
 export function schemaOfFile(path: string): Schema {
   try {
     if (!statSync(path).isFile()) return new Map()
@@ -83,7 +83,7 @@ export function schemaOfFile(path: string): Schema {
 
 /** Throws for a new definition that cannot work, and warns of one that works only in some uses. */
 export function checkSchema(before: Schema, after: Schema): void {
-  // The rebuild of a table creates its definitions again, which must remain possible.
+  // Ignore existing faults, because rebuilding a table creates its definitions again.
   const known = new Set(findFaults(before).map(describe))
   const added = findFaults(after).filter((fault) => !known.has(describe(fault)))
   const fatal = added.find(({ failsIn }) => failsIn === undefined)

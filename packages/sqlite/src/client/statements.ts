@@ -38,7 +38,7 @@ export abstract class Statements {
   readonly #clock: CallClock
 
   static {
-    // A program can pass a wrapper of its database.
+    // Fall back to the real clock, since a program can pass a wrapper of its database.
     clockOf = (db) => (#clock in db ? db.#clock : realClock)
     paceMethods(Statements.prototype, (self) => self.#clock, ['present'])
   }
@@ -126,7 +126,7 @@ export abstract class Statements {
     const steps = statements.map((statement): Step => {
       const { sql, params = noParams, expectRows = null, ...others } = statement ?? {}
       const isCount = expectRows === null || (Number.isSafeInteger(expectRows) && expectRows >= 0)
-      // A misspelt condition must not be ignored. Query builders pass larger objects.
+      // Reject misspelt `params` and `expectRows`. Allow other fields, which query builders add.
       const isMisspelt = Object.keys(others).some((name) => /^(expect|param)/.test(name))
       if (typeof sql !== 'string' || !isCount || isMisspelt) throw badBatch()
       return [sql, params, expectRows]

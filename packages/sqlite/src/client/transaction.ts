@@ -1,6 +1,6 @@
 /**
- * An interactive transaction, on the client's side. Each statement runs in a trial, and is recorded
- * with the digest of its result. The commit is one entry of the log, which runs the statements
+ * An interactive transaction, on the client's side. Each statement runs in a trial (a dry run), and
+ * is recorded with the digest of its result. The commit is one log entry, which runs the statements
  * again and fails unless each has the same result.
  */
 
@@ -26,7 +26,7 @@ import {
 } from '../engine/commands.ts'
 import { quotedName } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
-import { isOfRevision3 } from '../engine/feature-use.ts'
+import { dependsOnRevision3 } from '../engine/feature-use.ts'
 import { checkWriteSize } from '../engine/pieces.ts'
 import { nameLengthMax, type Place, type TrialRequest } from '../engine/requests.ts'
 import { isRead, isTemporaryDefinition } from '../engine/sql-text.ts'
@@ -51,7 +51,7 @@ import {
   runTrial,
   startDeadline,
 } from './route.ts'
-import { checkSchema, currentSchema, needsCheck, readSchema } from './schema-check.ts'
+import { checkSchema, currentSchema, needsSchemaCheck, readSchema } from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
 import type { WriteLock, WriteLockSettings } from './write-lock.ts'
 
@@ -107,16 +107,16 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   readonly #outerWrites: OuterWrites
   readonly #settings: OperationSettings
   readonly #recorded: RecordedStatement[] = []
-  /** The statement of each result that has counters. */
+  /** Maps the result of each write to its statement, to notice when a counter is read. */
   readonly #writes = new WeakMap<PackedTable, RecordedStatement>()
-  /** The temporary definitions, whose triggers the schema does not show. */
+  /** The SQL of this transaction's temporary objects, whose triggers the schema does not show. */
   readonly #temporary: string[] = []
   readonly #stopListening: () => void
   #start: Start
   #recordedBytes = 0
   #hasWritten = false
-  /** The last value that the program has given `PRAGMA foreign_keys`. */
-  #expectsKeys = true
+  /** Whether the program expects foreign keys to be on, by its last `PRAGMA foreign_keys`. */
+  #expectsForeignKeys = true
   /** Whether `commit` was called. The program may read a later result during the commit. */
   #isCommitting = false
   #place: Place = 'server'
@@ -175,9 +175,10 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     this.#isCommitting = true
     return this.#enqueue(async () => {
       try {
-        // The last statement ran on one state together with all earlier ones, so reads are done.
+        // A read-only transaction needs no commit: its last statement rechecked all results.
         if (!this.#hasWritten) return
-        if (this.#recorded.some(({ call: [sql] }) => needsCheck(sql))) await this.#checkSchema()
+        if (this.#recorded.some(({ call: [sql] }) => needsSchemaCheck(sql)))
+          await this.#checkSchema()
         await this.#outerWrites.once(Buffer.from(this.#lock.ticket), () => this.#commit())
       } catch (error) {
         this.#finish(error as Error)
@@ -248,10 +249,9 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   /**
-   * The first attempts make every counter a condition. That form needs no `revision3`, whose
-   * activation prevents a downgrade to earlier releases. After a conflict, a new trial finds the
-   * current counters. Only if other writes keep changing those does the entry omit them as
-   * conditions.
+   * Commits. The first attempts make every counter a condition, which needs no `revision3` (whose
+   * activation prevents a downgrade). After a conflict, a new trial finds the current counters.
+   * Only if other writes keep changing those does the entry leave out the unread counters.
    */
   async #commit(): Promise<void> {
     for (let attempt = 1; ; attempt++) {
@@ -263,7 +263,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
         const [call, , unseen] = statements[error.statement ?? -1] ?? []
         await this.#checkActive(call?.[0] ?? '', error.statement)
         if (unseen === undefined) throw error
-        await this.#tryAgain()
+        await this.#rerunTrial()
         if (attempt === 1) continue
         return await this.#send(this.#recorded.map((one) => one.toRecorded())).catch((last) => {
           throw needsEarlierForm(last) ? error : last
@@ -272,7 +272,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     }
   }
 
-  /** Compares the schemas without and with the transaction. The commit does not repeat this. */
+  /** Checks the schema changes of the transaction, with queries that the commit does not replay. */
   async #checkSchema(): Promise<void> {
     const before = await currentSchema(this.#route, startDeadline(this.#route, this.#settings))
     const [count, bytes] = [this.#recorded.length, this.#recordedBytes]
@@ -286,30 +286,31 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     route.copy?.requests?.answer({ kind: 'end', ticket: this.#lock.ticket }).catch(() => {})
     const { settings } = startDeadline(route, this.#settings)
     const response = await route.propose(encode(['commit', this.#start, statements]), settings)
-    if (this.#correct(decodeResponse(response) as Correction[] | null) === undefined) return
+    if (this.#applyCorrections(decodeResponse(response) as Correction[] | null) === undefined)
+      return
     const problem =
       'changes or lastInsertRowid was first read during a commit, which has changed it'
     warnOnce('KONTIKI_READ_DURING_COMMIT', `${problem}: read it before or after the commit`)
   }
 
   /** Runs all statements on the latest state. Throws if the program has seen another result. */
-  async #tryAgain(): Promise<void> {
+  async #rerunTrial(): Promise<void> {
     const deadline = startDeadline(this.#route, this.#settings)
     if (this.#route.copy?.requests) await catchUp(this.#route, deadline.settings)
     this.#isTrialCurrent = false
-    await this.#try(['SELECT 1', [], 'none'], deadline)
+    await this.#runTrial(['SELECT 1', [], 'none'], deadline)
   }
 
-  /** Throws unless the SQL's rules are active. A trial has the latest rules, the log may not. */
+  /** Throws if the SQL needs `revision3` and that is not active. A trial alone does not notice. */
   async #checkActive(sql: string, position: number | null): Promise<void> {
-    if (!isOfRevision3(sql) || (await activateRevision3(this.#route, this.#settings))) return
+    if (!dependsOnRevision3(sql) || (await activateRevision3(this.#route, this.#settings))) return
     const what = isTemporaryDefinition(sql) ? 'temporary objects' : "Prisma's nativeValues"
     const remedy = 'all members must be up, and run a release of Kontiki that has them'
     throw new SqlError('NOT_ACTIVE', `${what} are not active yet: ${remedy}`, position)
   }
 
-  /** Applies new counters. Returns the first statement whose old ones the program has read. */
-  #correct(corrections: readonly Correction[] | null | undefined): number | undefined {
+  /** Updates the counters. Returns the first statement whose old counters the program has read. */
+  #applyCorrections(corrections: readonly Correction[] | null | undefined): number | undefined {
     return corrections?.filter((one) => !this.#recorded[one[0]]?.correct(one))[0]?.[0]
   }
 
@@ -334,20 +335,20 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     const keys = parseForeignKeys(sql)
     const hasKeys = this.#start[2]
     if (keys !== null) {
-      this.#expectsKeys = keys === 'on'
-      if (keys === 'off' && hasKeys) await this.#turnKeysOff(settings)
+      this.#expectsForeignKeys = keys === 'on'
+      if (keys === 'off' && hasKeys) await this.#turnForeignKeysOff(settings)
       return [[], [], 0, 0]
     }
-    // As a recorded result, this value would conflict with a later `PRAGMA foreign_keys = OFF`.
+    // Answer without recording it, or it would conflict with a later `PRAGMA foreign_keys = OFF`.
     if (readsForeignKeys.test(sql)) return [['foreign_keys'], [[Number(hasKeys)]], 0, 0]
-    if (hasKeys || !this.#expectsKeys || !mayCascade.test(sql))
+    if (hasKeys || !this.#expectsForeignKeys || !mayCascade.test(sql))
       return this.#record(copied, settings)
-    // The check at the commit would miss orphans whose parent's rowid is used again.
+    // Check for missed cascades now: the commit would miss orphans whose parent's rowid is reused.
     const query = (check: string) => this.#record(copyCall(check, [], 'all'), settings)
     const children = await findChildren([sql, ...this.#temporary], query)
     const missed = (): Promise<number> =>
       countMissedActions(children, query).catch(
-        // The orphans exceed one result, or a key fits no index of its parent.
+        // The count fails if the orphans exceed one result, or a key fits no index of its parent.
         (error) => (this.#end === null ? Infinity : Promise.reject(error)),
       )
     const before = await missed()
@@ -360,7 +361,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   async #record({ call, bytes }: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
     const [sql, , rows] = call
-    // A batch, or calls that are not awaited one by one, form a loop too.
+    // Yield to the event loop at times, also within a batch or a series of queued calls.
     await this.#route.runtime.pace?.()
     const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
     const deadline = startDeadline(this.#route, { timeoutMs, signal })
@@ -368,7 +369,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     this.#checkOpen()
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
     this.#recordedBytes += bytes + digestAndFrameBytes
-    const answer = await this.#try(call, deadline).catch((error) => {
+    const answer = await this.#runTrial(call, deadline).catch((error) => {
       this.#finish(error)
       throw error
     })
@@ -383,10 +384,10 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   /**
-   * SQLite ignores the pragma inside a transaction, so the trial has to begin again without foreign
-   * keys. That would undo the cascades of earlier statements, which the sizes of the tables reveal.
+   * Restarts the trial without foreign keys, since SQLite ignores the pragma inside a transaction.
+   * Throws if that undoes a cascade of an earlier statement, which the row counts of tables reveal.
    */
-  async #turnKeysOff(settings: OperationSettings): Promise<void> {
+  async #turnForeignKeysOff(settings: OperationSettings): Promise<void> {
     const run = (sql: string) => this.#run(copyCall(sql, [], 'all'), settings)
     const recordedBefore = this.#recorded.length
     const hasDeleted = this.#recorded.some(({ call: [sql] }) => mayCascade.test(sql))
@@ -403,12 +404,12 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       this.#end = lostCascade('CONFLICT', problem)
       throw this.#end
     }
-    // As conditions of the commit, the sizes would conflict with other writes.
+    // Drop the recorded row counts, which would make the commit conflict with other writes.
     this.#recorded.length = recordedBefore
     this.#isTrialCurrent = false
   }
 
-  async #try(next: Call, deadline: Deadline): ReturnType<typeof runTrial> {
+  async #runTrial(next: Call, deadline: Deadline): ReturnType<typeof runTrial> {
     checkWriteSize('a transaction', this.#recordedBytes)
     const answer = await runTrial(this.#route, deadline, (asked, timeoutMs): TrialRequest => {
       const from = asked === null && this.#isTrialCurrent ? this.#recorded.length : 0
@@ -420,7 +421,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       return { kind: 'step', ...trial, from, replayed, next, seen }
     })
     if (answer[0] === 'passed') return answer
-    const outdated = this.#correct(answer[0] === 'result' ? answer[3] : answer[4])
+    const outdated = this.#applyCorrections(answer[0] === 'result' ? answer[3] : answer[4])
     if (outdated !== undefined) throw conflict(outdated)
     return answer
   }
@@ -442,7 +443,7 @@ interface CopiedCall {
   readonly bytes: number
 }
 
-/** The copy keeps later changes of the caller's values out of the commit. */
+/** Copies a statement, so that later changes to the caller's values do not affect the commit. */
 function copyCall(sql: string, params: unknown, rows: Call[2]): CopiedCall {
   if (typeof sql !== 'string') throw new SqlError('BAD_INPUT', 'the SQL must be a string')
   const bytes = encode([sql, params, rows])

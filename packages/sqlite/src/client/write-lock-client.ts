@@ -1,16 +1,16 @@
 /**
- * The client's side of the write lock. A transaction waits for the lock at the leader, and sets
- * the flag that holds plain writes back. While that flag is set, plain writes wait for the write
- * lock too.
+ * The client's side of the write lock. A transaction waits for the lock at the leader, and sets the
+ * replicated hold flag. While that flag is set, plain writes (those outside of transactions) wait
+ * for the write lock too.
  */
 import { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { Grant, TakeRequest, Ticket, WriteLockAnswer } from '../engine/requests.ts'
 import { leaseMs } from '../engine/write-lock-queue.ts'
-import { ask, isUnknownToServer, type OwnRequests, type Route, reach } from './route.ts'
+import { ask, isUnknownToServer, type OwnRequests, type Route, waitForIndex } from './route.ts'
 import { holdWrites, releaseWriteLock, WriteLock, type WriteLockSettings } from './write-lock.ts'
 
-/** The activation follows the last upgrade in seconds. A longer wait could block a deploy. */
+/** How often `begin` tries while transactions are not active. A long wait could block a deploy. */
 const activationAttempts = 12
 const activationPauseMs = 250
 
@@ -23,12 +23,12 @@ export interface WaitingWrite {
 }
 
 export class WriteLockClient {
-  /** The last write sent without the write lock. If the log holds it back, it must stay first. */
+  /** The last write sent without the write lock. If it must wait, it stays ahead of later ones. */
   lastAttempt: Promise<unknown> | null = null
   readonly #route: Route
   readonly #name: string
   #tickets = 0
-  #holding: Promise<EarlyHold | null> | null = null
+  #earlyHold: Promise<EarlyHold | null> | null = null
   #writes: WaitingWrites | null = null
 
   constructor(route: Route) {
@@ -64,7 +64,7 @@ export class WriteLockClient {
     return `${this.#name}/${++this.#tickets}`
   }
 
-  /** Like `take`, and waits a moment for the activation of transactions. */
+  /** Like `take`, but retries briefly while the cluster has not activated transactions yet. */
   async beginTransaction(deadline: Deadline, settings: WriteLockSettings): Promise<WriteLock> {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -93,11 +93,11 @@ export class WriteLockClient {
     }
     const own = route.copy?.requests
     if (own && this.areWritesHeld === false) {
-      this.#holding ??= holdEarly(route, own, deadline).finally(() => {
-        this.#holding = null
+      this.#earlyHold ??= holdEarly(route, own, deadline).finally(() => {
+        this.#earlyHold = null
       })
     }
-    const [index, dateMs] = await queue(route, request, deadline, onWait, this.#holding).catch(
+    const [index, dateMs] = await queue(route, request, deadline, onWait, this.#earlyHold).catch(
       (error) => {
         releaseWriteLock(route, ticket)
         if (behind === null || error.code !== 'TIMEOUT') throw error
@@ -109,7 +109,7 @@ export class WriteLockClient {
       queue(route, request, time, onWait),
     )
     try {
-      await reach(route, index, deadline)
+      await waitForIndex(route, index, deadline)
       return lock
     } catch (error) {
       lock.leave()
@@ -135,7 +135,7 @@ class WaitingWrites {
   readonly #route: Route
   readonly #ticket: Ticket
   readonly #stop = new AbortController()
-  /** Ends the wait of each write that has not ended. */
+  /** For each unfinished write, by its number: the function that ends its wait. */
   readonly #writes = new Map<number, (error?: unknown) => void>()
   /** The name of the exclusive transaction ahead, or ''; null until the leader has answered. */
   #exclusiveName: string | null = null
@@ -147,7 +147,7 @@ class WaitingWrites {
     const untilStopped = Deadline.start({ signal: this.#stop.signal }, route.runtime)
     const wait = () =>
       queue(route, { kind: 'take', ticket, isWrite: true, claim: '' }, untilStopped, (name) => {
-        // A new leader lacks the name until the transaction has renewed the write lock.
+        // Keep the last name: a new leader learns it only when the transaction renews its lock.
         this.#exclusiveName = name || (this.#exclusiveName ?? '')
         this.#goAheadIfOverdue()
       })
@@ -196,7 +196,7 @@ class WaitingWrites {
     }
   }
 
-  /** All writes go ahead at once, so that the transaction repeats its statements only once. */
+  /** Stops waiting once a write is overdue. All go together, so the transaction replays once. */
   #goAheadIfOverdue(): void {
     if (this.#isOverdue && this.#exclusiveName === '') this.#endWait()
   }
@@ -205,15 +205,15 @@ class WaitingWrites {
     if (!this.isWaiting) return
     this.isWaiting = false
     this.#stop.abort()
-    // A write that the log has held back can have joined after a later write.
+    // Wake the writes in call order. One that the hold flag rejected may have been added late.
     for (const [, endWait] of [...this.#writes].sort(([a], [b]) => a - b)) endWait(error)
   }
 }
 
-/** Returns whether the flag already covers a write lock that was granted at this index. */
+/** Returns whether the hold flag was set after the write lock was granted at this index. */
 type EarlyHold = (grantIndex: number) => boolean
 
-/** Sets the flag while the write lock is being requested, which saves two round trips. */
+/** Sets the hold flag while the write lock is being requested, which saves two round trips. */
 async function holdEarly(
   route: Route,
   own: OwnRequests,
@@ -221,12 +221,12 @@ async function holdEarly(
 ): Promise<EarlyHold | null> {
   try {
     const { term } = own.status()
-    // Nothing renews the lease of the write lock during this wait.
+    // Trust the flag for only half a lease, since the lock is not renewed during this wait.
     const lateAt = route.runtime.now() + leaseMs / 2
-    // The flag must not overtake a small write that the program has just called.
+    // Yield first, so that the flag does not overtake a write that the program has just started.
     await new Promise<void>((resolve) => route.runtime.soon(resolve))
     const index = await holdWrites(route, deadline.settings)
-    await reach(route, index, deadline)
+    await waitForIndex(route, index, deadline)
     return (grantIndex) =>
       grantIndex < index && own.status().term === term && route.runtime.now() < lateAt
   } catch {
@@ -235,7 +235,7 @@ async function holdEarly(
   }
 }
 
-/** Asks until the ticket has the write lock. `onWait` receives the claim of the lock's holder. */
+/** Asks until the ticket has the write lock. `onWait` gets the name of an exclusive holder. */
 async function queue(
   route: Route,
   request: TakeRequest,
@@ -253,7 +253,7 @@ async function queue(
       if (isHeld || request.isWrite) return answer
       const covers = holding && (await deadline.within(holding, 'the transaction could not begin'))
       if (covers?.(index)) return answer
-      // The client asks again afterwards, because a new leader honours the lock only if the flag is
+      // Set the hold flag and ask again, because a new leader honours the lock only if the flag is
       // set.
       await holdWrites(route, deadline.settings)
     }

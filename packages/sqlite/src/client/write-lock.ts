@@ -17,7 +17,7 @@ export interface WriteLockSettings {
 
 export class WriteLock {
   readonly ticket: Ticket
-  /** The leader's time when it granted the lock. */
+  /** The leader's wall-clock time when it granted the lock. */
   readonly dateMs: number
   /** Returns for how long the transaction has had no call in progress. */
   idleMs: () => number = () => 0
@@ -27,7 +27,7 @@ export class WriteLock {
   readonly #settings: WriteLockSettings
   readonly #queue: (deadline: Deadline) => Promise<unknown>
   #stopRenewing = (): void => {}
-  /** Undefined after the release of the lock. */
+  /** The lock's `settings.claim` while it is held; undefined after its release. */
   #claim: string | undefined
   #renewal: Promise<void> | null = null
 
@@ -48,8 +48,8 @@ export class WriteLock {
   }
 
   /**
-   * Retakes an expired lock, because without it each other write makes all statements run again.
-   * The holder may wait for this transaction, so the wait is short. Later renewals keep trying.
+   * Retakes an expired lock, since otherwise every other write makes all statements run again. The
+   * wait is short, because the holder may be waiting for this transaction. Renewals keep trying.
    */
   async regain({ leftMs, signal }: Deadline): Promise<void> {
     const timeoutMs = Math.max(1, Math.min(leaseMs, leftMs / 2))
@@ -66,7 +66,7 @@ export class WriteLock {
     this.hasLapsed = false
     this.#stopRenewing()
     const leave = (): void => releaseWriteLock(this.#route, this.ticket, claim)
-    // A renewal that arrived later would take the write lock again.
+    // Wait for a renewal in flight, which would otherwise take the write lock again.
     if (this.#renewal === null) leave()
     else void this.#renewal.then(leave)
   }
@@ -90,7 +90,7 @@ export class WriteLock {
     const keep = () =>
       ask(this.#route, { kind: 'keep', ticket: this.ticket, claim: this.#claim }, limits)
     const answer = (await keep()) as KeepAnswer
-    // Writes that have gone ahead of an idle transaction need not wait for it a second time.
+    // If writes went ahead of this idle transaction, do not make them wait for it again.
     const isIdle = this.#claim === '' && this.idleMs() > renewEveryMs
     if (answer === null || (answer === 'notHeld' && isIdle)) return
     await holdWrites(this.#route, limits)
@@ -98,12 +98,12 @@ export class WriteLock {
   }
 }
 
-/** Sets the flag that makes plain writes wait, and finds the leader. Resolves with the index. */
+/** Proposes the hold flag, which makes plain writes wait. Resolves with its log index. */
 export async function holdWrites(route: Route, limits: OperationSettings): Promise<number> {
   try {
     return decodeResponse(await route.propose(encode(['hold']), limits)) as number
   } catch (error) {
-    // The outcome that matters to the caller is that of its SQL, which has not been sent.
+    // Report `notApplied`: the caller cares about its SQL, which has not been sent.
     if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error
     throw new KontikiError(
       error.code,
@@ -115,8 +115,8 @@ export async function holdWrites(route: Route, limits: OperationSettings): Promi
 }
 
 /**
- * Releases the write lock or stops waiting for it, and ends the trial. If the request is lost, the
- * lease ends.
+ * Releases the write lock or stops waiting for it, and ends the trial. If this request is lost, the
+ * lock's lease expires instead.
  */
 export function releaseWriteLock(route: Route, ticket: Ticket, claim?: string): void {
   route.copy?.requests?.answer({ kind: 'end', ticket }).catch(() => {})

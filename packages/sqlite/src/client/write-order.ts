@@ -6,37 +6,37 @@ import { Fifo } from 'kontiki/internal/base/fifo.js'
 import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 
 /** A write waits this long for the trial of a write that may be overtaken. */
-const orderMsMax = 2000
+const overtakeAfterMs = 2000
 
-interface Place {
+interface QueueEntry {
   state: 'kept' | 'mayBeOvertaken' | 'left'
   readonly reach: () => void
 }
 
 export class WriteOrder {
   readonly #lockClient: WriteLockClient
-  readonly #places = new Fifo<Place>()
+  readonly #entries = new Fifo<QueueEntry>()
   /** The waiting writes that would now overtake an earlier write. */
-  readonly #overdue = new Set<Place>()
+  readonly #overdue = new Set<QueueEntry>()
 
   constructor(lockClient: WriteLockClient) {
     this.#lockClient = lockClient
   }
 
   get isEmpty(): boolean {
-    return this.#places.length === 0
+    return this.#entries.length === 0
   }
 
-  /** Adds a write. `reached` resolves when it is the first. It must leave when it has been sent. */
-  join(write: WaitingWrite): { reached: Promise<void>; mark(state: Place['state']): void } {
+  /** Queues a write. `reached` resolves when it is first. Mark it `left` once it has been sent. */
+  join(write: WaitingWrite): { reached: Promise<void>; mark(state: QueueEntry['state']): void } {
     let reach = (): void => {}
     const first = new Promise<void>((resolve) => {
       reach = resolve
     })
-    const place: Place = { state: 'kept', reach }
+    const place: QueueEntry = { state: 'kept', reach }
     const reached = this.isEmpty ? Promise.resolve() : this.#wait(write, place, first)
-    this.#places.push(place)
-    const mark = (state: Place['state']): void => {
+    this.#entries.push(place)
+    const mark = (state: QueueEntry['state']): void => {
       place.state = state
       if (state === 'left') reach()
       this.#advance()
@@ -44,7 +44,7 @@ export class WriteOrder {
     return { reached, mark }
   }
 
-  async #wait(write: WaitingWrite, place: Place, first: Promise<void>): Promise<void> {
+  async #wait(write: WaitingWrite, place: QueueEntry, first: Promise<void>): Promise<void> {
     const { deadline, patienceMs } = write
     const overtake = (): void => {
       this.#overdue.add(place)
@@ -54,7 +54,7 @@ export class WriteOrder {
       ms < Infinity ? deadline.clock.after(ms, action) : null
     const timers = [
       // While the earlier write waits for a transaction, overtaking it would gain nothing.
-      after(orderMsMax, () => this.#lockClient.hasWaitingWrites || overtake()),
+      after(overtakeAfterMs, () => this.#lockClient.hasWaitingWrites || overtake()),
       after(patienceMs, () => {
         this.#lockClient.letWritesGoAhead()
         overtake()
@@ -72,9 +72,9 @@ export class WriteOrder {
   }
 
   #advance(): void {
-    const isPassed = (place: Place | undefined): boolean =>
+    const isPassed = (place: QueueEntry | undefined): boolean =>
       place?.state === 'left' || (place?.state === 'mayBeOvertaken' && this.#overdue.size > 0)
-    while (isPassed(this.#places.first)) this.#places.shift()
-    this.#places.first?.reach()
+    while (isPassed(this.#entries.first)) this.#entries.shift()
+    this.#entries.first?.reach()
   }
 }

@@ -1,7 +1,7 @@
 /**
- * The trial of one plain write, on the client's side. A member begins on its own copy while it asks
- * the leader for the latest index. A trial that passes before the answer is sent as an early write,
- * which the leader checks. Only a copy with all completed writes can fail a write.
+ * The trial (dry run) of one plain write, on the client's side. A member starts it on its local
+ * copy while it asks the leader for the latest index. If it passes first, the member sends an early
+ * write, which the leader checks. Only an up-to-date copy can fail a write.
  */
 import type { KontikiError } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
@@ -18,22 +18,22 @@ import {
   needsEarlierForm,
   type OwnRequests,
   type Route,
-  reach,
+  waitForIndex,
   runTrial,
 } from './route.ts'
 import { releaseWriteLock } from './write-lock.ts'
 import type { WriteLockClient } from './write-lock-client.ts'
 
-/** The result of a write; null if it is not applied yet, as when the log has held it back. */
+/** The result of a write; null if it was not applied, for example because of the hold flag. */
 export type Applied = [unknown] | null
 
 type SendEarly = (triedAt: number) => Promise<Applied>
 
 export class WriteTrial {
-  /** Whether the next calls of this procedure need no trial. */
+  /** Whether the procedure was so fast that its next calls need no trial run. */
   isBrief = false
-  /** Whether the trial has begun on a copy that lacked a write. */
-  wasOld = false
+  /** Whether the trial began on a stale copy, which lacked a completed write. */
+  wasStale = false
   readonly #route: Route
   readonly #lockClient: WriteLockClient
   readonly #isCall: boolean
@@ -59,8 +59,8 @@ export class WriteTrial {
   /** Resolves when the trial has passed. */
   async run(sendEarly: SendEarly | null): Promise<Applied> {
     try {
-      // The index does not show that a copy is being repaired, or has had a doubtful failure.
-      if (sendEarly) await reach(this.#route, 0, this.#deadline)
+      // Wait while the copy is being repaired, or has a failure that other members must confirm.
+      if (sendEarly) await waitForIndex(this.#route, 0, this.#deadline)
       const own = this.#route.copy?.requests
       if (own && sendEarly) return await this.#runEarly(own, sendEarly)
       if (own) await catchUp(this.#route, this.#deadline.settings)
@@ -91,27 +91,27 @@ export class WriteTrial {
       // Only an error of the write itself shows that the leader has accepted the trial.
       if (isRefused || !(error instanceof SqlError)) this.isBrief = false
       if (!isRefused) throw error
-      this.wasOld = true
+      this.wasStale = true
     }
     const index = await latest
     if (index <= triedAt && failure !== undefined) throw failure
-    // The leader also refuses if it is of an earlier release, or is busy with other state machines.
+    // The copy was current, but an older or busy leader refused the early write: send it normally.
     if (index <= triedAt && end === 'passed') {
       this.isBrief = isBrief === true
       return null
     }
     if (index > triedAt) {
-      this.wasOld = true
-      // With the same ticket, the next request would get the answer of the running trial.
+      this.wasStale = true
+      // Use a new ticket, or the next request would get the answer of the outdated trial.
       this.#ticket = this.#lockClient.newTicket()
     }
-    await reach(this.#route, index, this.#deadline)
+    await waitForIndex(this.#route, index, this.#deadline)
     return this.#runOnLatest()
   }
 
   async #runOnLatest(): Promise<null> {
     const route = this.#route
-    // A client that gets no response from a server would send the trial to the next server too.
+    // Send keep-alive requests, or the client would retry a long trial at the next server.
     const stopAsking = repeat(route.runtime, renewEveryMs, () => {
       if (!route.copy?.requests) ask(route, { kind: 'keep', ticket: this.#ticket }).catch(() => {})
     })
@@ -119,7 +119,7 @@ export class WriteTrial {
       const [, isBrief] = await runTrial(route, this.#deadline, this.#request.bind(this))
       this.isBrief = isBrief === true
     } catch (error) {
-      // Servers of earlier releases try no procedures.
+      // Servers of earlier releases have no trials of procedures, so skip the trial.
       if (!this.#isCall || !isUnknownToServer(error)) throw error
       this.isBrief = true
     } finally {

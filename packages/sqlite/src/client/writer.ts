@@ -1,7 +1,7 @@
 /**
- * Sends the plain writes of one client. A write that may take long runs in a trial first, so that
- * it can fail by a time limit before it enters the log. A write that meets an open transaction
- * waits for the write lock, also before the log.
+ * Sends the plain writes of one client. A write that may take long gets a trial (a dry run) first,
+ * so that it can time out before it enters the log. A write that meets an open transaction waits
+ * for the write lock, also before it enters the log.
  */
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
@@ -13,14 +13,14 @@ import { decodeResponse, encodeCommand } from '../engine/values.ts'
 import { schemaAfter } from './definitions.ts'
 import { cacheMs, type Estimate, Estimator, type WriteCommand } from './estimator.ts'
 import { isUnknownToServer, type Route, startDeadline } from './route.ts'
-import { checkSchema, currentSchema, needsCheck } from './schema-check.ts'
+import { checkSchema, currentSchema, needsSchemaCheck } from './schema-check.ts'
 import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 import { WriteOrder } from './write-order.ts'
 import { type Applied, WriteTrial } from './write-trial.ts'
 
-/** A write with this estimate needs no trial, however short its timeout is. */
+/** A write that is estimated below this needs no trial run, however short its timeout is. */
 const noTrialEstimateMs = 5000
-/** A migration with this estimate is sent like any other write. */
+/** A migration that is estimated at up to this time needs no exclusive write lock. */
 const briefMigrationMs = 250
 
 interface Write extends WaitingWrite {
@@ -36,11 +36,11 @@ export class Writer {
   readonly #order: WriteOrder
   #count = 0
   /**
-   * Until all members have trials and the write lock, writes are sent as earlier releases sent
-   * them.
+   * Until this time, writes are sent in the format of earlier releases, because some members lack
+   * trials and the write lock.
    */
   #inactiveUntil = -Infinity
-  /** Until this time no write is sent early: during other writes, the copy is usually outdated. */
+  /** Until this time, no early writes are sent, because the local copy was recently stale. */
   #noEarlyWritesUntil = -Infinity
   #lastSent: Promise<unknown> | null = null
 
@@ -51,7 +51,7 @@ export class Writer {
     this.#order = new WriteOrder(lockClient)
   }
 
-  /** `bytes` is the encoded command. */
+  /** Sends a write and resolves with its result. `bytes` is the encoded command. */
   async write(
     command: WriteCommand,
     bytes: Uint8Array,
@@ -59,7 +59,7 @@ export class Writer {
   ): Promise<unknown> {
     const deadline = startDeadline(this.#route, settings)
     checkWriteSize('a write', bytes.length)
-    const isChecked = statementsOf(command).some(needsCheck)
+    const isChecked = statementsOf(command).some(needsSchemaCheck)
     const isKnownInactive = deadline.clock.now() < this.#inactiveUntil
     if (!isKnownInactive) {
       try {
@@ -81,7 +81,7 @@ export class Writer {
   }
 
   async #checkSchema(command: WriteCommand, deadline: Deadline): Promise<void> {
-    // The previous write can add a column or a view that this one uses.
+    // Wait for the previous write, which can add a column or a view that this one uses.
     await after(this.#lastSent, deadline)
     const before = await currentSchema(this.#route, deadline)
     checkSchema(before, schemaAfter(statementsOf(command), before))
@@ -103,11 +103,11 @@ export class Writer {
       if (ms === Infinity) place.mark('mayBeOvertaken')
       const isLong = ms >= Math.min(Math.max(deadline.timeoutMs, noTrialEstimateMs), uncertainMs)
       const needsTrial = isLong && !this.#estimator.isBrief(command)
-      const early = needsTrial ? await this.#try(write, settings) : null
+      const early = needsTrial ? await this.#runTrial(write, settings) : null
       if (early !== null) return early
       const isExclusive = command[0] === 'migrate' && ms > briefMigrationMs
       const sent = isExclusive ? this.#migrate(write) : this.#send(write, isHeld)
-      // A later write could enter the log between the pieces of this one.
+      // Keep a large write's place until it is sent, or a later write could get between its pieces.
       return write.bytes.length > pieceBytes ? await sent : sent
     } finally {
       place.mark('left')
@@ -118,10 +118,10 @@ export class Writer {
    * Runs the trial, and resolves with the result if the write has been applied early. The trial has
    * a timeout of its own, separate from that of the write.
    */
-  async #try(write: Write, settings: OperationSettings): Promise<Applied> {
+  async #runTrial(write: Write, settings: OperationSettings): Promise<Applied> {
     const route = this.#route
     if (this.#lockClient.areWritesHeld !== false) {
-      // This trial would end an open transaction's trial, and could miss the tables of a migration.
+      // Wait for the lock: this trial would end an open transaction's, or miss new tables.
       const startedAt = route.runtime.now()
       await this.#lockClient.withLock(write, async () => {})
       write.patienceMs = Math.max(0, write.patienceMs - (route.runtime.now() - startedAt))
@@ -129,9 +129,9 @@ export class Writer {
     const { command, bytes } = write
     const deadline = startDeadline(route, settings)
     const trial = new WriteTrial(route, this.#lockClient, command, bytes, deadline)
-    // The trial of a procedure may leave statements out, so the limits on their work remain.
+    // A procedure keeps its limits on work, because its trial may skip statements.
     write.isTried = command[0] !== 'call'
-    // The write may need a table that the previous one creates.
+    // Wait for the previous write, which may create a table that this one needs.
     await after(this.#lastSent, deadline)
     const mayBeEarly =
       command[0] !== 'migrate' &&
@@ -144,7 +144,7 @@ export class Writer {
     }
     const applied = await trial.run(mayBeEarly ? sendEarly : null).finally(() => {
       if (trial.isBrief) this.#estimator.noteBrief(command)
-      if (trial.wasOld) this.#noEarlyWritesUntil = route.runtime.now() + cacheMs
+      if (trial.wasStale) this.#noEarlyWritesUntil = route.runtime.now() + cacheMs
     })
     write.deadline = startDeadline(route, settings)
     return applied
@@ -158,7 +158,7 @@ export class Writer {
     return result ?? this.#lockClient.withLock(write, () => this.#propose(write, true))
   }
 
-  /** Behind a long migration in the log, other writes would time out with an unknown outcome. */
+  /** Runs a long migration under the write lock, so that other writes wait outside of the log. */
   async #migrate(write: Write): Promise<Applied> {
     const lock = await this.#lockClient.take(write.deadline, {
       claim: 'a migration',
@@ -173,7 +173,7 @@ export class Writer {
     triedAt?: number,
   ): Promise<Applied> {
     const { timeoutMs, signal } = deadline.settings
-    // With the last milliseconds of its timeout, a write would end with an unknown outcome.
+    // Allow at least half the timeout: with milliseconds left, the outcome would be unknown.
     const limits = { timeoutMs: Math.max(timeoutMs, deadline.timeoutMs / 2), signal }
     const plain = encodeCommand(['write', bytes, isTried, hasWaited])
     const entry = triedAt === undefined ? plain : encodeEarly(triedAt, plain)
@@ -183,7 +183,7 @@ export class Writer {
   }
 }
 
-/** Returns no statements for a migration: all new migrations are checked together beforehand. */
+/** Returns the SQL of a batch. Migrations return none, because they are checked beforehand. */
 function statementsOf(command: WriteCommand): string[] {
   return command[0] === 'batch' ? (command.slice(1) as Step[]).map(([sql]) => sql) : []
 }

@@ -15,7 +15,7 @@ import { encode } from './values.ts'
 interface Trait {
   /** Builds with the same answer to this SQL, or with an error each, share this trait. */
   readonly probe: string
-  /** Returns what a statement uses of the trait, for the error; otherwise a falsy value. */
+  /** Returns the construct in a statement that depends on the trait; a falsy value if none. */
   readonly find: (tokens: readonly Token[]) => string | false | undefined
 }
 
@@ -30,7 +30,7 @@ const option = (name: string): string =>
 
 const mathFunctions = 'sin cos tan asin acos atan sinh cosh tanh asinh acosh atanh exp ln log log2'
 
-/** A change of this list changes the results of entries, and so needs a new feature. */
+/** The known differences. Changing this list changes the results of entries: add a feature. */
 const traits: Readonly<Record<string, Trait>> = {
   unicode: { probe: "SELECT upper('ä')", find: word(/^(upper|lower|like|icu)$/) },
   likeOfBlobs: { probe: "SELECT x'61' LIKE 'a'", find: word(/^(like|glob)$/) },
@@ -83,7 +83,7 @@ function isOperation(tokens: readonly Token[], i: number): boolean {
   return tokens[i + 1]?.text === '(' && !/^(into|table|exists|references)$/.test(previous)
 }
 
-/** Returns the facts of this process's build, such as `function soundex`, one in each line. */
+/** Describes this process's SQLite build, with one fact per line, such as `function soundex`. */
 export function describeBuild(driverName: DriverName | undefined): string {
   const driver = openDriver(':memory:', driverName)
   try {
@@ -159,10 +159,10 @@ function tablesOf(sql: string): string[] {
   return tablesIn(tokensOf(sql))
 }
 
-/** Errors whose texts are the same in all supported versions, like those of constraints. */
+/** Matches the error messages that are the same in all supported versions of SQLite. */
 const stableTexts = /^(no such (table|column): |table \S+ (already exists|has no column named))/
 
-/** The servers compare their results, so an error must not have a text that can differ. */
+/** Replaces an error message that can differ between versions, since servers compare results. */
 export function withPortableText(error: SqlError, differences: string): SqlError {
   const { code, message, statement } = error
   const mayDiffer = code === 'SQLITE_ERROR' && /^version /m.test(differences)

@@ -4,7 +4,7 @@
  */
 import type { Driver } from './driver.ts'
 
-/** Loops inside each other. */
+/** A group of nested loops in a statement's bytecode. */
 export interface Nest {
   /** The tables that are read from their first row to their last. */
   readonly tables: readonly string[]
@@ -22,18 +22,18 @@ export interface Cost {
 }
 
 export interface Effects {
-  /** It has no loop over a table and no costly function, so it takes little time. */
+  /** Whether the statement has no loop over a table and no costly function. */
   readonly isQuick: boolean
-  /** Null if its time can grow faster than its tables, so that a write needs a trial. */
+  /** Null if the statement's time can grow faster than its tables, so that it needs a trial run. */
   readonly cost: Cost | null
-  /** COMMIT can fail or write because of it: a deferred foreign key, or a virtual table. */
+  /** Whether it can make COMMIT fail or write, by a deferred foreign key or a virtual table. */
   readonly actsAtCommit: boolean
   readonly recursions: number
   /** The number of recursions that call `kontiki_step`. */
   readonly countedRecursions: number
   readonly nests: readonly Nest[]
   readonly writtenTables: readonly string[]
-  /** It writes a virtual table, whose own tables are not among `writtenTables`. */
+  /** Whether it writes a virtual table, whose shadow tables are not among `writtenTables`. */
   readonly writesVirtual: boolean
   /** The functions that it calls for an index, a CHECK or a generated column. */
   readonly storedFunctions: readonly string[]
@@ -82,7 +82,7 @@ export function readEffects(programs: readonly Step[][]): Effects {
   const steps = programs.flat()
   const only = (opcode: string): Step[] => steps.filter((step) => step.opcode === opcode)
   const recursions = steps.filter(({ opcode }, i) => {
-    return opcode === 'Rewind' && steps[i + 1]?.opcode === 'NullRow' && takesRow(steps, i + 2)
+    return opcode === 'Rewind' && steps[i + 1]?.opcode === 'NullRow' && dequeuesRow(steps, i + 2)
   }).length
   const written = only('OpenWrite').map(({ table }) => table as string)
   const nests = programs.flatMap(nestsOf)
@@ -103,14 +103,14 @@ export function readEffects(programs: readonly Step[][]): Effects {
   }
 }
 
-/** Triggers that each fire several others multiply one row into many writes. */
+/** Estimates how many writes one row can cause, when triggers each fire several others. */
 function countRuns(programs: readonly Step[][]): number {
   const calls = programs.map((steps) => steps.filter(({ opcode }) => opcode === 'Program').length)
   return calls.reduce((product, count) => product * Math.max(1, count), 1)
 }
 
-/** A recursion takes the next row out of its queue. */
-function takesRow(steps: readonly Step[], at: number): boolean {
+/** Whether the steps at `at` take the next row from the queue of a recursive query. */
+function dequeuesRow(steps: readonly Step[], at: number): boolean {
   return /^(RowData|Column)$/.test(steps[at]?.opcode ?? '') && steps[at + 1]?.opcode === 'Delete'
 }
 
@@ -152,7 +152,7 @@ function costOf(programs: readonly Step[][], runs: number): Cost | null {
 }
 
 function nestsOf(program: readonly Step[]): Nest[] {
-  // Both steps jump to the end of their loop. Loops that begin with a search are not counted.
+  // These opcodes jump to the end of their loop. Loops that begin with a search are not counted.
   const loops = program.filter(({ opcode, at, p2 }) => {
     return /^(Rewind|Last|Yield)$/.test(opcode) && p2 > at && repeatsAt(program, at, p2)
   })

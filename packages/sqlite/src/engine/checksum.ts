@@ -9,10 +9,10 @@ import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
 import { encode, malformed, type SqlValue } from './values.ts'
 
-/** Where a part begins: in this table or the next, after the row with this key. */
+/** Where a checksum range begins: in this table or the next, after the row with this key. */
 export type Position = readonly [table: string, ...key: SqlValue[]]
 
-/** The checksum of one part, and the position of the next; null after the last. */
+/** The checksum of one range of rows, and the position of the next range; null after the last. */
 export type Checksum = [sum: string, next: Position | null]
 
 /** A value that sorts after the name of every table. */
@@ -21,7 +21,7 @@ export const noTable = '\u{10ffff}'
 const partRowsMax = 2000
 const partBytesMax = 4 * 1024 * 1024
 
-/** For a full-text index, only the content is read: its other tables depend on SQLite's version. */
+/** Finds the next table to checksum. Of a full-text index, only the content table is portable. */
 const nextTable = `SELECT name, wr FROM pragma_table_list
   WHERE schema = 'main' AND name >= ? AND name NOT IN ('_kontiki_results', '_kontiki_start')
     AND (type = 'table' OR (type = 'shadow' AND name GLOB '*_content')) ORDER BY name`
@@ -67,7 +67,7 @@ function keysOf(connection: Connection, table: string, isWithoutRowid: boolean):
   // Any other order than that of the table itself makes SQLite sort all rows for each part.
   const inOwnOrder = 'SELECT name, "desc", coll FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno'
   const ascending = 'SELECT name, 0, NULL FROM pragma_table_info(?) WHERE pk ORDER BY pk'
-  const columns = connection.own(connection.isRevised ? inOwnOrder : ascending).all(table)
+  const columns = connection.own(connection.isRevision2 ? inOwnOrder : ascending).all(table)
   return columns.map(([column, desc, collation]) => ({
     term: quotedName(column) + (collation === null ? '' : ` COLLATE ${quotedName(collation)}`),
     isDescending: desc === 1n,
@@ -86,7 +86,7 @@ function* rowsFrom(
   const orderFrom = (first: number): string =>
     `ORDER BY ${keys.slice(first).map((key) => `${key.term} ${key.isDescending ? 'DESC' : ''}`)}`
   if (after.length === 0) yield* connection.own(`${select} ${orderFrom(0)}`).iterate()
-  // A comparison of whole keys cannot have two directions. So each column has a range of its own.
+  // A row-value comparison cannot mix ASC and DESC, so query one range for each key column.
   for (let last = after.length - 1; last >= 0; last--) {
     const terms = keys.slice(0, last + 1).map(({ term, isDescending }, i) => {
       return `${term} ${i < last ? '=' : isDescending ? '<' : '>'} ?`

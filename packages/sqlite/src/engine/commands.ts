@@ -18,11 +18,11 @@ type Counter = number | bigint
 
 /**
  * The counters of a recorded result that the program has not read, and that may therefore change;
- * null for a counter that it has read. They need the feature `revision3`.
+ * null for a counter that it has read. This field needs the feature `revision3`.
  */
 type Unseen = readonly [changes: Counter | null, rowid: Counter | null]
 
-/** The new counters of a statement that has run again, and in a trial its new digest. */
+/** The new counters of a replayed statement; in a trial, also the new digest of its result. */
 export type Correction = readonly [
   position: number,
   changes: Counter,
@@ -30,7 +30,7 @@ export type Correction = readonly [
   digest?: Uint8Array,
 ]
 
-/** Returns the statements as earlier releases record them: each counter is a condition. */
+/** Returns the statements in the format of earlier releases, in which every counter must match. */
 export function withAllSeen(statements: readonly Recorded[]): Recorded[] {
   return statements.map(([call, digest]) => [call, digest])
 }
@@ -40,7 +40,7 @@ export type Start = readonly [seed: string, dateMs: number, hasForeignKeys: bool
 
 /** The commands that exist only under the feature `revision2`. */
 export type TransactionCommand =
-  /** Makes later commands `write` wait for the write lock. */
+  /** Sets the hold flag, which makes later `write` commands wait for the write lock. */
   | readonly ['hold']
   /** Wraps a command `batch`, `call` or `migrate`. */
   | readonly ['write', command: Uint8Array, isTried: boolean, hasWaited: boolean]
@@ -51,7 +51,7 @@ export type TransactionCommand =
 export type PieceCommand =
   /** The next piece of a large command `write` or `commit`. */
   | readonly ['piece', id: string, bytes: Uint8Array]
-  /** Runs the command that this many pieces form. With 0, it only discards the pieces. */
+  /** Joins `count` pieces and runs the resulting command. With 0, it only discards the pieces. */
   | readonly ['join', id: string, count: number]
 
 export type Command =
@@ -60,13 +60,13 @@ export type Command =
   | readonly ['batch', ...Step[]]
   | readonly ['call', name: string, version: number | null, args: readonly unknown[]]
   | readonly ['migrate', number: number, script: string]
-  /** `run` names a comparison of the whole content, or is empty. */
+  /** Checksums one range of rows. `run` is the id of a comparison of all rows, or is empty. */
   | readonly ['checksum', from: Position, run: string]
-  /** A member reports its checksum of a whole run, and the members that it knows. */
+  /** A member reports its checksum for the comparison `run`, and its list of members. */
   | readonly ['report', run: string, member: string, sum: string, members: string]
   /** A member announces its build of SQLite. */
   | readonly ['version', version: string]
-  /** A part of a file. The part at offset 0 discards the parts of an earlier import. */
+  /** A chunk of an imported file. The chunk at offset 0 discards those of an earlier import. */
   | readonly ['part', importId: string, offset: number, bytes: Uint8Array]
   /** Replaces the database by the file. */
   | readonly ['import', importId: string, bytes: number]
@@ -126,7 +126,7 @@ export function decodeQuery(bytes: Uint8Array): Query {
   return query as Query
 }
 
-/** Identifies the text of a migration. A checkout on Windows has other line ends. */
+/** Hashes the text of a migration, ignoring the line endings of a Windows checkout. */
 export function hashOfMigration(script: string): string {
   return createHash('sha256').update(script.replaceAll('\r\n', '\n').trim()).digest('hex')
 }

@@ -13,22 +13,16 @@ import {
 } from './driver.ts'
 import { codeOf, refusal, SqlError } from './errors.ts'
 import { Functions } from './functions.ts'
-import { readNote } from './notes.ts'
+import { readMetadata } from './notes.ts'
 import {
-  findHidingTables,
+  findRowidTriggerTables,
   largestRowid,
   largestRowidRefused,
   nearLargestRowid,
   rowidOf,
   withRowidTriggers,
 } from './rowids.ts'
-import {
-  type Parsed,
-  parse,
-  remembered,
-  typedResultMark,
-  withCountedRecursion,
-} from './sql-text.ts'
+import { type Parsed, parse, memoized, typedResultMark, withCountedRecursion } from './sql-text.ts'
 import { checkTemporaryObjects, dropTemporaryObjects } from './temporary.ts'
 import { badValue, isPlain, type PackedTable, type SqlValue, tooLarge } from './values.ts'
 
@@ -38,13 +32,13 @@ export interface Statement extends Parsed, Effects {
   readonly isTyped?: boolean
   /** The number of values that it takes from an array. */
   readonly positions: number
-  /** Queries that find the largest possible rowid in a table that it writes. */
+  /** Queries that detect the largest possible rowid in a table that the statement writes. */
   readonly rowidChecks: readonly Prepared[]
-  /** The tables in which these queries would come too late. */
-  readonly hidingTables: readonly string[]
+  /** The tables in which the statement could insert and delete that rowid before those queries. */
+  readonly rowidTriggerTables: readonly string[]
 }
 
-/** The limits of one statement of a write. They count work, so all servers reach them alike. */
+/** The limits of one statement of a write. They count rows, not time, so all servers agree. */
 const recursionRowsMax = 1_000_000
 const nestedRowsMax = 100_000_000
 
@@ -57,16 +51,17 @@ const allRootPages = `${rootPages} UNION ALL SELECT -rootpage, tbl_name FROM sql
 
 const changingVerbs = ['insert', 'replace', 'update', 'delete']
 
-/** Why a query outside of the log must not call a function. */
-const lastWrite = 'a query follows no write; use the result of `run`, RETURNING or a transaction'
-const notInQueries = new Map([
-  ['last_insert_rowid', lastWrite],
-  ['changes', lastWrite],
-  ['total_changes', lastWrite],
+/** The reason given when a query calls a function such as `last_insert_rowid()`. */
+const noLastWriteReason =
+  'a query follows no write; use the result of `run`, RETURNING or a transaction'
+const functionsRefusedInQueries = new Map([
+  ['last_insert_rowid', noLastWriteReason],
+  ['changes', noLastWriteReason],
+  ['total_changes', noLastWriteReason],
   ['optimize', "it writes to one copy; use INSERT INTO t (t) VALUES ('optimize')"],
 ])
 
-/** For a statement that has no bytecode of its own, or that changes the connection. */
+/** The effects assumed for a statement without its own bytecode, such as a PRAGMA. */
 const unknownEffects: Effects = {
   isQuick: false,
   cost: null,
@@ -84,21 +79,21 @@ export class Connection {
   readonly driverName: DriverName | undefined
   readonly functions: Functions
   /** Whether the running entry is applied under the feature `revision2`. */
-  isRevised = false
-  /** Like `isRevised`, for `revision3`. A trial always has the latest rules. */
+  isRevision2 = false
+  /** Whether the running entry is applied under `revision3`. Always true in a trial run. */
   isRevision3 = false
   /** What the members' builds of SQLite treat differently, as `findDifferences` returns it. */
   differences = ''
   /** Makes writes distinguish an exhausted AUTOINCREMENT from a full disk. That is slower. */
   watchesRowids = false
-  /** False if this connection has found that plain writes need not wait. */
+  /** False if this connection has seen that the hold flag is clear, which saves reading it. */
   mayBeHeld = true
   /** Whether this connection has changed the schema since it last reloaded it. */
   hasChangedSchema = false
   /** Whether the open SQLite transaction has created a temporary object. */
   hasTemporary = false
   readonly path: string
-  readonly #own = new Map<string, Prepared>()
+  readonly #internalStatements = new Map<string, Prepared>()
   readonly #queries = new Map<string, Statement>()
   readonly #writes = new Map<string, Statement>()
   /** The table for each root page of a table or an index; null until it is needed. */
@@ -123,13 +118,13 @@ export class Connection {
     }
   }
 
-  /** Sets the rules for the next entries. Call it at the beginning of their transaction. */
-  revise(isRevised: boolean): void {
-    const differences = isRevised ? readNote(this, 'differences') : ''
-    if (isRevised !== this.isRevised || differences !== this.differences) this.#writes.clear()
-    this.isRevised = isRevised
+  /** Sets whether `revision2` applies to the next entries. Call it as their transaction begins. */
+  revise(isRevision2: boolean): void {
+    const differences = isRevision2 ? readMetadata(this, 'differences') : ''
+    if (isRevision2 !== this.isRevision2 || differences !== this.differences) this.#writes.clear()
+    this.isRevision2 = isRevision2
     this.differences = differences
-    if (isRevised && this.hasChangedSchema) this.reloadSchema()
+    if (isRevision2 && this.hasChangedSchema) this.reloadSchema()
   }
 
   /** Makes SQLite read the schema from the file, as the connection of a restarted server does. */
@@ -146,9 +141,9 @@ export class Connection {
     return this.#hasStatistics
   }
 
-  /** Prepares a statement of this package. */
+  /** Prepares and caches an internal statement, without the checks for users' SQL. */
   own(sql: string): Prepared {
-    return remembered(this.#own, sql, () => this.driver.prepare(sql))
+    return memoized(this.#internalStatements, sql, () => this.driver.prepare(sql))
   }
 
   /** Forgets the prepared statements if the schema has changed. */
@@ -161,7 +156,7 @@ export class Connection {
     this.#hasStatistics = null
     this.#queries.clear()
     this.#writes.clear()
-    // EXPLAIN does not notice the change of another connection, but a query does.
+    // Run a query to reload the schema: EXPLAIN does not notice another connection's change.
     this.own('SELECT 1 FROM sqlite_schema LIMIT 1').get()
   }
 
@@ -173,7 +168,7 @@ export class Connection {
     this.hasTemporary = false
   }
 
-  /** Prepares a query, which may use what only this server has. */
+  /** Prepares a read-only query. Unlike a write, it may use features specific to this server. */
   query(sql: string, isBounded = false): Statement {
     const key = isBounded ? `/**/${sql}` : sql
     return typedIfMarked(sql, this.#queries.get(key) ?? this.#prepareQuery(key, isBounded))
@@ -186,8 +181,8 @@ export class Connection {
   }
 
   #prepareWrite(sql: string): Statement {
-    const parsed = parse(sql, this.isRevised ? 'entry' : 'oldEntry', this.isRevision3)
-    if (parsed.unequal !== null) throw parsed.unequal
+    const parsed = parse(sql, this.isRevision2 ? 'entry' : 'oldEntry', this.isRevision3)
+    if (parsed.nonDeterministicError !== null) throw parsed.nonDeterministicError
     if (this.differences !== '') {
       const all = this.own(definitions).all()
       if (this.hasTemporary) all.push(...this.own(temporaryDefinitions).all())
@@ -200,7 +195,7 @@ export class Connection {
     }
     // A PRAGMA acts when it is prepared, so each use must prepare it.
     if (parsed.verb === 'pragma' || parsed.createsTemporary) return statement
-    return remembered(this.#writes, sql, () => statement)
+    return memoized(this.#writes, sql, () => statement)
   }
 
   /** Runs a statement, and returns all rows, or at most `rowsMax` if that is 1 or 0. */
@@ -227,7 +222,7 @@ export class Connection {
     const change = (): PackedTable => this.#change(statement, values, bytesMax, rowsMax)
     const table = this.watchesRowids
       ? this.#watchingCounters(statement, change)
-      : withRowidTriggers(this.driver, statement.hidingTables, change)
+      : withRowidTriggers(this.driver, statement.rowidTriggerTables, change)
     if (statement.rowidChecks.every((check) => check.get() === undefined)) return table
     throw largestRowidRefused()
   }
@@ -243,7 +238,7 @@ export class Connection {
         const problem = `the statement joins ${tables.join(', ')} without an index`
         throw new SqlError('TOO_MUCH_WORK', `${problem}, in more than ${nestedRowsMax} steps`)
       }
-      // In integers, because Math.pow can differ between platforms.
+      // Compute with integers, because Math.pow can differ between platforms.
       const work = (): bigint => BigInt(rows) * BigInt(steps) ** BigInt(others)
       while (others > 0 && steps > 1 && work() > nestedRowsMax) steps = Math.ceil(steps / 2)
     }
@@ -258,7 +253,7 @@ export class Connection {
   #prepareQuery(sql: string, isBounded: boolean): Statement {
     const parsed = parse(sql)
     if (!parsed.isRead) throw refusal('a write', 'this request is a query')
-    return remembered(this.#queries, sql, () => this.#prepare(parsed, isBounded, checkQuery))
+    return memoized(this.#queries, sql, () => this.#prepare(parsed, isBounded, checkQuery))
   }
 
   #prepare(parsed: Parsed, isBounded: boolean, check?: (steps: Step[]) => void): Statement {
@@ -266,7 +261,13 @@ export class Connection {
     const positions = slots.reduce<number>((most, slot) => {
       return typeof slot === 'number' ? Math.max(most, slot + 1) : most
     }, 0)
-    const statement = { ...parsed, ...unknownEffects, positions, rowidChecks: [], hidingTables: [] }
+    const statement = {
+      ...parsed,
+      ...unknownEffects,
+      positions,
+      rowidChecks: [],
+      rowidTriggerTables: [],
+    }
     if (verb === 'explain' || verb === 'pragma') {
       return { ...statement, prepared: this.driver.prepare(parsed.sql) }
     }
@@ -291,11 +292,11 @@ export class Connection {
       isQuick: effects.isQuick && (changes || parsed.isRead),
       prepared: this.driver.prepare(sql),
       rowidChecks: changes ? this.#rowidChecks(effects) : [],
-      hidingTables: changes && this.isRevised ? findHidingTables(programs) : [],
+      rowidTriggerTables: changes && this.isRevision2 ? findRowidTriggerTables(programs) : [],
     }
   }
 
-  /** Returns a name of a table's rowid that no column has taken. */
+  /** Returns a name for a table's rowid (`_rowid_`, `rowid` or `oid`) that no column uses. */
   rowidOf(table: string): string {
     return rowidOf({ prepare: (sql) => this.own(sql) }, table)
   }
@@ -329,9 +330,9 @@ export class Connection {
 
   /** Runs a statement, and throws a refusal if AUTOINCREMENT has no rowid left for it. */
   #watchingCounters(statement: Statement, change: () => PackedTable): PackedTable {
-    const { hidingTables, writtenTables } = statement
+    const { rowidTriggerTables, writtenTables } = statement
     if (!writtenTables.includes('sqlite_sequence')) {
-      return withRowidTriggers(this.driver, hidingTables, change)
+      return withRowidTriggers(this.driver, rowidTriggerTables, change)
     }
     const written = (sql: string): string[] => {
       const names = this.own(sql).all().flat().map(String)
@@ -351,7 +352,7 @@ export class Connection {
 function checkQuery(steps: readonly Step[]): void {
   for (const { opcode, p4 } of steps) {
     const name = opcode === 'Function' ? p4.replace(/\(.*/, '') : ''
-    const reason = notInQueries.get(name)
+    const reason = functionsRefusedInQueries.get(name)
     if (reason !== undefined) throw refusal(`${name}() in a query`, reason)
   }
 }
@@ -372,7 +373,7 @@ function valuesOf({ slots, positions }: Statement, params: unknown): SqlValue[] 
   })
 }
 
-/** The drivers would bind every number as REAL, and a TEXT column would store 1 as '1.0'. */
+/** Converts a parameter. Integers become bigints, or a TEXT column would store 1 as '1.0'. */
 function bound(value: unknown): SqlValue {
   if (typeof value === 'string' || value === null || isBytes(value)) return value
   if (typeof value === 'boolean' || Number.isSafeInteger(value)) return BigInt(value as number)

@@ -57,7 +57,7 @@ type Binding = new (path: string, options: object) => NativeDatabase
 /** How long a connection waits for a lock of another one. */
 export const lockTimeoutMs = 5000
 
-/** A bundle has no `import.meta.url`, which must not fail the import of this module. */
+/** Loads a driver lazily, so that importing this module in a bundle does not fail. */
 function load(name: string): ReturnType<NodeJS.Require> {
   return createRequire(import.meta.url)(name)
 }
@@ -84,7 +84,7 @@ function noDriver(message: string, cause?: unknown): KontikiError<'NO_DRIVER'> {
   return new KontikiError('NO_DRIVER', 'notApplied', message, cause)
 }
 
-/** better-sqlite3 12 and Node.js 24.12 have at least this version, unless they use the system's. */
+/** The oldest supported SQLite. better-sqlite3 12 and Node.js 24.12 ship at least this version. */
 const leastVersion = '3.49.0'
 
 /** Throws if a version of SQLite is too old. */
@@ -107,7 +107,7 @@ function openFile(Database: Binding, path: string): NativeDatabase {
   }
 }
 
-/** Without a name, the driver is node:sqlite if this version of Node has it. */
+/** Opens a database file. Without `name`, uses node:sqlite if this version of Node has it. */
 export function openDriver(path: string, name?: DriverName): Driver {
   const own = name === 'better-sqlite3' ? null : builtIn()
   const db = openFile(own ?? installed(name), path)
@@ -133,7 +133,7 @@ export function openDriver(path: string, name?: DriverName): Driver {
           try {
             yield* rows
           } finally {
-            // After an error, node:sqlite would throw it again at the statement's next use.
+            // Close the iterator, or node:sqlite would repeat an error at the statement's next use.
             rows.return?.()
           }
         },

@@ -1,7 +1,7 @@
 /**
- * An early write has had its trial on a member's copy that may be old. It names the last command of
- * that copy. If the leader's log has no later command, the leader appends the write inside.
- * Otherwise the entry is malformed, in every release, and the member repeats the trial.
+ * An early write had its trial on a member's copy that may be stale, and carries that copy's last
+ * index. If the leader's log has no later command, the leader unwraps and appends the write.
+ * Otherwise the entry fails as malformed, in every release, and the member repeats the trial.
  */
 import { fits, isBytes, isCount, isText } from './commands.ts'
 import { decode, encode, encodeCommand } from './values.ts'
@@ -12,7 +12,7 @@ export function encodeEarly(triedAt: number, write: Uint8Array): Uint8Array {
   return encodeCommand(['early', triedAt, write])
 }
 
-/** Returns null for any other bytes. */
+/** Decodes an early write. Returns null if the bytes are not one. */
 export function decodeEarly(bytes: Uint8Array): { triedAt: number; write: Uint8Array } | null {
   if (!prefix.every((byte, i) => bytes[i] === byte)) return null
   try {

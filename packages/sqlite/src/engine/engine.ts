@@ -10,14 +10,14 @@ import { checksumPart } from './checksum.ts'
 import { type Command, decodeCommand, hashOfMigration, type Step } from './commands.ts'
 import { Connection } from './connection.ts'
 import { type DriverName, quotedName } from './driver.ts'
-import { codeOf, refusal, SqlError, sharedError } from './errors.ts'
+import { codeOf, refusal, SqlError, deterministicError } from './errors.ts'
 import { revision2, revision3 } from './features.ts'
 import { checkNoNewOrphans, countOrphans } from './foreign-keys.ts'
 import { findSegmentLimit } from './full-text.ts'
 import type { Entry } from './functions.ts'
 import { answerHeld } from './held-entries.ts'
 import { dropStatistics } from './imported-file.ts'
-import { buildRun, noteBuild, readNote, writeNote } from './notes.ts'
+import { buildRun, recordBuild, readMetadata, writeMetadata } from './notes.ts'
 import { executePieceCommand } from './pieces.ts'
 import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
 import type { Runtime } from './runtime.ts'
@@ -39,7 +39,7 @@ export interface Work {
 
 type EngineRuntime = Pick<Runtime, 'now' | 'wallClock' | 'newId' | 'isSimulated'>
 
-/** With `realRuntime`, a helper would load the whole library while an entry waits for it. */
+/** A minimal runtime. Importing `realRuntime` would make each helper load the whole library. */
 const helperRuntime: EngineRuntime = {
   now: () => performance.now(),
   wallClock: () => Date.now(),
@@ -48,7 +48,7 @@ const helperRuntime: EngineRuntime = {
 }
 
 export interface EngineSettings {
-  /** `server` leaves long statements and imports to a helper, and `helper` leaves it the code. */
+  /** A `server` defers long statements and imports to a `helper`, which defers procedures back. */
   readonly role: 'server' | 'helper'
   readonly procedures?: Procedures | undefined
   /** The index of a command that fails without being run. */
@@ -68,18 +68,18 @@ export const ownTables = `
 /** After this time, the remaining commands wait for the next transaction. */
 const transactionMs = 10
 
-/** This many reports of comparisons are kept. */
+/** The number of checksum reports that the database keeps. */
 const reportsMax = 1000
 
 /** A server leaves longer SQL to a helper, because reading it takes several milliseconds. */
-const quickLengthMax = 4096
+const inlineSqlLengthMax = 4096
 
 /** Thrown by a command that cannot run in this transaction, or in this role. */
 const needsOtherContext = Symbol('not here')
 
 type StoredResult = readonly [index: number, result: Uint8Array, seed?: Uint8Array]
 
-/** Pairs the first entries with their results. The last pair also has a prefix of its seed. */
+/** Pairs the first entries with their results. The last pair also gets a prefix of its seed. */
 export function storedResults(
   entries: readonly Entry[],
   results: readonly Uint8Array[],
@@ -95,19 +95,19 @@ export class Engine {
   readonly connection: Connection
   readonly runtime: EngineRuntime
   readonly #settings: EngineSettings
-  /** Whether the running command is the first of its transaction, and must be the last. */
+  /** Whether the running command is the first of its transaction. `#isLast`: none may follow. */
   #isFirst = false
   #isLast = false
   #endsAt = 0
-  /** Whether the running command has passed a trial in time, so that no estimate limits it. */
+  /** Whether the running command has passed a trial run, so that no work estimate limits it. */
   #isTried = false
   /** Whether the running command has run a statement that writes, other than in a migration. */
   #hasWritten = false
-  /** The note `onlySeeded`. */
+  /** Caches the stored value `onlySeeded`: all user rows so far were written by migrations. */
   #isOnlySeeded = false
-  /** The notes and `mayBeHeld` are valid while this entry is the last one; null if they are not. */
-  #notesValidAt: number | null = null
-  /** The results of `applyHeld` that the file lacks. */
+  /** The cached metadata and `mayBeHeld` are valid while this index is the last; null if not. */
+  #metadataValidAt: number | null = null
+  /** The results of `applyHeld` that are not stored in the file yet. */
   #unstored: StoredResult[] = []
 
   constructor(path: string, settings: EngineSettings) {
@@ -127,13 +127,13 @@ export class Engine {
     return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
   }
 
-  /** Whether plain writes must wait. `index` is the last command in the file. */
+  /** Whether the hold flag is set. `index` is the last command in the file. */
   isHeldAt(index: number): boolean {
-    const isKnownFree = index === this.#notesValidAt && !this.connection.mayBeHeld
+    const isKnownFree = index === this.#metadataValidAt && !this.connection.mayBeHeld
     return !isKnownFree && isHeld(this.connection)
   }
 
-  /** Like `apply`, without SQLite's lock: only for the first commands that change nothing. */
+  /** Applies the leading commands that change nothing, while a trial holds SQLite's write lock. */
   applyHeld({ commands }: Work): Uint8Array[] {
     const results = answerHeld(this.connection, commands, this.#settings.skipEntry)
     this.#unstored.push(...storedResults(commands, results))
@@ -147,7 +147,7 @@ export class Engine {
     this.#unstored = []
   }
 
-  /** Applies the first few commands, and returns their results; none if it is not for this role. */
+  /** Applies the first few commands, and returns their results; none if the other role must. */
   apply({ commands, features }: Work): Uint8Array[] {
     this.storeHeld()
     const results: Uint8Array[] = []
@@ -161,7 +161,7 @@ export class Engine {
         const result = encode([this.#executeEntry(entry, features)])
         if (result.length > resultBytesMax) throw tooLarge(resultBytesMax)
         if (this.#isOnlySeeded && this.#hasWritten) {
-          writeNote(this.connection, 'onlySeeded', '')
+          writeMetadata(this.connection, 'onlySeeded', '')
           this.#isOnlySeeded = false
         }
         results.push(result)
@@ -170,14 +170,14 @@ export class Engine {
       }
       this.commit(commands, results)
       const mayHaveChanged = this.#isLast || this.connection.hasChangedSchema
-      this.#notesValidAt = mayHaveChanged ? null : (commands[results.length - 1]?.index ?? null)
+      this.#metadataValidAt = mayHaveChanged ? null : (commands[results.length - 1]?.index ?? null)
       return results
     } catch (error) {
       this.#rollBack()
       const isFull = codeOf(error) === 'SQLITE_FULL'
-      const failure = error === needsOtherContext ? null : sharedError(error)
+      const failure = error === needsOtherContext ? null : deterministicError(error)
       if (error !== needsOtherContext && failure === null && !isFull) throw error
-      // A savepoint is not enough: OR ROLLBACK ends the whole transaction.
+      // Apply the earlier commands again. A savepoint would not do: OR ROLLBACK undoes them too.
       if (!this.#isFirst) {
         const count = Math.min(results.length, commands.length - 1)
         return this.apply({ commands: commands.slice(0, count), features })
@@ -195,11 +195,11 @@ export class Engine {
   }
 
   /**
-   * Runs a part of a trial, in a transaction that the caller has begun and will roll back. Returns
-   * null if the work is not for this role.
+   * Runs a step of a trial, in a transaction that the caller has begun and will roll back. Returns
+   * null if the work must run in the other role.
    */
   attempt<Result>(work: (executor: Executor) => Result): Result | null {
-    this.#notesValidAt = null
+    this.#metadataValidAt = null
     this.connection.isRevision3 = true
     this.connection.revise(true)
     this.#dropStatistics()
@@ -225,11 +225,11 @@ export class Engine {
     if (this.connection.driver.inTransaction()) this.connection.own('COMMIT').run()
   }
 
-  /** Runs a query. Returns null if it is not for this role. */
+  /** Runs a query. Returns null if it may be slow, and so must run in a helper process. */
   read(sql: string, params: unknown, isFirstOnly: boolean, bytesMax: number): PackedTable | null {
     const { connection } = this
     const { role } = this.#settings
-    if (role === 'server' && sql.length > quickLengthMax) return null
+    if (role === 'server' && sql.length > inlineSqlLengthMax) return null
     try {
       const statement = connection.query(sql, this.runtime.isSimulated)
       if (role === 'server' && !statement.isQuick) return null
@@ -238,7 +238,7 @@ export class Engine {
       if (this.runtime.isSimulated) connection.limit(statement)
       return connection.run(statement, params, bytesMax, isFirstOnly ? 1 : Infinity)
     } catch (error) {
-      throw sharedError(error) ?? error
+      throw deterministicError(error) ?? error
     }
   }
 
@@ -249,17 +249,17 @@ export class Engine {
     // The helper of a killed server lives a moment longer than the server.
     if (Number(last) >= index) throw new LocalFailure('another process has written to the database')
     connection.isRevision3 = features.includes(revision3)
-    const isRevised = features.includes(revision2)
-    if (Number(last) === this.#notesValidAt && isRevised === connection.isRevised) return
+    const isRevision2 = features.includes(revision2)
+    if (Number(last) === this.#metadataValidAt && isRevision2 === connection.isRevision2) return
     connection.mayBeHeld = true
-    connection.revise(isRevised)
-    this.#isOnlySeeded = readNote(connection, 'onlySeeded') !== ''
-    if (!isRevised) connection.hasChangedSchema = false
+    connection.revise(isRevision2)
+    this.#isOnlySeeded = readMetadata(connection, 'onlySeeded') !== ''
+    if (!isRevision2) connection.hasChangedSchema = false
   }
 
   /**
-   * An exhausted AUTOINCREMENT has the error of a full disk. To distinguish them, the first command
-   * runs again while the connection watches the rowids. Returns null for a full disk.
+   * SQLite reports an exhausted AUTOINCREMENT as a full disk. To distinguish them, the first
+   * command runs again while the connection watches the rowids. Returns null for a full disk.
    */
   #findExhaustedRowids({ commands, features }: Work): SqlError | null | typeof needsOtherContext {
     const [entry] = commands as [Work['commands'][number]]
@@ -270,7 +270,7 @@ export class Engine {
       this.#executeEntry(entry, features)
       return null
     } catch (error) {
-      return error === needsOtherContext ? needsOtherContext : sharedError(error)
+      return error === needsOtherContext ? needsOtherContext : deterministicError(error)
     } finally {
       this.connection.watchesRowids = false
       this.#rollBack()
@@ -278,7 +278,7 @@ export class Engine {
   }
 
   #dropStatistics(): void {
-    if (!this.connection.isRevised || !this.connection.hasStatistics) return
+    if (!this.connection.isRevision2 || !this.connection.hasStatistics) return
     this.connection.driver.exec(dropStatistics)
     this.connection.reloadSchema()
   }
@@ -300,7 +300,7 @@ export class Engine {
     }
   }
 
-  /** Begins again without foreign keys. The returned function throws if a key has been broken. */
+  /** Restarts the transaction without foreign keys. Returns a function that checks them. */
   #turnKeysOff(write: string): () => void {
     const { connection } = this
     this.#deferIfRole('server')
@@ -310,14 +310,14 @@ export class Engine {
     connection.refresh()
     this.#dropStatistics()
     // The effects of a prepared statement depend on this pragma, now and after it is reset.
-    if (connection.isRevised) connection.reloadSchema()
+    if (connection.isRevision2) connection.reloadSchema()
     connection.hasChangedSchema = true
-    const before = connection.isRevised ? countOrphans(connection) : null
+    const before = connection.isRevision2 ? countOrphans(connection) : null
     return () => checkNoNewOrphans(connection, before, write)
   }
 
   #rollBack(): void {
-    this.#notesValidAt = null
+    this.#metadataValidAt = null
     if (this.connection.driver.inTransaction()) this.connection.own('ROLLBACK').run()
     this.connection.refresh()
   }
@@ -390,7 +390,7 @@ export class Engine {
   }
 
   #run(sql: string, params: unknown, mayBeLong: boolean, rowsMax = Infinity): PackedTable {
-    if (!mayBeLong && sql.length > quickLengthMax) this.#deferIfRole('server')
+    if (!mayBeLong && sql.length > inlineSqlLengthMax) this.#deferIfRole('server')
     const statement = this.connection.write(sql)
     if (!mayBeLong && (!statement.isQuick || this.runtime.now() > this.#endsAt + transactionMs)) {
       this.#deferIfRole('server')
@@ -415,7 +415,7 @@ export class Engine {
         const problem = `statement ${i} has ${rows} rows, and expects ${expectRows}`
         throw new SqlError('CONDITION_FAILED', problem)
       } catch (error) {
-        const failure = sharedError(error)
+        const failure = deterministicError(error)
         throw failure === null ? error : new SqlError(failure.code, failure.message, i)
       }
     })
@@ -433,25 +433,25 @@ export class Engine {
     const hasKeysOff = statements.some((sql) => turnsKeysOff.test(headOf(sql)))
     // Turning foreign keys off is SQLite's documented way to rebuild a table.
     const checkKeys = hasKeysOff ? this.#turnKeysOff(`migration ${number}`) : () => {}
-    const isOnlySeeded = connection.isRevised && findUserRows(connection) === undefined
+    const isOnlySeeded = connection.isRevision2 && findUserRows(connection) === undefined
     connection.functions.begin(entry)
     this.#batch(
-      statements.map((sql) => [implied.test(headOf(sql)) ? 'SELECT 1' : sql, [], null]),
-      connection.isRevised ? 0 : Infinity,
+      statements.map((sql) => [skippedInMigrations.test(headOf(sql)) ? 'SELECT 1' : sql, [], null]),
+      connection.isRevision2 ? 0 : Infinity,
     )
     checkKeys()
     connection.own('INSERT INTO _kontiki_migrations VALUES (?, ?)').run(BigInt(number), hash)
-    if (isOnlySeeded) writeNote(connection, 'onlySeeded', 'yes')
+    if (isOnlySeeded) writeMetadata(connection, 'onlySeeded', 'yes')
     this.#hasWritten = false
     return null
   }
 
   #report(run: string, member: string, sum: string, members: string): null {
     const { connection } = this
-    if (run === buildRun && connection.isRevised) {
-      // The next transaction reads the new differences.
+    if (run === buildRun && connection.isRevision2) {
+      // End this transaction, so that the next one reads the new differences between the builds.
       this.#isLast = true
-      noteBuild(connection, member, sum, members)
+      recordBuild(connection, member, sum, members)
       return null
     }
     const insert = 'INSERT INTO _kontiki_reports VALUES (NULL, ?, ?, ?, ?)'
@@ -494,7 +494,7 @@ export function checkEmpty(connection: Connection): void {
 
 /** Returns a table that has rows, unless only migrations have written to the database. */
 function findUserRows(connection: Connection): unknown {
-  if (readNote(connection, 'onlySeeded') !== '') return undefined
+  if (readMetadata(connection, 'onlySeeded') !== '') return undefined
   const tables = `SELECT name FROM pragma_table_list WHERE type IN ('table', 'virtual')
     AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_kontiki_*' ORDER BY name`
   const hasRows = (name: unknown): boolean =>
@@ -502,8 +502,8 @@ function findUserRows(connection: Connection): unknown {
   return connection.own(tables).all().flat().find(hasRows)
 }
 
-/** Each migration is one transaction anyway, and its foreign keys hold at its end. */
-const implied = /^(begin|commit|end|pragma foreign_keys|pragma foreign_key_check)( |$)/
+/** Matches statements that a migration skips: it is one transaction, and checks keys at its end. */
+const skippedInMigrations = /^(begin|commit|end|pragma foreign_keys|pragma foreign_key_check)( |$)/
 const turnsKeysOff = /^pragma foreign_keys [=(] (off|0|false|no)( |$)/
 
 /** Returns the first words of a statement, in lower case and without quotes. */

@@ -21,7 +21,7 @@ export class SqlError extends KontikiError<string> {
   readonly statement: number | null
 
   constructor(code: string, message: string, statement: number | null = null) {
-    super(code, isDoubtful(code) ? 'unknown' : 'notApplied', message)
+    super(code, mayBeLocalFailure(code) ? 'unknown' : 'notApplied', message)
     this.statement = statement
   }
 }
@@ -32,7 +32,7 @@ export function refusal(what: string, reason: string): SqlError {
 }
 
 /** The codes that depend only on the statement and the data (https://sqlite.org/rescode.html). */
-const sharedCodes = new Map([
+const deterministicCodes = new Map([
   [1, 'SQLITE_ERROR'],
   [4, 'SQLITE_ABORT'],
   [6, 'SQLITE_LOCKED'],
@@ -67,7 +67,7 @@ const localCodes = new Map([
 ])
 
 const codes = new Map([
-  ...sharedCodes,
+  ...deterministicCodes,
   ...localCodes,
   [7, 'SQLITE_NOMEM'],
   [8, 'SQLITE_READONLY'],
@@ -75,11 +75,11 @@ const codes = new Map([
 ])
 
 /**
- * The failures that a statement can cause on all servers, and a fault can cause on one. They become
- * the result, and the comparison of results stops a server that alone has such a failure. The texts
- * are fixed, because those of SQLite can differ between servers.
+ * Messages for failures that either a statement causes on all servers, or a fault on one. They
+ * become the entry's result, so comparing results stops a server that fails alone. The texts are
+ * fixed, because SQLite's own can differ between servers.
  */
-const doubtfulTexts = {
+const possiblyLocalMessages = {
   SQLITE_CORRUPT: 'a table or index is damaged: see PRAGMA integrity_check, and try REINDEX',
   SQLITE_NOMEM: 'the statement needs too much memory',
   SQLITE_READONLY: 'the statement writes to something that is read-only',
@@ -87,15 +87,15 @@ const doubtfulTexts = {
   CRASHED: 'the statement has crashed the process that ran it, twice',
 }
 
-type DoubtfulCode = keyof typeof doubtfulTexts
+type PossiblyLocalCode = keyof typeof possiblyLocalMessages
 
-/** Whether a server cannot know if the other servers have this failure too. */
-export function isDoubtful(code: unknown): code is DoubtfulCode {
-  return typeof code === 'string' && Object.hasOwn(doubtfulTexts, code)
+/** Whether a failure may be specific to this server, so that the others must confirm it. */
+export function mayBeLocalFailure(code: unknown): code is PossiblyLocalCode {
+  return typeof code === 'string' && Object.hasOwn(possiblyLocalMessages, code)
 }
 
-export function doubtfulError(code: DoubtfulCode): SqlError {
-  return new SqlError(code, doubtfulTexts[code])
+export function possiblyLocalError(code: PossiblyLocalCode): SqlError {
+  return new SqlError(code, possiblyLocalMessages[code])
 }
 
 /** Returns SQLite's code of an error, in the same form for both drivers. */
@@ -110,14 +110,14 @@ export function codeOf(error: unknown): string | undefined {
 }
 
 /** Returns the error as the result of a statement; null if it is certainly a local failure. */
-export function sharedError(error: unknown): SqlError | null {
+export function deterministicError(error: unknown): SqlError | null {
   if (error instanceof SqlError) return error
   if (!isError(error) || isLocalFailure(error) || 'syscall' in error) return null
   const code = codeOf(error) ?? ''
-  if ([...sharedCodes.values()].includes(code)) return new SqlError(code, error.message)
+  if ([...deterministicCodes.values()].includes(code)) return new SqlError(code, error.message)
   if ([...localCodes.values()].includes(code)) return null
   if ('errcode' in error || error.name === 'SqliteError') {
-    return doubtfulError(isDoubtful(code) ? code : 'SQLITE_INTERNAL')
+    return possiblyLocalError(mayBeLocalFailure(code) ? code : 'SQLITE_INTERNAL')
   }
   // For example, a string that is too long for Node.
   return new SqlError('BAD_INPUT', 'the driver of SQLite cannot run this statement')

@@ -7,7 +7,7 @@ import { featuresOf, type Procedures } from './procedures.ts'
 import { isTemporaryDefinition, statementsOf, typedResultMark } from './sql-text.ts'
 import { decodeWrapped } from './transaction-commands.ts'
 
-/** A command without these words needs no feature. Most writes are therefore not decoded. */
+/** A command without these words needs no feature, so most writes need not be decoded here. */
 const words = /call|commit|piece|join|temp/i
 const searchedBytesMax = 64 * 1024
 
@@ -21,15 +21,15 @@ export function featureUseOf(procedures: Procedures): FeatureUse {
       if (command[0] === 'call') return additions.filter((one) => one.startsWith(`${command[1]}@`))
       return needsRevision3(command) ? [revision3] : []
     } catch {
-      // The entry reports that it is malformed.
+      // A malformed command needs no feature. It fails when it is applied.
       return []
     }
   }
   return { additions, onDemand: [revision3], usedBy }
 }
 
-/** Whether a statement has another result under the feature `revision3`. */
-export function isOfRevision3(sql: string): boolean {
+/** Whether a statement's result depends on the feature `revision3`. */
+export function dependsOnRevision3(sql: string): boolean {
   return sql.endsWith(typedResultMark) || isTemporaryDefinition(sql)
 }
 
@@ -42,11 +42,11 @@ function isPlain({ buffer, byteOffset, length }: Uint8Array): boolean {
 function needsRevision3(command: Command): boolean {
   switch (command[0]) {
     case 'batch':
-      return (command.slice(1) as Step[]).some(([sql]) => isOfRevision3(sql))
+      return (command.slice(1) as Step[]).some(([sql]) => dependsOnRevision3(sql))
     case 'migrate':
-      return /\btemp/i.test(command[2]) && statementsOf(command[2]).some(isOfRevision3)
+      return /\btemp/i.test(command[2]) && statementsOf(command[2]).some(dependsOnRevision3)
     case 'commit':
-      return command[2].some(([[sql], , unseen]) => unseen !== undefined || isOfRevision3(sql))
+      return command[2].some(([[sql], , unseen]) => unseen !== undefined || dependsOnRevision3(sql))
     default:
       return command[0] === 'piece' || command[0] === 'join'
   }

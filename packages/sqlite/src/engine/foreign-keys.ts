@@ -41,7 +41,7 @@ export function checkNoNewOrphans(
     throw broken(orphan[0])
   }
   const after = countOrphans(connection)
-  // A new table can be one that has disappeared, under another name.
+  // A new table may be a renamed one, so allow it the orphans of a table that has disappeared.
   const renamed = [...before].flatMap(([table, count]) => (after.has(table) ? [] : count))
   for (const [table, count] of after) {
     if (count > (before.get(table) ?? Math.max(0, ...renamed))) throw broken(table)

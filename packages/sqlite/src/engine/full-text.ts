@@ -1,4 +1,4 @@
-/** A full-text index with 2,000 segments fails each write with the code of a full disk. */
+/** Detects a full-text index with 2,000 segments, whose writes fail with SQLITE_FULL. */
 import { statfsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { Connection } from './connection.ts'
@@ -8,10 +8,10 @@ import { SqlError } from './errors.ts'
 /** With a lower setting `crisismerge`, FTS5 merges its segments long before it has 2,000. */
 const safeSegments = 500
 
-/** A write that has filled the disk leaves less space than this. */
+/** With less free space than this, SQLITE_FULL is attributed to the disk. */
 const spareBytes = 64 * 1024 * 1024
 
-/** Returns the error for such an index, unless the disk itself may be full. */
+/** Returns an error if a full-text index may have too many segments, unless the disk is full. */
 export function findSegmentLimit(connection: Connection): SqlError | null {
   const sql = `SELECT name FROM pragma_table_list
     WHERE type = 'shadow' AND name GLOB '*_config' ORDER BY name`

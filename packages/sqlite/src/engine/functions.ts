@@ -7,10 +7,10 @@ import { createHash, randomBytes } from 'node:crypto'
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { type Driver, type Prepared, versionOf } from './driver.ts'
 import { refusal, SqlError } from './errors.ts'
-import { remembered } from './sql-text.ts'
+import { memoized } from './sql-text.ts'
 import type { SqlValue } from './values.ts'
 
-/** What a write takes from its log entry. */
+/** The values from a log entry that make a write's time and random numbers deterministic. */
 export interface Entry {
   readonly index: number
   readonly dateMs: number
@@ -19,7 +19,7 @@ export interface Entry {
 
 const randomBytesMax = 16 * 1024 * 1024
 
-/** The positions of the arguments that are times. The arguments after them are modifiers. */
+/** For each date function, the positions of its time arguments. Later arguments are modifiers. */
 export const timePositions: Readonly<Record<string, readonly number[]>> = {
   date: [0],
   time: [0],
@@ -34,15 +34,15 @@ export class Functions {
   readonly version: string
   /** The rows that the recursions of the running statement may still produce. */
   stepsLeft = 0
-  /** The functions whose results the running statement stores or checks. */
+  /** The functions that the running statement calls for an index, a CHECK or a generated column. */
   stored: readonly string[] = []
   /** A connection that still has the built-in functions. */
   readonly #plain: Driver
   readonly #calls = new Map<string, Prepared>()
-  /** Null in a query. */
+  /** The log entry of the running write; null in a query. */
   #entry: Entry | null = null
   #dateMs: number | null = null
-  /** Null for the random numbers of this server. */
+  /** The seed of the random functions; null if they use this server's own randomness. */
   #seed: Uint8Array | string | null = null
   #draws = 0
 
@@ -116,7 +116,7 @@ export class Functions {
       }
     }
     const sql = `SELECT ${name}(${values.map(() => '?').join()})`
-    const call = remembered(this.#calls, sql, () => this.#plain.prepare(sql))
+    const call = memoized(this.#calls, sql, () => this.#plain.prepare(sql))
     return call.get(...values)?.[0] ?? null
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Answers entries that change nothing while a trial has SQLite's lock: a write whose client did not
- * know that writes are held, a refused early write, and a repeated `hold`. Storing their results at
- * once would end the trial. After a crash, they are applied again and have the same results.
+ * Answers entries that change nothing while a trial has SQLite's lock: a write that the hold flag
+ * rejects, a refused early write, and a repeated `hold`. Storing their results at once would end
+ * the trial. After a crash, they are applied again and have the same results.
  */
 import { decodeCommand } from './commands.ts'
 import type { Connection } from './connection.ts'
@@ -14,7 +14,7 @@ interface Entry {
   readonly command: Uint8Array
 }
 
-/** Returns the results of the first entries, as far as they change nothing. */
+/** Returns the results of the leading entries that change nothing. */
 export function answerHeld(
   connection: Connection,
   entries: readonly Entry[],

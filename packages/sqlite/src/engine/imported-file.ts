@@ -7,35 +7,35 @@ import { timePositions } from './functions.ts'
 import { largestRowid, largestRowidRefused, rowidOf } from './rowids.ts'
 import { parse, tokensOf } from './sql-text.ts'
 
-const ofUser = "NOT GLOB 'sqlite_*' AND one.name NOT GLOB '_kontiki_*'"
+const isUserObject = "NOT GLOB 'sqlite_*' AND one.name NOT GLOB '_kontiki_*'"
 
 /** Throws if the file is damaged, or has a definition that no write could create or use. */
-export function checkFile(file: Driver, { isRevised, differences }: Connection): void {
+export function checkFile(file: Driver, { isRevision2, differences }: Connection): void {
   const definitions = (): string[][] => {
     const sql = `SELECT type, name, sql FROM sqlite_schema one WHERE sql NOT NULL
-      AND (name ${ofUser} OR ${isRevised} AND type <> 'table')`
+      AND (name ${isUserObject} OR ${isRevision2} AND type <> 'table')`
     return file.prepare(sql).all() as string[][]
   }
   withDamageError(() => {
-    // The check of an index calls its functions, so a difference of the builds must come first.
+    // Check portability first, because the integrity check calls the functions of indexes.
     for (const [type, name, sql] of differences === '' ? [] : definitions()) {
       checkPortable(String(sql), differences, `the ${type} ${name}`)
     }
     checkIntegrity(file)
   })
   for (const [type, name, sql] of definitions()) {
-    const { unequal } = parse(String(sql), isRevised ? 'entry' : 'oldEntry')
-    if (unequal !== null) throw unequal
-    // A view can serve queries, which may use the time zone.
-    const zone = isRevised && type !== 'view' ? findTimeZone(String(sql)) : undefined
+    const { nonDeterministicError } = parse(String(sql), isRevision2 ? 'entry' : 'oldEntry')
+    if (nonDeterministicError !== null) throw nonDeterministicError
+    // Views are exempt, because queries may use the time zone.
+    const zone = isRevision2 && type !== 'view' ? findTimeZone(String(sql)) : undefined
     if (zone === undefined) continue
     throw refusal(`'${zone}' in the ${type} ${name}`, 'the servers can have different time zones')
   }
-  // A file with an unknown version in its header can be read, but not written.
+  // Try a write: a file with an unknown version in its header can be read, but not written.
   withDamageError(() => file.exec('BEGIN; PRAGMA user_version = 0; ROLLBACK'))
 }
 
-/** All servers have the same bytes, so each of them finds the same damage. */
+/** Runs a check, and turns file damage into a result. All servers have the same bytes to check. */
 function withDamageError(check: () => void): void {
   try {
     check()
@@ -67,29 +67,29 @@ export function prepareFile(file: Driver): void {
   file.exec(dropStatistics)
   file.prepare('SELECT number, hash FROM _kontiki_migrations').all()
   const tables = `SELECT name FROM pragma_table_list one
-    WHERE type IN ('table', 'shadow') AND NOT wr AND name ${ofUser} ORDER BY name`
+    WHERE type IN ('table', 'shadow') AND NOT wr AND name ${isUserObject} ORDER BY name`
   for (const name of file.prepare(tables).all().flat().map(String)) {
     const sql = `SELECT 1 FROM ${quotedName(name)} WHERE ${rowidOf(file, name)} = ${largestRowid}`
     if (file.prepare(sql).get() !== undefined) throw largestRowidRefused()
   }
 }
 
-/** A connection keeps statistics that the file has lost, so its plans differ from a new one's. */
+/** Drops the statistics of ANALYZE, which can make query plans differ between connections. */
 export const dropStatistics: string = [1, 2, 3, 4]
   .map((number) => `DROP TABLE IF EXISTS sqlite_stat${number};`)
   .join('')
 
-/** `quick_check` would accept an index that differs from its table. */
+/** Runs the full `integrity_check`: `quick_check` accepts an index that differs from its table. */
 function checkIntegrity(file: Driver): void {
-  // On this connection, a CHECK would have this server's time and random numbers.
+  // Skip CHECK constraints, which would use this server's own time and random numbers here.
   file.exec('PRAGMA ignore_check_constraints = ON')
   if (file.prepare('PRAGMA integrity_check(1)').get()?.[0] !== 'ok') throw damagedFile()
 }
 
 /**
- * A file of another program has no record of migrations. If it has tables of the migrations that
- * have run, these cannot run again. So it must have all that they created, and takes over the
- * record.
+ * Copies the record of applied migrations into an imported file that has none, if the file has some
+ * of their tables. They could not run again there, so the file must have everything that they
+ * created.
  */
 export function keepMigrations(old: Driver, file: Driver): void {
   const record = 'SELECT number, hash FROM _kontiki_migrations'
@@ -108,10 +108,10 @@ export function keepMigrations(old: Driver, file: Driver): void {
 
 /** Returns the tables, indexes, views, triggers and columns. */
 function namesIn(file: Driver): string[] {
-  const sql = `SELECT type || ' ' || lower(name) FROM sqlite_schema one WHERE name ${ofUser}
+  const sql = `SELECT type || ' ' || lower(name) FROM sqlite_schema one WHERE name ${isUserObject}
     UNION SELECT 'column ' || lower(one.name || '.' || info.name)
       FROM sqlite_schema one, pragma_table_xinfo(one.name) info
-      WHERE one.type = 'table' AND one.name ${ofUser}
+      WHERE one.type = 'table' AND one.name ${isUserObject}
     ORDER BY 1`
   return file.prepare(sql).all().flat().map(String)
 }

@@ -1,5 +1,5 @@
 /**
- * Decides whether a write needs a trial. A write skips its trial only if its time has a known
+ * Decides whether a write needs a trial (a dry run). A write skips it only if its time has a known
  * and small bound. Only the client acts on this decision, so it may differ between servers.
  */
 import type { Connection } from './connection.ts'
@@ -15,15 +15,15 @@ export type Estimates = readonly number[] | true
  */
 export const uncertainMs: number = 2 ** 40
 
-/** Preparing longer SQL, or preparing for longer, would block the event loop. */
-const judgedLengthMax = 4096
-const judgingMsMax = 5
+/** Limits on the SQL's length and on the time of an estimate, which runs on the event loop. */
+const estimatedLengthMax = 4096
+const estimatingMsMax = 5
 
 /** The speed at which a slow host reads and rewrites a table. */
 const scannedBytesPerMs = 25_000
-/** The time of a statement without a scan. Its length limits the number of its rows. */
+/** The estimated time per character of a statement without a scan, whose text bounds its rows. */
 const msPerCharacter = 0.001
-/** A statement with larger values can write more than it reads. */
+/** Above this size per statement, estimates are scaled up: large values take longer to write. */
 const usualStatementBytes = 500
 
 const schemaVerbs = ['create', 'drop', 'alter', 'reindex', 'pragma', 'begin', 'commit', 'end']
@@ -32,12 +32,12 @@ const tableDefinition = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND 
 
 /** Returns the estimate of statements whose text alone shows that they need a trial, or null. */
 export function estimateByText(statements: readonly string[]): number | null {
-  if (statements.some(isOfSchema)) {
+  if (statements.some(isSchemaStatement)) {
     // The work of other statements is unknown until the schema has changed.
-    if (!statements.every(isOfSchema)) return Infinity
+    if (!statements.every(isSchemaStatement)) return Infinity
     return uncertainUnless(statements.filter(computesRows), (sql) => hasQuery.test(sql))
   }
-  const long = statements.filter((sql) => sql.length > judgedLengthMax)
+  const long = statements.filter((sql) => sql.length > estimatedLengthMax)
   return uncertainUnless(long, (sql) => !/^\s*(insert|replace)\b/i.test(sql) || hasQuery.test(sql))
 }
 
@@ -49,7 +49,7 @@ function uncertainUnless(
   return statements.some(isUnbounded) ? Infinity : uncertainMs
 }
 
-/** With `areRepeated`, the write has so many statements that one loop in each needs a trial. */
+/** Estimates each statement. With `areRepeated` (a long batch), any scan counts as unbounded. */
 export function estimate(
   { connection, runtime }: Engine,
   statements: readonly string[],
@@ -57,14 +57,14 @@ export function estimate(
   limitMs: number = Infinity,
 ): Estimates {
   if (estimateByText(statements) !== null) return true
-  const endsAt = runtime.now() + judgingMsMax
+  const endsAt = runtime.now() + estimatingMsMax
   connection.refresh()
   const read = (pragma: string): number => Number(connection.own(`PRAGMA ${pragma}`).get()?.[0])
   const bytes = (read('page_count') - read('freelist_count')) * read('page_size')
   const scanMs = bytes / scannedBytesPerMs
   const estimates = statements.map((sql, i) => {
     // Preparing a pragma would change the server's connection.
-    if (isOfSchema(sql)) return estimateSchemaChange(connection, sql, scanMs)
+    if (isSchemaStatement(sql)) return estimateSchemaChange(connection, sql, scanMs)
     if (i > 0 && runtime.now() > endsAt) return Infinity
     return estimateStatement(connection, sql, areRepeated ? Infinity : scanMs)
   })
@@ -88,13 +88,13 @@ export function sumEstimates(
 }
 
 /** Whether a statement only changes the schema or a setting. */
-export function isOfSchema(sql: string): boolean {
+export function isSchemaStatement(sql: string): boolean {
   if (/^\s*(insert|replace|update|delete)\b/i.test(sql)) return false
   return schemaVerbs.includes(wordsOf(sql)[0] ?? '')
 }
 
 function wordsOf(sql: string): string[] {
-  const words = tokensOf(sql.slice(0, judgedLengthMax)).map(({ text }) => text)
+  const words = tokensOf(sql.slice(0, estimatedLengthMax)).map(({ text }) => text)
   return words.filter((word) => !/^(;|unique|temp|temporary)$/.test(word))
 }
 
@@ -109,7 +109,7 @@ function computesRows(sql: string): boolean {
   if (verb === 'create' && object === 'table') {
     return words.find((word) => word === '(' || word === 'as') !== '('
   }
-  if (sql.length > judgedLengthMax) return true
+  if (sql.length > estimatedLengthMax) return true
   if (verb === 'drop') return object === 'table'
   if (verb === 'alter') return words.includes('check') || words.includes('as')
   if (verb !== 'create') return verb === 'reindex'
@@ -127,12 +127,12 @@ function estimateSchemaChange(connection: Connection, sql: string, scanMs: numbe
   return /\bas\b/i.test(definition) ? uncertainMs : scanMs
 }
 
-/** `scanMs` is the time of one loop over a table. */
+/** Estimates one statement's milliseconds. `scanMs` is the time of one loop over a table. */
 export function estimateStatement(connection: Connection, sql: string, scanMs: number): number {
   try {
     const { cost, writesVirtual } = connection.write(sql)
     if (cost === null) return Infinity
-    if (cost.isUncertain || (writesVirtual && commandsIndex(sql))) return uncertainMs
+    if (cost.isUncertain || (writesVirtual && isFullTextCommand(sql))) return uncertainMs
     return cost.runs * (cost.scans ? scanMs : sql.length * msPerCharacter)
   } catch {
     // This copy may lack the latest tables. The trial waits for them, or reports the error.
@@ -140,8 +140,8 @@ export function estimateStatement(connection: Connection, sql: string, scanMs: n
   }
 }
 
-/** `INSERT INTO t (t)` is a command to a full-text index. Its `rebuild` can read any view. */
-function commandsIndex(sql: string): boolean {
+/** Whether the SQL is a full-text command, `INSERT INTO t (t)`, which can read any view. */
+function isFullTextCommand(sql: string): boolean {
   const names = tokensOf(sql).map(({ name }) => name)
   const open = names.indexOf('(', names.indexOf('into'))
   return names.slice(open, names.indexOf(')', open)).includes(names[open - 1] ?? '')

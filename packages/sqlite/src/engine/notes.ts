@@ -1,6 +1,6 @@
 /**
- * The values that entries keep beside the user's data, from `revision2` on. They are rows of
- * `_kontiki_start`, so the schema is the same as in earlier releases.
+ * Metadata that log entries store beside the user's data, from `revision2` on. The values are rows
+ * of `_kontiki_start`, so the schema is the same as in earlier releases.
  */
 import { findDifferences } from './builds.ts'
 import type { Prepared } from './driver.ts'
@@ -22,7 +22,7 @@ interface Connection {
   own(sql: string): Prepared
 }
 
-type Note = keyof typeof ids
+type MetadataKey = keyof typeof ids
 
 const [read, write, remove] = [
   'SELECT entry FROM _kontiki_start WHERE id = ?',
@@ -30,22 +30,22 @@ const [read, write, remove] = [
   'DELETE FROM _kontiki_start WHERE id = ?',
 ]
 
-/** Returns '' for a note that is absent. */
-export function readNote(connection: Connection, note: Note): string {
+/** Reads a metadata value. Returns '' if it is absent. */
+export function readMetadata(connection: Connection, note: MetadataKey): string {
   return String(connection.own(read).get(ids[note])?.[0] ?? '')
 }
 
-export function writeNote(connection: Connection, note: Note, text: string): void {
+export function writeMetadata(connection: Connection, note: MetadataKey, text: string): void {
   if (text === '') connection.own(remove).run(ids[note])
   else connection.own(write).run(ids[note], text)
 }
 
 export function readBuilds(connection: Connection): Map<string, string> {
-  return new Map(JSON.parse(readNote(connection, 'builds') || '[]'))
+  return new Map(JSON.parse(readMetadata(connection, 'builds') || '[]'))
 }
 
 /** Records a member's build. Drops those of former members, unless `members` is `[]`. */
-export function noteBuild(
+export function recordBuild(
   connection: Connection,
   member: string,
   build: string,
@@ -55,11 +55,12 @@ export function noteBuild(
   if (!Array.isArray(present)) throw malformed()
   const builds = readBuilds(connection).set(member, build)
   for (const id of builds.keys()) if (present.length > 0 && !present.includes(id)) builds.delete(id)
-  writeNote(connection, 'builds', JSON.stringify([...builds]))
-  writeNote(connection, 'differences', findDifferences([...builds.values()]))
+  writeMetadata(connection, 'builds', JSON.stringify([...builds]))
+  writeMetadata(connection, 'differences', findDifferences([...builds.values()]))
 }
 
-/** Gives an imported file the notes on the builds. */
+/** Copies the metadata about the members' builds into an imported file. */
 export function copyBuilds(from: Connection, to: Connection): void {
-  for (const note of ['builds', 'differences'] as const) writeNote(to, note, readNote(from, note))
+  for (const note of ['builds', 'differences'] as const)
+    writeMetadata(to, note, readMetadata(from, note))
 }

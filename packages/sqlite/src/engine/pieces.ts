@@ -11,13 +11,13 @@ import { malformed } from './values.ts'
 /** The limit for the SQL and values of one write or transaction. */
 export const writeBytesMax = 16_000_000
 export const pieceBytes: number = 512 * 1024
-/** This leaves room for the counters that a commit adds to each statement. */
+/** The most pieces of one write: more than `writeBytesMax`, since a commit adds counters. */
 export const piecesMax = 48
 
-/** A client can crash between its pieces, so only the newest are kept. */
+/** Deletes all but the newest pieces, since a client can crash between its pieces. */
 const dropOldPieces = `DELETE FROM _kontiki_import WHERE offset IN
   (SELECT offset FROM _kontiki_import WHERE offset < 0 ORDER BY offset LIMIT -1 OFFSET 128)`
-const ofWrite = 'FROM _kontiki_import WHERE offset < 0 AND id = ?'
+const piecesOfWrite = 'FROM _kontiki_import WHERE offset < 0 AND id = ?'
 
 export function checkWriteSize(what: string, bytes: number): void {
   if (bytes <= writeBytesMax) return
@@ -39,20 +39,20 @@ export function executePieceCommand(
     return null
   }
   const result = content === 0 ? null : execute(joinPieces(connection, id, content))
-  connection.own(`DELETE ${ofWrite}`).run(id)
+  connection.own(`DELETE ${piecesOfWrite}`).run(id)
   return result
 }
 
 function joinPieces(connection: Connection, id: string, count: number): Command {
   if (count > piecesMax) throw malformed()
-  const pieces = connection.own(`SELECT bytes ${ofWrite} ORDER BY offset DESC`).all(id).flat()
+  const pieces = connection.own(`SELECT bytes ${piecesOfWrite} ORDER BY offset DESC`).all(id).flat()
   if (pieces.length !== count) {
     const problem = 'other large writes or an import have displaced this write'
     throw new SqlError('CONFLICT', `${problem}; nothing was changed, so run it again`)
   }
   const command = decodeCommand(Buffer.concat(pieces as Uint8Array[]))
   if (command[0] !== 'commit' && command[0] !== 'write') throw malformed()
-  // This runs in a helper, which lacks the code of procedures.
+  // Refuse a procedure call: pieces are joined in a helper, which lacks the code of procedures.
   if (command[0] === 'commit' || decodeWrapped(command[1])[0] !== 'call') return command
   throw new SqlError('TOO_LARGE', 'the arguments of a procedure must fit into one request')
 }

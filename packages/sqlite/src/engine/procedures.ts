@@ -1,6 +1,6 @@
 /** Procedures: functions of the program that read and write in one transaction, on every server. */
 import { isLocalFailure } from 'kontiki/internal/state-machine'
-import { SqlError, sharedError } from './errors.ts'
+import { SqlError, deterministicError } from './errors.ts'
 import { type PackedTable, type Params, type Row, type RunResult, resultOf } from './values.ts'
 
 /** The database inside a procedure. Its methods are synchronous. */
@@ -42,7 +42,7 @@ export function activeProcedure(
   throw new SqlError('NOT_ACTIVE', `not all members have the procedure ${which}`)
 }
 
-/** Their messages can differ between versions of Node, so a result must not contain them. */
+/** Errors whose messages can differ between versions of Node, so a result must not contain them. */
 const platformErrors = [TypeError, RangeError, ReferenceError, SyntaxError]
 
 const statementsMax = 10_000
@@ -65,7 +65,7 @@ export function callProcedure(
       }
       return resultOf(execute(sql, params))
     } catch (error) {
-      failures.push(sharedError(error) ?? error)
+      failures.push(deterministicError(error) ?? error)
       throw failures[0]
     }
   }

@@ -8,7 +8,7 @@ import type { Runtime } from './runtime.ts'
 import { decodeResponse, encode } from './values.ts'
 
 /** Runs the migrations on a database in memory, and throws the error of the first that fails. */
-export function rehearse(migrations: readonly string[], runtime: Runtime): void {
+export function tryMigrationsInMemory(migrations: readonly string[], runtime: Runtime): void {
   let engine: Engine
   try {
     engine = new Engine(':memory:', { role: 'helper', runtime })
@@ -36,14 +36,14 @@ export function rehearse(migrations: readonly string[], runtime: Runtime): void 
 }
 
 /** Whether the migrations would fail on a plain file, because the file has what they create. */
-export function collideWith(
+export function migrationsCollideWith(
   path: string,
   migrations: readonly string[],
   runtime: Runtime,
 ): boolean {
   try {
     const schema = unrecordedSchemaOf(path)
-    if (schema !== '') rehearse([schema, ...migrations], runtime)
+    if (schema !== '') tryMigrationsInMemory([schema, ...migrations], runtime)
     return false
   } catch (error) {
     // The import itself reports a file that cannot be read.

@@ -1,6 +1,6 @@
 /**
- * The requests for the write lock and for trials. They travel as queries, because they change
- * nothing that is replicated. A request can arrive twice, and any client can send any bytes.
+ * The requests for the write lock and for trials (dry runs). They are sent as queries, because they
+ * change nothing that is replicated. A request can arrive twice, and any client can send any bytes.
  */
 import {
   areRecorded,
@@ -31,25 +31,25 @@ interface TrialFields {
   readonly timeoutMs: number
 }
 
-/** Runs a command `batch` or `migrate`. */
+/** Requests the trial run of a `batch` or `migrate` command. */
 interface WriteRequest extends TrialFields {
   readonly kind: 'write'
   readonly command: Uint8Array
 }
 
-/** Runs a command `call`. The server chooses the places. */
+/** Requests the trial run of a procedure call. The server chooses where each statement runs. */
 export interface CallRequest extends TrialFields {
   readonly kind: 'call'
   readonly command: Uint8Array
-  /** The statements without a bound that have ended in time in a helper. */
+  /** The statements without a time bound that have already finished in time in a helper. */
   readonly passed: readonly string[]
 }
 
-/** Runs the next statement of a transaction. */
+/** Requests the trial run of a transaction's next statement. */
 export interface StepRequest extends TrialFields {
   readonly kind: 'step'
   readonly start: Start
-  /** The number of statements that the open trial must have run. With 0, it begins again. */
+  /** The number of statements that the open trial must have run. With 0, the trial restarts. */
   readonly from: number
   readonly replayed: readonly Recorded[]
   readonly next: Call
@@ -60,9 +60,9 @@ export interface StepRequest extends TrialFields {
 export type TrialRequest = WriteRequest | CallRequest | StepRequest
 
 export type TrialAnswer =
-  /** The client must send the whole trial again, for this place. */
+  /** The client must send the whole trial again, to run at the given place. */
   | readonly ['again', Place]
-  /** The write has ended in time. `isBrief`: a procedure has hardly blocked the event loop. */
+  /** The write has finished in time. `isBrief`: a procedure has hardly blocked the event loop. */
   | readonly ['passed', isBrief?: boolean]
   | readonly ['result', digest: Uint8Array, table: PackedTable, corrections?: Correction[]]
   /** The statement has failed, and the transaction can continue. */
@@ -74,13 +74,13 @@ export type TrialAnswer =
       corrections?: Correction[],
     ]
 
-/** The leader's index and time when it granted the lock, and whether plain writes wait already. */
+/** The leader's index and time when it granted the lock, and whether the hold flag is set. */
 export type Grant = readonly [index: number, dateMs: number, isHeld: boolean]
 
-/** `behind` is the name of the exclusive transaction that has the write lock. */
+/** The answer to `take`. `behind` names the exclusive transaction that has the write lock. */
 export type WriteLockAnswer = Grant | 'wait' | 'notLeader' | { readonly behind: string }
 
-/** `notHeld`: the ticket has the write lock, but a write has gone ahead and cleared the flag. */
+/** The answer to `keep`. `notHeld`: the ticket has the lock, but a write cleared the hold flag. */
 export type KeepAnswer = 'notLeader' | 'notHeld' | null
 
 interface WriteLockFields {

@@ -8,20 +8,20 @@ import { refusal, type SqlError } from './errors.ts'
 
 export const largestRowid: bigint = 2n ** 63n - 1n
 
-/** Ignored rows raise the counter of AUTOINCREMENT too, and can exhaust it from here on. */
+/** From this rowid on, AUTOINCREMENT can run out unnoticed, since ignored rows raise it too. */
 export const nearLargestRowid: bigint = largestRowid - 2n ** 32n
 
 export const rowidNames: readonly string[] = ['_rowid_', 'rowid', 'oid']
 const marker = '_kontiki_rowid'
 
 /** A flag of the opcode Delete: it then only calls a hook, which some builds have. */
-const deletesNothing = 0x40
+const noOpDeleteFlag = 0x40
 
 export function largestRowidRefused(): SqlError {
   return refusal(`the rowid ${largestRowid}`, 'SQLite would choose the next one at random')
 }
 
-/** Returns a name of a table's rowid that no column has taken. */
+/** Returns a name for a table's rowid (`_rowid_`, `rowid` or `oid`) that no column uses. */
 export function rowidOf(driver: Pick<Driver, 'prepare'>, table: string): string {
   const columns = driver.prepare('SELECT lower(name) FROM pragma_table_xinfo(?)').all(table).flat()
   const name = rowidNames.find((one) => !columns.includes(one))
@@ -33,10 +33,10 @@ export function rowidOf(driver: Pick<Driver, 'prepare'>, table: string): string 
  * Returns the tables in which a statement could insert the largest rowid, get a random one, and
  * delete the largest again. A check after the statement would find nothing there.
  */
-export function findHidingTables(programs: readonly (readonly Step[])[]): string[] {
+export function findRowidTriggerTables(programs: readonly (readonly Step[])[]): string[] {
   const tablesOf = (some: typeof programs, isWanted: (step: Step) => boolean): string[] =>
     some.flatMap((steps) => steps.filter(isWanted).flatMap((step) => tableOf(steps, step) ?? []))
-  const isDelete = ({ opcode, p2 }: Step): boolean => opcode === 'Delete' && !(p2 & deletesNothing)
+  const isDelete = ({ opcode, p2 }: Step): boolean => opcode === 'Delete' && !(p2 & noOpDeleteFlag)
   const [main = [], ...triggers] = programs
   // The last step of each program jumps back to step 1, which is not a loop.
   const jumps = main.filter(

@@ -9,7 +9,7 @@ export interface Runtime extends CallClock {
   newId(): string
   /** Calls `action` after the events that are already waiting. */
   soon(action: () => void): void
-  /** A simulated clock does not advance during a statement, so estimates limit the work instead. */
+  /** True in a simulation, whose clock stops during a statement: estimates then limit the work. */
   readonly isSimulated: boolean
 }
 

@@ -6,7 +6,7 @@ import { refusal, SqlError } from './errors.ts'
 import { findTableNames } from './table-names.ts'
 
 export interface Token {
-  /** As written. A word is in lower case. */
+  /** The token as written, except that a word is in lower case. */
   readonly text: string
   /** The word, or what is inside the quotes, in lower case. */
   readonly name: string
@@ -16,7 +16,7 @@ export interface Token {
   readonly depth: number
 }
 
-/** The rules of https://sqlite.org/src/file/src/tokenize.c. The group has what is not skipped. */
+/** Matches a token (group 1) or a gap, as in https://sqlite.org/src/file/src/tokenize.c. */
 const pattern = new RegExp(
   `${/[ \t\n\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/.source}|(${[
     /(?:'[^']*')+|(?:"[^"]*")+|(?:`[^`]*`)+|\[[^\]]*\]|['"`[][\s\S]*/.source,
@@ -51,7 +51,7 @@ export function splitScript(script: string): { statements: string[]; rest: strin
       end = token.end
     } else own.push(token)
   }
-  // A comment can continue in the next line of a shell.
+  // Keep an unclosed comment in `rest`, since it can continue in the next line of a shell.
   const comment = /^\s*\/\*(?![\s\S]*\*\/)/.test(script.slice(end)) ? end : script.length
   return { statements, rest: script.slice(own[0]?.start ?? comment) }
 }
@@ -75,15 +75,15 @@ export interface Parsed {
   readonly sql: string
   /** For each `?`: the position or the name of its value. */
   readonly slots: readonly (number | string)[]
-  /** Such as `insert`, also after WITH. */
+  /** The statement's main keyword, such as `insert`, also after WITH. */
   readonly verb: string
   readonly isRead: boolean
   readonly createsTemporary?: boolean
-  /** Why only a query outside of the log may contain it; null if there is no reason. */
-  readonly unequal: SqlError | null
+  /** The error for use in a write, if the result can differ between servers; otherwise null. */
+  readonly nonDeterministicError: SqlError | null
 }
 
-/** A query outside of the log, or a statement of an entry before or after `revision2`. */
+/** Where a statement runs: as a query, or in a log entry before or after `revision2`. */
 export type Use = 'query' | 'oldEntry' | 'entry'
 
 /**
@@ -175,7 +175,13 @@ export function parse(text: string, use: Use = 'query', allowsTemporary = false)
   if (createsTemporary && !allowsTemporary) throw temporaryRefused()
   const replacement = verb === 'pragma' && !explains ? replacePragma(tokens, use) : null
   if (replacement !== null) {
-    return { sql: replacement, slots: [], verb: 'select', isRead: true, unequal: null }
+    return {
+      sql: replacement,
+      slots: [],
+      verb: 'select',
+      isRead: true,
+      nonDeterministicError: null,
+    }
   }
   const isRead = verb === 'pragma' ? readsPragma(tokens) : verb === 'select' || verb === 'values'
   if (explains && verb === 'pragma') throw refusal('EXPLAIN PRAGMA', 'it would run the pragma')
@@ -192,7 +198,8 @@ export function parse(text: string, use: Use = 'query', allowsTemporary = false)
     verb: explains ? 'explain' : verb,
     isRead: isRead || explains,
     createsTemporary,
-    unequal: local === undefined ? null : refusal(`${local} in a write`, 'it differs by server'),
+    nonDeterministicError:
+      local === undefined ? null : refusal(`${local} in a write`, 'it differs by server'),
   }
 }
 
@@ -203,7 +210,7 @@ interface Name {
   readonly isQualified: boolean
 }
 
-/** Before `revision2`, every word and every string counted as such a name. */
+/** Returns the names of tables and functions. Before `revision2`, every token counted as one. */
 function namesInUse(tokens: readonly Token[], use: Use): Name[] {
   const tables = new Set(findTableNames(tokens.map(({ text }) => text)))
   return tokens.flatMap(({ name }, i) => {
@@ -260,13 +267,13 @@ function pragmaWords(tokens: readonly Token[]): string[] {
   return tokens.slice(isOfMain ? 3 : 1).map((token) => token.name)
 }
 
-/** Returns a query that stands for a pragma; null if the pragma itself is meant. */
+/** Returns a query to run in place of a pragma; null if the pragma itself must run. */
 function replacePragma(tokens: readonly Token[], use: Use): string | null {
   const words = use === 'oldEntry' ? '' : pragmaWords(tokens).join(' ')
   if (foreignKeysOn.test(words)) return 'SELECT 1 AS foreign_keys WHERE 0'
   if (walOn.test(words)) return "SELECT 'wal' AS journal_mode"
   if (words !== 'foreign_key_check' || use === 'query') return null
-  // SQLite visits the tables in the order of a hash table, whose size depends on the platform.
+  // Sort, because SQLite's own order follows a hash table whose size depends on the platform.
   return 'SELECT * FROM pragma_foreign_key_check ORDER BY 1, 2, 4'
 }
 
@@ -328,8 +335,8 @@ export function withCountedRecursion(sql: string): string {
     .reduce((changed, [at, text]) => changed.slice(0, at) + text + changed.slice(at), sql)
 }
 
-/** Returns the result of `make` for a key, and remembers a limited number of them. */
-export function remembered<Value>(map: Map<string, Value>, key: string, make: () => Value): Value {
+/** Returns the cached value for a key, or else calls `make`. The cache's size is limited. */
+export function memoized<Value>(map: Map<string, Value>, key: string, make: () => Value): Value {
   let value = map.get(key)
   if (value !== undefined) return value
   value = make()

@@ -42,7 +42,7 @@ export function findTableNames(texts: readonly string[]): number[] {
   return positions
 }
 
-/** Returns the names at those positions, in lower case. */
+/** Returns the names of the tables, views, indexes and triggers in a statement, in lower case. */
 export function tablesIn(tokens: readonly { text: string; name: string }[]): string[] {
   return findTableNames(tokens.map(({ text }) => text)).map((at) => tokens[at]?.name ?? '')
 }

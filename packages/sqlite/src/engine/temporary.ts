@@ -13,7 +13,7 @@ const unsupported = `SELECT name FROM sqlite_temp_schema WHERE name = 'sqlite_se
 const objects = `SELECT type, name FROM sqlite_temp_schema WHERE type != 'index'
   ORDER BY type = 'table', rowid DESC`
 
-/** The engine finds tables by their names, and SQLite cannot drop `temp.sqlite_sequence`. */
+/** Throws for a temporary object that shadows a permanent one, or that cannot be dropped later. */
 export function checkTemporaryObjects(driver: Driver): void {
   if (driver.prepare(unsupported).get() === undefined) return
   const reason = 'it must not be virtual, use AUTOINCREMENT, or have the name of a permanent one'

@@ -14,7 +14,7 @@ import {
 } from './commands.ts'
 import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
-import { isDoubtful, SqlError, sharedError } from './errors.ts'
+import { mayBeLocalFailure, SqlError, deterministicError } from './errors.ts'
 import type { Entry } from './functions.ts'
 import { tokensOf } from './sql-text.ts'
 import { encode, malformed, type PackedTable } from './values.ts'
@@ -22,13 +22,13 @@ import { encode, malformed, type PackedTable } from './values.ts'
 /** What these commands and their trials use of an engine. */
 export interface Executor {
   readonly connection: Connection
-  /** Executes a command. After a trial, the estimates of its work do not apply. */
+  /** Executes a command. With `isTried`, the limits on its estimated work do not apply. */
   execute(entry: Entry, command: Command, isTried: boolean): unknown
-  /** Runs a statement without the estimates of its work, and returns at most `rowsMax` rows. */
+  /** Runs a statement without limits on its estimated work, and returns at most `rowsMax` rows. */
   run(sql: string, params: unknown, rowsMax: number): PackedTable
   /** Makes the running command the only one of its SQLite transaction. */
   runAlone(): void
-  /** Begins again without foreign keys. The returned function throws if a key has been broken. */
+  /** Restarts the transaction without foreign keys. Returns a function that checks them. */
   turnKeysOff(): () => void
 }
 
@@ -45,8 +45,8 @@ export function executeTransactionCommand(
   command: TransactionCommand,
 ): unknown {
   const { connection } = executor
-  // Servers of earlier releases give this error to commands that they do not know.
-  if (!connection.isRevised) throw malformed()
+  // Before `revision2`, fail as earlier releases do for a command that they do not know.
+  if (!connection.isRevision2) throw malformed()
   if (command[0] === 'hold') {
     connection.own('REPLACE INTO _kontiki_start VALUES (1, 0)').run()
     connection.mayBeHeld = true
@@ -77,7 +77,7 @@ export function decodeWrapped(bytes: Uint8Array): Command {
   return command
 }
 
-/** Whether a transaction has begun since the last plain write that waited for the write lock. */
+/** Whether the hold flag is set. A transaction sets it, and a write that has waited clears it. */
 export function isHeld(connection: Connection): boolean {
   return connection.own('SELECT 1 FROM _kontiki_start WHERE id = 1').get() !== undefined
 }
@@ -140,8 +140,8 @@ export function runStatement(
     connection.own('RELEASE statement').run()
     return rows === 'none' ? noTable : table
   } catch (error) {
-    const failure = sharedError(error)
-    if (failure === null || isDoubtful(failure.code)) throw error
+    const failure = deterministicError(error)
+    if (failure === null || mayBeLocalFailure(failure.code)) throw error
     // OR ROLLBACK and RAISE(ROLLBACK) have ended the whole transaction.
     if (!connection.driver.inTransaction()) throw error
     if (savepoint === null) connection.driver.exec('ROLLBACK TO statement; RELEASE statement')
@@ -150,15 +150,15 @@ export function runStatement(
   }
 }
 
-/** The messages of errors are left out, because they differ between builds of SQLite. */
+/** Hashes a statement's result or error code. Error messages differ between builds of SQLite. */
 export function digestOutcome(outcome: Outcome): Uint8Array {
   const seen = outcome instanceof SqlError ? outcome.code : outcome
   return hash('sha256', encode(seen), 'buffer').subarray(0, digestBytes)
 }
 
 /**
- * Returns a statement on a savepoint in the form in which it is run; null for other statements.
- * The name gets a prefix, so that it cannot be that of the savepoint around each statement.
+ * Rewrites SAVEPOINT, RELEASE or ROLLBACK TO for execution; returns null for other statements. The
+ * name gets a prefix, so that it cannot collide with the savepoint around each statement.
  */
 export function parseSavepoint(sql: string): string | null {
   if (sql.length > 1000 || !/savepoint|release|rollback/i.test(sql)) return null

@@ -1,9 +1,9 @@
 /**
- * A trial runs statements in a SQLite transaction that is never committed. The transaction stays
- * open between the statements of an interactive transaction, until `end` rolls it back.
+ * A trial is a dry run in a SQLite transaction that is never committed. The transaction stays open
+ * between the statements of an interactive transaction, until `end` rolls it back.
  */
 import type { Engine } from './engine.ts'
-import { codeOf, SqlError, sharedError } from './errors.ts'
+import { codeOf, SqlError, deterministicError } from './errors.ts'
 import { type ProcedureEnd, tryProcedure } from './procedure-trial.ts'
 import type { Procedures } from './procedures.ts'
 import type { StepRequest, Ticket, TrialAnswer, TrialRequest } from './requests.ts'
@@ -40,7 +40,7 @@ export class Trial {
     } catch (error) {
       // Nothing has entered the log, so even a failure of this server's disk fails only the trial.
       const { code, message, statement } =
-        sharedError(error) ?? new SqlError(codeOf(error) ?? 'TRIAL_FAILED', String(error))
+        deterministicError(error) ?? new SqlError(codeOf(error) ?? 'TRIAL_FAILED', String(error))
       end = ['fatal', code, message, statement]
     }
     if (end[0] !== 'result' && end[0] !== 'failed') this.end()
@@ -52,13 +52,13 @@ export class Trial {
     this.#open = null
     const { connection } = this.#engine
     if (connection.driver.inTransaction()) connection.own('ROLLBACK').run()
-    // Setting this pragma makes SQLite prepare all statements again.
+    // Set the pragma only if needed, because that makes SQLite prepare all statements again.
     const hasKeys = connection.own('PRAGMA foreign_keys').get()?.[0] === 1n
     if (!hasKeys) connection.driver.exec('PRAGMA foreign_keys = ON')
     connection.refresh()
   }
 
-  /** An exhausted AUTOINCREMENT has the error of a full disk. A slower run distinguishes them. */
+  /** Runs a request. After SQLITE_FULL, runs it again to detect an exhausted AUTOINCREMENT. */
   #attemptTwice(request: TrialRequest): TrialEnd {
     const { connection } = this.#engine
     try {
@@ -84,7 +84,7 @@ export class Trial {
     }
     const open = this.#open
     if (open?.ticket !== ticket || open.count !== from) return ['again', place]
-    // A client that has sent a statement to two servers has seen only one of the two results.
+    // Restart if the client has seen another result, as after a retry at a second server.
     if (kind === 'step' && open.digest && Buffer.compare(open.digest, request.seen) !== 0) {
       return ['again', place]
     }

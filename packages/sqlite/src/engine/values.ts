@@ -57,10 +57,10 @@ export function objectOf(names: readonly string[], values: readonly unknown[]): 
   return object
 }
 
-/** The size of a result that passes through the log or the network. */
+/** The size limit of a result that passes through the log or the network. */
 export const resultBytesMax: number = 1024 * 1024
 
-/** Members of all releases compare this text as a result, so `decodeResponse` adds the advice. */
+/** Returns the error for a large result. Its text is fixed: members of all releases compare it. */
 export function tooLarge(bytesMax: number): SqlError {
   return new SqlError('TOO_LARGE', `the result has more than ${bytesMax} bytes: use LIMIT`)
 }
@@ -83,7 +83,7 @@ export function encode(value: unknown): Uint8Array {
 
 const commandSlab = new Slab()
 
-/** Like `encode`, in shared memory. A separate buffer would cost more than a short command. */
+/** Like `encode`, but into a shared slab, which is cheaper than a buffer for each short command. */
 export function encodeCommand(command: unknown): Uint8Array {
   const writer = new ByteWriter()
   write(writer, command, 0)

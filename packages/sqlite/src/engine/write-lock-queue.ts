@@ -15,7 +15,7 @@ export const askEveryMs = 400
 export const renewEveryMs = 250
 
 /** How long a new leader waits for the client that got the write lock from its predecessor. */
-export const inheritMs: number = 2 * askEveryMs
+export const reservationMs: number = 2 * askEveryMs
 
 const unknownHolder: Ticket = 'unknown/'
 
@@ -27,7 +27,7 @@ export class WriteLockQueue {
   /** When each waiting ticket was last asked for, in the order of arrival. */
   readonly #writes = new Map<Ticket, number>()
   readonly #transactions = new Map<Ticket, number>()
-  /** The time without the pauses of this server, during which no client could renew a lease. */
+  /** A clock that skips this server's pauses, during which no client could renew a lease. */
   #nowMs = 0
   #lastCallAt: number | null = null
 
@@ -44,7 +44,7 @@ export class WriteLockQueue {
     if (this.#holder !== null && this.#nowMs >= this.#expiresAt) this.#dropClientOf(this.#holder)
     const queue = isWrite ? this.#writes : this.#transactions
     queue.set(ticket, this.#nowMs)
-    if (this.#holder === null) this.#passOn()
+    if (this.#holder === null) this.#grantToNext()
     return this.#holder === ticket
   }
 
@@ -68,7 +68,7 @@ export class WriteLockQueue {
     this.#writes.clear()
     this.#transactions.clear()
     this.#advance(atMs)
-    this.#grant(unknownHolder, inheritMs)
+    this.#grant(unknownHolder, reservationMs)
   }
 
   endReservation(atMs: number): void {
@@ -86,7 +86,7 @@ export class WriteLockQueue {
     this.#advance(atMs)
     this.#writes.delete(ticket)
     this.#transactions.delete(ticket)
-    if (this.#holder === ticket) this.#passOn()
+    if (this.#holder === ticket) this.#grantToNext()
   }
 
   #advance(atMs: number): void {
@@ -97,7 +97,7 @@ export class WriteLockQueue {
     this.#lastCallAt = atMs
   }
 
-  /** Otherwise each waiting ticket of a stopped client could block the queue for another lease. */
+  /** Drops all tickets of a silent client, since each could block the queue for another lease. */
   #dropClientOf(holder: Ticket): void {
     const client = holder.slice(0, holder.lastIndexOf('/') + 1)
     for (const queue of [this.#writes, this.#transactions]) {
@@ -112,7 +112,7 @@ export class WriteLockQueue {
     this.claim = ''
   }
 
-  #passOn(): void {
+  #grantToNext(): void {
     this.#grant(null, 0)
     for (const queue of [this.#writes, this.#transactions]) {
       for (const [ticket, askedAt] of queue) {

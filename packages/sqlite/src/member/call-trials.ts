@@ -1,16 +1,16 @@
-/** Tries procedures: on the event loop, and each statement without a bound first in a helper. */
+/** Runs the trials of procedures: on the event loop, but unbounded statements first in a helper. */
 import type { CallRequest, Ticket } from '../engine/requests.ts'
 import type { TrialEnd } from '../engine/trial.ts'
 import { encode } from '../engine/values.ts'
 import { defaultTrialTimeoutMs, type TrialHost, type Trials, tooMuchWork } from './trials.ts'
 
-/** The procedure begins again after each of these statements, so only the first ones are tried. */
+/** How many unbounded statements are tried. The limit is low: each restarts the procedure. */
 const unboundedMax = 10
 
 export class CallTrials {
   readonly #host: TrialHost
   readonly #trials: Trials
-  /** A client repeats a request that is not answered soon. */
+  /** The running trials by ticket, so that a repeated request joins its trial. */
   readonly #running = new Map<Ticket, Promise<TrialEnd>>()
 
   constructor(host: TrialHost, trials: Trials) {
@@ -22,7 +22,7 @@ export class CallTrials {
     const running = this.#running.get(request.ticket) ?? this.#run(request)
     this.#running.set(request.ticket, running)
     const end = await running.catch(() => null).finally(() => this.#running.delete(request.ticket))
-    // A call fails in its trial only because of its time. The entry reports any other failure.
+    // Only a timeout fails the trial. Any other failure is reported when the entry is applied.
     return end === null || (end[0] === 'fatal' && end[1] !== 'TOO_MUCH_WORK') ? ['passed'] : end
   }
 

@@ -12,13 +12,13 @@ import { SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { buildRun } from '../engine/notes.ts'
 import { repeat } from '../engine/runtime.ts'
-import { remembered } from '../engine/sql-text.ts'
+import { memoized } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type DatabaseFile, queryTimeoutMsMax } from './database-file.ts'
 import { IndependentCopies } from './independent-copies.ts'
 import { findIntactCopies } from './intact-copies.ts'
 
-/** Interval at which the leader lets the servers compare the next part of the content. */
+/** Interval at which the leader makes the servers compare the next range of rows. */
 const compareEveryMs = 10_000
 
 type Limits = OperationSettings & { readonly timeoutMs: number }
@@ -26,54 +26,56 @@ type Limits = OperationSettings & { readonly timeoutMs: number }
 /** Interval at which a member checks that the database has a record of its build. */
 const announceEveryMs = 1000
 
-/** Within this time, the comparison of results stops a member that alone has a failure. */
+/** The longest wait for other members to confirm a failure that may be local to this one. */
 const failureConfirmationMsMax = 30_000
 
 const firstWaitMs = 500
-const lookEveryMs = 50
-const endless = { timeoutMs: Number.POSITIVE_INFINITY }
+const pollEveryMs = 50
+const noTimeout = { timeoutMs: Number.POSITIVE_INFINITY }
 
 /**
- * Announces a member's SQLite, and reports its checksums and doubtful failures. As the leader, it
- * asks for the checksums. Resolves when the first announcement has ended.
+ * Announces a member's SQLite build, and reports its checksums and possibly local failures. On the
+ * leader, it also proposes the checksums. Resolves when the first announcement has ended.
  */
 export function keepComparing(
   calls: DiskCalls,
   { server }: DiskMember,
   file: DatabaseFile,
 ): Promise<void> {
-  propose(calls, ['version', file.version], endless).catch(() => {})
+  propose(calls, ['version', file.version], noTimeout).catch(() => {})
   findIntactCopies(calls, server, file)
   file.confirmed = (chunks) => new IndependentCopies(calls, server, file).approve(chunks)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`
     if (!file.reports(run).has(server.id)) {
-      propose(calls, ['report', run, server.id, code, '[]'], endless).catch(() => {})
+      propose(calls, ['report', run, server.id, code, '[]'], noTimeout).catch(() => {})
     }
-    for (let waitedMs = 0; waitedMs < failureConfirmationMsMax; waitedMs += lookEveryMs) {
+    for (let waitedMs = 0; waitedMs < failureConfirmationMsMax; waitedMs += pollEveryMs) {
       const { voters } = server.status()
       const codes = file.reports(run).set(server.id, code)
       if (2 * voters.filter((id) => codes.get(id) === code).length > voters.length) return
-      await sleep(file.runtime, lookEveryMs)
+      await sleep(file.runtime, pollEveryMs)
     }
   }
   file.confirmStoredFailures()
   const runs = new Map<string, ReturnType<typeof createHash>>()
   file.onChecksum = ([table], run, result) => {
-    // A member that has started during a run has not seen all of its parts.
+    // Skip a comparison that began before this member started, which has missed some ranges.
     if (run === '' || !(table === '' || table === noTable || runs.has(run))) return
-    const hash = remembered(runs, run, () => createHash('sha256')).update(result)
+    const hash = memoized(runs, run, () => createHash('sha256')).update(result)
     if ((decode(result) as [Checksum])[0][1] !== null) return
     runs.delete(run)
     const { voters, learners } = server.status()
     const members = JSON.stringify([...voters, ...learners])
-    propose(calls, ['report', run, server.id, hash.digest('hex'), members], endless).catch(() => {})
+    propose(calls, ['report', run, server.id, hash.digest('hex'), members], noTimeout).catch(
+      () => {},
+    )
   }
   let position: Position = ['']
   const stop = repeat(file.runtime, compareEveryMs, async () => {
     // After a repair, the new file has its own timers.
     if (file.isClosed) return stop()
-    // The entry would make a migration begin its trial again.
+    // Pause during a migration, whose trial run a checksum entry would restart.
     if (server.status().role !== 'leader' || file.requests.hasExclusiveLock) return
     position = (await comparePart(calls, position, '').catch(() => position)) ?? ['']
   })
@@ -81,7 +83,7 @@ export function keepComparing(
   return keepAnnouncing(calls, server, file)
 }
 
-/** Keeps this member's build in the database. The leader also drops those of former members. */
+/** Keeps this member's SQLite build recorded in the database. The leader drops former members. */
 function keepAnnouncing(
   calls: DiskCalls,
   server: DiskMember['server'],
@@ -90,7 +92,7 @@ function keepAnnouncing(
   const build = file.describeBuild()
   const announce = async (members: readonly string[]): Promise<void> => {
     const report = ['report', buildRun, server.id, build, JSON.stringify(members)] as const
-    await propose(calls, report, endless).catch(() => {})
+    await propose(calls, report, noTimeout).catch(() => {})
   }
   const check = async (): Promise<void> => {
     const { voters, learners, role, features, lastApplied, commitIndex } = server.status()
@@ -127,8 +129,8 @@ export async function compareMembers(
 ): Promise<void> {
   const { timeoutMs } = settings
   const compareFrom = async (table: string, waitMs: number): Promise<string[]> =>
-    missingOf(calls, await runChecksums(calls, [table], settings), waitMs, settings, clock)
-  // A member that is far behind gets a snapshot, and skips entries. So empty runs find it first.
+    findMissingReports(calls, await runChecksums(calls, [table], settings), waitMs, settings, clock)
+  // Run empty comparisons until all answer: a member that gets a snapshot would skip ranges.
   let missing = await compareFrom(noTable, Math.min(firstWaitMs, timeoutMs))
   for (let waitedMs = firstWaitMs; missing.length > 0 && waitedMs < timeoutMs; waitedMs *= 2) {
     missing = await compareFrom(noTable, Math.min(waitedMs, timeoutMs - waitedMs))
@@ -139,8 +141,8 @@ export async function compareMembers(
   throw new KontikiError('TIMEOUT', 'applied', `no checksum of ${missing.join(', ')}: ${reason}`)
 }
 
-/** Waits for the reports of a run, and returns the members without one. Throws if they differ. */
-async function missingOf(
+/** Waits for a comparison's reports, and returns the members without one. Throws if they differ. */
+async function findMissingReports(
   calls: DiskCalls,
   run: string,
   waitMs: number,
@@ -151,7 +153,7 @@ async function missingOf(
     WHERE run = ? GROUP BY sum`
   const query = encode([sql, [run], false, queryTimeoutMsMax])
   const namesOf = (json: unknown): string[] => JSON.parse(String(json)).sort()
-  for (const deadline = clock.now() + waitMs; ; await sleep(clock, lookEveryMs)) {
+  for (const deadline = clock.now() + waitMs; ; await sleep(clock, pollEveryMs)) {
     const [, rows] = decodeResponse(await calls.query(query, settings)) as PackedTable
     const groups = rows.map(([names]) => namesOf(names))
     const members = namesOf(rows[0]?.[1] ?? '["any member"]')

@@ -26,7 +26,7 @@ import type { Position } from '../engine/checksum.ts'
 import { decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
 import type { DatabaseDefinition } from '../engine/definition.ts'
 import { Engine, ownTables } from '../engine/engine.ts'
-import { codeOf, isDoubtful, SqlError } from '../engine/errors.ts'
+import { codeOf, mayBeLocalFailure, SqlError } from '../engine/errors.ts'
 import { readBuilds } from '../engine/notes.ts'
 import { isRequest } from '../engine/requests.ts'
 import { type Runtime, realRuntime } from '../engine/runtime.ts'
@@ -45,15 +45,15 @@ import { fileSettings, walBytesMax } from './jobs.ts'
 import { QueryGate } from './query-gate.ts'
 import { RequestServer } from './request-server.ts'
 
-/** A running query keeps the write-ahead log from being emptied. */
+/** The time limit of a query, because a running query keeps the write-ahead log from shrinking. */
 export const queryTimeoutMsMax = 300_000
 
 const longWriteMs = 30_000
-/** The signals that end a helper because of what it runs, and not because of another process. */
+/** The signals that show that a helper has crashed, and was not killed by another process. */
 const crashSignals = ['SIGSEGV', 'SIGBUS', 'SIGABRT', 'SIGILL', 'SIGFPE', 'SIGTRAP']
 const chunkBytes = 256 * 1024
 
-/** One sync of gigabytes would delay the log's writes, and the event loop's reads. */
+/** A restore syncs after this many bytes. One huge sync would delay the Raft log and reads. */
 const unsyncedBytesMax = 16 * 1024 * 1024
 
 interface FileSettings extends Omit<DatabaseDefinition, 'migrations'> {
@@ -70,20 +70,20 @@ interface Generation {
   readonly health: FileHealth
   readonly engine: Engine
   readonly helpers: HelperPool
-  /** Stays open: closing any descriptor of a file drops all locks that the process has on it. */
+  /** Stays open, because closing any descriptor of a file drops the process's locks on it. */
   handle?: Promise<FileHandle>
 }
 
 export class DatabaseFile implements DiskState {
   /** Receives this copy's result of each command `checksum`. */
   onChecksum: (from: Position, run: string, result: Uint8Array) => void = () => {}
-  /** Resolves when the other members are known to have had the same failure (see `isDoubtful`). */
+  /** Resolves when a majority has confirmed a failure that may be local, or after a timeout. */
   confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
   /** Receives each command that this copy has executed. */
   onApplied: (entry: DiskBatch['commands'][number], health: FileHealth) => void = () => {}
   /** Whether another voter has an intact file. If not, the intact pages of this one are served. */
   isReplaceable: () => boolean = () => false
-  /** Forwards a copy for another member. Throws if a third member has other rows. */
+  /** Forwards the file's chunks to another member. Throws if a third member has other rows. */
   confirmed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
   /** Answers the requests for the write lock and for trials. */
   readonly requests: RequestServer
@@ -95,22 +95,22 @@ export class DatabaseFile implements DiskState {
   /** The jobs that need SQLite's lock for writing. Commands wait for them. */
   readonly #writes = new JobQueue()
   readonly #syncs = new JobQueue()
-  /** Queries wait for these confirmations, because this copy may lack a write that others have. */
+  /** Failures that other members must confirm. Queries wait, since this copy may lack a write. */
   readonly #confirmations = new JobQueue()
-  /** The first command of those confirmations. */
+  /** The log index of the first failure that waits for its confirmation. */
   #unconfirmedIndex = 0
   readonly #queries: QueryGate
-  /** A snapshot reads the file, so no checkpoint may change it. */
+  /** True while a snapshot reads the file, so that no checkpoint may change it. */
   #isPinned = false
   #checkpointAtBytes = walBytesMax
   #diskFailure: unknown = null
   #batches = 0
-  /** For the status, which must also be available while the file cannot be read. */
+  /** Cached for the status, which must also be available while the file cannot be read. */
   #migrationCount = 0
   #isClosed = false
-  /** The last command that this copy has. */
+  /** The log index of the last command that this copy has applied. */
   #index = 0
-  /** Called when the index has changed. */
+  /** Callbacks that wait for the next change of `#index`. */
   readonly #waiting: (() => void)[] = []
 
   constructor(directory: string, settings: FileSettings) {
@@ -157,7 +157,7 @@ export class DatabaseFile implements DiskState {
     return readBuilds(this.#current.engine.connection)
   }
 
-  /** The sum that each member has reported for a run, as far as this copy knows. */
+  /** Returns each member's reported checksum for a comparison, as stored in this copy. */
   reports(run: string): Map<string, string> {
     this.#checkOpen()
     const sql = 'SELECT member, sum FROM _kontiki_reports WHERE run = ?'
@@ -176,7 +176,7 @@ export class DatabaseFile implements DiskState {
     return stored
   }
 
-  /** Returns a promise that waits until this copy certainly has a command; null if it has. */
+  /** Waits until `index` is applied and all failures are confirmed; null if no wait is needed. */
   reaching(index: number): Promise<void> | null {
     this.#checkOpen()
     const doubts = this.#confirmations.end
@@ -192,14 +192,16 @@ export class DatabaseFile implements DiskState {
       const firstIndex = batch.commands[0]?.index ?? 0
       assert(firstIndex > this.#index, 'a copy of the database executes each command once')
       const unlocked = this.#writes.end
-      const results = unlocked ? this.#current.engine.applyHeld(batch) : this.#applyHere(batch)
+      const results = unlocked
+        ? this.#current.engine.applyHeld(batch)
+        : this.#applyOnEventLoop(batch)
       if (unlocked !== null && results.length === 0) {
         this.#writes.onWait()
         return unlocked.then(() => this.apply(batch))
       }
       const applied = (all: Uint8Array[]): Uint8Array[] => {
-        // A failure is always alone in its transaction.
-        this.#noteDoubt(firstIndex, all[0] as Uint8Array)
+        // Only the first result can be a failure, since a failure gets a transaction of its own.
+        this.#confirmIfPossiblyLocal(firstIndex, all[0] as Uint8Array)
         this.#advance(batch.commands[all.length - 1]?.index ?? this.#index)
         for (const entry of batch.commands.slice(0, all.length)) {
           this.onApplied(entry, this.#current.health)
@@ -216,7 +218,7 @@ export class DatabaseFile implements DiskState {
   }
 
   query(bytes: Uint8Array): Uint8Array | Promise<Uint8Array> {
-    // The caller is a member, perhaps another one. It reads its own copy once that has this index.
+    // An empty query asks for this copy's index, which a member awaits before a local read.
     if (bytes.length === 0) return encode(this.#index)
     if (isRequest(bytes)) {
       const answer = (): Promise<Uint8Array> => this.requests.answerBytes(bytes)
@@ -224,7 +226,7 @@ export class DatabaseFile implements DiskState {
     }
     const failed = (error: unknown): Uint8Array => {
       if (error instanceof SqlError) return encodeError(error)
-      // The client would take a thrown error for a refusal of the query.
+      // Return a timeout as a result: the client would take a thrown error for a refusal.
       const isLate = error instanceof KontikiError && error.code === 'TIMEOUT'
       if (isLate) return encodeError(new SqlError('TIMEOUT', error.message))
       throw withSystemCode(error)
@@ -258,7 +260,7 @@ export class DatabaseFile implements DiskState {
     const isInDoubt = this.#confirmations.end !== null
     const [sql, params, isFirstOnly] = query
     const table = isInDoubt ? null : engine.read(sql, params, isFirstOnly, bytesMax)
-    // The copy has only values that can be sent, and the caller cannot change them.
+    // Copy the query, so that it has only sendable values, which the caller cannot change.
     return table ?? this.#readInHelper(decodeQuery(encode(query)), bytesMax, signal)
   }
 
@@ -266,7 +268,7 @@ export class DatabaseFile implements DiskState {
     return this.#syncs.add(async () => {
       if (this.#diskFailure !== null) throw this.#diskFailure
       const { helpers, path } = this.#current
-      // Most pages are copied while writes continue. An import can replace the file meanwhile.
+      // Checkpoint most pages while writes continue. An import may replace the file meanwhile.
       await helpers.run(['checkpoint', 'PASSIVE']).catch((error) => {
         if (helpers === this.#current.helpers) throw error
       })
@@ -344,7 +346,7 @@ export class DatabaseFile implements DiskState {
     return health.damage === null ? stats : { ...stats, damagedPages: health.damage.message }
   }
 
-  /** SQLite itself continues with a deleted or emptied file while its cache has the pages. */
+  /** Throws if the file is damaged, deleted or emptied. SQLite would continue from its cache. */
   check(): void {
     const { path, inodes, health } = this.#current
     if (health.damage !== null && this.isReplaceable()) throw health.damage
@@ -361,10 +363,10 @@ export class DatabaseFile implements DiskState {
     return this.#confirmations.end === null ? null : this.#unconfirmedIndex
   }
 
-  /** Confirms the failures among the stored results, because a restart may have interrupted that. */
+  /** Confirms the stored failures with the other members, in case a restart interrupted that. */
   confirmStoredFailures(): void {
     const { results } = this.#current.engine.stored()
-    for (const [index, result] of results) this.#noteDoubt(index, result)
+    for (const [index, result] of results) this.#confirmIfPossiblyLocal(index, result)
   }
 
   get isClosed(): boolean {
@@ -388,9 +390,9 @@ export class DatabaseFile implements DiskState {
     for (const wake of this.#waiting.splice(0)) wake()
   }
 
-  #noteDoubt(index: number, result: Uint8Array): void {
+  #confirmIfPossiblyLocal(index: number, result: Uint8Array): void {
     const code = errorCodeOf(result)
-    if (!isDoubtful(code)) return
+    if (!mayBeLocalFailure(code)) return
     this.#current.health.noteFailure(code)
     if (this.#confirmations.end === null) this.#unconfirmedIndex = index
     const confirmed = this.confirmFailure(index, code).catch(() => {})
@@ -429,13 +431,13 @@ export class DatabaseFile implements DiskState {
     })
     this.#checkpointAtBytes = walBytesMax
     await this.requests.reset()
-    // This fails a snapshot that is being read, and the server takes another.
+    // A snapshot that is reading the old file fails here, and the server takes another.
     await closeGeneration(old)
     for (const ending of ['', '-wal', '-shm']) await removePath(old.path + ending)
   }
 
-  /** Returns no result if the first command needs a helper. */
-  #applyHere(batch: DiskBatch): Uint8Array[] {
+  /** Applies commands on the event loop. Returns no result if the first command needs a helper. */
+  #applyOnEventLoop(batch: DiskBatch): Uint8Array[] {
     try {
       return this.#current.engine.apply(batch)
     } catch (error) {
@@ -456,7 +458,7 @@ export class DatabaseFile implements DiskState {
     try {
       const command = decodeCommand(first.command)
       if (command[0] !== 'import') {
-        // One at a time, so that the warning names the right entry.
+        // Apply one entry at a time, so that the warning names the right entry.
         const result = await helpers.run(['apply', first, features])
         if (command[0] === 'checksum') {
           this.#current.health.noteChecksum(first.index, command[1], result)
@@ -527,7 +529,7 @@ export class DatabaseFile implements DiskState {
     )
   }
 
-  /** Keeps a failure of the disk for the next `sync`, whose own attempt could hide the loss. */
+  /** Remembers an I/O error for the next `sync`, whose own success could hide the lost data. */
   #keepFailure(error: unknown): unknown {
     if (codeOf(error) === 'SQLITE_IOERR') this.#diskFailure ??= error
     return error

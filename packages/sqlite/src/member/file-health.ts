@@ -4,19 +4,17 @@
  */
 import { KontikiError } from 'kontiki'
 import type { Checksum, Position } from '../engine/checksum.ts'
-import { remembered } from '../engine/sql-text.ts'
+import { memoized } from '../engine/sql-text.ts'
 import { decode, encode, errorCodeOf } from '../engine/values.ts'
 import type { HelperPool } from './helper-pool.ts'
 
-/**
- * A wrong index fails each query in a file with intact pages. The checks then pause for this long.
- */
+/** The pause between two page checks. A wrong index could otherwise start one for each query. */
 const pauseMs = 60_000
 
 export class FileHealth {
   /** The damage that a check of the pages has found; null if there is none. */
   damage: Error | null = null
-  /** See `DiskState.comparedIndex`. */
+  /** The index at which checksums had covered the whole file. See `DiskState.comparedIndex`. */
   comparedIndex: number | null = null
   readonly #helpers: HelperPool
   readonly #now: () => number
@@ -45,12 +43,12 @@ export class FileHealth {
     if (!continues || this.comparedIndex !== null || errorCodeOf(result) != null) return
     const [[, next]] = decode(result) as [Checksum]
     if (next === null) this.comparedIndex = index
-    else remembered(this.#reached, keyOf(next), () => true)
+    else memoized(this.#reached, keyOf(next), () => true)
   }
 
-  /** Forwards the chunks of a copy. Throws before their end if the pages are damaged. */
+  /** Forwards the chunks of a snapshot. Throws before their end if the pages are damaged. */
   async *checkedCopy(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    // The copy shares any damage that has happened since a part was compared.
+    // Start the comparison again: the copy includes any damage since the last checksums.
     this.comparedIndex = null
     this.#reached.clear()
     const stop = new AbortController()

@@ -6,7 +6,7 @@ import { Engine } from '../engine/engine.ts'
 import type { SqlError } from '../engine/errors.ts'
 import { HelperJobs, type Reply } from './helper-jobs.ts'
 
-/** Other code uses the same channel, so each message has a mark, and each job a number. */
+/** A job for a helper. The field `kontiki` marks it, since other code uses the same IPC channel. */
 export interface JobMessage {
   readonly kontiki: 'job'
   readonly number: number
@@ -23,7 +23,7 @@ const die = (): unknown => process.kill(process.pid, 'SIGKILL')
 const [path = '', server = '', driverName] = process.argv.slice(2)
 const driver = (driverName || undefined) as DriverName | undefined
 
-// The main thread cannot notice the server's end while it is inside a statement.
+// A second thread watches for the server's exit, since a statement can block the main thread.
 const check = `process.ppid === ${Number(server)} || process.kill(process.pid, "SIGKILL")`
 try {
   // Without an environment, the thread starts no loaders.
@@ -34,9 +34,9 @@ try {
   throw error
 }
 
-// The server receives these signals too, and may need its helpers until it has closed.
+// Ignore these signals: the server receives them too, and may need its helpers while it closes.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {})
-// Closing the connection could write to the database after the next server has opened it.
+// Die without closing the connection, which could write after the next server has opened it.
 for (const end of ['disconnect', 'error']) process.on(end, die)
 
 const jobs = new HelperJobs(path, () => {

@@ -22,7 +22,7 @@ export interface LentProcess {
   kill(): Promise<void>
 }
 
-/** Further queries wait. */
+/** The maximum number of concurrent queries in helpers. Further queries wait. */
 const queriesMax = 4
 const idleMs = 60_000
 
@@ -30,7 +30,7 @@ export type Helper = Pick<HelperProcess, keyof HelperProcess>
 
 /** Returns the function that starts the helper processes of a file. Throws in a bundle. */
 export function helperProcesses(driver?: DriverName): (path: string) => Helper {
-  // This path also leads from the sources to the compiled program.
+  // The path goes through `dist`, so that it also works when running from the sources.
   const program = packageFile(import.meta.url, '../../dist/member/helper-main.js', 'kontiki/sqlite')
   return (path) => new HelperProcess(program, [path, String(process.pid), driver ?? ''])
 }
@@ -43,8 +43,8 @@ export class HelperPool {
   readonly #reading = new Set<Helper>()
   readonly #waiting = new Set<() => void>()
   /**
-   * The helper of the last entry. No query gets it: the next entry would have to wait for the start
-   * of a process, and a leader that applies entries later than its followers hands over.
+   * The helper that applied the last entry. It is kept free of queries: otherwise the next entry
+   * would wait for a new process, and a leader that applies entries late hands over its leadership.
    */
   #applier: Helper | null = null
   #queries = 0
@@ -97,7 +97,7 @@ export class HelperPool {
     }
   }
 
-  /** Lets the running queries begin again, so that none reads an earlier state. */
+  /** Restarts the running queries, so that none keeps reading an earlier state. */
   restartQueries(): void {
     for (const child of this.#reading) void child.kill()
     this.#reading.clear()
@@ -116,7 +116,7 @@ export class HelperPool {
     const reply = await child.run(job, signal).catch((error) => {
       // A job that was aborted during the start of its helper leaves that helper usable.
       this.#makeIdle(child)
-      // `restartQueries` has taken it out of the set, and may do so any number of times.
+      // Retry a query that `restartQueries` has killed, which can happen any number of times.
       if (job[0] === 'read' && !this.#reading.delete(child)) return this.#attempt(job, signal)
       throw error
     })

@@ -8,12 +8,12 @@ import { onAbort, warnOnce } from 'kontiki/internal/library'
 import type { Reply } from './helper-jobs.ts'
 import type { HelperMessage, JobMessage } from './helper-main.ts'
 
-/** The system lacks descriptors, processes or memory for now. */
-const shortages = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM']
+/** The error codes for a temporary lack of descriptors, processes or memory. */
+const shortageCodes = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM']
 /** Node ends with these signals if it cannot get its threads or its memory. */
 const shortageSignals = ['SIGABRT', 'SIGTRAP', 'SIGKILL']
 const pauseMsMax = 1000
-/** Node can also hang if it cannot get its threads. */
+/** The time limit for a helper's start, since Node can hang if it cannot get its threads. */
 const startMsMax = 30_000
 
 export class HelperProcess {
@@ -35,7 +35,7 @@ export class HelperProcess {
     return this.#failure === null && !this.#killed.signal.aborted
   }
 
-  /** Rejects if the process ends first, with its signal as `code`. `signal` stops the job. */
+  /** Runs a job, which `signal` aborts. If the process ends, rejects with its signal as `code`. */
   run(job: unknown[], signal?: AbortSignal): Promise<Reply> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null) throw this.#failure
@@ -62,20 +62,20 @@ export class HelperProcess {
     return this.ended
   }
 
-  /** Repeats the start during a shortage. A process gets no job before it is ready. */
+  /** Starts the process, and retries while resources are short. Jobs wait until it is ready. */
   async #startWithRetries(program: string, args: readonly string[]): Promise<void> {
     const { signal } = this.#killed
     let failure = endedWith(null, 'SIGKILL')
     for (let pauseMs = 50; !signal.aborted; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
       failure = await this.#spawn(program, args).catch((error: Error) => error)
-      if (this.#isReady || !hasCode(failure, ...shortages, ...shortageSignals)) break
+      if (this.#isReady || !hasCode(failure, ...shortageCodes, ...shortageSignals)) break
       if (pauseMs === pauseMsMax) {
         const text = 'the database waits, because the system cannot start a helper process'
         warnOnce('KONTIKI_HELPER_DELAYED', `${text}: ${failure.message}`)
       }
       await delay(pauseMs, null, { signal }).catch(() => {})
     }
-    // The system's errors are of another realm in Jest.
+    // In Jest, system errors come from another realm, and fail `instanceof Error`.
     this.#failure = failure instanceof Error ? failure : new Error(String(failure))
     for (const { end } of this.#jobs.values()) end(this.#failure)
   }
@@ -101,7 +101,7 @@ export class HelperProcess {
         clearTimeout(timer)
         ended(endedWith(status, signal))
       })
-      // Watchers and other tools use the same channel.
+      // Ignore other messages: file watchers and other tools use the same IPC channel.
       child.on('message', (message: HelperMessage | null) => {
         if (message?.kontiki === 'reply') this.#jobs.get(message.number)?.end(message.reply)
         if (message?.kontiki !== 'ready' || child.killed) return

@@ -11,14 +11,14 @@ import { SqlError } from '../engine/errors.ts'
 import type { DatabaseFile } from './database-file.ts'
 
 /** A member that does not answer within this time is left out of the comparison. */
-const answerMs = 5000
+const answerTimeoutMs = 5000
 
-/** The longest wait for one part, and for the reports after the last part. */
+/** The longest wait for one checksum command, and for the reports after the last one. */
 const stepMsMax = 60_000
 
 const pollEveryMs = 20
 
-/** Yields whenever some time has passed. */
+/** Long work that yields regularly while it waits. */
 type Steps<Result> = AsyncGenerator<void, Result>
 
 export class IndependentCopies {
@@ -32,11 +32,11 @@ export class IndependentCopies {
     this.#file = file
   }
 
-  /** Forwards the chunks of a copy. Throws before their end if an independent copy differs. */
+  /** Forwards the file's chunks. Throws before their end if another member's rows differ. */
   async *approve(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const steps = this.#compare()
     for await (const chunk of chunks) {
-      // Each step sends one byte, because a membership change abandons a copy that stalls.
+      // Send single bytes while comparing, because a membership change abandons a stalled copy.
       let at = 0
       while (at < chunk.length - 1 && !(await steps.next()).done) yield chunk.subarray(at, ++at)
       yield chunk.subarray(at)
@@ -46,14 +46,14 @@ export class IndependentCopies {
 
   async *#compare(): Steps<void> {
     const { id } = this.#server
-    // An empty run shows which members execute commands.
+    // First run an empty comparison, which shows which members are applying commands.
     const rollCall = this.#file.runtime.newId()
     if (!(yield* this.#run(rollCall, [noTable]))) return
     const independent = (): string[] => {
       const answers = this.#file.reports(rollCall)
       return this.#reachable().filter((peer) => answers.has(peer))
     }
-    if (!(yield* this.#wait(answerMs, () => independent().length > 0))) return
+    if (!(yield* this.#wait(answerTimeoutMs, () => independent().length > 0))) return
     const run = this.#file.runtime.newId()
     if (!(yield* this.#run(run, ['']))) return
     const hasReported = (member: string): boolean => this.#file.reports(run).has(member)
@@ -68,7 +68,7 @@ export class IndependentCopies {
   /** Proposes the checksums from a position on. Returns false if they are not committed. */
   async *#run(run: string, from: Position): Steps<boolean> {
     for (let at: Position | null = from; at !== null; yield) {
-      // The entry would make a migration begin its trial again.
+      // Wait for a migration, whose trial run a checksum entry would restart.
       yield* this.#wait(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveLock)
       if (!this.#mayHaveIndependentCopy()) return false
       const part: Promise<Position | null | false> = this.#propose(at, run)
@@ -80,7 +80,7 @@ export class IndependentCopies {
     return true
   }
 
-  /** An error of SQLite is part of the sum, and ends the run. Returns false for other errors. */
+  /** Proposes one checksum. A SQLite error is hashed, and ends the run; other errors give false. */
   #propose(at: Position, run: string): Promise<Position | null | false> {
     return comparePart(this.#calls, at, run, { timeoutMs: stepMsMax }).catch(
       (error) => error instanceof SqlError && at[0] !== noTable && ([noTable] as const),
@@ -96,7 +96,7 @@ export class IndependentCopies {
     return true
   }
 
-  /** Returns false if the time is over first, or if no independent copy is left. */
+  /** Waits for `isDone`. Returns false after `ms`, or if no member is left to compare with. */
   async *#wait(ms: number, isDone: () => boolean): Steps<boolean> {
     const { runtime } = this.#file
     for (const deadline = runtime.now() + ms; !isDone(); yield await sleep(runtime, pollEveryMs)) {
@@ -112,10 +112,10 @@ export class IndependentCopies {
   /** The peers that answer, and receive the log. */
   #reachable(): string[] {
     const { peers, firstLogIndex } = this.#server.status()
-    // A single peer is the member that waits.
+    // A single peer is the receiver of the copy, so there is no other member to compare with.
     if (peers === null || peers.length < 2) return []
     return peers
-      .filter(({ contactMs }) => contactMs !== null && contactMs < answerMs)
+      .filter(({ contactMs }) => contactMs !== null && contactMs < answerTimeoutMs)
       .filter(({ matchIndex }) => matchIndex >= firstLogIndex - 1)
       .map(({ id }) => id)
   }

@@ -1,7 +1,7 @@
 /**
- * A member with damaged pages discards its file only if another voter has an intact one. The member
- * asks with a command `report` that has no sum. The others check their pages, and each intact one
- * reports the index of that request. Reports are read from the log, as their table may be damaged.
+ * A member with damaged pages discards its file only if another voter has an intact one. It asks
+ * with a `report` command without a sum. The others check their pages, and each intact one reports
+ * the index of that request. Reports are read from the log, as their table may be damaged.
  */
 import type { DiskCalls, DiskMember } from 'kontiki'
 import { propose } from '../client/database.ts'
@@ -21,7 +21,7 @@ export function findIntactCopies(
   const report = (sum: string): Promise<unknown> =>
     propose(calls, ['report', run, server.id, sum, '[]'], { timeoutMs: askEveryMs })
   let askAt = Number.NEGATIVE_INFINITY
-  /** The first request since the damage was found. Answers to earlier ones may be outdated. */
+  /** The index of the first request since the damage was found. Earlier answers may be outdated. */
   let askedIndex = Number.POSITIVE_INFINITY
   const intact = new Set<string>()
   let isChecking = false
@@ -58,7 +58,7 @@ function reportIn(command: Uint8Array): ReturnType<typeof decodeCommand> | null 
   try {
     return prefix.every((byte, i) => command[i] === byte) ? decodeCommand(command) : null
   } catch {
-    // Any client can propose any bytes.
+    // Ignore a malformed command: any client can propose any bytes.
     return null
   }
 }

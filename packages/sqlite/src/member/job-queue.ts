@@ -2,7 +2,7 @@
 import { codeOf } from '../engine/errors.ts'
 
 export class JobQueue {
-  /** Resolves when the last job has ended; null after that. */
+  /** Resolves when the last job has ended; null if the queue is empty. */
   end: Promise<void> | null = null
   /** Called when something has to wait for the jobs. */
   onWait: () => void = () => {}
@@ -20,8 +20,8 @@ export class JobQueue {
 }
 
 /**
- * Gives an error the code by which the server knows what to do: it waits for space, or replaces a
- * damaged file. `node:sqlite` reports SQLite's codes only as numbers.
+ * Gives an error the code that makes the server wait for disk space, or replace a damaged file.
+ * `node:sqlite` reports SQLite's codes only as numbers.
  */
 export function withSystemCode(error: unknown): unknown {
   const code = codeOf(error)

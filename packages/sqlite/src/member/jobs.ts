@@ -14,7 +14,7 @@ import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
 import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
 import { checkEmpty, type Engine, ownTables, storedResults, type Work } from '../engine/engine.ts'
-import { codeOf, doubtfulError, SqlError, sharedError } from '../engine/errors.ts'
+import { codeOf, possiblyLocalError, SqlError, deterministicError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { checkFile, keepMigrations, prepareFile } from '../engine/imported-file.ts'
 import { copyBuilds } from '../engine/notes.ts'
@@ -23,14 +23,14 @@ import { encode, encodeError, type PackedTable } from '../engine/values.ts'
 /** A larger write-ahead log is copied into the database, and cut to this size. */
 export const walBytesMax: number = 16 * 1024 * 1024
 
-/** The log of the cluster makes writes durable, so a commit needs no sync of its own. */
+/** The pragmas of a member's file. Commits need no sync, since the Raft log makes them durable. */
 export const fileSettings: string = `PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0;
   PRAGMA journal_size_limit = ${walBytesMax}; PRAGMA fullfsync = ON`
 
 /** How long a full checkpoint waits for queries. Writes wait meanwhile. */
 const queriesWaitMs = 250
 
-const dropBookkeeping = ['start', 'results', 'import', 'reports']
+const dropInternalTables = ['start', 'results', 'import', 'reports']
   .map((name) => `DROP TABLE IF EXISTS _kontiki_${name};`)
   .join('')
 
@@ -48,7 +48,7 @@ export function requireFile(path: string): void {
 
 export class Jobs {
   readonly #engine: Engine
-  /** The connection for queries, once there has been one. */
+  /** The read-only connection, which the first query opens. */
   #reader: Connection | undefined
 
   constructor(engine: Engine) {
@@ -65,7 +65,7 @@ export class Jobs {
 
   /** Stores the error `CRASHED` as the result of an entry that has crashed its helpers. */
   storeCrash(entry: Entry): Uint8Array {
-    const failure = encodeError(doubtfulError('CRASHED'))
+    const failure = encodeError(possiblyLocalError('CRASHED'))
     return this.#resultOf(entry) ?? (this.#engine.commit([entry], [failure])[0] as Uint8Array)
   }
 
@@ -83,7 +83,7 @@ export class Jobs {
       connection.refresh()
       return connection.run(connection.query(sql), params, bytesMax, isFirstOnly ? 1 : Infinity)
     } catch (error) {
-      throw sharedError(error) ?? error
+      throw deterministicError(error) ?? error
     } finally {
       if (connection.driver.inTransaction()) connection.own('COMMIT').run()
     }
@@ -134,7 +134,7 @@ export class Jobs {
     } catch (error) {
       const code = codeOf(error)
       if (code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB') problem = code
-      else if (sharedError(error) === null) throw error
+      else if (deterministicError(error) === null) throw error
     }
     return problem === undefined ? null : `the database ${path} is damaged: ${problem}`
   }
@@ -143,10 +143,10 @@ export class Jobs {
   backup(path: string): void {
     writeFileSync(path, '', { mode: 0o600 })
     this.#engine.connection.driver.prepare('VACUUM INTO ?').run(path)
-    this.#finish(path, (copy) => copy.exec(dropBookkeeping))
+    this.#finish(path, (copy) => copy.exec(dropInternalTables))
   }
 
-  /** Executes the command `import`. If that succeeds, `path` is the next state. */
+  /** Executes the command `import`. If it succeeds, the file at `path` is the new database. */
   import(
     entry: Entry,
     path: string,
@@ -164,8 +164,8 @@ export class Jobs {
       this.#finish(path, (next) => {
         checkFile(next, connection)
         // Only some builds of SQLite use these statistics.
-        next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropBookkeeping} ${ownTables}`)
-        if (connection.isRevised) prepareFile(next)
+        next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropInternalTables} ${ownTables}`)
+        if (connection.isRevision2) prepareFile(next)
         copyBuilds(connection, { own: (sql) => next.prepare(sql) })
         keepMigrations(connection.driver, next)
         const results = encode([
@@ -177,7 +177,7 @@ export class Jobs {
       return [result, true]
     } catch (error) {
       removeFile(path)
-      const failure = sharedError(error)
+      const failure = deterministicError(error)
       if (failure === null) throw error
       connection.driver.exec('BEGIN IMMEDIATE; DELETE FROM _kontiki_import')
       return [this.#engine.commit([entry], [encodeError(failure)])[0] as Uint8Array, false]

@@ -26,7 +26,7 @@ export type MemberSettings = Omit<DiskServerSettings, 'machine'> & DatabaseDefin
 
 type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array>
 
-/** The definition of each database, by that of its state machine. Simulations need it. */
+/** Maps a state machine's definition to that of its database, for simulations. */
 export const definitions: WeakMap<object, DatabaseDefinition> = new WeakMap()
 
 /** Opens the server of a database with `open`, which can also attach to another process. */
@@ -44,7 +44,7 @@ export async function openMember<Server extends ByteServer>(
   }
   const server = await open({ ...others, machine: machineOf(definition, (raw) => raw, opened) })
   const whenOpen: DiskMember['whenOpen'] = (listener) => {
-    // A repair replaces the file.
+    // Keep the listener, which is called again when a repair replaces the file.
     use = listener
     if (file !== undefined) listener(file)
   }
@@ -109,7 +109,7 @@ export function routeOf(
   return member === undefined ? route : withOwnCopy(route, member)
 }
 
-/** Of several processes with the same settings, one has the file. Another can take over. */
+/** Attaches the member's file to the route whenever this process opens it, as after a takeover. */
 function withOwnCopy(route: Route, member: DiskMember): Route {
   const { server } = member
   let reads: RepairableReads | undefined

@@ -66,7 +66,7 @@ export async function openDatabase(settings: DatabaseSettings): Promise<Database
     : openMember(others, openServer))
   try {
     const db = new Database(route, settings.migrations ?? [])
-    // The next statement reports a failure.
+    // Start the migrations now. The next statement reports a failure.
     db.ready().catch(() => {})
     return Object.assign(closing(db, server), { server })
   } catch (error) {

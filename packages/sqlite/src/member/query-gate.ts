@@ -5,7 +5,7 @@
 import { assert } from 'kontiki/internal/base/assert.js'
 import { type CallClock, waitAtMost } from 'kontiki/internal/library'
 
-/** The least time for which new queries wait, so that the running ones can end. */
+/** The minimum time that the gate stays closed for running queries to end. */
 const gapWaitMsMin = 250
 
 export class QueryGate {

@@ -9,7 +9,7 @@ const ownResultBytesMax = 32 * 1024 * 1024
 export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
   #file: DatabaseFile
   #isClosed = false
-  /** The highest index that a read has waited for. The next file may be behind it. */
+  /** The highest index that a read has waited for, which a repaired file must reach again. */
   #index = 0
   readonly #waiting: (() => void)[] = []
 

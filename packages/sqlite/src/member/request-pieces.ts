@@ -5,7 +5,7 @@ import type { Runtime } from '../engine/runtime.ts'
 import { malformed } from '../engine/values.ts'
 
 const requestsMax = 4
-/** A complete request stays too, because its client repeats the last piece during a long trial. */
+/** How long pieces are kept, even when complete: a client repeats the last during a long trial. */
 const keptMs = 60_000
 
 export class RequestPieces {

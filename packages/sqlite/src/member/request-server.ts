@@ -19,7 +19,7 @@ import { RequestPieces } from './request-pieces.ts'
 import { type TrialHost, Trials } from './trials.ts'
 
 export interface RequestHost extends TrialHost {
-  /** The last command that the file has. */
+  /** Returns the log index of the last command that the file has applied. */
   index(): number
 }
 
@@ -28,15 +28,15 @@ type Status = Pick<ServerStatus, 'role' | 'term' | 'lastApplied' | 'lastLogIndex
 export class RequestServer {
   readonly trials: Trials
   status: () => Status = () => ({ role: 'leader', term: 0, lastApplied: 0, lastLogIndex: 0 })
-  /** Saves each transaction a call of `status`. The member clears it when its role changes. */
+  /** Caches that this server leads, to save calls of `status`. Cleared when its role changes. */
   isKnownToLead = false
   readonly #host: RequestHost
   readonly #calls: CallTrials
   readonly #pieces = new RequestPieces()
   readonly #lockQueue = new WriteLockQueue()
-  /** Ends the wait of a ticket's request `take`. */
+  /** For each waiting `take` request, by ticket: the function that wakes it. */
   readonly #waiting = new Map<Ticket, () => void>()
-  /** The result of `isHeld` after the command with this index. */
+  /** The cached result of `isHeld`, and the log index at which it was read. */
   #held = { index: -1, isHeld: false }
 
   constructor(host: RequestHost) {
@@ -101,7 +101,7 @@ export class RequestServer {
     return this.#host.index()
   }
 
-  /** Whether this copy has the flag that holds plain writes back. */
+  /** Whether this copy has the hold flag, which makes plain writes wait for the write lock. */
   isHeld(): boolean {
     const index = this.#host.index()
     if (index !== this.#held.index) {
@@ -126,7 +126,7 @@ export class RequestServer {
     return this.trials.reset()
   }
 
-  /** Followers answer queries too, but only the leader may grant the write lock. */
+  /** Whether this server leads. Followers answer queries too, but may not grant the write lock. */
   #isLeader(): boolean {
     this.isKnownToLead ||= this.status().role === 'leader'
     return this.isKnownToLead
@@ -139,7 +139,7 @@ export class RequestServer {
   async #takeLock({ ticket, isWrite, claim }: TakeRequest): Promise<WriteLockAnswer> {
     if (!this.#isLeader()) return 'notLeader'
     const lockQueue = this.#lockQueue
-    // No transaction begins without the flag, so an earlier leader has left none open.
+    // Every transaction sets the hold flag, so without it none is open from an earlier leader.
     if (!this.isHeld()) lockQueue.endReservation(this.#now())
     const isNew = !lockQueue.isWaiting(ticket)
     if (!lockQueue.take(ticket, isWrite, this.#now())) {

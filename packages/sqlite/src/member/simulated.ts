@@ -19,7 +19,7 @@ export interface SimulatedProcess {
   readonly runtime: Runtime
   /** Aborts when the process ends. */
   readonly ended: AbortSignal
-  /** Draws the time until a helper runs its job, or until its reply arrives. */
+  /** Returns a random delay until a helper runs its job, or until its reply arrives. */
   helperMs(): number
 }
 

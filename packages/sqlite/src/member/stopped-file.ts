@@ -32,7 +32,7 @@ export function checkStoppedFile(folder: string): DatabaseCheck | null {
   let engine: Engine | undefined
   let damage: 'unusable' | 'damaged' = 'unusable'
   try {
-    // The check is synchronous, so a signal ends the process before it can remove its copy.
+    // Remove copies of earlier checks, which a signal can end before they clean up.
     removeAbandoned(tmpdir(), (one) => /^kontiki-check-(\d+)-\w{6}$/.exec(one)?.[1])
     temporary = mkdtempSync(join(tmpdir(), `kontiki-check-${process.pid}-`))
     for (const one of names.filter((one) => one === name || one === `${name}-wal`)) {

@@ -7,7 +7,7 @@ import { decodeResponse, encode, type PackedTable } from '../engine/values.ts'
 import { type MemberSettings, openMember } from './member.ts'
 import type { DatabaseCall } from './thread-main.ts'
 
-/** Writes and transactions take the route of a client. Queries read the copy in the thread. */
+/** Opens a member in a worker thread. Writes go through a client; queries read the local copy. */
 export async function openInThread(
   settings: MemberSettings,
 ): Promise<{ readonly server: Omit<KontikiServer, 'propose' | 'query'>; readonly route: Route }> {
@@ -43,7 +43,7 @@ export async function openInThread(
       copy.migrated = hashes
     }
     route.copy = copy
-    // If this call fails, the first statement reports a changed migration.
+    // Ignore a failure here: the first statement checks for a changed migration too.
     migrated = call('migrated').then(remember, () => {})
   })
   await migrated

@@ -38,12 +38,12 @@ export const defaultTrialTimeoutMs = 30_000
 const graceMsMin = 250
 const graceMsMax = 2000
 const copiedBytesPerMs = 50_000
-/** A trial whose client sends no statement for this long is ended. */
+/** A trial is rolled back if its client sends no statement for this long. */
 const idleMs = 10_000
 const copiesMax = 2
 const copyPrefix = 'trial-'
 
-/** The open trial of one ticket. */
+/** The open trial run of one transaction or write. */
 class Session {
   readonly ticket: Ticket
   readonly place: Place
@@ -51,14 +51,14 @@ class Session {
   readonly interrupted: Promise<TrialEnd>
   interrupt!: (end: TrialEnd) => void
   isClosed = false
-  /** Undoes what the session has begun, in reverse order. */
+  /** The functions that undo the session's setup. They run in reverse order. */
   readonly cleanUps: (() => unknown)[] = []
   run: ((request: TrialRequest) => TrialEnd | Promise<TrialEnd>) | null = null
-  /** The request in progress. A client repeats a request that is not answered soon. */
+  /** The request in progress, kept so that a client's retry gets the same answer. */
   request: { readonly key: string; readonly end: Promise<TrialEnd> } | null = null
   isRunning = false
-  /** Whether something waits for the lock that this session has or is about to get. */
-  isInTheWay = false
+  /** Whether other work waits for SQLite's write lock, which this session has or will get. */
+  isBlockingOthers = false
   spentMs = 0
   /** Cancels the timer that ends the session after its grace period, or when it is idle. */
   cancelTimer = (): void => {}
@@ -72,7 +72,7 @@ class Session {
   }
 
   /** Whether the next statement runs synchronously, so that no timer could interrupt it. */
-  get runsAtOnce(): boolean {
+  get runsSynchronously(): boolean {
     return this.place === 'server' && this.run !== null
   }
 }
@@ -81,14 +81,14 @@ export class Trials {
   readonly #host: TrialHost
   readonly #sessions = new Map<Ticket, Session>()
   readonly #closing = new Set<Promise<void>>()
-  /** The trials on the event loop have a connection of their own, so queries never see them. */
+  /** A separate connection for trials on the event loop, so queries never see their changes. */
   #own: { readonly engine: Engine; readonly trial: Trial } | null = null
   #holder: Session | null = null
   /** Resolves when all sessions that have asked for the lock have returned it. */
   #queueEnd: Promise<void> = Promise.resolve()
   #queued = 0
   #copies = 0
-  /** The last ticket whose helper was killed. */
+  /** The last ticket whose helper was killed from outside, so that it is retried only once. */
   #killed: Ticket | null = null
 
   constructor(host: TrialHost) {
@@ -115,11 +115,11 @@ export class Trials {
     return end
   }
 
-  /** Makes the trial that has the lock return it soon. */
+  /** Makes the trial that holds SQLite's write lock release it soon. */
   yieldLock(): void {
     const session = this.#holder
-    if (session === null || session.isInTheWay || session.isClosed) return
-    session.isInTheWay = true
+    if (session === null || session.isBlockingOthers || session.isClosed) return
+    session.isBlockingOthers = true
     if (session.isRunning) this.#startGrace(session)
     else if (session.request === null) this.#close(session)
   }
@@ -142,7 +142,7 @@ export class Trials {
     const timeoutMs = Math.min(request.timeoutMs, 2 ** 31 - 1)
     const { runtime } = this.#host
     const tooLate = (): void => this.#close(session, timeoutEnd(session, timeoutMs))
-    const cancelTimer = session.runsAtOnce ? null : runtime.after(timeoutMs, tooLate)
+    const cancelTimer = session.runsSynchronously ? null : runtime.after(timeoutMs, tooLate)
     session.cancelTimer()
     const work = this.#work(session, request).catch((error): TrialEnd => {
       // A helper that was killed from outside is replaced once.
@@ -157,7 +157,7 @@ export class Trials {
     cancelTimer?.()
     session.cancelTimer()
     session.request = null
-    const goesOn = (end[0] === 'result' || end[0] === 'failed') && !session.isInTheWay
+    const goesOn = (end[0] === 'result' || end[0] === 'failed') && !session.isBlockingOthers
     if (!goesOn) this.#close(session)
     else session.cancelTimer = runtime.after(idleMs, () => this.#close(session), true)
     return end
@@ -171,10 +171,12 @@ export class Trials {
     const { trialTimeoutMs = defaultTrialTimeoutMs, runtime } = this.#host
     const leftMs = Math.min(trialTimeoutMs - session.spentMs, 2 ** 31 - 1)
     const tooLong = (): void => this.#close(session, tooMuchWork('trialTimeoutMs', trialTimeoutMs))
-    const cancelTimer = session.runsAtOnce ? null : runtime.after(Math.max(1, leftMs), tooLong)
+    const cancelTimer = session.runsSynchronously
+      ? null
+      : runtime.after(Math.max(1, leftMs), tooLong)
     const startedAt = runtime.now()
     session.isRunning = true
-    if (session.isInTheWay) this.#startGrace(session)
+    if (session.isBlockingOthers) this.#startGrace(session)
     try {
       return await session.run(request)
     } finally {
@@ -192,7 +194,7 @@ export class Trials {
     )
   }
 
-  /** Resolves when the session has the lock, or is closed. Only one session at a time asks. */
+  /** Resolves when the session has SQLite's write lock, or is closed. Sessions get it in order. */
   #openInFile(session: Session): Promise<void> {
     this.yieldLock()
     this.#queued += 1
@@ -201,12 +203,12 @@ export class Trials {
         this.#queued -= 1
         if (session.isClosed) return opened()
         const unlocked = new Promise<void>((unlock) => session.cleanUps.push(unlock))
-        // A helper starts before the lock is taken, because its start takes long.
+        // Start the helper before taking the lock, because its start takes long.
         if (session.place === 'helper') await this.#lendHelper(session).run(['endTrial'])
         else this.#useOwnConnection(session)
         const returned = this.#host.lock(() => Promise.resolve(opened()).then(() => unlocked))
         this.#holder = session
-        session.isInTheWay = this.#queued > 0
+        session.isBlockingOthers = this.#queued > 0
         await returned
         this.#holder = null
         // Waiting entries are applied before the next trial takes the lock.
