@@ -192,6 +192,11 @@ function pathLiteral(dir, file) {
   return JSON.stringify(posix.relative(pathToFileURL(dir).pathname, pathToFileURL(file).pathname))
 }
 
+/** Whether a compiled module has only comments and lists of imported and exported names. */
+function onlyExports(code) {
+  return code.split('\n').every((line) => /^((im|ex)port \{|\/[/*]| \*|$)/.test(line))
+}
+
 /**
  * Bundles the programs that bin/load.js loads, because Node needs a millisecond for each of their
  * 400 modules. Threads and helper processes still start from the compiled files.
@@ -209,7 +214,9 @@ function writePrograms() {
     name: 'with the URL of the compiled file',
     transform(code, id) {
       const url = `new URL(${pathLiteral(dir, id)}, import.meta.url).href`
-      return code.replaceAll('import.meta.url', url)
+      // Otherwise each module that only exports from others would leave an empty file to load.
+      const moduleSideEffects = onlyExports(code) ? false : null
+      return { code: code.replaceAll('import.meta.url', url), moduleSideEffects }
     },
   }
   return writeBundle(programs, inPlace, { dir })

@@ -1,4 +1,4 @@
-/** The built library, which has one bundle for each folder. */
+/** The built library, which has one bundle for each folder, and the bundled programs. */
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
@@ -8,10 +8,10 @@ const dist = join(import.meta.dirname, '../../packages/kontiki/dist')
 const load = (path: string) => createRequire(import.meta.url)(join(dist, path))
 
 /** Returns the files and the packages that Node loads for an entry. */
-function importsOf(entry: string): string[] {
-  const found = new Set([join(dist, entry)])
+function importsOf(entry: string, folder: string = dist): string[] {
+  const found = new Set([join(folder, entry)])
   for (const file of found) {
-    if (!file.startsWith(dist)) continue
+    if (!file.startsWith(folder)) continue
     const lines = readFileSync(file, 'utf8').matchAll(
       /^(?:import|export .*from).* ["'](.+)["'];$/gm,
     )
@@ -24,6 +24,13 @@ test('the library loads a few files, and not one for each module', () => {
   const files = importsOf('index.js').filter((one) => one.startsWith(dist))
   expect(files).toContain(join(dist, 'raft/bundle.js'))
   expect(files.length).toBeLessThan(40)
+})
+
+test('kontiki-etcd loads no file for the modules that only export from others', () => {
+  const programs = join(import.meta.dirname, '../../bin/dist')
+  const files = importsOf('flags.js', programs).filter((one) => one.startsWith(programs))
+  expect(files.length).toBeGreaterThan(1)
+  expect(files.length).toBeLessThan(33)
 })
 
 test('the core loads nothing of Node, and no other package', () => {
