@@ -277,8 +277,8 @@ export class NodeReadFile implements ReadFile {
     this.size = system.fstatSync(this.#descriptor).size
   }
 
-  readNow(position: number, length: number): Uint8Array {
-    return readFully(this.#system, this.#descriptor, position, length)
+  readNow(position: number, length: number, buffer?: Uint8Array): Uint8Array {
+    return readFully(this.#system, this.#descriptor, position, length, buffer)
   }
 
   read(
@@ -323,8 +323,9 @@ function readFully(
   descriptor: number,
   position: number,
   length: number,
+  buffer?: Uint8Array,
 ): Uint8Array {
-  const bytes = new Uint8Array(length)
+  const bytes = buffer?.subarray(0, length) ?? new Uint8Array(length)
   let at = 0
   while (at < length) {
     const count = system.readSync(descriptor, bytes, at, length - at, position + at)

@@ -55,10 +55,10 @@ export class ProgressDisk extends NodeDisk {
     this.#checkedSnapshot = name
     return {
       size: file.size,
-      readNow: (position, length) => {
+      readNow: (position, length, buffer) => {
         // A running member reads only the header in this way, to check it.
         if (position > 512) progress.publish({ step, doneBytes: position, totalBytes: file.size })
-        return file.readNow(position, length)
+        return file.readNow(position, length, buffer)
       },
       read: (position, length, done) => file.read(position, length, done),
       close: () => file.close(),

@@ -47,8 +47,11 @@ export interface TemporaryFile {
 /** A file that is open for reading. It remains readable to the end even if it is deleted. */
 export interface ReadFile {
   readonly size: number
-  /** Reads synchronously, at the start or when no request is waiting. Throws on failure. */
-  readNow(position: number, length: number): Uint8Array
+  /**
+   * Reads synchronously, at the start or when no request is waiting. Throws on failure.
+   * The result may use the memory of `buffer`, which must have at least `length` bytes.
+   */
+  readNow(position: number, length: number, buffer?: Uint8Array): Uint8Array
   /** Like {@link readNow}, with a callback. */
   read(
     position: number,

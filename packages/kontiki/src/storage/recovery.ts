@@ -317,8 +317,8 @@ function examineTail(
 function examineLastSegment(end: FrameGap): { sealed: boolean; cutTo: number } {
   const { path, segment, position, sequence } = end
   const mark = markAt(end, segment, position)
-  requireNoLaterMarks(end, segment, mark === null ? position : position + sectorBytes)
   const cutTo = endOfNonZero(segment.bytes, position)
+  requireNoLaterMarks(end, segment, mark === null ? position : position + sectorBytes, cutTo)
   if (mark === null) return { sealed: false, cutTo: isPartOfSeal(end, cutTo) ? position : cutTo }
   if (mark.sequence !== sequence) {
     throw damageError(end, `a mark of frame ${mark.sequence} stands in its place`)
@@ -335,17 +335,19 @@ function examineLastSegment(end: FrameGap): { sealed: boolean; cutTo: number } {
 function examineNext(end: FrameGap, next: Segment): number {
   const mark = markAt(end, next, sectorBytes)
   const isDue = mark !== null && mark.kind === 'frame' && mark.sequence === end.sequence
-  requireNoLaterMarks(end, next, isDue ? 2 * sectorBytes : sectorBytes)
+  const cutTo = endOfNonZero(next.bytes, sectorBytes)
+  requireNoLaterMarks(end, next, isDue ? 2 * sectorBytes : sectorBytes, cutTo)
   if (isDue) requireZeros(end.path, next, sectorBytes, mark)
-  return endOfNonZero(next.bytes, sectorBytes)
+  return cutTo
 }
 
 function markAt({ checksum }: FrameGap, { bytes, view, header }: Segment, at: number): Mark | null {
   return readMark(bytes, view, at, header.salt, checksum)
 }
 
-function requireNoLaterMarks(end: FrameGap, segment: Segment, from: number): void {
-  for (let at = from; at < segment.bytes.length; at += sectorBytes) {
+/** Throws if a sector from `from` on holds a mark. The segment has only zeros from `to` on. */
+function requireNoLaterMarks(end: FrameGap, segment: Segment, from: number, to: number): void {
+  for (let at = from; at < to; at += sectorBytes) {
     const mark = markAt(end, segment, at)
     if (mark === null) continue
     const where = segment === end.segment ? `offset ${at}` : `${segment.name} at offset ${at}`

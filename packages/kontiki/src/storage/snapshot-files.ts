@@ -235,10 +235,7 @@ function check(disk: ReadableDisk, name: string, options: SnapshotFilesOptions):
   const file = disk.openToRead(name)
   try {
     const snapshot = readSnapshotHeader(disk.path, name, file, logId, checksum)
-    const reader = new SnapshotFileReader(disk.path, name, file, snapshot, checksum, soon)
-    for (const _ of reader.readAll()) {
-      // Reading a block checks it.
-    }
+    new SnapshotFileReader(disk.path, name, file, snapshot, checksum, soon).check()
     return snapshot
   } finally {
     file.close()

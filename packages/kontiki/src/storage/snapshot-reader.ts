@@ -94,6 +94,15 @@ export class SnapshotFileReader implements SnapshotReader {
     return readBlocks(this.#path, this.#name, this.snapshot, this.#checksum, read)
   }
 
+  /** Throws if a block is damaged. All reads share one buffer, because new memory is slow. */
+  check(): void {
+    const buffer = new Uint8Array(blocksPerRead * (blockBytes + blockChecksumBytes))
+    const read = (position: number, length: number) => this.#file.readNow(position, length, buffer)
+    for (const _ of readBlocks(this.#path, this.#name, this.snapshot, this.#checksum, read)) {
+      // Reading a block checks it.
+    }
+  }
+
   close(): void {
     this.#file.close()
   }

@@ -194,3 +194,12 @@ test('a failed sync is reported, whichever call it is', async () => {
     file.close()
   }
 })
+
+test('a synchronous read uses the buffer of its caller', () => {
+  fs.writeFileSync(join(directory, 'file'), Uint8Array.of(1, 2, 3, 4))
+  const file = new NodeDisk(directory).openToRead('file')
+  const buffer = new Uint8Array(3)
+  expect([...file.readNow(1, 2, buffer)]).toEqual([2, 3])
+  expect([...buffer]).toEqual([2, 3, 0])
+  file.close()
+})

@@ -54,6 +54,29 @@ test('closing a log completes the save that replaces it with a received snapshot
   expect(openLog(disk.afterKill()).recover().snapshot).toMatchObject({ lastIndex: 5 })
 })
 
+test('a start checks all blocks of a snapshot in one buffer', () => {
+  const disk = diskWithSnapshot(3, 2, contentAt(0, 20))
+  const openToRead = disk.openToRead.bind(disk)
+  const buffers: Uint8Array[] = []
+  let isDamaged = false
+  disk.openToRead = (name) => {
+    const file = openToRead(name)
+    const readNow = (position: number, length: number, buffer?: Uint8Array): Uint8Array => {
+      if (buffer === undefined) return file.readNow(position, length)
+      buffers.push(buffer)
+      buffer.set(file.readNow(position, length))
+      if (isDamaged && position + length === file.size) buffer.fill(1, 0, 4)
+      return buffer.subarray(0, length)
+    }
+    return { ...file, readNow }
+  }
+  openLog(disk).close()
+  disk.run()
+  expect([buffers.length, new Set(buffers).size]).toEqual([3, 1])
+  isDamaged = true
+  expect(() => openLog(disk)).toThrow('block 16 is damaged')
+})
+
 describe('a snapshot', () => {
   test.each([0, 1, 511, 65_535, 65_536, 65_537, 200_000])('of %i bytes is read back', (size) => {
     const content = contentAt(size, 4).subarray(0, size)
