@@ -52,7 +52,7 @@ test('a damaged file is not copied, and a lone member serves its intact pages', 
   expect(await copy.rows('SELECT x FROM t WHERE rowid = 1')).toEqual([['row 1.']])
 }, 60_000)
 
-test('a failure that was not confirmed before a restart is still unconfirmed after it', async () => {
+test('a failure that is unconfirmed before a restart is still unconfirmed after it', async () => {
   const folder = newFolder()
   const first = await withZeroedPage(folder)
   await expect(first.write('DELETE FROM t WHERE rowid = 2000')).rejects.toThrow('damaged')

@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest'
 import {
   askEveryMs,
-  reservationMs,
   leaseMs,
+  reservationMs,
   WriteLockQueue,
 } from '../src/engine/write-lock-queue.ts'
 

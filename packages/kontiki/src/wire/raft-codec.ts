@@ -1,7 +1,7 @@
 /**
  * Encodes and decodes the core's messages, one per datagram: the course project's fields (Listing
- * 1) and Kontiki's own, as defined in proto/raft.proto. Every decoded message is checked here, so
- * that the core may rely on it. No input makes this code throw. See docs/internals/wire.md.
+ * 1) and Kontiki's own, as defined in packages/kontiki/proto/raft.proto. Every decoded message is
+ * checked here for the core. No input makes this code throw. See docs/internals/wire.md.
  */
 import protobuf from 'protobufjs/minimal.js'
 import { assert, unreachable } from '../base/assert.ts'

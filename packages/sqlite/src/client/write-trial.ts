@@ -18,8 +18,8 @@ import {
   needsEarlierForm,
   type OwnRequests,
   type Route,
-  waitForIndex,
   runTrial,
+  waitForIndex,
 } from './route.ts'
 import { releaseWriteLock } from './write-lock.ts'
 import type { WriteLockClient } from './write-lock-client.ts'

@@ -22,7 +22,7 @@ import {
   rowidOf,
   withRowidTriggers,
 } from './rowids.ts'
-import { type Parsed, parse, memoized, typedResultMark, withCountedRecursion } from './sql-text.ts'
+import { memoized, type Parsed, parse, typedResultMark, withCountedRecursion } from './sql-text.ts'
 import { checkTemporaryObjects, dropTemporaryObjects } from './temporary.ts'
 import { badValue, isPlain, type PackedTable, type SqlValue, tooLarge } from './values.ts'
 

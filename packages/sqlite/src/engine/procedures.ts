@@ -1,6 +1,6 @@
 /** Procedures: functions of the program that read and write in one transaction, on every server. */
 import { isLocalFailure } from 'kontiki/internal/state-machine'
-import { SqlError, deterministicError } from './errors.ts'
+import { deterministicError, SqlError } from './errors.ts'
 import { type PackedTable, type Params, type Row, type RunResult, resultOf } from './values.ts'
 
 /** The database inside a procedure. Its methods are synchronous. */

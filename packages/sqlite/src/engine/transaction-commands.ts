@@ -14,7 +14,7 @@ import {
 } from './commands.ts'
 import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
-import { mayBeLocalFailure, SqlError, deterministicError } from './errors.ts'
+import { deterministicError, mayBeLocalFailure, SqlError } from './errors.ts'
 import type { Entry } from './functions.ts'
 import { tokensOf } from './sql-text.ts'
 import { encode, malformed, type PackedTable } from './values.ts'

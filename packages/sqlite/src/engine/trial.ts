@@ -3,7 +3,7 @@
  * between the statements of an interactive transaction, until `end` rolls it back.
  */
 import type { Engine } from './engine.ts'
-import { codeOf, SqlError, deterministicError } from './errors.ts'
+import { codeOf, deterministicError, SqlError } from './errors.ts'
 import { type ProcedureEnd, tryProcedure } from './procedure-trial.ts'
 import type { Procedures } from './procedures.ts'
 import type { StepRequest, Ticket, TrialAnswer, TrialRequest } from './requests.ts'

@@ -8,9 +8,9 @@ import { hasCluster, hasConsole, token } from '../shared/server.ts'
 import { openCluster } from './cluster.ts'
 import * as player from './player.ts'
 import {
-  linkTimeMaxMs,
   firstSeed,
   isKnown,
+  linkTimeMaxMs,
   loadScenarios,
   open,
   problem,

@@ -6,7 +6,7 @@ import { firstLesson, type Step, steps } from '../../lessons/first-lesson.ts'
 import { hasCluster } from '../shared/server.ts'
 import { openDialog } from './dialogs.tsx'
 import * as player from './player.ts'
-import { firstSeed, prefersReducedMotion, openSituation, run, stepStart } from './simulation.ts'
+import { firstSeed, openSituation, prefersReducedMotion, run, stepStart } from './simulation.ts'
 
 /** Where playback is within a step. `away`: the reader has changed the run, or left the step. */
 type Phase = 'before' | 'during' | 'after' | 'away'
