@@ -433,7 +433,7 @@ export class Addressed {
 
 /* Operations that wait before their next attempt, after a refusal that may be temporary. */
 
-interface DelayedParts {
+interface RetryParts {
   readonly clock: Clock
   readonly random: Random
   readonly options: ClientOptions
@@ -444,9 +444,9 @@ interface DelayedParts {
 
 class Delayed {
   readonly list: OperationList = new OperationList()
-  readonly #parts: DelayedParts
+  readonly #parts: RetryParts
 
-  constructor(parts: DelayedParts) {
+  constructor(parts: RetryParts) {
     this.#parts = parts
   }
 

@@ -97,9 +97,9 @@ const retryMs = 100
 const stateAttemptsMax = 20
 
 /**
- * Starts a server, or attaches to the one that runs with the same settings. Only a server that
- * starts at once in this thread needs no {@link RemoteServer}. The settings must be parsed.
- * `create` returns a new state machine, whose features a worker reports.
+ * Starts a server, or attaches to the one that runs with the same settings. Returns a
+ * {@link RemoteServer}, unless the server starts at once in this thread. `settings` are already
+ * parsed. `create` returns a new state machine, so that a worker can report its features.
  */
 export async function openOrAttach<Opened extends OwnMember, Value>(
   machine: 'store' | 'machine',

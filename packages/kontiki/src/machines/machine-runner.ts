@@ -21,7 +21,7 @@ import type { AnyDefinition } from './machine-definition.ts'
 import { realStamp, type Stamp } from './stamps.ts'
 import { decodeGraph } from './state-graph.ts'
 import { StateHasher } from './state-hash.ts'
-import { copiesOf } from './state-record.ts'
+import { copyToMemory } from './state-record.ts'
 import { openSnapshot, StateEncoding } from './state-snapshot.ts'
 import { decodeTree } from './state-tree.ts'
 import { type Baseline, runnerFeature, StateVersions } from './state-versions.ts'
@@ -90,7 +90,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
       initialStates: () => versions.offered(this.#state),
       trials: (activation) => {
         if (!versions.migrates(activation)) return []
-        const run = () => versions.trial(activation, this.#state, copiesOf(this, definition))
+        const run = () => versions.trial(activation, this.#state, copyToMemory(this, definition))
         const report = (problem: string): void => host.migrationFailed(problem)
         return [{ machine: '', run, report, withhold: () => null }]
       },

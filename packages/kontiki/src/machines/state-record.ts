@@ -57,7 +57,7 @@ export interface StateCopies {
 }
 
 /** Takes a snapshot of a state machine into memory. Returns null if that is not possible. */
-export function* copiesOf(
+export function* copyToMemory(
   machine: { snapshot(): Iterable<Uint8Array> },
   { restore }: SnapshotFunctions,
 ): Steps<StateCopies | null> {

@@ -139,7 +139,7 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   /** @deprecated No server calls it. Use `defineDiskMachine`. */
   diskCallOf?(command: Uint8Array): DiskCall | null
 
-  /** Returns a client's command as it is written to the log. */
+  /** Returns the command to log in place of the client's, for example with a timestamp added. */
   stamped?(command: Uint8Array): Uint8Array
 
   /**

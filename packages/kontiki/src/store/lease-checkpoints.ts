@@ -65,7 +65,7 @@ export class LeaseCheckpoints {
     return { round: this.round, seconds, grantRounds: leases.map((lease) => lease.grantRound) }
   }
 
-  /** Whether a lease has no checkpoint, and may be renewed. Otherwise schedules the removal. */
+  /** A lease may be renewed only without a checkpoint. If it has one, schedules its deletion. */
   allowsRenewal({ leaseId, checkpointSeconds }: Lease): boolean {
     if (checkpointSeconds === 0 && !this.#proposed.has(leaseId)) return true
     this.#awaitingRemoval.add(leaseId)

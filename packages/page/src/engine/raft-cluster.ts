@@ -46,7 +46,7 @@ export class RaftSubject implements Subject {
       text: describeMessage(message),
       term,
       isRequest,
-      isLoaded: isLoaded(message),
+      carriesData: isLoaded(message),
     }
   }
 
@@ -231,7 +231,7 @@ function textOfPeer({ id, nextIndex, matchIndex }: PeerView): string {
   return `${id} ${nextIndex} ${matchIndex}`
 }
 
-function isLoaded(message: Message): boolean {
+function carriesData(message: Message): boolean {
   if (message.kind === 'appendEntriesRequest') return message.entries.length > 0
   return message.kind === 'installSnapshotRequest'
 }

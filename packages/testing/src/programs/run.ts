@@ -144,7 +144,7 @@ export function play(world: HostWorld, hasFiles: boolean): Promise<void> {
         setImmediate(step)
       }
     }
-    // Node runs promises between immediates, so one turn can run many events. File I/O cannot.
+    // Promises settle between immediates, but file I/O ends only between turns of the event loop.
     for (let count = hasFiles ? 1 : eventsPerTurn; count > 0; count--) setImmediate(step)
   })
 }

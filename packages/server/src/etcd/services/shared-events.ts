@@ -76,7 +76,7 @@ export class SharedEvents {
   }
 }
 
-export function subjectOf(request: Message<'WatchCreateRequest'>): string {
+export function sharingKeyOf(request: Message<'WatchCreateRequest'>): string {
   const { key, range_end, prev_kv, filters } = request
   const options = [prev_kv, filters.includes(0), filters.includes(1)].map(Number).join('')
   return [options, key.length, latin1Decode(key) + latin1Decode(range_end)].join()

@@ -21,7 +21,7 @@ import type { EtcdBackend, Methods } from './backend.ts'
 import { etcdErrorOf } from './errors.ts'
 import { keysOf } from './key-values.ts'
 import type { Requester } from './requester.ts'
-import { eventOf, SharedEvents, type Subscriber, subjectOf } from './shared-events.ts'
+import { eventOf, SharedEvents, type Subscriber, sharingKeyOf } from './shared-events.ts'
 
 /** Returns the `Watch` handler. An idle watch can report its progress every `progressMs`. */
 export function watchMethods(
@@ -210,7 +210,7 @@ class WatchStream {
       id,
       idField: encode('WatchResponse', { watch_id: id }),
       watch: machine.watches.open(wanted, () => this.#wake(one)),
-      subject: subjectOf(request),
+      subject: sharingKeyOf(request),
       places: slotsFor(request),
       allowsFragments: request.fragment,
       createdAt: revision,
