@@ -40,7 +40,7 @@ export const mutantsOfMachinesOnDisk = [
 ]
 
 const sqlite = 'packages/sqlite/src'
-const tests = ['packages/sqlite/test/conflicts.slow.test.ts']
+const tests = ['packages/sqlite/test/transactions/conflicts.test.ts']
 
 /** @type {import('./list.mjs').Mutant[]} */
 export const mutantsOfTransactions = [
@@ -114,7 +114,7 @@ export const mutantsOfTransactions = [
     replace: 'this.#current.engine.storeHeld()',
     by: '',
     bug: 'a snapshot covers entries whose results the file lacks',
-    tests,
+    tests: ['packages/sqlite/test/transactions/held-entries.test.ts'],
   },
   {
     name: 'write-overtakes-migration',

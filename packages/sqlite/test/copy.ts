@@ -9,7 +9,6 @@ import type { Command } from '../src/engine/commands.ts'
 import type { DatabaseDefinition } from '../src/engine/definition.ts'
 import type { Work } from '../src/engine/engine.ts'
 import { databaseFeatures } from '../src/engine/features.ts'
-import { realRuntime } from '../src/engine/runtime.ts'
 import { decodeResponse, encode } from '../src/engine/values.ts'
 import { DatabaseFile } from '../src/member/database-file.ts'
 
@@ -28,8 +27,11 @@ export class Copy {
   features: string[]
   #applying: Promise<unknown> | null = null
 
-  constructor(definition: DatabaseDefinition = {}, folder = newFolder()) {
-    const file = new DatabaseFile(folder, definition)
+  constructor(
+    definition: DatabaseDefinition = {},
+    folder = newFolder(),
+    file = new DatabaseFile(folder, definition),
+  ) {
     onTestFinished(() => file.close())
     this.file = file
     this.features = databaseFeatures(definition.procedures ?? {})
@@ -42,7 +44,7 @@ export class Copy {
       return this.results[this.log.findLastIndex((one) => one.index === index)] as Uint8Array
     }
     const query = async (bytes: Uint8Array) => file.query(bytes)
-    this.route = { propose, query, timeoutMs: 60_000, runtime: realRuntime, copy: null }
+    this.route = { propose, query, timeoutMs: 60_000, runtime: file.runtime, copy: null }
     this.db = new Database(this.route, definition.migrations ?? [])
   }
 

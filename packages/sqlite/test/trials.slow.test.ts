@@ -8,8 +8,7 @@ import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { waitFor } from '../../../test/harness/waiting.ts'
 import { ShellSession } from '../src/adapters/shell-session.ts'
 import { decodeCommand } from '../src/engine/commands.ts'
-import { isRequest } from '../src/engine/requests.ts'
-import { decodeResponse, encode, malformed } from '../src/engine/values.ts'
+import { decodeResponse, encode } from '../src/engine/values.ts'
 import { defineDatabase } from '../src/index.ts'
 import { Copy, newFolder } from './copy.ts'
 import { Members } from './members.ts'
@@ -100,17 +99,6 @@ test('a correlated subquery works, and only writes that may be long are tried', 
   }
 })
 
-test('a batch with many scans is tried, and a batch of inserts is not', async () => {
-  const { db, log } = new Copy({ migrations: [schema] })
-  const isTried = async (sql: string): Promise<unknown> => {
-    await db.run(sql)
-    await db.batch(Array.from({ length: 101 }, () => ({ sql })))
-    return decodeCommand(log.at(-1)?.command as Uint8Array)[2]
-  }
-  expect(await isTried('DELETE FROM b WHERE x = 0')).toBe(true)
-  expect(await isTried('INSERT INTO log VALUES (1)')).toBe(false)
-})
-
 test('an endless migration fails, and a trial leaves nothing behind', async () => {
   const folder = newFolder()
   const first = new Copy({ migrations: [schema] }, folder)
@@ -121,48 +109,6 @@ test('an endless migration fails, and a trial leaves nothing behind', async () =
   await expect(db.ready()).rejects.toMatchObject(tooMuchWork)
   expect(log).toEqual([])
   expect(await new Copy({}, folder).rows('SELECT count(*) FROM b')).toEqual([[12_000]])
-})
-
-test('changes of the schema that compute rows, and chains of triggers, are tried', async () => {
-  const chain = [0, 1, 2].map((n) => {
-    const inserts = `INSERT INTO t${n + 1} VALUES (1);`.repeat(40)
-    return `CREATE TRIGGER g${n} BEFORE INSERT ON t${n} BEGIN ${inserts} END`
-  })
-  const tables = [0, 1, 2, 3].map((n) => `CREATE TABLE t${n} (x)`)
-  const copy = new Copy({ migrations: [[...tables, ...chain].join(';')] })
-  const expected = {
-    'CREATE UNIQUE INDEX plain ON t0 (x)': false,
-    'ALTER TABLE t0 ADD COLUMN y': false,
-    'INSERT INTO t2 VALUES (1)': false,
-    'CREATE INDEX computed ON t0 (hex(x))': true,
-    'ALTER TABLE t0 ADD COLUMN z CHECK (hex(x))': true,
-    'INSERT INTO t0 (x) VALUES (1)': true,
-    'DROP TABLE t3': true,
-  }
-  for (const [sql, isTried] of Object.entries(expected)) {
-    await copy.db.run(sql)
-    expect(decodeCommand(copy.log.at(-1)?.command as Uint8Array)[2], sql).toBe(isTried)
-  }
-})
-
-test('turning foreign keys off does not undo a cascade of the same transaction', async () => {
-  const copy = new Copy({
-    migrations: [
-      `CREATE TABLE roles (id INTEGER PRIMARY KEY); INSERT INTO roles VALUES (1), (2);
-      CREATE TABLE grants (role REFERENCES roles ON DELETE CASCADE); INSERT INTO grants VALUES (1)`,
-    ],
-  })
-  const renew = async (id: number) => {
-    const tx = await copy.db.begin()
-    await tx.run('DELETE FROM roles WHERE id = ?', [id])
-    await tx.run('INSERT INTO roles VALUES (?)', [id])
-    await tx.exec('PRAGMA foreign_keys = OFF')
-    await tx.run('INSERT INTO roles VALUES (7)')
-    await tx.commit()
-  }
-  await expect(renew(1)).rejects.toThrow('turn foreign keys off in a transaction of its own')
-  await renew(2)
-  expect(await copy.rows('SELECT id FROM roles')).toEqual([[1], [2], [7]])
 })
 
 test('exec accepts a query with a large result', async () => {
@@ -181,38 +127,6 @@ test("a session's last_insert_rowid() needs a transaction, where it has a value"
     await session.execute(sql)
   }
   expect(await copy.rows('SELECT parent FROM t WHERE id = 21')).toEqual([[20]])
-})
-
-test('before the activation, writes work as before, and new commands are unknown', async () => {
-  const copy = new Copy()
-  copy.features = []
-  await copy.db.run('CREATE TABLE t (n)')
-  await copy.db.run('INSERT INTO t VALUES (1)')
-  await expect(copy.db.begin({ timeoutMs: 400 })).rejects.toMatchObject({ code: 'NOT_ACTIVE' })
-  for (const [i, { command }] of copy.log.entries()) {
-    if (decodeCommand(command)[0] === 'batch') continue
-    expect(() => decodeResponse(copy.results[i] as Uint8Array)).toThrow(malformed())
-  }
-  copy.features = new Copy().features
-  await copy.db.transaction((tx) => tx.run('UPDATE t SET n = n + 1'))
-  expect(await copy.rows('SELECT n FROM t')).toEqual([[2]])
-})
-
-test('malformed requests get an error', async () => {
-  const { file } = new Copy()
-  const inner = encode(['write', encode(['hold']), true, true])
-  for (const request of [
-    7,
-    [],
-    ['take'],
-    ['judge', [1], true],
-    ['write', 'a/1', 'server', 9000, inner],
-  ]) {
-    const bytes = encode([null, request])
-    expect(isRequest(bytes)).toBe(true)
-    const answer = await file.query(bytes)
-    expect(() => decodeResponse(answer)).toThrow(malformed())
-  }
 })
 
 test("in a store, a query has the store's timeout", async () => {

@@ -23,40 +23,6 @@ const waitedFor = (name: string) => {
   return { code: 'TIMEOUT', outcome: 'notApplied', message: expect.stringContaining(name) }
 }
 
-test('writes wait for an exclusive lock before the log, or fail with its name', async () => {
-  const [db, other] = all
-  await using tx = await db.begin({ exclusive: 'the import' })
-  const own = await tx.get<{ id: number }>(insert, ['own'])
-  await other.get('SELECT 1')
-  const before = other.server.status().commitIndex
-  const patient = Array.from({ length: 50 }, () => other.get<{ id: number }>(insert, ['patient']))
-  const hasty = { timeoutMs: 2000 }
-  const failing = [
-    other.run(insert, ['hasty'], hasty),
-    members.connect().run(insert, ['hasty'], hasty),
-    db.run("UPDATE t SET text = 'hasty' WHERE text LIKE '%'", [], hasty),
-    other.begin(hasty),
-  ]
-  await Promise.all(
-    failing.map((one) => expect(one).rejects.toMatchObject(waitedFor('the import'))),
-  )
-  expect(other.server.status().commitIndex - before).toBeLessThan(10)
-  await tx.commit()
-  for (const row of await Promise.all(patient)) expect(row?.id).toBeGreaterThan(Number(own?.id))
-  expect(await db.all("SELECT * FROM t WHERE text = 'hasty'")).toEqual([])
-})
-
-test('writes go ahead of a busy transaction together, and later writes wait again', async () => {
-  const [db, other] = all
-  await using tx = await db.begin({ holdMs: Infinity })
-  await tx.run("INSERT INTO t (text) VALUES ('slow')")
-  const timeouts = [Infinity, 3000]
-  await Promise.all(timeouts.map((timeoutMs) => other.run(insert, ['ahead'], { timeoutMs })))
-  const flag = 'SELECT 1 FROM _kontiki_start WHERE id = 1'
-  while ((await db.get(flag)) === undefined) await tx.get('SELECT 1')
-  await tx.commit()
-})
-
 test('a transaction keeps the write lock under a new leader', async () => {
   const admin = openAdmin({ servers: all.map(({ server }) => server.address) })
   onTestFinished(() => admin.close())
@@ -74,13 +40,6 @@ test('a transaction keeps the write lock under a new leader', async () => {
   await tx.commit()
   await Promise.all(waiting)
 })
-
-test.each([1, '', 'x'.repeat(201), null])(
-  'a wrong value of exclusive is refused',
-  async (value) => {
-    await expect(all[0].begin({ exclusive: value as never })).rejects.toThrow('exclusive')
-  },
-)
 
 test.each(['member', 'client'])('the lock works with a %s of release 0.2.2', async (old) => {
   const earlier = (await loadRelease('0.2.2')).sqlite as unknown as typeof current

@@ -1,11 +1,10 @@
 /** The work of a transaction grows only with its own statements. */
 import { openCluster } from '@kontiki/testing'
-import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../scripts/sqlite/driver.ts'
-import { Trial } from '../src/engine/trial.ts'
-import { Copy } from './copy.ts'
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { Trial } from '../../src/engine/trial.ts'
+import { requireDriver, SimulatedCopy } from './simulated.ts'
 
-beforeAll(async () => void (await provideDriver()), 900_000)
+beforeEach(requireDriver)
 
 test('after a pause, other writes wait for the transaction again', async () => {
   const migrations = ['CREATE TABLE items (n); CREATE TABLE visits (n)']
@@ -64,7 +63,7 @@ const schema = `CREATE TABLE Parent (id INTEGER PRIMARY KEY);
 const rebuild = ['PRAGMA foreign_keys = OFF', 'PRAGMA foreign_keys = ON']
 
 test('after a rebuild, a delete that cannot need a cascade checks no foreign key', async () => {
-  const copy = new Copy({ migrations: [schema] })
+  const copy = new SimulatedCopy({ migrations: [schema] })
   await copy.db.transaction(async (tx) => {
     for (const sql of [...rebuild, 'DELETE FROM plain']) await tx.exec(sql)
   })
@@ -83,8 +82,55 @@ test.each([
     ],
   ],
 ])('after a rebuild, a delete that needs a cascade fails: %s', async (statements) => {
-  const { db } = new Copy({ migrations: [schema] })
+  const { db } = new SimulatedCopy({ migrations: [schema] })
   await using tx = await db.begin()
   for (const sql of [...rebuild, ...statements.slice(0, -1)]) await tx.exec(sql)
   await expect(tx.exec(statements.at(-1) as string)).rejects.toThrow('needs a cascade')
+})
+
+test('turning foreign keys off does not undo a cascade of the same transaction', async () => {
+  const copy = new SimulatedCopy({
+    migrations: [
+      `CREATE TABLE roles (id INTEGER PRIMARY KEY); INSERT INTO roles VALUES (1), (2);
+      CREATE TABLE grants (role REFERENCES roles ON DELETE CASCADE); INSERT INTO grants VALUES (1)`,
+    ],
+  })
+  const renew = async (id: number) => {
+    const tx = await copy.db.begin()
+    await tx.run('DELETE FROM roles WHERE id = ?', [id])
+    await tx.run('INSERT INTO roles VALUES (?)', [id])
+    await tx.exec('PRAGMA foreign_keys = OFF')
+    await tx.run('INSERT INTO roles VALUES (7)')
+    await tx.commit()
+  }
+  await expect(renew(1)).rejects.toThrow('turn foreign keys off in a transaction of its own')
+  await renew(2)
+  expect(await copy.rows('SELECT id FROM roles')).toEqual([[1], [2], [7]])
+})
+
+test('a rebuild does not depend on the tables whose sizes it has checked', async () => {
+  const copy = new SimulatedCopy({ migrations: [schema] })
+  const tx = await copy.db.begin()
+  await tx.exec('DELETE FROM plain')
+  for (const sql of [...rebuild, ...rebuild]) await tx.exec(sql)
+  expect(await tx.get('PRAGMA foreign_keys')).toEqual({ foreign_keys: 0 })
+  await tx.exec('DELETE FROM parent WHERE id = 2')
+  await copy.write('INSERT INTO child VALUES (1)')
+  await tx.commit()
+  expect(await copy.rows('SELECT * FROM child LEFT JOIN plain')).toEqual([
+    [1, null],
+    [1, null],
+  ])
+})
+
+test('foreign keys are off only if a transaction turns them off', async () => {
+  const copy = new SimulatedCopy({ migrations: [schema] })
+  const countAfter = async (...statements: string[]) => {
+    await using tx = await copy.db.begin()
+    for (const sql of statements) await tx.exec(sql)
+    return (await tx.get('SELECT count(*) AS n FROM child'))?.n
+  }
+  expect(await countAfter('PRAGMA foreign_keys = OFF', 'DELETE FROM parent')).toBe(1)
+  expect(await countAfter('PRAGMA foreign_keys = ON', 'DELETE FROM parent')).toBe(0)
+  expect(await countAfter(...rebuild, 'DROP TABLE parent')).toBe(1)
 })

@@ -1,28 +1,26 @@
 /** What makes a transaction conflict, and what happens when its callback runs again. */
 
 import { inspect } from 'node:util'
-import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { provideDriver } from '../../../scripts/sqlite/driver.ts'
-import { decodeCommand } from '../src/engine/commands.ts'
-import { revision2 } from '../src/engine/features.ts'
-import { encode } from '../src/engine/values.ts'
-import type { InteractiveTransaction } from '../src/index.ts'
-import { Copy, newFolder } from './copy.ts'
+import { KontikiError } from 'kontiki'
+import { beforeEach, expect, test, vi } from 'vitest'
+import { decodeCommand } from '../../src/engine/commands.ts'
+import { revision2 } from '../../src/engine/features.ts'
+import type { InteractiveTransaction } from '../../src/index.ts'
+import { requireDriver, SimulatedCopy, untilTestEnds } from './simulated.ts'
 
-beforeAll(async () => void (await provideDriver()), 900_000)
+beforeEach(requireDriver)
 
 const insert = (key: string) => `INSERT INTO t VALUES ('${key}')`
 const conflict = { code: 'CONFLICT', outcome: 'notApplied' }
 
-async function open(folder?: string): Promise<Copy> {
-  const copy = new Copy({}, folder)
+async function open(): Promise<SimulatedCopy> {
+  const copy = new SimulatedCopy()
   await copy.write('CREATE TABLE t (key TEXT)')
   return copy
 }
 
 function watchWarnings(): () => unknown[] {
-  const spy = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
-  onTestFinished(() => spy.mockRestore())
+  const spy = untilTestEnds(vi.spyOn(process, 'emitWarning').mockImplementation(() => {}))
   return () => spy.mock.calls.map(([, options]) => (options as { code?: string })?.code)
 }
 
@@ -91,7 +89,7 @@ test('an exclusive write lock from an earlier leader holds a write back', async 
 })
 
 test('a long script of migrations is applied under an exclusive write lock', async () => {
-  const copy = new Copy({ migrations: [`CREATE TABLE t (key); ${insert('a')}`] })
+  const copy = new SimulatedCopy({ migrations: [`CREATE TABLE t (key); ${insert('a')}`] })
   const apply = copy.apply.bind(copy)
   let wasExclusive = false
   copy.apply = (entries) => {
@@ -103,7 +101,7 @@ test('a long script of migrations is applied under an exclusive write lock', asy
 })
 
 /** Changes the next rowid before each commit. `then` runs before the commit is answered. */
-function disturbCommits(copy: Copy, then = (_attempt: number) => {}): void {
+function disturbCommits(copy: SimulatedCopy, then = (_attempt: number) => {}): void {
   const { propose } = copy.route
   let attempts = 0
   copy.route.propose = async (command) => {
@@ -160,25 +158,110 @@ test('a write on db inside its transaction is applied once, with a warning', asy
   expect(await copy.rows('SELECT key FROM t')).toEqual(keys.map((key) => [key]))
 })
 
-test.each(['sync', 'entry'])(
-  'held entries keep the trial, and the next %s stores them',
-  async (next) => {
-    const folder = newFolder()
-    const copy = await open(folder)
-    const tx = await copy.db.begin({ holdMs: Infinity })
-    await tx.run(insert('a'))
-    const trials = vi.spyOn(copy.file.requests.trials, 'run')
-    await copy.propose(['write', encode(['batch', [insert('held'), [], null]]), false, false])
-    await copy.propose(['hold'])
-    await tx.run(insert('b'))
-    expect(trials.mock.calls[0]).toMatchObject([{ from: 1 }])
-    expect(await trials.mock.results[0]?.value).not.toEqual(['again', 'server'])
-    await (next === 'sync' ? copy.file.sync(0) : tx.commit())
-    await tx.rollback()
-    await copy.file.close()
-    const other = new Copy()
-    await other.apply(copy.log)
-    expect(other.results).toEqual(copy.results)
-    expect(new Copy({}, folder).file.stored()).toEqual(other.file.stored())
-  },
-)
+test('a counter that is read while a later statement changes it is a conflict', async () => {
+  const copy = await open()
+  const tx = await copy.db.begin()
+  const inserted = await tx.run(insert('a'))
+  await copy.write(insert('other'))
+  const { query } = copy.route
+  let seen: unknown
+  copy.route.query = async (bytes) => {
+    const answer = await query(bytes)
+    if (Buffer.from(answer).includes('result')) seen = inserted.lastInsertRowid
+    return answer
+  }
+  await expect(tx.get('SELECT 1')).rejects.toMatchObject({ ...conflict, statement: 0 })
+  expect(seen).toBe(1)
+})
+
+test('a failed statement reports the new counters too, and must fail again', async () => {
+  const copy = await open()
+  const tx = await copy.db.begin()
+  const inserted = await tx.run(insert('a'))
+  await copy.write(insert('other'))
+  await expect(tx.run('INSERT INTO later VALUES (1)')).rejects.toThrow('no such table')
+  expect(inserted.lastInsertRowid).toBe(2)
+  await copy.write('CREATE TABLE later (n)')
+  await expect(tx.commit()).rejects.toMatchObject({ ...conflict, statement: 1 })
+})
+
+test('rows that the program has not received may change', async () => {
+  const copy = await open()
+  const tx = await copy.db.begin()
+  await tx.exec(`${insert('a')} RETURNING rowid`)
+  await tx.exec('SELECT * FROM t')
+  await tx.get('SELECT key FROM t ORDER BY key')
+  await copy.write(insert('other'))
+  await tx.commit()
+  expect(await copy.rows('SELECT key FROM t')).toEqual([['other'], ['a']])
+})
+
+test('a transaction that has written nothing commits without an entry', async () => {
+  const copy = await open()
+  const tx = await copy.db.begin()
+  await tx.batch([{ sql: 'SELECT * FROM t' }])
+  await expect(tx.run('DELETE FROM missing')).rejects.toThrow('no such table')
+  await copy.write(insert('other'))
+  const entries = copy.log.length
+  await tx.commit()
+  expect(copy.log).toHaveLength(entries)
+})
+
+test('a member repeats a trial only when its copy has the write of the conflict', async () => {
+  const copy = await open()
+  const own = copy.asOwnCopy()
+  const tx = await copy.connect({ copy: own }).begin()
+  await tx.run(insert('a'))
+  await copy.write(insert('other'))
+  const reaching = vi.spyOn(own, 'reaching')
+  await tx.commit()
+  const [refused, accepted] = copy.log.slice(-2).map(({ index }) => index)
+  expect([reaching.mock.calls, accepted]).toEqual([[[refused]], 5])
+})
+
+test('a commit with an unknown outcome is not sent again', async () => {
+  const copy = await open()
+  const tx = await copy.db.begin()
+  await tx.run(insert('a'))
+  const lost = new KontikiError('TIMEOUT', 'unknown', 'no answer')
+  const propose = vi.spyOn(copy.route, 'propose').mockRejectedValue(lost)
+  await expect(tx.commit()).rejects.toBe(lost)
+  await expect(tx.commit()).rejects.toBe(lost)
+  expect([propose.mock.calls.length, tx.hasConflict]).toEqual([1, false])
+})
+
+test('a temporary table fails the commit until the third revision is active', async () => {
+  const copy = await open()
+  const fill = async (tx: InteractiveTransaction) => {
+    await tx.exec("CREATE TEMP TABLE own AS SELECT 'a'")
+    await tx.exec('INSERT INTO t SELECT * FROM own')
+  }
+  await copy.db.transaction(fill)
+  const overtaken = await copy.db.begin()
+  await overtaken.exec('CREATE TEMP TABLE own AS SELECT * FROM t')
+  await copy.write('ALTER TABLE t RENAME TO moved')
+  await expect(overtaken.commit()).rejects.toMatchObject(conflict)
+  await copy.write('ALTER TABLE moved RENAME TO t')
+  copy.features = [revision2]
+  const message = expect.stringContaining('temporary objects')
+  await expect(copy.db.transaction(fill)).rejects.toMatchObject({ code: 'NOT_ACTIVE', message })
+  expect(await copy.rows('SELECT key FROM t')).toEqual([['a']])
+})
+
+test('the commit checks new definitions, but the rest of the schema may change', async () => {
+  const copy = await open()
+  const define = async (value: string) => {
+    const tx = await copy.db.begin()
+    await tx.exec(insert('a'))
+    await tx.exec(`CREATE TRIGGER touch AFTER INSERT ON t BEGIN UPDATE t SET key = ${value}; END`)
+    return tx
+  }
+  const local = await define("datetime('now', 'localtime')")
+  await expect(local.commit()).rejects.toMatchObject({ code: 'REFUSED' })
+  const tx = await define('upper(key)')
+  const { propose } = copy.route
+  copy.route.propose = (command) => copy.write('CREATE TABLE u (n)').then(() => propose(command))
+  await tx.commit()
+  await copy.write(insert('b'))
+  expect(await copy.rows('SELECT key FROM t')).toEqual([['A'], ['B']])
+})

@@ -1,0 +1,231 @@
+/** Who gets the write lock when, and what its clients send for it. */
+import { KontikiError } from 'kontiki'
+import { beforeEach, expect, test, vi } from 'vitest'
+import { decodeCommand } from '../../src/engine/commands.ts'
+import { encode } from '../../src/engine/values.ts'
+import type { Database } from '../../src/index.ts'
+import { requireDriver, SimulatedCopy } from './simulated.ts'
+
+beforeEach(requireDriver)
+
+const insert = 'INSERT INTO t VALUES (?)'
+const endless = { holdMs: Infinity }
+
+const waitedFor = (name: string) => {
+  return { code: 'TIMEOUT', outcome: 'notApplied', message: expect.stringContaining(name) }
+}
+
+async function open() {
+  const copy = new SimulatedCopy()
+  await copy.write('CREATE TABLE t (text)')
+  const { requests } = copy.file
+  const { calls } = vi.spyOn(requests, 'answer').mock
+  return {
+    copy,
+    requests,
+    clock: copy.clock,
+    client: copy.db,
+    member: copy.connect({ copy: copy.asOwnCopy() }),
+    texts: async () => ((await copy.rows('SELECT text FROM t')) as string[][]).join(),
+    /** Returns the requests since the last call. */
+    sent: () => calls.splice(0).map(([{ kind }]) => kind),
+    holds: () => copy.log.filter(({ command }) => decodeCommand(command)[0] === 'hold').length,
+  }
+}
+
+test('the lock passes at once to the waiting writes, and then to each transaction', async () => {
+  const { copy, clock, client, member, texts } = await open()
+  const add = (db: Database, text: string) => db.transaction((tx) => tx.run(insert, [text]))
+  const tx = await client.begin(endless)
+  await tx.run(insert, ['holder'])
+  const waiting: Promise<unknown>[] = []
+  for (const start of [
+    () => add(member, 'first'),
+    () => add(copy.connect(), 'second'),
+    () => member.run(insert, ['a']),
+    () => client.run(insert, ['b']),
+    () => member.run(insert, ['a2']),
+  ]) {
+    waiting.push(start())
+    await clock.sleep(1100)
+  }
+  expect(await clock.timeOf(Promise.all([tx.commit(), ...waiting]))).toBe(0)
+  expect(await texts()).toBe('holder,a,a2,b,first,second')
+})
+
+test('writes wait for an exclusive lock before the log, or fail with its name', async () => {
+  const { copy, clock, client, member, requests, texts } = await open()
+  const tx = await client.begin({ exclusive: 'the import' })
+  await tx.run(insert, ['own'])
+  const entries = copy.log.length
+  const patient = member.run(insert, ['patient'])
+  const hasty = { timeoutMs: 2000 }
+  const fail = (work: Promise<unknown>) => expect(work).rejects.toMatchObject(waitedFor('import'))
+  await Promise.all([
+    fail(member.run(insert, ['hasty'], hasty)),
+    fail(copy.connect().run(insert, ['hasty'], hasty)),
+    fail(client.run("UPDATE t SET text = 'hasty' WHERE text LIKE '%'", [], { timeoutMs: 9000 })),
+    fail(client.run(insert, ['behind that write'], hasty)),
+    fail(member.begin(hasty)),
+  ])
+  const overdue = fail(copy.connect().run(insert, ['hasty'], hasty))
+  await clock.sleep(1260)
+  // A new leader learns the name only from the next renewal.
+  requests.changeRole()
+  await overdue
+  expect(copy.log).toHaveLength(entries)
+  expect(await clock.timeOf(Promise.all([tx.commit(), patient]))).toBe(0)
+  expect(await texts()).toBe('own,patient')
+})
+
+test('writes go ahead together, and wait again only for a busy transaction', async () => {
+  const { clock, client, member, requests } = await open()
+  await using tx = await client.begin(endless)
+  await expect(member.begin({ timeoutMs: 500 })).rejects.toMatchObject(waitedFor('other trans'))
+  const writes = [Infinity, 3000].map((timeoutMs) => member.run(insert, ['ahead'], { timeoutMs }))
+  expect(await clock.timeOf(Promise.all(writes))).toBe(1500)
+  await clock.sleep(1000)
+  expect(requests.isHeld()).toBe(false)
+  for (let i = 0; i < 3; i++) await tx.get('SELECT 1').then(() => clock.sleep(100))
+  expect(requests.isHeld()).toBe(true)
+})
+
+test('an exclusive transaction sets the flag again even while it is idle', async () => {
+  const { copy, clock, client, requests } = await open()
+  await using _tx = await client.begin({ exclusive: true })
+  await clock.sleep(1000)
+  await copy.propose(['write', encode(['batch']), false, true])
+  await clock.sleep(300)
+  expect(requests.isHeld()).toBe(true)
+})
+
+test('only an idle transaction loses the lock, and its next statement takes it again', async () => {
+  const { copy, clock, client, member, sent } = await open()
+  copy.slowDownTrials()
+  const busy = await client.begin({ holdMs: 1000 })
+  const slow = busy.exec("SELECT 'takes 3000 ms' LIKE 'a'")
+  const following = client.begin({ holdMs: 1000 })
+  expect(await clock.timeOf(Promise.all([slow, following]))).toBe(4000)
+  const [tx, next] = await Promise.all([following, member.begin(endless)])
+  // The statement waits for half of its timeout, and at most for one lease.
+  expect(await clock.timeOf(tx.exec('SELECT 1', [], { timeoutMs: 800 }))).toBe(400)
+  await clock.sleep(2000)
+  expect(await clock.timeOf(tx.exec('SELECT 1'))).toBeCloseTo(2000, -3)
+  await next.rollback()
+  await tx.rollback()
+  await clock.sleep(1)
+  sent()
+  await clock.sleep(1000)
+  expect(sent()).toEqual([])
+})
+
+test('a member sets the flag while it asks for the lock, and a client afterwards', async () => {
+  const { client, member, sent, holds } = await open()
+  const takes = () => sent().filter((kind) => kind === 'take').length
+  const begin = (db: Database) => db.transaction(() => {})
+  for (const [db, holdsSoFar, requests] of [
+    [member, 1, 1],
+    [client, 2, 2],
+    [member, 3, 1],
+  ] as const) {
+    await begin(db)
+    expect([holds(), takes()]).toEqual([holdsSoFar, requests])
+    await begin(db)
+    expect([holds(), takes()]).toEqual([holdsSoFar, 1])
+    await db.run(insert, ['clears the flag'])
+    sent()
+  }
+  await Promise.all([begin(member), begin(member)])
+  expect(holds()).toBe(4)
+})
+
+test.each(['fails', 'is late', 'meets a new term'])(
+  'a member asks for the lock again if its early flag %s',
+  async (fault) => {
+    const { copy, clock, requests, sent } = await open()
+    const status = requests.status()
+    const propose = vi.fn(copy.route.propose).mockImplementationOnce(async (command) => {
+      if (fault === 'fails') throw new Error('lost')
+      if (fault === 'is late') await clock.sleep(1000)
+      else requests.status = () => ({ ...status, term: 1 })
+      return copy.route.propose(command)
+    })
+    await using _tx = await copy.connect({ copy: copy.asOwnCopy(), propose }).begin()
+    expect([sent(), propose.mock.calls.length]).toEqual([['take', 'take'], 2])
+  },
+)
+
+test('a client that has asked a follower finds the leader through the log', async () => {
+  const { client, requests, holds } = await open()
+  const status = requests.status()
+  requests.status = () => ({ ...status, role: holds() === 0 ? 'follower' : 'leader' })
+  await using _tx = await client.begin()
+  expect(holds()).toBe(1)
+})
+
+test('a transaction that cannot begin has no effect, and leaves the lock free', async () => {
+  const { copy, clock, client } = await open()
+  const lost = new KontikiError('TIMEOUT', 'unknown', 'no answer')
+  const refused = new KontikiError('CLOSED', 'notApplied', 'closed')
+  const failing = (error: Error) => copy.connect({ propose: () => Promise.reject(error) }).begin()
+  await expect(failing(lost)).rejects.toMatchObject(waitedFor('the wait for the write lock'))
+  await expect(failing(refused)).rejects.toBe(refused)
+  expect(await clock.timeOf(client.transaction(() => {}))).toBe(0)
+  const lagging = copy.connect({ copy: { ...copy.asOwnCopy(), reaching: () => clock.sleep(900) } })
+  await expect(lagging.begin({ timeoutMs: 500 })).rejects.toMatchObject(waitedFor('not applied'))
+  const holder = client.begin(endless)
+  expect(await clock.timeOf(holder)).toBe(0)
+  const abort = new AbortController()
+  clock.after(1000, () => abort.abort())
+  const waiting = copy.connect().begin({ signal: abort.signal })
+  await expect(waiting).rejects.toMatchObject({ code: 'ABORTED' })
+  await (await holder).rollback()
+})
+
+test('a write fails if it cannot ask for the lock', async () => {
+  const { copy, client, texts } = await open()
+  await using _tx = await client.begin()
+  const closed = new KontikiError('CLOSED', 'notApplied', 'closed')
+  const member = copy.connect({ copy: copy.asOwnCopy(), query: () => Promise.reject(closed) })
+  await expect(member.run(insert, ['a'])).rejects.toBe(closed)
+  expect(await texts()).toBe('')
+})
+
+test('the lock is released after a renewal that is still on its way', async () => {
+  const { copy, clock, sent } = await open()
+  const query = vi.fn(copy.route.query)
+  const tx = await copy.connect({ query }).begin()
+  query.mockImplementationOnce((bytes) => clock.sleep(600).then(() => copy.route.query(bytes)))
+  sent()
+  await clock.sleep(600)
+  await tx.rollback()
+  await clock.sleep(1000)
+  expect(sent()).toEqual(['keep', 'leave'])
+})
+
+test('a transaction waits a moment for the activation', async () => {
+  const { copy, clock, client } = await open()
+  const { features } = copy
+  copy.features = []
+  const refusal = (timeoutMs: number) =>
+    clock.timeOf(expect(client.begin({ timeoutMs })).rejects.toMatchObject({ code: 'NOT_ACTIVE' }))
+  expect([await refusal(60_000), await refusal(1000)]).toEqual([2750, 500])
+  clock.after(600, () => Object.assign(copy, { features }))
+  expect(await clock.timeOf(client.transaction(() => {}))).toBe(750)
+})
+
+test('only a client without a copy keeps asking during the trial of a write', async () => {
+  const { copy, clock, client, member, sent } = await open()
+  copy.slowDownTrials()
+  const slow = "INSERT INTO t VALUES ('takes 600 ms' LIKE 'a')"
+  await client.run(slow)
+  await clock.sleep(1000)
+  expect(sent()).toEqual(['judge', 'take', 'leave', 'write', 'keep', 'keep'])
+  await member.run(slow)
+  expect(sent()).not.toContain('keep')
+  const abort = new AbortController()
+  clock.after(100, () => abort.abort())
+  const aborted = client.run(slow, [], { signal: abort.signal })
+  await expect(aborted).rejects.toMatchObject({ code: 'ABORTED' })
+  expect(await clock.timeOf(member.run(insert, ['a']))).toBe(0)
+})
