@@ -503,7 +503,7 @@ export const mutantsOfPrograms = [
     name: 'interval-runs-twice',
     file: storeApi('tasks/every'),
     replace: 'const now = this.#connection.runtime.wallClock()',
-    by: 'const now = this.#triedMs',
+    by: 'const now = this.#triedSlotMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
     tests: ['packages/testing/test/task-attempts.test.ts'],
   },
