@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { noBytes } from '../../src/base/bytes.ts'
 import { entry } from '../../src/raft/index.ts'
 import { FileRepair, openSegmentedLog, SmallFiles } from '../../src/storage/index.ts'
-import { FakeDisk } from './fake-disk.ts'
+import { FakeDisk, systemError } from './fake-disk.ts'
 import { checksum, identity } from './harness.ts'
 
 /** An open log with five frames in each of its three segments, and an empty segment after them. */
@@ -11,7 +11,8 @@ function running(commandBytes = 100) {
   const disk = new FakeDisk()
   const files = new SmallFiles(disk)
   const options = { identity, checksum, random: disk.random.fork('salts'), soon: disk.soon }
-  const log = openSegmentedLog(files, { ...options, segmentBytes: 7 * 512, boundsTerms: true })
+  const sizes = { segmentBytes: 7 * 512, reserveBytes: 1024 }
+  const log = openSegmentedLog(files, { ...options, ...sizes, boundsTerms: true })
   log.recover()
   for (let index = 1; index <= 15; index++) {
     const entries = [entry(index, 1, 'command', new Uint8Array(commandBytes).fill(index))]
@@ -48,6 +49,17 @@ describe('the background check', () => {
       expect(check(), `at ${at}`).toEqual([expect.stringContaining(name)])
     }
   })
+
+  test.each([0, 1, 511, 512, 513, 1024, 6 * 512, 8 * 512])(
+    'finds a segment of %i bytes',
+    (size) => {
+      for (const name of [1, 3, 4].map((number) => `segment-000000000${number}.log`)) {
+        const { disk, check } = running()
+        disk.create(name, disk.read(name).subarray(0, size), size)
+        expect(check(1)).toEqual([expect.stringMatching(`${name} .*the file is cut short`)])
+      }
+    },
+  )
 
   test('finds a flipped bit in a frame that takes several steps to read', () => {
     const { check, flip } = running(600_000)
@@ -96,6 +108,22 @@ describe('a repair', () => {
     disk.remove('segment-0000000003.log')
     expect(check()).toEqual(['/fake/segment-0000000003.log is missing'])
     expect(repair.step().needs?.save).toBe(true)
+  })
+
+  test.each([
+    ['deleted', false],
+    ['shortened', false],
+    ['deleted', true],
+  ])('creates a reserve again that was %s, unless the disk is full: %s', (how, isFull) => {
+    const { disk, log, check } = running()
+    if (how === 'deleted') disk.remove('reserve')
+    else disk.create('reserve', noBytes, 512)
+    disk.fate = ({ what }) => {
+      if (isFull && what === 'create') throw systemError('ENOSPC')
+    }
+    expect(check(2)).toEqual([])
+    const size = disk.contents().get('reserve')?.length
+    expect([size, log.space.isFull]).toEqual([isFull ? undefined : 1024, isFull])
   })
 
   test('writes a small file again', () => {

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
 import { entry } from '../../src/raft/index.ts'
 import { type Inspection, inspectDirectory, StorageError } from '../../src/storage/index.ts'
-import { diskWith, FakeDisk } from './fake-disk.ts'
+import { diskWith, FakeDisk, systemError } from './fake-disk.ts'
 import { checksum, identity, openLog } from './harness.ts'
 import { text } from './model.ts'
 import { type Books, operate, wait } from './snapshot-harness.ts'
@@ -112,6 +112,30 @@ describe('the inspection of a directory', () => {
       else if (found.length > 0) expect(found).toContain(expected)
       else expect(seen(look(rest))).toBe(expected)
     }
+  })
+
+  test('reports a failed read as the problem of its part, or throws it', () => {
+    const files = filesOf('b', 20)
+    const outcomes = new Set<string>()
+    for (let failing = 0; !outcomes.has('intact'); failing++) {
+      const disk = diskWith(files)
+      disk.fate = ({ number }) => {
+        if (number === failing) throw systemError('EIO')
+      }
+      try {
+        const { segments: _, ...parts } = inspectDirectory(disk, checksum)
+        if (disk.steps <= failing) outcomes.add('intact')
+        for (const [name, { problem }] of Object.entries(parts)) {
+          if (problem !== null) outcomes.add(`${name} ${problem.code}`)
+        }
+      } catch (error) {
+        outcomes.add(`throws ${(error as StorageError).code}`)
+      }
+    }
+    const reported = ['identity', 'cluster', 'log', 'snapshot', 'starts', 'terms']
+    expect(outcomes).toEqual(
+      new Set([...reported.map((name) => `${name} IO`), 'throws EIO', 'intact']),
+    )
   })
 
   test('reports a segment that is missing between others', () => {

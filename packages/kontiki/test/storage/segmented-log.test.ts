@@ -5,7 +5,7 @@ import { Random } from '../../src/base/random.ts'
 import type { SaveBatch } from '../../src/ports/index.ts'
 import { entry } from '../../src/raft/index.ts'
 import { openSegmentedLog, type SegmentedLog } from '../../src/storage/index.ts'
-import { endsIn, FakeDisk, type Step, WorldEnd } from './fake-disk.ts'
+import { endsIn, FakeDisk, type Step, systemError, WorldEnd } from './fake-disk.ts'
 import { checksum, identity, openLog, recoverState, recoverText } from './harness.ts'
 import { emptyState, text } from './model.ts'
 
@@ -92,6 +92,33 @@ describe('a save', () => {
     expect(isSealed()).toBe(false)
     wakeAll()
     expect(isSealed()).toBe(true)
+  })
+
+  test('is answered, and so is the close, whichever step of the disk fails', () => {
+    const failedSteps = new Set<string>()
+    for (let failing = 0, hasFailed = true; hasFailed; failing++) {
+      const { disk, log } = opened()
+      const failingStep = disk.steps + failing
+      disk.fate = ({ number, what }) => {
+        if (number !== failingStep) return
+        failedSteps.add(what)
+        throw systemError('EIO')
+      }
+      // The large saves need segments of their own.
+      const results = [3000, 10, 10, 10, 3000].map((bytes, at) => {
+        let result: string | undefined
+        log.save([batch(at + 1, bytes)], (error) => (result = error ? 'failed' : 'saved'))
+        disk.run()
+        return result
+      })
+      log.close(() => results.push('closed'))
+      disk.run()
+      expect(`${results}`).toMatch(/^(saved,)*(failed,)*closed$/)
+      const saved = results.filter((result) => result === 'saved').length
+      expect(recoverState(disk.afterKill()).entries.length).toBeGreaterThanOrEqual(saved)
+      hasFailed = disk.steps > failingStep
+    }
+    expect([...failedSteps].sort()).toEqual(['create', 'rename', 'sync', 'sync names', 'write'])
   })
 
   test('without any change does not touch the disk', () => {
@@ -204,7 +231,11 @@ describe('an open log', () => {
   test('does not touch the disk after it has reported that it is closed', () => {
     for (let seed = 0; seed < 50; seed++) {
       const disk = new FakeDisk(new Random(seed))
-      const log = openLog(disk)
+      // In half of the runs, the timer of the seal fires after the close.
+      const timers: (() => void)[] = []
+      const later = seed % 2 === 0 ? disk.soon : (timer: () => void) => void timers.push(timer)
+      const options = { identity, checksum, random: new Random(seed), soon: disk.soon, later }
+      const log = openSegmentedLog(disk, { ...options, segmentBytes: 2048 })
       log.recover()
       // Closed when a segment was just finished, another is being created, or a seal is on its way.
       const saves = 1 + (seed % 5)
@@ -215,8 +246,19 @@ describe('an open log', () => {
       }
       next(1)
       disk.run()
+      // A timer that finds a new frame starts another one.
+      for (const timer of timers) timer()
+      disk.run()
       expect(disk.steps).toBe(stepsAtClose)
     }
+  })
+
+  test('is blank until a term is saved', () => {
+    const { disk, log } = opened()
+    expect(openLog(disk.afterKill()).isBlank).toBe(true)
+    log.save([{ ...batch(1), entries: [] }], () => {})
+    disk.run()
+    expect(openLog(disk.afterKill()).isBlank).toBe(false)
   })
 
   test('writes nothing if it is closed without entries', () => {
