@@ -1,5 +1,7 @@
 /** Leaders and followers whose state machine stalls, or whose process pauses again and again. */
 import { describe, expect, it } from 'vitest'
+import { Bench } from './harness.ts'
+import { appendEntries } from './messages.ts'
 import { ledCluster, type TimedCluster, type TimedServer } from './timed-cluster.ts'
 
 /** Lets the state machine of a server take this long for each further command. */
@@ -39,7 +41,41 @@ function patientCluster(): TimedCluster {
   return cluster
 }
 
+it.each([
+  [true, [], true],
+  [true, [1], false],
+  [false, [], false],
+  [false, [1], false],
+])(
+  'with tolerateSlowDisks %s, the answer to entries %j has a condition: %s',
+  (isOn, entries, has) => {
+    const bench = new Bench({ options: { tolerateSlowDisks: isOn } })
+    bench.receive(appendEntries('s2', { term: 1, entries }))
+    const { condition } = bench.takeOnly('appendEntriesResponse')
+    expect(condition).toEqual(has ? { lastApplied: 0, isImpaired: false } : undefined)
+  },
+)
+
 describe('a stalled state machine', () => {
+  it.each([
+    [0, 2000, 2001],
+    [1400, 2800, 3000],
+  ])('that takes %i ms on the others is left after %i to %i ms', (otherMs, leastMs, mostMs) => {
+    const cluster = ledCluster()
+    const { leader, followers } = cluster
+    slowDown(leader, Infinity)
+    for (const follower of followers) slowDown(follower, otherMs)
+    leader.propose('x')
+    while (leader.state.applyBacklog === null) cluster.run(1)
+    const { since } = leader.state.applyBacklog
+    while (leader.state.transfer === null && cluster.now <= since + mostMs) {
+      cluster.run(1)
+      leader.step({ kind: 'tick' })
+    }
+    expect(cluster.now - since).toBeGreaterThanOrEqual(leastMs)
+    expect(cluster.now - since).toBeLessThanOrEqual(mostMs)
+  })
+
   it('of the leader causes one transfer, after two seconds', () => {
     const cluster = ledCluster()
     const { leader, term } = cluster

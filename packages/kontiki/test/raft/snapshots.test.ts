@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest'
 import type { InstallSnapshotRequest, Snapshot } from '../../src/raft/index.ts'
 import { Bench, type BenchSetup, entriesOf } from './harness.ts'
-import { accepted, appendEntries, refused } from './messages.ts'
+import { accepted, acceptedBy, appendEntries, refused } from './messages.ts'
 import { answer, read, taken } from './snapshot-messages.ts'
 
 /** Keeps no trailing entries, unless a test asks for them. */
@@ -203,6 +203,27 @@ describe('sending a snapshot', () => {
     }
     expect(again).toMatchObject({ offset: 0 })
     expect(again?.requestId).toBeGreaterThan(first?.requestId as number)
+  })
+
+  test.each([
+    [4, false],
+    [5, true],
+    [9, true],
+  ])('after %i of 10 bytes, a long silence may be the restore: %s', (bytes, isLastChunk) => {
+    const bench = behind({ snapshotChunkBytesMax: bytes })
+    read(bench)
+    bench.receive(answer(bench.takeOnly('installSnapshotRequest'), bytes))
+    const { role, options } = bench.state
+    const peer = role.kind === 'leader' ? role.peers.get('s2') : undefined
+    const install = peer?.install
+    const isKeptAfter = (timeouts: number): boolean => {
+      for (const end = bench.now + timeouts * options.electionTimeoutMaxMs; bench.now < end; ) {
+        read(bench)
+        bench.receive(...acceptedBy('s3', bench.takeSent('appendEntriesRequest'))).wake()
+      }
+      return peer?.install === install
+    }
+    expect([isKeptAfter(19), isKeptAfter(2)]).toEqual([true, isLastChunk])
   })
 
   test('if a later snapshot has replaced it, that is sent from the beginning', () => {

@@ -1,5 +1,7 @@
 /** Requests for a leadership transfer leave the leader most of its time for proposals. */
 import { describe, expect, it } from 'vitest'
+import { Bench } from './harness.ts'
+import { accepted, acceptedBy } from './messages.ts'
 import { ledCluster, type TimedCluster, type TimedServer } from './timed-cluster.ts'
 
 function propose(leader: TimedServer): void {
@@ -123,4 +125,16 @@ describe('a transfer that waits for its target', () => {
     cluster.run(300)
     expect(transferAnswers(leader)).toMatchObject([{ refusal: 'notLeader' }])
   })
+})
+
+it.each([
+  [299, 's2'],
+  [300, undefined],
+])('after %i ms of silence, with a timeout of 300 ms, a transfer begins to %s', (ms, to) => {
+  const bench = new Bench({ options: { electionTimeoutMaxMs: 300 } }).lead()
+  bench.receive(...bench.takeSent('appendEntriesRequest').map(accepted))
+  for (let left = ms; left > 0; left--) {
+    bench.elapse(1).receive(...acceptedBy('s3', bench.takeSent('appendEntriesRequest')))
+  }
+  expect(bench.step({ kind: 'transfer', transferId: 1, to: 's2' }).state.transfer?.to).toBe(to)
 })
