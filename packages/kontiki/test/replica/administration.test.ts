@@ -340,6 +340,39 @@ test('a snapshot that fails is tried once per request, and the reason is returne
   expect(server.events.filter((event) => event.startsWith('no snapshot'))).toHaveLength(1)
 })
 
+test('only a leader without a change in progress records the incarnation of a member', () => {
+  const world = new ReplicaWorld()
+  const [leader, follower, other] = elected(world)
+  follower.replica.admit(other.id, 7)
+  leader.replica.admit(follower.id, 8)
+  leader.replica.admit(other.id, 9)
+  world.run(100)
+  for (const { replica } of world.all) {
+    const { voters, incarnations } = replica.state.configuration
+    expect([voters, incarnations]).toEqual([['a', 'b', 'c'], new Map([[follower.id, 8]])])
+  }
+})
+
+test('the members show why a follower cannot get the snapshot of the leader', () => {
+  const raft = { trailingEntriesMax: 0, heldBytesMax: 0, preVote: true }
+  const world = new ReplicaWorld({ snapshots: {}, raft })
+  const [leader, behind] = elected(world)
+  world.cutOff.add(behind.id)
+  world.request(leader, 'x')
+  world.run(3000)
+  leader.replica.takeSnapshot()
+  world.run(100)
+  const failures = () => membersOf(world, leader).members.flatMap((one) => one.copyFailure ?? [])
+  expect(failures()).toEqual([])
+  vi.spyOn(behind.storage.snapshots, 'begin').mockImplementation(() => {
+    throw new Error('ENOSPC')
+  })
+  Object.assign(behind.replica.state, { diskIsFull: true })
+  world.cutOff.clear()
+  world.run(500)
+  expect(failures()).toEqual([{ text: expect.stringContaining(behind.id), lacksSpace: true }])
+})
+
 describe('parts of a snapshot', () => {
   function withSnapshot() {
     const world = new ReplicaWorld({ ids: ['a'], snapshots: {} })
@@ -359,6 +392,15 @@ describe('parts of a snapshot', () => {
     const { read } = withSnapshot()
     expect(read(6)).toEqual(['ok', 'ok', 'ok', 'ok', 'overloaded', 'overloaded'])
     expect(read(4)).toEqual(['ok', 'ok', 'ok', 'ok'])
+  })
+
+  test('are refused with the reason if the disk fails, and empty if there is no snapshot', () => {
+    const { world, server, read, open } = withSnapshot()
+    const request = requestOf('readSnapshot', 7, { lastIndex: 99, offset: 0 })
+    expect(world.askNow(server, request).response).toMatchObject({ status: 'ok', size: 0 })
+    const reader = server.storage.snapshots.open()
+    open.mockReturnValue({ ...reader, read: (_at, _max, done) => done(new Error('EIO'), null) })
+    expect(read(1)).toEqual(['badRequest'])
   })
 
   test('are read from one open file', () => {

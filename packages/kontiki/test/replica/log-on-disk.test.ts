@@ -72,6 +72,18 @@ test('a follower gets old entries from the disk of a leader that has few in memo
   expect(world.all.map(inMemory).every((entries) => entries <= 4)).toBe(true)
 })
 
+test.each(['committed', 'durable'])('entries stay in memory until they are %s', (condition) => {
+  const { world, leader, diskOf } = start()
+  if (condition === 'committed') world.cutOff.add(leader.id)
+  else Object.assign(diskOf(leader), { soon: () => {} })
+  for (let count = 0; count < 100; count++) {
+    world.request(leader, 'x'.repeat(100))
+    world.settle()
+  }
+  expect(leader.errors).toEqual([])
+  expect(inMemory(leader)).toBeGreaterThanOrEqual(100)
+})
+
 test('a restart reads the log as it applies it, and takes writes whatever its size', () => {
   const { world, leader } = start({ uncommittedBytesMax: 1000 }, ['a'])
   world.write(leader, 300)

@@ -3,6 +3,8 @@ import { Random } from 'kontiki/internal/base/random.js'
 import { Raft } from 'kontiki/internal/raft'
 import { type Observation, Observations } from 'kontiki/internal/replica'
 import { beforeEach, expect, test } from 'vitest'
+import { Bench } from '../raft/harness.ts'
+import { appendEntries } from '../raft/messages.ts'
 
 let time: number
 let raft: Raft
@@ -68,4 +70,28 @@ test('a server that no page asks about is not observed', () => {
   nextTerm()
   nextTerm()
   expect(observations.observer).toBe(null)
+})
+
+test('the observations add up to the log, also when leaders replace its entries', () => {
+  const [bench, random] = [new Bench(), new Random('logs')]
+  const observed = new Observations({
+    clock: { now: () => 0, soon: (callback) => callback() },
+    state: () => bench.state,
+    isSuspended: () => false,
+  })
+  let [{ last }, shown] = [observed.take(0), [] as number[]]
+  for (let term = 1; term < 100; term++) {
+    const terms = bench.logTerms
+    const kept = Math.max(0, terms.length - random.integer(0, 2))
+    const entries = Array<number>(random.integer(0, 3)).fill(term)
+    const message = appendEntries('s2', { term, prev: [kept, terms[kept - 1] ?? 0], entries })
+    bench.receive(message)
+    observed.observer?.received(message)
+    const answer = observed.take(last)
+    last = answer.last
+    for (const { log } of answer.observations.map((text) => JSON.parse(text) as Observation)) {
+      if (log) shown = [...shown.slice(0, log.after), ...log.entries.map((one) => one.term)]
+    }
+    expect(shown).toEqual(bench.logTerms)
+  }
 })

@@ -105,6 +105,18 @@ describe('beyond its limits a server refuses at once, without any effect,', () =
   })
 })
 
+test.each([
+  [5000, false, 'ok'],
+  [4999, false, 'unknown'],
+  [4999, true, 'ok'],
+])('with a limit of %i, a response of 5000 bytes (shared: %s) is %s', (max, isShared, status) => {
+  const methods = () => ({ isSharedResponse: () => isShared }) as object
+  const world = new ReplicaWorld({ service: { responseBytesMax: max }, methods })
+  const sent = world.request(world.elect(), 'long')
+  world.settle()
+  expect(sent.response?.status).toBe(status)
+})
+
 test('invalid limits are named', () => {
   expect(() => serviceOptions({ requestsMax: 0 })).toThrow(OptionError)
   expect(() => serviceOptions({ responseBytesMax: 2 ** 21 })).toThrow(/^responseBytesMax must be/)

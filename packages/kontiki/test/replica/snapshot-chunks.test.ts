@@ -1,21 +1,71 @@
-/** Sending snapshots when the store has a problem. */
-import { expect, test } from 'vitest'
-import type { SnapshotStore } from '../../src/ports/index.ts'
-import { type Input, snapshot } from '../../src/raft/index.ts'
+/** Sending snapshots when the store has a problem, and storing chunks that do not fit together. */
+import { describe, expect, test, vi } from 'vitest'
+import { crc32 } from '../../src/base/crc32.ts'
+import type { SnapshotReader, SnapshotStore } from '../../src/ports/index.ts'
+import { type Input, type Snapshot, snapshot } from '../../src/raft/index.ts'
 import { SnapshotChunks } from '../../src/replica/snapshot-chunks.ts'
-import { StorageError } from '../../src/storage/index.ts'
+import { MemoryStorage, StorageError } from '../../src/storage/index.ts'
 
-test('a snapshot that cannot be opened for lack of file descriptors is sent later', () => {
-  const latest = snapshot(3, 1, new Uint8Array(0), 10, 0)
-  const open = (): never => {
-    throw new StorageError('FULL', 'EMFILE: too many open files')
+const content = Uint8Array.of(1, 2, 3, 4, 5, 6)
+const latest = snapshot(3, 1, new Uint8Array(0), content.length, crc32(content, 0))
+
+function chunksOf(store: object) {
+  const [inputs, failures] = [[] as Input[], [] as Error[]]
+  const step = (input: Input) => inputs.push(input)
+  const chunks = new SnapshotChunks(store as SnapshotStore, step, (error) => failures.push(error))
+  return { chunks, inputs, failures }
+}
+
+test.each([
+  ['open', 'FULL', false, 'later'],
+  ['open', 'CORRUPT', true, 'later'],
+  ['open', 'CORRUPT', false, 'throws'],
+  ['read', 'CORRUPT', true, 'later'],
+  ['read', 'CORRUPT', false, 'stops'],
+] as const)('if %s fails with %s (repaired: %s): %s', (call, code, isRepaired, outcome) => {
+  const [error, close] = [new StorageError(code, 'as the test wants it'), vi.fn()]
+  const read: SnapshotReader['read'] = (_offset, _bytesMax, done) => done(error, null)
+  const open = () => {
+    if (call === 'open') throw error
+    return { snapshot: latest, read, close }
   }
-  const inputs: Input[] = []
-  const chunks = new SnapshotChunks(
-    { latest, open } as unknown as SnapshotStore,
-    (input) => inputs.push(input),
-    (error) => expect.fail(error.message),
-  )
-  chunks.perform({ kind: 'readChunk', peer: 'b', snapshot: latest, offset: 0, bytesMax: 10 })
-  expect(inputs).toMatchObject([{ kind: 'chunkRead', peer: 'b', data: null }])
+  const { chunks, inputs, failures } = chunksOf({ latest, open, unreadable: () => isRepaired })
+  const send = () => {
+    chunks.perform({ kind: 'readChunk', peer: 'b', snapshot: latest, offset: 0, bytesMax: 10 })
+  }
+  if (outcome === 'throws') expect(send).toThrow(error)
+  else send()
+  expect(inputs).toMatchObject(outcome === 'later' ? [{ peer: 'b', data: null }] : [])
+  expect(failures).toEqual(outcome === 'stops' ? [error] : [])
+  expect(close).toHaveBeenCalledTimes(call === 'read' && isRepaired ? 1 : 0)
+})
+
+describe('a received chunk', () => {
+  const chunk = (offset: number, end: number, of: Snapshot = latest) => {
+    const [data, checksum] = [content.slice(offset, end), crc32(content.slice(0, end), 0)]
+    return { kind: 'storeChunk', snapshot: of, offset, data, checksum } as const
+  }
+  const [first, second, third] = [chunk(0, 2), chunk(2, 4), chunk(4, 6)]
+  const other = { ...latest, checksum: 7 }
+
+  test.each([
+    ['in order', [first, second, third], '2 4 all'],
+    ['before the first', [second, first], '0 2'],
+    ['after a gap', [first, third, second], '2 2 4'],
+    ['twice', [first, second, second, third], '2 4 4 all'],
+    ['from the beginning again', [first, second, first, second], '2 4 2 4'],
+    ['with a wrong checksum', [first, { ...second, checksum: 7 }, second], '2 2 4'],
+    ['of another snapshot', [first, chunk(2, 4, other), second], '2 0 4'],
+    ['that ends with a wrong checksum', [chunk(0, 6, other), chunk(6, 6, other)], '0 0'],
+    ['after the others were discarded', [first, { kind: 'discardChunks' }, second], '2 0'],
+  ] as const)('%s', (_, effects, stored) => {
+    const { chunks, inputs } = chunksOf(new MemoryStorage((callback) => callback()).snapshots)
+    for (const effect of effects) chunks.perform(effect)
+    const reports = inputs.map(
+      (one) => one.kind === 'chunkStored' && (one.isWhole ? 'all' : one.bytesStored),
+    )
+    expect(reports.join(' ')).toBe(stored)
+    if (stored.endsWith('all'))
+      expect([...Buffer.concat([...chunks.takeReceived()])]).toEqual([...content])
+  })
 })

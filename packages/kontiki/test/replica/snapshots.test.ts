@@ -2,8 +2,9 @@
  * Snapshots of whole replicas (§5.1): when they are taken, what they contain, what happens to the
  * log, and how a server receives what has been dropped from the log.
  */
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { defaultSnapshotOptions, snapshotOptions } from '../../src/replica/index.ts'
+import { SnapshotFailures } from '../../src/replica/snapshot-failures.ts'
 import { logBytesAfter } from '../../src/replica/snapshots.ts'
 import { requestOf } from '../../src/wire/index.ts'
 import { ReplicaWorld, resultOf, type TestServer, type WorldSetup } from './replicas.ts'
@@ -41,6 +42,52 @@ function worldWithOneBehind(setup: WorldSetup = often): [ReplicaWorld, TestServe
 function isLevel(one: TestServer, other: TestServer): boolean {
   return one.replica.lastApplied === other.replica.lastApplied
 }
+
+type WriteStep = 'begin' | 'append' | 'finish' | 'publish'
+
+/** Lets one step of the server's next snapshot fail. Returns the spy on `abandon` of its writer. */
+function failOnce(world: ReplicaWorld, { storage: { snapshots } }: TestServer, step: WriteStep) {
+  const [begin, abandon] = [snapshots.begin.bind(snapshots), vi.fn()]
+  const error = new Error(`${step} has failed`)
+  vi.spyOn(snapshots, 'begin').mockImplementationOnce((...given) => {
+    if (step === 'begin') throw error
+    const fail = (...all: unknown[]) => {
+      world.soon(() => (all.at(-1) as (error: Error, result: null) => void)(error, null))
+    }
+    return Object.assign(begin(...given), { [step]: fail, abandon })
+  })
+  return abandon
+}
+
+describe('a failure of the disk is reported, and the next attempt succeeds', () => {
+  test.each(['begin', 'append', 'finish', 'publish'] as const)('%s of its own', (step) => {
+    const world = new ReplicaWorld({ ids: ['a'], snapshots: {} })
+    const server = world.elect()
+    const abandon = failOnce(world, server, step)
+    const attempt = () => {
+      server.replica.takeSnapshot()
+      world.settle()
+      return [covered(server), server.replica.status().snapshotFailure]
+    }
+    expect(attempt()).toEqual([0, `a cannot store a snapshot: ${step} has failed`])
+    expect(abandon).toHaveBeenCalledTimes(step === 'begin' ? 0 : 1)
+    expect(attempt()).toEqual([server.replica.lastApplied, undefined])
+  })
+
+  test.each(['begin', 'append', 'finish'] as const)('%s of a received one', (step) => {
+    const [world, leader, behind] = worldWithOneBehind()
+    const abandon = failOnce(world, behind, step)
+    const notStored = vi.spyOn(SnapshotFailures.prototype, 'report')
+    onTestFinished(() => notStored.mockRestore())
+    world.cutOff.clear()
+    world.runUntil(() => isLevel(behind, leader), 'it has caught up')
+    expect(notStored.mock.results.map(({ value }) => value)).toEqual([
+      `${behind.id} cannot store the leader's snapshot: ${step} has failed`,
+    ])
+    expect(abandon).toHaveBeenCalledTimes(step === 'begin' ? 0 : 1)
+    expect(behind.machine.notes).toEqual(leader.machine.notes)
+  })
+})
 
 describe('a snapshot is taken', () => {
   test('when the log has grown by enough bytes, and the log then begins after it', () => {

@@ -13,3 +13,12 @@ test('a full disk on which saves wait is reported as full, not as silent', () =>
   state.diskIsFull = true
   expect(replica.status().disk).toBe('full')
 })
+
+test('the reads are the answered queries and the direct reads together', () => {
+  const world = new ReplicaWorld()
+  const leader = world.elect()
+  for (const consistency of ['linearizable', 'stale'] as const) world.query(leader, '', consistency)
+  leader.replica.countRead()
+  world.settle()
+  expect(leader.replica.status().reads).toBe(3)
+})
