@@ -144,6 +144,28 @@ test('a write fails if the lock is revoked before it ends, and no change follows
   expect([...disk.read('file')]).toEqual([1])
 })
 
+test.each([
+  [4, 4, false],
+  [5, 0, true],
+  [0, 5, true],
+  [5, -60_000, true],
+])('after %i ms, and %i ms of the wall clock, a lease of 5 ms has ended: %s', (ms, wallMs, is) => {
+  const monotonic = vi.spyOn(performance, 'now').mockReturnValue(1000)
+  const wall = vi.spyOn(Date, 'now').mockReturnValue(1e12)
+  try {
+    const { path, record } = heldFromAfar()
+    expect(record.problem()).toBeNull()
+    revoke(path)
+    monotonic.mockReturnValue(1000 + ms)
+    wall.mockReturnValue(1e12 + wallMs)
+    // Only after the end of its lease does the holder read its record again.
+    expect(record.problem() !== null).toBe(is)
+  } finally {
+    monotonic.mockRestore()
+    wall.mockRestore()
+  }
+})
+
 test('a store that was replaced during a suspend answers no read, and stops', async () => {
   const dataDir = newDirectory()
   const store = await openStore({ dataDir })

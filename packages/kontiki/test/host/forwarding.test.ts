@@ -3,7 +3,14 @@ import { expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
 import { Forwarding } from '../../src/host/forwarding.ts'
 import type { Entry } from '../../src/raft/index.ts'
-import { clientRequest } from '../../src/wire/index.ts'
+import type { Replica } from '../../src/replica/index.ts'
+import {
+  type ClientRequestMessage,
+  clientQueryRequest,
+  clientRequest,
+} from '../../src/wire/index.ts'
+import { Bench } from '../raft/harness.ts'
+import { appendEntries } from '../raft/messages.ts'
 
 /** Plays a random history. Returns the id of each answered request, with the command's result. */
 function play(random: Random): (readonly [requestId: number, result: number | undefined])[] {
@@ -60,4 +67,28 @@ test('a call gets only the result of its own command', () => {
   const answers = Array.from({ length: 100 }, (_, seed) => play(new Random(seed))).flat()
   expect(answers.filter(([requestId, result]) => result !== requestId)).toEqual([])
   expect(answers.length).toBeGreaterThan(100)
+})
+
+const { state } = new Bench().receive(appendEntries('s2', { term: 4 }))
+
+// The leader counts the term in a query as the confirmation of its leadership by this member.
+test.each([
+  ['follows a leader', true, { state }, 4],
+  ['does not participate', false, { state }, 0],
+  ['has no replica', true, null, 0],
+  ['has stopped', true, { state, isStopped: true }, 0],
+  ['is suspended', true, { state, isSuspended: true }, 0],
+  ['knows no leader', true, { state: new Bench({ currentTerm: 4 }).state }, 0],
+  ['leads', true, { state: new Bench().lead().state }, 0],
+])('the term in the query of a member that %s', (_, participates, replica, originTerm) => {
+  const member = { id: 's1', replica: replica as Replica | null, participates }
+  const parts = { member, random: new Random(1), defer: () => {}, responseBytesMax: 9 }
+  const sent: ClientRequestMessage[] = []
+  const open = new Forwarding(parts).over(() => ({
+    send: (request) => sent.push(request) > 0,
+    close: () => {},
+  }))
+  const events = { opened: () => {}, nonsense: () => {}, closed: () => {}, message: () => {} }
+  open('leader:1', events).send(clientQueryRequest(1, 'linearizable', Uint8Array.of(1)))
+  expect(sent).toMatchObject([{ origin: originTerm > 0 ? 's1' : '', originTerm }])
 })

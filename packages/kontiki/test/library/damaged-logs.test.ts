@@ -131,6 +131,19 @@ test('three servers whose logs were just deleted close together, and lose nothin
   expect(await cluster.client().query(value)).toBe(3)
 })
 
+test.each(['a', 'b'])('%s replaces its deleted segment, although no client writes', async (id) => {
+  const [cluster] = await start(3, 3)
+  const server = cluster.running.get(id) as CounterServer
+  const { sessions } = server.status()
+  cluster.diskOf(id).files.delete(first)
+  await cluster.waitFor('the repair', () => identityOf(server).repairs?.pending === null)
+  await cluster.sleep(100)
+  expect(server.status().sessions).toBe(sessions)
+  cluster.kill(id)
+  const again = await cluster.open(id, { rebuild: false })
+  expect(await again.query(value)).toBe(3)
+})
+
 test('a server writes its lost snapshot again without a majority', async () => {
   const [cluster, a] = await start(3, 3)
   await cluster.admin().takeSnapshot(a.address)

@@ -1,5 +1,5 @@
 /** A server with damaged files, which repairs them alone or is rebuilt by the others. */
-import { cpSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { value } from '../../../../test/harness/machines.ts'
@@ -151,31 +151,6 @@ describe('a lone server', () => {
     const again = await cluster.open(id, { ...settings, rebuild: false })
     expect(await again.query(value)).toBe(21)
   })
-})
-
-test('a server that must drop committed entries reports that, and keeps a copy', async () => {
-  const [cluster, leader, id] = await start({}, 1)
-  const other = servers(cluster).find((one) => one.id !== id && one !== leader) as CounterServer
-  const [directory, image] = [join(cluster.directory, id), join(cluster.directory, 'image')]
-  await cluster.close(id)
-  cpSync(directory, image, { recursive: true })
-  await cluster.open(id, settings)
-  await cluster.close(other.id)
-  expect(await leader.propose({ add: 100 })).toBe(101)
-  for (const one of [id, leader.id]) await cluster.close(one)
-  rmSync(directory, { recursive: true })
-  renameSync(image, directory)
-  // No running server remembers the write, so the stale directory is not recognized.
-  const [older] = await Promise.all([id, other.id].map((one) => cluster.open(one, settings)))
-  expect(await older?.propose({ add: 1 })).toBe(2)
-  const warnings = warningsOf(await cluster.open(leader.id, settings))
-  await waitFor(
-    'the report',
-    () => warnings.some((line) => line.startsWith('ENTRIES_LOST')),
-    20_000,
-  )
-  const copies = [...contentsOf(cluster, leader.id)].filter(([name]) => name.startsWith('lost-'))
-  expect(copies.some(([, text]) => text.includes('{"add":100}'))).toBe(true)
 })
 
 function contentsOf(cluster: Cluster, id: string): Map<string, string> {

@@ -7,7 +7,7 @@ import { LeaderProbe } from '../../src/member/leader-probe.ts'
 import { PeerTransport } from '../../src/member/peer-transport.ts'
 import { appendEntriesRequest, type Message } from '../../src/raft/index.ts'
 import { termMargin } from '../../src/storage/index.ts'
-import { identityOf } from './identities.ts'
+import { identityOf, warningsOf } from './identities.ts'
 import type { CounterServer } from './servers.ts'
 import { Cluster } from './simulated.ts'
 
@@ -130,6 +130,28 @@ test('a stale member needs one repair, however often the original has started si
   await intact(cluster, b)
   await cluster.sleep(5000)
   expect(identityOf(b).repairs).toMatchObject({ count: 1, pending: null })
+})
+
+test.each([
+  [false, /a copy is in .*lost-in-term/],
+  [true, /there is no copy: .*ENOSPC/],
+])('a server reports committed entries that it drops (full disk: %s)', async (isFull, text) => {
+  const [cluster, a] = await start()
+  const image = cluster.diskOf('b').copy()
+  await cluster.close('c')
+  await a.propose({ add: 100 })
+  for (const id of ['b', 'a']) await cluster.close(id)
+  cluster.diskOf('b').putBack(image)
+  // No running server remembers the write, so the stale directory is not recognized.
+  await cluster.open('c')
+  expect(await (await cluster.open('b')).propose({ add: 1 })).toBe(2)
+  const warnings = warningsOf(await cluster.open('a'))
+  if (isFull) cluster.diskOf('a').fill(1000, false)
+  const report = () => warnings.find((line) => line.startsWith('ENTRIES_LOST'))
+  expect(await cluster.waitFor('the report', report)).toMatch(text)
+  const copies = [...cluster.diskOf('a').files].filter(([name]) => name.startsWith('lost-'))
+  const hasEntry = copies.some(([, file]) => Buffer.from(file.read()).includes('{"add":100}'))
+  expect(hasEntry).toBe(!isFull)
 })
 
 test('a lone server whose directory was just deleted writes it again when it closes', async () => {

@@ -1,5 +1,5 @@
 /** What a server reports about refused and closed connections, over simulated connections. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { PeerTransport } from '../../src/member/peer-transport.ts'
 import {
   type Hello,
@@ -43,6 +43,33 @@ test('only the end of the connection with the normal messages of a peer is repor
   expect(reported).toEqual([])
   current?.closed(null)
   expect(reported).toEqual(['b'])
+})
+
+test.each<[string, (events: ServerConnectionEvents) => void]>([
+  ['a frame', (events) => events.frame(Uint8Array.of(1))],
+  ['slow data', (events) => events.arriving?.('here')],
+  ['a refusal', (events) => events.answered({ kind: 'refusal', code: 'DATA_OLD', text: '' })],
+  ['the end', (events) => events.closed(null)],
+])('%s has an effect on the current connection, and none on a replaced one', (_, happen) => {
+  const [links, effect] = [[] as ServerConnectionEvents[], vi.fn(() => nothing)]
+  const connectToServer = (_address: string, _hello: Hello, events: ServerConnectionEvents) => {
+    links.push(events)
+    return { ...connection, abandon: effect }
+  }
+  const dialer = { connectToServer, later: effect }
+  const transport = new PeerTransport(identity('a'), [], dialer, options)
+  transport.onArriving(effect)
+  transport.start(effect)
+  for (const address of ['former:1', 'b:1']) {
+    transport.setPeer({ id: 'b', address, incarnation: 0 })
+    links.at(-1)?.answered({ kind: 'welcome', identity: identity('b') })
+  }
+  const hasEffect = links.map((events) => {
+    effect.mockClear()
+    happen(events)
+    return effect.mock.calls.length > 0
+  })
+  expect(hasEffect).toEqual([false, true])
 })
 
 test('servers that refuse each other are reported once for each side', () => {

@@ -29,3 +29,25 @@ test('a server that has stopped trying disappears after a while', () => {
   expect(refusals.lines(100_000)).toHaveLength(1)
   expect(refusals.lines(120_000)).toEqual([])
 })
+
+test('the 64 servers with the latest refusals are listed, and each is logged once', () => {
+  const refusals = new Refusals('a', 'a:1')
+  const isLogged = (at: number) => refusals.refused(refusal(`s${at}`), false, 0) !== null
+  const listed = () => refusals.lines(0).map((line) => Number(/\d+/.exec(line)))
+  const first = Array.from({ length: 64 }, (_, at) => at)
+  expect([first.every(isLogged), listed()]).toEqual([true, first])
+  expect([isLogged(0), isLogged(64)]).toEqual([false, true])
+  expect(listed()).toEqual([...first.slice(2), 0, 64])
+})
+
+test('a connection ends only the refusal of its own server and direction', () => {
+  const refusals = new Refusals('a', 'a:1')
+  refusals.refused(refusal('b'), false, 0)
+  refusals.refused(refusal('x'), true, 0)
+  const countAfter = (peer: string, by: 'us' | 'peer'): number => {
+    refusals.settled(peer, by)
+    return refusals.lines(0).length
+  }
+  const counts = [countAfter('b', 'peer'), countAfter('y', 'us'), countAfter('b', 'us')]
+  expect([...counts, countAfter('x', 'us')]).toEqual([2, 2, 1, 0])
+})

@@ -1,0 +1,52 @@
+/** A follower passes a query that needs an unused feature to the leader, which activates it. */
+import { expect, test, vi } from 'vitest'
+import { Activator } from '../../src/host/activation.ts'
+import { clientQueryRequest, clientRequest } from '../../src/wire/index.ts'
+import { Bench } from '../raft/harness.ts'
+import { appendEntries } from '../raft/messages.ts'
+
+const [needsFeature, usual] = [Uint8Array.of(1), Uint8Array.of(0)]
+const queryOf = (bytes: Uint8Array) => clientQueryRequest(1, 'linearizable', bytes)
+
+function follower(hasLeader: boolean) {
+  const bench = new Bench()
+  if (hasLeader) bench.receive(appendEntries('s2', { term: 1 }))
+  const call = vi.fn((_method: string, _fields: object, _options: object, _done: () => void) => {})
+  const member = { replica: { state: bench.state }, addressOf: (id: string) => `${id}:1` }
+  const lackedBy = (bytes: Uint8Array) => (bytes[0] === 1 ? ['new'] : [])
+  const machine = { features: { unused: ['new'], lackedBy } }
+  const parts = { plan: { machine }, defer: (action: () => void) => action() }
+  const activator = new Activator(
+    { member, client: { call } } as never,
+    {} as never,
+    parts as never,
+  )
+  return { activator, call }
+}
+
+test('the follower passes on one query at a time, and holds none', () => {
+  const { activator, call } = follower(true)
+  const ask = () => activator.holds(queryOf(needsFeature), () => {})
+  expect([ask(), ask()]).toEqual([false, false])
+  expect(call.mock.calls).toMatchObject([
+    [
+      'query',
+      { consistency: 'stale', query: needsFeature },
+      { address: 's2:1' },
+      expect.anything(),
+    ],
+  ])
+  call.mock.calls[0]?.[3]()
+  ask()
+  expect(call).toHaveBeenCalledTimes(2)
+})
+
+test.each([
+  ['another query', true, queryOf(usual)],
+  ['a command', true, clientRequest(1, 0, 0, 0, needsFeature)],
+  ['a query without a leader', false, queryOf(needsFeature)],
+])('%s is not passed on', (_, hasLeader, request) => {
+  const { activator, call } = follower(hasLeader)
+  expect(activator.holds(request, () => {})).toBe(false)
+  expect(call).not.toHaveBeenCalled()
+})
