@@ -72,3 +72,23 @@ test('a worker with an outdated view takes no job that another one runs', async 
   await cluster.run(1000)
   expect(starts).toBe(8)
 })
+
+test.each(['workers', 'waiting', 'running'])('a worker reports a failed read of %s', async (of) => {
+  const { cluster, ada, queue } = open()
+  const { ask } = StoreConnection.prototype
+  const [failure, errors] = [new Error('refused'), [] as unknown[]]
+  const spy = vi.spyOn(StoreConnection.prototype, 'ask')
+  spy.mockImplementation(function (this: StoreConnection, query, settings) {
+    const isRead = query.kind === 'page' && 'first' in query.keys
+    if (!isRead || !Buffer.from(query.keys.first).includes(`/${of}/`)) {
+      return ask.call(this, query, settings)
+    }
+    spy.mockRestore()
+    return Promise.reject(failure)
+  })
+  void ada.queue('q').work(() => 'done', { onError: (error) => errors.push(error) })
+  await cluster.run(3000)
+  expect(errors).toEqual([failure])
+  // The worker continues with a new lease.
+  expect(await queue.get((await queue.add(null)).id, { wait: 5 })).toMatchObject({ result: 'done' })
+})

@@ -1,7 +1,8 @@
 /** Calls that share a command, a lease or a key behave as if each were alone. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { KontikiError } from 'kontiki'
-import { expect, onTestFinished, test } from 'vitest'
+import { StoreConnection } from 'kontiki/internal/store-api'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster } from '../src/index.ts'
 
 function open() {
@@ -40,6 +41,17 @@ test('an update rejects with the very error that its function throws', async () 
     throw error
   }
   await expect(open().ada.update('n', refuse)).rejects.toBe(error)
+})
+
+test('updates that conflict only briefly take no turn', async () => {
+  const { ada, bob } = open()
+  await Promise.all([ada.put('n', 0), bob.put('n', 0)])
+  const propose = vi.spyOn(StoreConnection.prototype, 'propose')
+  onTestFinished(() => propose.mockRestore())
+  const change = vi.fn((n = 0) => n + 1)
+  await Promise.all([ada.update('n', change), bob.update('n', change)])
+  expect(change.mock.calls.length).toBeGreaterThan(2)
+  expect(propose.mock.calls.map(([{ kind }]) => kind)).not.toContain('grantLease')
 })
 
 /** Ada updates a key without a pause. Bob receives his answers only every 80 ms. */

@@ -16,6 +16,15 @@ describe.each([2 * hourMs, -2 * hourMs])('a clock that is %i ms ahead', (ms) => 
   })
 })
 
+test('two members whose clocks differ both warn, while the third is down', async () => {
+  const { cluster, ahead, follower, third, warnings } = await open()
+  cluster.crash(third)
+  ahead.set(follower, hourMs)
+  await cluster.run(7000)
+  const text = expect.stringContaining(`the clock of ${follower} is 3600 s ahead of`)
+  expect(warnings()).toEqual([text, text])
+})
+
 test('each member warns once before the store is full, and once when it is', async () => {
   const warnings = [listen('STORE_NEARLY_FULL'), listen('STORE_FULL')]
   const cluster = openCluster(3, { store: true, quotaBytes: 100_000 })

@@ -1,8 +1,9 @@
 /** What the queues of a connection may write, by the size of the store. */
-import { expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { Deadline, realClock } from '../../src/library/index.ts'
 import type { StoreConnection } from '../../src/store-api/connection/connection.ts'
 import { StoreSpace } from '../../src/store-api/queues/space.ts'
+import { manualClock } from './manual-clock.ts'
 
 /** Returns the space of a store whose keys and history take these percentages of its quota. */
 function spaceWith(keys: number, history = 0): StoreSpace {
@@ -28,4 +29,24 @@ test('add is refused only when the history has almost filled the store', async (
   }
   expect(await addWith(84)).toBe('added')
   await expect(addWith(86)).rejects.toThrow('the history takes much space')
+})
+
+describe.each(['jobs', 'outcomes'])('the size of the store is read again for %s', (kind) => {
+  // 1/256 of the quota is 10,000 bytes, and the keys of each job count as 512 bytes.
+  test.each([
+    [0, 0, 20],
+    [1488, 0, 6],
+    [0, 500, 3],
+  ])('of %i bytes, every %i ms, after %i of them', async (bytes, everyMs, count) => {
+    const runtime = manualClock()
+    const sizes = { bytes: 0, historyBytes: 0, quotaBytes: 2_560_000 }
+    const askQuietly = vi.fn(async () => ({ kind: 'stats', ...sizes }))
+    const space = new StoreSpace({ runtime, askQuietly } as unknown as StoreConnection)
+    for (let written = 0; written <= count; written++) {
+      if (kind === 'outcomes') await space.allowanceFor(bytes)
+      else await space.admit(bytes, Deadline.start({}, runtime, 60_000), async () => {})
+      expect(askQuietly).toHaveBeenCalledTimes(written < count ? 1 : 2)
+      await runtime.pass(everyMs)
+    }
+  })
 })
