@@ -111,6 +111,15 @@ test("a hello in an initial member's name causes no bootstrap, and changes no ad
   member.close()
 })
 
+test('the presence of a new server shows no cluster, and no stale data directory', () => {
+  const { member } = open('b', 'join')
+  expect(member.presence).toEqual({
+    ...{ id: 'b', incarnation: 5, address: 'b:1', start: { start: 3, startId: 99 } },
+    ...{ clusterId: '', founders: null, hasMetCluster: false, isMigrated: false, isOld: false },
+  })
+  member.close()
+})
+
 test('a server describes itself while it waits for its cluster', () => {
   for (const start of ['bootstrap', 'join'] as const) {
     const { member, clock } = open('b', start)

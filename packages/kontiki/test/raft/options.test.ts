@@ -27,6 +27,7 @@ describe('an invalid option is refused:', () => {
     [{ applyEntriesMax: 0 }, 'applyEntriesMax must be'],
     [{ diskStallTimeoutMs: 0 }, 'diskStallTimeoutMs must be null or a number from 1 up; it is 0'],
     [{ applyEntriesMax: -1 }, 'applyEntriesMax must be'],
+    [{ leaseClockDriftMax: 0.01 }, 'leaseClockDriftMax needs preVote'],
   ]
   for (const [given, message] of cases) {
     test(message, () => {
@@ -39,4 +40,34 @@ describe('an invalid option is refused:', () => {
       }
     })
   }
+})
+
+function optionsWith(name: string, value: unknown): RaftOptions {
+  return raftOptions({ preVote: true, [name]: value } as object)
+}
+
+const plainOptions = Object.entries(defaultOptions).filter(
+  ([name, value]) => typeof value !== 'function' && name !== 'diskSilenceMaxMs',
+)
+
+test.each(plainOptions)('%s refuses negative numbers, NaN and texts', (name) => {
+  for (const value of [-0.001, Number.NaN, 'text']) {
+    expect(() => optionsWith(name, value)).toThrow(`${name} must be`)
+  }
+})
+
+test.each([
+  ['announceDelayMs', 0],
+  ['trailingEntriesMax', 0],
+  ['trailingBytesMax', 0],
+  ['heldBytesMax', 0],
+  ['leaseClockDriftMax', 0],
+  ['heartbeatIntervalMs', 1],
+  ['diskStallTimeoutMs', 1],
+  ['readsMax', 1],
+  ['snapshotChunkBytesMax', 1],
+  ['adaptiveTimeoutMaxMs', 150],
+])('the lowest value of %s is %i', (name, least) => {
+  expect(optionsWith(name, least)).toMatchObject({ [name]: least })
+  expect(() => optionsWith(name, least - 1)).toThrow(`${name} must be`)
 })
