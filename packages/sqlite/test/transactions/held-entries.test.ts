@@ -7,6 +7,7 @@ import { Engine, ownTables } from '../../src/engine/engine.ts'
 import { revision2 } from '../../src/engine/features.ts'
 import { isRequest } from '../../src/engine/requests.ts'
 import { decodeResponse, encode, malformed } from '../../src/engine/values.ts'
+import { SimulatedClock } from '../clock.ts'
 import { newFolder } from '../copy.ts'
 import { requireDriver, SimulatedCopy } from './simulated.ts'
 
@@ -15,7 +16,8 @@ beforeEach(requireDriver)
 const write = encode(['write', encode(['batch', ['SELECT 1', [], null]]), false, false])
 
 function open(path: string, role: 'server' | 'helper'): Engine {
-  const engine = new Engine(path, { role })
+  // With a real clock, a server on a busy host would leave the write to a helper.
+  const engine = new Engine(path, { role, runtime: new SimulatedClock() })
   onTestFinished(() => engine.connection.close())
   engine.connection.driver.exec(ownTables)
   return engine
