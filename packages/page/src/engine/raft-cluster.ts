@@ -46,7 +46,7 @@ export class RaftSubject implements Subject {
       text: describeMessage(message),
       term,
       isRequest,
-      carriesData: isLoaded(message),
+      isLoaded: carriesData(message),
     }
   }
 
