@@ -115,8 +115,11 @@ export class Members implements Workload {
       await stage.sleep(stage.drawMs(500, 3000))
       victim ??= world.leader
       const server = victim && this.running.get(victim)?.server
-      // Wait until the member has compared its clock with a majority, or it cannot correct it.
-      if (server?.status().clock?.aheadMs == null) continue
+      if (!server) continue
+      const { clock, voters } = server.status()
+      // A member can correct its clock only after it has compared it with a majority. The only
+      // voter never can, and the last sleep may end after `kontiki recover` has left only one.
+      if (clock?.aheadMs == null || voters.length === 1) continue
       server.aheadMs = random.pick([-2, 0, 2]) * 3_600_000
       stage.tell(`the clock of ${server.id} is ${server.aheadMs} ms ahead`)
     }
