@@ -191,6 +191,15 @@ test('a step waits, plays to its end, and has no result at any other time', asyn
   await page.close()
 })
 
+test('a double click does not skip the result of a step', async () => {
+  const page = await open('#lesson-4')
+  await reach(page, 4, 'before')
+  await page.dblclick('.primary')
+  expect(await page.textContent('.guide h2')).toMatch(/^Step 4 /)
+  await reach(page, 4, 'after')
+  await page.close()
+})
+
 test('a message is dropped by a click or from a list, and a reload keeps that', async () => {
   const page = await open('#lesson-3')
   await reach(page, 3, 'before')
@@ -344,6 +353,25 @@ test('the page of the demo stops the leader, and shows the next one', async () =
   } finally {
     workplace.remove()
   }
+})
+
+test('the page of the demo works in a browser that blocks site data', async () => {
+  const workplace = new Workplace()
+  onTestFinished(() => workplace.remove())
+  const run = workplace.start(['demo', '--page'])
+  const [, url = ''] = await run.shows(/ in a browser: (http:\S+)$/m)
+  const page = await open(url)
+  await page.addInitScript(`for (const name of ['localStorage', 'sessionStorage']) {
+    Object.defineProperty(window, name, { get() { throw new Error('access is denied') } })
+  }`)
+  await page.goto('about:blank')
+  await page.goto(url)
+  await page.click('[aria-label="Light or dark"]')
+  await page.click('.sources >> text=Simulation')
+  await reach(page, 1, 'before')
+  await page.click('.sources >> text=This cluster')
+  await page.waitForSelector('.server.filled')
+  await page.close()
 })
 
 test('a command that the demo rejects stays in its field', async () => {

@@ -22,6 +22,8 @@ export interface Page {
   goto(url: string): Promise<unknown>
   url(): string
   click(selector: string): Promise<void>
+  dblclick(selector: string): Promise<void>
+  addInitScript(code: string): Promise<unknown>
   fill(selector: string, text: string): Promise<void>
   inputValue(selector: string): Promise<string>
   innerHTML(selector: string): Promise<string>

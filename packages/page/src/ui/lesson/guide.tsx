@@ -22,7 +22,7 @@ const phase: ReadonlySignal<Phase> = computed(() => {
 
 export function Guide({ step }: { readonly step: number }): JSX.Element {
   const { title, text, result } = steps[step] as Step
-  const [label, onClick] = nextMove(step)
+  const [label, move] = nextMove(step)
   useEffect(() => {
     // Slow playback down during the lesson: a beginner needs more time to follow a message.
     const before = player.speed.peek()
@@ -54,7 +54,7 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
         <button type="button" class="quiet" disabled={step === 0} onClick={() => go(step - 1)}>
           Back
         </button>
-        <button type="button" class="primary" onClick={onClick}>
+        <button type="button" class="primary" onClick={unlessDoubleClick(move)}>
           {label}
         </button>
       </nav>
@@ -90,6 +90,13 @@ function nextMove(step: number): [label: string, move: () => void] {
       return step + 1 < steps.length ? ['Next', () => go(step + 1)] : ['Choose a situation', choose]
     case 'away':
       return ['Return to the step', () => openSituation(run.value.situation)]
+  }
+}
+
+/** Ignores the second click of a double click, because the first has changed the button. */
+function unlessDoubleClick(move: () => void): (event: MouseEvent) => void {
+  return ({ detail }) => {
+    if (detail !== 2) move()
   }
 }
 

@@ -1,4 +1,5 @@
 /** What the server of this page offers, and the token for its requests. */
+import { load, save } from './storage.ts'
 
 const { cluster, console } = document.getElementById('page')?.dataset ?? {}
 
@@ -14,8 +15,8 @@ export const possible: readonly string[] = cluster?.split(' ') ?? []
 /** Returns the access token. The tab stores it, because a simulation's URL does not contain it. */
 export function token(): string {
   const given = /^#cluster=(\w+)/.exec(location.hash)?.[1]
-  if (given !== undefined) sessionStorage.setItem('token', given)
-  return given ?? sessionStorage.getItem('token') ?? ''
+  if (given !== undefined) save('sessionStorage', 'token', given)
+  return given ?? load('sessionStorage', 'token') ?? ''
 }
 
 /** Returns the URL hash that selects the real cluster. */

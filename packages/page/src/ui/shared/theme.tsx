@@ -1,6 +1,7 @@
 /** The switch between light and dark. */
 import { effect, type Signal, signal } from '@preact/signals'
 import type { JSX } from 'preact'
+import { load, save } from './storage.ts'
 
 export function ThemeButton(): JSX.Element {
   return (
@@ -14,10 +15,10 @@ export function ThemeButton(): JSX.Element {
 function switchTheme(): void {
   const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light'
   theme.value = (theme.value ?? system) === 'dark' ? 'light' : 'dark'
-  localStorage.setItem('theme', theme.value)
+  save('localStorage', 'theme', theme.value)
 }
 
-const theme: Signal<string | null> = signal(localStorage.getItem('theme'))
+const theme: Signal<string | null> = signal(load('localStorage', 'theme'))
 effect(() => {
   if (theme.value !== null) document.documentElement.dataset.theme = theme.value
 })
