@@ -186,8 +186,11 @@ test('a step waits, plays to its end, and has no result at any other time', asyn
   await reach(page, 3, 'before')
   await page.reload()
   await reach(page, 3, 'before')
+  await page.click('text=Break a rule')
+  await page.waitForSelector('dialog')
   await page.goBack()
   await reach(page, 4, 'before')
+  expect(await count(page, 'dialog')).toBe(0)
   await page.close()
 })
 

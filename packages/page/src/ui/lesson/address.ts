@@ -6,6 +6,7 @@ import { effect } from '@preact/signals'
 import { firstSituation } from '../../lessons/situations.ts'
 import { hasCluster, hasConsole, token } from '../shared/server.ts'
 import { openCluster } from './cluster.ts'
+import { openDialog } from './dialogs.tsx'
 import * as player from './player.ts'
 import {
   firstSeed,
@@ -104,7 +105,9 @@ export function followAddress(): void {
   let written = location.hash
   let isFirst = true
   addEventListener('hashchange', () => {
-    if (location.hash !== written) void show()
+    if (location.hash === written) return
+    openDialog.value = null
+    void show()
   })
   effect(() => {
     if (player.isReal.value) {
