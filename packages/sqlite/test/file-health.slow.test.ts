@@ -67,6 +67,25 @@ test('a failure that is unconfirmed before a restart is still unconfirmed after 
   expect(file.unconfirmedIndex()).toBe(index)
 }, 60_000)
 
+test('overlapping failures withhold only the results after the first unconfirmed one', async () => {
+  const copy = await withZeroedPage()
+  const confirms: (() => void)[] = []
+  copy.file.confirmFailure = () => new Promise((confirm) => confirms.push(confirm))
+  const indexes = []
+  for (let i = 0; i < 3; i++) {
+    await expect(copy.write('DELETE FROM t WHERE rowid = 2000')).rejects.toThrow('damaged')
+    indexes.push(copy.file.stored().index)
+  }
+  const confirm = async (nth: number): Promise<number | null> => {
+    confirms[nth]?.()
+    await new Promise(setImmediate)
+    return copy.file.unconfirmedIndex()
+  }
+  expect(await confirm(1)).toBe(indexes[0])
+  expect(await confirm(0)).toBe(indexes[2])
+  expect(await confirm(2)).toBeNull()
+}, 60_000)
+
 test('a file counts as compared after the checksums of all parts, until it is copied', async () => {
   const copy = new Copy()
   await copy.write('CREATE TABLE t (x)', fill)
@@ -138,8 +157,9 @@ test.each(['a', 'b'])(
     await a.run('INSERT INTO u VALUES (0)')
     const insert = { sql: 'INSERT INTO u VALUES (1)' }
     const first = a.batch([{ sql: "UPDATE t SET x = '' WHERE rowid = 2000" }, insert])
-    const [, second] = await Promise.allSettled([first, a.batch([insert])])
-    expect(second).toMatchObject({ reason: { code: 'SQLITE_CONSTRAINT_PRIMARYKEY' } })
+    const [earlier, second] = await Promise.allSettled([first, a.batch([insert])])
+    const conflict = { reason: { code: 'SQLITE_CONSTRAINT_PRIMARYKEY' } }
+    expect(second, `after ${JSON.stringify(earlier)}`).toMatchObject(conflict)
   },
   120_000,
 )

@@ -97,8 +97,8 @@ export class DatabaseFile implements DiskState {
   readonly #syncs = new JobQueue()
   /** Failures that other members must confirm. Queries wait, since this copy may lack a write. */
   readonly #confirmations = new JobQueue()
-  /** The log index of the first failure that waits for its confirmation. */
-  #unconfirmedIndex = 0
+  /** The indexes of the failures that are not confirmed yet, in log order. */
+  readonly #unconfirmed = new Set<number>()
   readonly #queries: QueryGate
   /** True while a snapshot reads the file, so that no checkpoint may change it. */
   #isPinned = false
@@ -360,7 +360,7 @@ export class DatabaseFile implements DiskState {
   }
 
   unconfirmedIndex(): number | null {
-    return this.#confirmations.end === null ? null : this.#unconfirmedIndex
+    return this.#unconfirmed.size === 0 ? null : (this.#unconfirmed.values().next().value ?? null)
   }
 
   /** Confirms the stored failures with the other members, in case a restart interrupted that. */
@@ -394,8 +394,9 @@ export class DatabaseFile implements DiskState {
     const code = errorCodeOf(result)
     if (!mayBeLocalFailure(code)) return
     this.#current.health.noteFailure(code)
-    if (this.#confirmations.end === null) this.#unconfirmedIndex = index
+    this.#unconfirmed.add(index)
     const confirmed = this.confirmFailure(index, code).catch(() => {})
+    void confirmed.then(() => this.#unconfirmed.delete(index))
     void this.#confirmations.add(() => confirmed)
   }
 
