@@ -159,14 +159,20 @@ export class Answers {
     message: ClientResponseMessage,
     hint: LeaderHint | null,
   ): void {
-    const { search, again, fail } = this.#parts
+    const { search, again, delay, fail } = this.#parts
     if (message.kind === 'clientResponse' && message.index > 0) {
       // The command was applied at that index, but its response is not available. Sending it again
       // would give the same result.
       fail(operation, 'ANSWER_LOST', `the command was executed: ${message.message}`, 'applied')
       return
     }
-    search.refused(link, this.#resolve(link, hint))
+    const leader = this.#resolve(link, hint)
+    if (leader === link && operation.isRepeatable) {
+      // The server still leads, and withholds this result. A search would pause all operations.
+      delay(operation)
+      return
+    }
+    search.refused(link, leader)
     if (operation.isRepeatable) again(operation)
     else {
       const problem = `leadership was lost while ${operation.title} was under way`

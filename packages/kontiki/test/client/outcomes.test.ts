@@ -179,6 +179,22 @@ describe('outcomes', () => {
     expect(cluster.times('kept')).toBe(1)
   })
 
+  test('a result that the leader withholds does not hold up other operations', () => {
+    const { world, cluster, leader } = setUp()
+    const client = world.client([leader.address])
+    cluster.refuse = (message) =>
+      message.kind === 'clientRequest' && message.sequenceNum === 1 ? 'unknown' : null
+    const withheld = client.request('withheld')
+    world.run(3000)
+    expect(leader.requests.length).toBeLessThan(40)
+    const other = client.request('other')
+    world.run(10)
+    expect([withheld.result, other.result?.error]).toEqual([null, null])
+    cluster.refuse = () => null
+    world.runUntil(() => withheld.result !== null)
+    expect(withheld.result?.error).toBeNull()
+  })
+
   test('a command was executed, but its response is too long: the response is lost', () => {
     const { world, leader, client } = setUp()
     const usual = leader.handle

@@ -63,6 +63,26 @@ test('members and clients call additional state machines, with their types', asy
   })
 })
 
+test('a possibly local failure withholds only later results of its state machine', async () => {
+  let unconfirmed: number | null = null
+  const open = (path: string) =>
+    Object.assign(new Notebook(path), { unconfirmedIndex: () => unconfirmed })
+  const others = defineDiskMachine({ version: 1, open: (path) => new Notebook(path) })
+  const machines = { counter, others, notes: defineDiskMachine({ version: 1, open }) }
+  const store = await openStore({ ...alone, machines })
+  onTestFinished(() => store.close())
+  const add = async (name: 'notes' | 'others') =>
+    textOf(await store.machines[name].propose(bytesOf('note')))
+  await add('notes')
+  unconfirmed = store.server.status().lastApplied
+  const withheld = add('notes')
+  await store.put('theme', 'dark')
+  expect(await store.machines.counter.commands.add()).toBe(1)
+  expect(await Promise.race([withheld, add('others').then(() => 'withheld')])).toBe('withheld')
+  unconfirmed = null
+  expect([await withheld, await add('notes')]).toEqual(['2', '3'])
+})
+
 test('a machine is active when all members have it, and then none can lack it', async () => {
   const places = await Places.of('a', 'b')
   const first = await Promise.all([places.store('a', {}), places.store('b', {})])
