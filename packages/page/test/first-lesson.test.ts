@@ -4,6 +4,11 @@ import { openRun } from '../src/engine/comparison.ts'
 import type { RecordedRun } from '../src/engine/recorded-run.ts'
 import { dropOf, type Flight, type ServerView } from '../src/engine/recording.ts'
 import { firstLesson, steps } from '../src/lessons/first-lesson.ts'
+import * as player from '../src/ui/lesson/player.ts'
+
+declare global {
+  function requestAnimationFrame(callback: (at: number) => void): number
+}
 
 /** An entry in brackets is not committed, and a dot is a no-op. */
 function describe({ status, role, currentTerm, log, commitIndex }: ServerView): string {
@@ -69,4 +74,21 @@ test.for(['raft', 'alpo raft'])('exactly the chosen message is dropped: %s', (pr
     again.runWhile(() => again.moments.length < run.moments.length)
     expect(again.last).toEqual(run.last)
   }
+})
+
+test('a double click drops one message, although the next one then has its number', () => {
+  const script = 'servers 1 2 3\ntimeout 1; timeout 1'
+  const run = openRun({ script, seed: 42, mistake: null, actions: [] })
+  run.runWhile(() => run.last.inFlight.length < 4)
+  const commands: string[] = []
+  const act = (text: string): void => {
+    commands.push(text)
+    player.isHeld.value = true
+  }
+  player.playFrom({ isReal: false, act, extend() {}, leave() {} })
+  player.clear()
+  player.record(0, run.moments, run.takeFlights())
+  player.goTo(run.last.time)
+  for (const _ of [1, 2]) player.drop(run.last.inFlight[0] as number)
+  expect(commands).toEqual(['drop 1→2 #1'])
 })
