@@ -50,7 +50,9 @@ async function tryWrite({ ends, early, isSlow, kind = 'batch' }: Story): Promise
     (applied) => applied?.[0] ?? 'passes',
     (error) => error.code,
   )
-  return [...steps, end, trial.isBrief && 'brief', trial.wasOld && 'old'].filter(Boolean).join(', ')
+  return [...steps, end, trial.isBrief && 'brief', trial.wasStale && 'old']
+    .filter(Boolean)
+    .join(', ')
 }
 
 const unique = new SqlError('UNIQUE', 'a duplicate')
