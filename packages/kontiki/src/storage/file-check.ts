@@ -71,6 +71,8 @@ export class FileCheck {
     const { kept, spare, active } = log.extent
     for (const { number } of [...kept, spare ?? active]) this.#detectSegmentChange(number)
     if (log.snapshots.latest) this.#changes.look(snapshotName(log.snapshots.latest.lastIndex), true)
+    // Another program may overwrite a new snapshot before the next step has seen its timestamps.
+    log.snapshots.onPublished = (name) => this.#changes.look(name, true)
   }
 
   /** Checks the header and the size of one in `every` segments, and of the newest two. */

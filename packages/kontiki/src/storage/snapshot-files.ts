@@ -61,6 +61,8 @@ export class SnapshotFiles implements SnapshotStore {
   lacking: () => void = () => {}
   /** Called when a snapshot was found damaged; null if nothing repairs it. */
   onDamage: ((damage: StorageError) => void) | null = null
+  /** Called with the name of a new latest snapshot. */
+  onPublished: (name: string) => void = () => {}
   /** Whether the latest snapshot is damaged. Set by `FileRepair`, cleared by the next snapshot. */
   isLatestDamaged = false
   /** The number of disk calls that have not ended. */
@@ -198,7 +200,10 @@ export class SnapshotFiles implements SnapshotStore {
   #published(snapshot: Snapshot): void {
     const before = this.#latest
     const isLater = before === null || snapshot.lastIndex >= before.lastIndex
-    if (isLater) this.#latest = snapshot
+    if (isLater) {
+      this.#latest = snapshot
+      this.onPublished(snapshotName(snapshot.lastIndex))
+    }
     this.isLatestDamaged &&= !isLater
     const old = isLater ? before : snapshot
     // A snapshot with the same index has replaced the file of the old one.

@@ -76,6 +76,20 @@ describe('the background check', () => {
     expect(check(1)).toEqual(['/fake/segment-0000000002.log is missing'])
     expect(check(450)).toEqual([expect.stringContaining('segment-0000000009.log')])
   })
+
+  test('finds at once a snapshot that is overwritten before the next step', () => {
+    const { disk, log, check, flip } = running(600_000)
+    const name = 'snapshot-0000000000000003.snap'
+    let ctimeMs = 1
+    const stat = (one: string) => ({ ino: 1, mtimeMs: 1, ctimeMs: one === name ? ctimeMs : 1 })
+    Object.assign(disk, { stat })
+    const writer = log.snapshots.begin('own', { lastIndex: 3, lastTerm: 1, configuration: noBytes })
+    writer.append(new Uint8Array(9000).fill(1), () => writer.finish(() => writer.publish(() => {})))
+    disk.run()
+    flip(name, 8000)
+    ctimeMs += 1
+    expect(check(3)).toEqual([expect.stringContaining(name)])
+  })
 })
 
 test('a snapshot that replaces one with the same index is no damage', () => {
