@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { type DiskMember, openAdmin } from 'kontiki'
-import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import type { Checksum, Position } from '../src/engine/checksum.ts'
@@ -59,6 +59,7 @@ test('a failure that is unconfirmed before a restart is still unconfirmed after 
   const { index } = first.file.stored()
   await first.file.close()
   const { file } = new Copy({}, folder)
+  vi.spyOn(file, 'reports').mockImplementation(() => expect.fail('the table is damaged'))
   const status = () => ({ voters: ['a', 'b', 'c'], learners: [] })
   const silent = () => new Promise<never>(() => {})
   const member = { server: { id: 'a', status, on() {} } } as unknown as DiskMember

@@ -47,12 +47,21 @@ export function keepComparing(
   file.confirmed = (chunks) => new IndependentCopies(calls, server, file).approve(chunks)
   file.confirmFailure = async (index, code) => {
     const run = `entry ${index}`
-    if (!file.reports(run).has(server.id)) {
+    const reports = (): Map<string, string> => {
+      try {
+        return file.reports(run)
+      } catch (error) {
+        // A damaged table of reports confirms nothing.
+        if (file.isClosed) throw error
+        return new Map()
+      }
+    }
+    if (!reports().has(server.id)) {
       propose(calls, ['report', run, server.id, code, '[]'], noTimeout).catch(() => {})
     }
     for (let waitedMs = 0; waitedMs < failureConfirmationMsMax; waitedMs += pollEveryMs) {
       const { voters } = server.status()
-      const codes = file.reports(run).set(server.id, code)
+      const codes = reports().set(server.id, code)
       if (2 * voters.filter((id) => codes.get(id) === code).length > voters.length) return
       await sleep(file.runtime, pollEveryMs)
     }
