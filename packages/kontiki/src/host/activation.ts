@@ -129,8 +129,8 @@ export class Activator {
   /** Whether this process has bootstrapped the cluster as an initial member, without any data. */
   get #hasBootstrapped(): boolean {
     const { founders, incarnation } = this.#member.presence
-    const { backup, record } = this.#parts.data
-    const hasStartedEmpty = backup === null && record === null
+    const { backup, record, isNewCluster } = this.#parts.data
+    const hasStartedEmpty = isNewCluster ?? (backup === null && record === null)
     return hasStartedEmpty && (founders ?? []).some((one) => one.incarnation === incarnation)
   }
 

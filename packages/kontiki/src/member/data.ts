@@ -53,6 +53,8 @@ export interface MemberData {
   closeStorage(done: (error: Error | null) => void): void
   /** The cluster to which the server belongs; null if there is none yet. */
   readonly record: ClusterRecord | null
+  /** Whether the cluster begins with this start, although a test has already written `record`. */
+  readonly isNewCluster?: boolean
   /** The backup with which the server bootstraps a new cluster; null if there is none. */
   readonly backup: string | null
   /** Stores the record of the cluster. It is durable when this returns. */

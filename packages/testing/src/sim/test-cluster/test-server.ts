@@ -120,7 +120,7 @@ export class TestServer extends SimHost {
     return {
       plan: { ...settings, machine },
       servers: world.configuration.addresses,
-      data: this.openData(process, settings, random),
+      data: { ...this.openData(process, settings, random), isNewCluster: this.lives === 1 },
       clientDialer: world.connections.clientDialer(process),
       emit: (name, event) => this.program?.emit(name, event),
       observer: {
