@@ -195,9 +195,11 @@ test('a backup comes from the follower that has space', { timeout }, async (cont
   await expect.poll(isSmall, { timeout: 60_000 }).toBe(true)
   leave(4)
   const hasFailed = expectWarning(/the disk of b has no space for a copy/).then(() => true)
-  // The follower with the longer log is asked first.
-  do expect(await place.run(['backup', 'saved', '--servers', b])).toMatchObject({ status: 0 })
-  while (!(await Promise.race([hasFailed, false])))
+  // The follower with the longer log is asked first. A busy machine may have made b the leader.
+  do {
+    await admin.transferLeadership('a')
+    expect(await place.run(['backup', 'saved', '--servers', b])).toMatchObject({ status: 0 })
+  } while (!(await Promise.race([hasFailed, false])))
 })
 
 test('a check removes the copies that killed checks have left', { timeout }, async (context) => {
