@@ -79,6 +79,9 @@ export class Snapshots {
   readonly #downloads: SnapshotDownloads
   /** The `to` argument of a postponed `take`; 0 if no snapshot is postponed. */
   #postponedIndex: LogIndex = 0
+  #wasDiskFull = false
+  /** The number of the last attempt that `#takeRetry` has caused. */
+  #retriedAttempt = 0
   /** Runs the remaining steps of a snapshot's restore, in later turns. */
   readonly #restoring: StepQueue
   /** Steps that wait for an on-disk state machine. They continue in the driver's next turn. */
@@ -181,8 +184,23 @@ export class Snapshots {
     const committed = this.#parts.disks?.unknownCommitIndex ?? null
     if (committed !== null) this.#driver.step({ kind: 'committed', index: committed })
     if (this.#waiting.length > 0) for (const step of this.#waiting.splice(0)) step()
-    if (this.#taker.isDue() || this.#parts.disks?.takeDue() === true) this.take()
+    const isDue = this.#taker.isDue() || this.#parts.disks?.takeDue() === true
+    if (isDue || this.#takeRetry()) this.take()
     else if (this.#postponedIndex > 0) this.take(this.#postponedIndex)
+  }
+
+  /**
+   * Returns true if a full disk has space again, and the last snapshot has failed. The retry may
+   * fill the disk itself, so its own failure is not retried.
+   */
+  #takeRetry(): boolean {
+    const { raft, failures } = this.#driver
+    const hasRegainedSpace = this.#wasDiskFull && !raft.state.diskIsFull
+    this.#wasDiskFull = raft.state.diskIsFull
+    if (!hasRegainedSpace || failures.of('own') === null) return false
+    if (this.#retriedAttempt === this.#taker.attempts) return false
+    this.#retriedAttempt = this.#taker.attempts + 1
+    return true
   }
 
   get isTaking(): boolean {
@@ -373,6 +391,8 @@ interface Taking {
 }
 
 class SnapshotTaker {
+  /** The number of snapshots that were begun. */
+  attempts = 0
   readonly #parts: SnapshotParts
   readonly #failures: SnapshotFailures
   readonly #soon: (callback: () => void) => void
@@ -453,6 +473,7 @@ class SnapshotTaker {
     this.#bytes = 0
     this.#entries = 0
     this.#estimateMax = 0
+    this.attempts += 1
     this.#failure = null
     this.#kind = 'own'
     this.#failures.clear('own')

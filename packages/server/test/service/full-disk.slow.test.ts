@@ -3,6 +3,7 @@
  * can be mounted, otherwise a disk that reports being full.
  */
 import { join } from 'node:path'
+import { openAdmin } from 'kontiki'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { type Ended, type Program, Workplace } from '../../../../test/harness/running.ts'
 import { SmallDisk } from '../../../../test/harness/small-disk.ts'
@@ -10,13 +11,15 @@ import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 
 let workplace: Workplace
 let disk: SmallDisk
+let address: string
 let environment: NodeJS.ProcessEnv
 
 beforeEach(async () => {
   const [port] = await freePorts(1)
   workplace = new Workplace()
   disk = new SmallDisk(join(workplace.folder, 'disk'), 4 * 1024 * 1024)
-  environment = { NO_COLOR: '1', KONTIKI_SERVERS: `a=127.0.0.1:${port}` }
+  address = `127.0.0.1:${port}`
+  environment = { NO_COLOR: '1', KONTIKI_SERVERS: `a=${address}` }
 })
 
 afterEach(() => {
@@ -76,6 +79,8 @@ test('with a full disk a server refuses commands, answers queries, and recovers'
     expect(got.stdout).toBe(key === 'color' ? 'green\n' : `${value}\n`)
   }
   expect((await run(['kv', 'put', 'color', 'red'])).status).toBe(1)
+  await using admin = openAdmin({ servers: address })
+  await expect(admin.takeSnapshot(address)).rejects.toThrow('no space for a snapshot')
 
   disk.empty('data-a')
   expect((await untilStatus(0, ['kv', 'put', 'color', 'blue'])).status).toBe(0)
