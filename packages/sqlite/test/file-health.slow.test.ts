@@ -3,12 +3,14 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { type DiskMember, openAdmin } from 'kontiki'
+import { isDamage } from 'kontiki/internal/state-machine'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import type { Checksum, Position } from '../src/engine/checksum.ts'
 import { type DatabaseMember, openDatabase } from '../src/index.ts'
 import { keepComparing } from '../src/member/comparison.ts'
+import { DatabaseFile } from '../src/member/database-file.ts'
 import { Copy, newFolder } from './copy.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -42,6 +44,30 @@ test('a query that meets damage starts the check', async () => {
       .then(() => copy.file.check())
       .catch(String)
   await expect.poll(problem, { timeout: 30_000 }).toContain('1.sqlite is damaged')
+}, 60_000)
+
+test('damage in any page at a start is reported with a code that causes a repair', async () => {
+  const folder = newFolder()
+  const first = new Copy({}, folder)
+  await first.write('CREATE TABLE t (x)')
+  await first.file.close()
+  const path = join(folder, '1.sqlite')
+  const intact = readFileSync(path)
+  const errors: unknown[] = []
+  for (let at = 0; at < intact.length; at += 4096) {
+    writeFileSync(path, Buffer.from(intact).fill(0, at, at + 4096))
+    let file: DatabaseFile | undefined
+    try {
+      file = new DatabaseFile(folder, {})
+      file.stored()
+      file.migrations()
+    } catch (error) {
+      errors.push(error)
+    }
+    await file?.close()
+  }
+  expect(errors.length).toBeGreaterThanOrEqual(3)
+  expect(errors.filter((error) => !isDamage(error))).toEqual([])
 }, 60_000)
 
 test('a damaged file is not copied, and a lone member serves its intact pages', async () => {

@@ -171,9 +171,13 @@ export class DatabaseFile implements DiskState {
   }
 
   stored(): ReturnType<Engine['stored']> {
-    const stored = this.#current.engine.stored()
-    this.#advance(stored.index)
-    return stored
+    try {
+      const stored = this.#current.engine.stored()
+      this.#advance(stored.index)
+      return stored
+    } catch (error) {
+      throw withSystemCode(error)
+    }
   }
 
   /** Waits until `index` is applied and all failures are confirmed; null if no wait is needed. */
