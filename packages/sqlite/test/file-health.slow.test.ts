@@ -70,6 +70,19 @@ test('damage in any page at a start is reported with a code that causes a repair
   expect(errors.filter((error) => !isDamage(error))).toEqual([])
 }, 60_000)
 
+test('a file whose record of the builds is damaged in valid pages is not copied', async () => {
+  const folder = newFolder()
+  const first = new Copy({}, folder)
+  await first.propose(['report', 'build', 'the member', first.file.describeBuild(), '[]'])
+  await first.file.close()
+  const path = join(folder, '1.sqlite')
+  const bytes = readFileSync(path)
+  const at = bytes.indexOf('the member')
+  writeFileSync(path, bytes.fill(0, at, at + 5))
+  const { chunks } = await new Copy({}, folder).file.snapshot()
+  await expect(buffer(chunks)).rejects.toMatchObject({ code: 'CORRUPT' })
+}, 60_000)
+
 test('a damaged file is not copied, and a lone member serves its intact pages', async () => {
   const copy = await withZeroedPage()
   const { chunks } = await copy.file.snapshot()

@@ -41,7 +41,13 @@ export function writeMetadata(connection: Connection, note: MetadataKey, text: s
 }
 
 export function readBuilds(connection: Connection): Map<string, string> {
-  return new Map(JSON.parse(readMetadata(connection, 'builds') || '[]'))
+  const text = readMetadata(connection, 'builds') || '[]'
+  try {
+    return new Map(JSON.parse(text))
+  } catch {
+    // SQLite cannot notice zeros in the last page of a long value. 11 is SQLITE_CORRUPT.
+    throw Object.assign(new Error('the record of the builds is damaged'), { errcode: 11 })
+  }
 }
 
 /** Records a member's build. Drops those of former members, unless `members` is `[]`. */

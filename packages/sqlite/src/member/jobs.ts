@@ -17,7 +17,7 @@ import { checkEmpty, type Engine, ownTables, storedResults, type Work } from '..
 import { codeOf, deterministicError, possiblyLocalError, SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { checkFile, keepMigrations, prepareFile } from '../engine/imported-file.ts'
-import { copyBuilds } from '../engine/notes.ts'
+import { copyBuilds, readBuilds } from '../engine/notes.ts'
 import { encode, encodeError, type PackedTable } from '../engine/values.ts'
 
 /** A larger write-ahead log is copied into the database, and cut to this size. */
@@ -131,6 +131,8 @@ export class Jobs {
       driver.exec('PRAGMA shrink_memory')
       const [finding] = driver.prepare('PRAGMA main.quick_check(1)').get() ?? []
       problem = /^\*\*\* in database main \*\*\*\n(.*)/.exec(String(finding))?.[1]
+      // The comparison with other members leaves this record out.
+      if (problem === undefined) readBuilds(this.#engine.connection)
     } catch (error) {
       const code = codeOf(error)
       if (code === 'SQLITE_CORRUPT' || code === 'SQLITE_NOTADB') problem = code
