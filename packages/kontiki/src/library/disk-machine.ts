@@ -114,7 +114,6 @@ export interface DiskState {
   /**
    * Returns the index of a command that may have failed on this server alone; null if there is
    * none. Later results may be wrong, so the server makes their clients ask again.
-   * @internal
    */
   unconfirmedIndex?(): number | null
   /** Returns values for the status of the server. */
