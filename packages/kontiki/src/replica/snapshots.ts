@@ -468,8 +468,8 @@ class SnapshotTaker {
     assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')
     const { store, source, disks } = this.#parts
     // Reset even if the attempt fails, for example on a full disk. The log is then kept, and the
-    // next attempt follows after the same growth. So failed attempts are always retried, but write
-    // no more than the log does.
+    // next attempt follows after the same growth, or once when a full disk has space again. So
+    // failed attempts are always retried, but write at most twice as much as the log does.
     this.#bytes = 0
     this.#entries = 0
     this.#estimateMax = 0
