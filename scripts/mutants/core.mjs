@@ -170,8 +170,8 @@ export const mutantsOfTheCore = [
   {
     name: 'sends-before-storage-is-done',
     file: 'packages/kontiki/src/replica/driver.ts',
-    replace: '    this.#waiting.push(save)\n',
-    by: '    this.#waiting.push(save)\n    this.#durable([{ ...save }])\n    return\n',
+    replace: '    this.#queuedSaves.push(save)\n',
+    by: '    this.#queuedSaves.push(save)\n    this.#onSavesDurable([{ ...save }])\n    return\n',
     bug: 'the driver reports a save durable when it is only queued',
   },
   {
@@ -242,8 +242,9 @@ export const mutantsOfTheCore = [
   {
     name: 'legacy-credit-off-by-one',
     file: 'packages/kontiki/src/raft/legacy-peer.ts',
-    replace: '    while (this.#successes > this.#countBelow && this.#covers.length > 0) {',
-    by: '    while (this.#successes >= this.#countBelow && this.#covers.length > 0) {',
+    replace:
+      '    while (this.#successCount > this.#coveredRequestCount && this.#covers.length > 0) {',
+    by: '    while (this.#successCount >= this.#coveredRequestCount && this.#covers.length > 0) {',
     bug: 'a bare Success acknowledges one datagram too many (C8)',
     overrides: { foreign: 1 },
   },

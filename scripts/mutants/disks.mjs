@@ -145,7 +145,7 @@ export const mutantsOfDisks = [
     file: 'packages/kontiki/src/storage/segmented-log.ts',
     replace: retriedWrite,
     by: `        if (failure.code !== 'FULL') this.#fail(failure, done)
-        else this.#end(done)`,
+        else this.#finishSave(done)`,
     bug: 'a write that found no space is acknowledged',
     overrides: { faults: ['fullDisks', 'powerFailures', 'kills'] },
   },
@@ -168,8 +168,10 @@ export const mutantsOfDisks = [
   {
     name: 'full-disk-keeps-its-reserve',
     file: 'packages/kontiki/src/storage/disk-full.ts',
-    replace: '    this.#waiting = waiting\n    this.#parts.reserve.giveUp(() => this.#resume())',
-    by: '    this.#waiting = waiting',
+    replace:
+      '    this.#blockedSave = waiting\n' +
+      '    this.#parts.reserve.giveUp(() => this.#retryBlockedSave())',
+    by: '    this.#blockedSave = waiting',
     bug: 'the reserve is never used: terms and votes wait for space',
     tests: ['packages/kontiki/test/storage/full-disk.test.ts'],
   },

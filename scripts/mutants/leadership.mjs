@@ -18,7 +18,7 @@ export const mutantsOfLeadership = [
   {
     name: 'pre-vote-beside-a-leader',
     file: 'packages/kontiki/src/raft/election.ts',
-    replace: ' && !knowsWorkingLeader(raft)',
+    replace: ' && !hasLiveLeader(raft)',
     by: '',
     bug: 'a server with a leader grants pre-votes: a partial partition deposes it (Cloudflare)',
     tests,
@@ -167,7 +167,7 @@ export const mutantsOfLeadership = [
   {
     name: 'vote-beside-a-leader',
     file: 'packages/kontiki/src/raft/election.ts',
-    replace: '  return knowsWorkingLeader(raft)\n}\n',
+    replace: '  return hasLiveLeader(raft)\n}\n',
     by: '  return false\n}\n',
     bug: 'a server without pre-vote deposes a working leader (§4.2.3)',
     tests: ['packages/kontiki/test/dissertation/4-2-3-disruptive-servers.test.ts'],

@@ -123,7 +123,9 @@ export const mutantsOfMembership = [
       },
       {
         file: 'packages/kontiki/src/raft/membership.ts',
-        replace: "  assert(isDecided(raft, leader), 'at most one configuration is uncommitted')\n",
+        replace:
+          '  assert(isConfigurationCommitted(raft, leader), ' +
+          "'at most one configuration is uncommitted')\n",
         by: '',
       },
     ],
@@ -135,12 +137,14 @@ export const mutantsOfMembership = [
     edits: [
       {
         file: 'packages/kontiki/src/raft/membership.ts',
-        replace: "  if (role.kind !== 'leader' || !isDecided(raft, role)) return\n",
+        replace: "  if (role.kind !== 'leader' || !isConfigurationCommitted(raft, role)) return\n",
         by: "  if (role.kind !== 'leader' || !hasCommittedInTerm(raft, role)) return\n",
       },
       {
         file: 'packages/kontiki/src/raft/membership.ts',
-        replace: "  assert(isDecided(raft, leader), 'at most one configuration is uncommitted')\n",
+        replace:
+          '  assert(isConfigurationCommitted(raft, leader), ' +
+          "'at most one configuration is uncommitted')\n",
         by: '',
       },
     ],
@@ -148,11 +152,11 @@ export const mutantsOfMembership = [
   {
     name: 'removed-leader-leaves-at-once',
     file: 'packages/kontiki/src/raft/membership.ts',
-    replace: "  if (role.kind !== 'leader' || !isDecided(raft, role)) return\n",
+    replace: "  if (role.kind !== 'leader' || !isConfigurationCommitted(raft, role)) return\n",
     by:
       "  if (role.kind !== 'leader') return\n" +
       '  if (!isVoter(raft.configuration, raft.id)) stepDownAsRemoved(raft)\n' +
-      '  if (!isDecided(raft, role)) return\n',
+      '  if (!isConfigurationCommitted(raft, role)) return\n',
     bug: 'a removed leader stops before the others know the configuration (raft-rs f386414)',
     tests: plays,
   },
@@ -243,8 +247,8 @@ export const mutantsOfMembership = [
   {
     name: 'hello-taken-for-an-initial-member',
     file: 'packages/kontiki/src/member/cluster-identity.ts',
-    replace: "if (by === 'peer') this.#contacted",
-    by: 'if (by.length > 0) this.#contacted',
+    replace: "if (by === 'peer') this.#contactedMembers",
+    by: 'if (by.length > 0) this.#contactedMembers',
     bug: 'an unauthenticated peer joins the bootstrap under the name of a server (our own)',
     overrides: members,
   },

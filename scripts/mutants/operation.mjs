@@ -19,7 +19,7 @@ const activation = [
   {
     name: 'features-of-the-leader',
     file: features,
-    replace: 'answers.map(({ known }) => known).reduce(commonOf, leader.known)',
+    replace: 'answers.map(({ known }) => known).reduce(intersectionOf, leader.known)',
     by: 'leader.known',
     bug: 'the leader activates its own features: members with the old program stop',
     tests: testsOfFeatures,
@@ -35,7 +35,7 @@ const activation = [
   {
     name: 'features-taken-back',
     file: features,
-    replace: 'this.restore(activeAfter(previous, features))',
+    replace: 'this.restore(mergeActivated(previous, features))',
     by: 'this.restore(features)',
     bug: 'a late activation removes commands that are in use',
     tests: testsOfFeatures,

@@ -71,8 +71,8 @@ const readsOfCore = [
   {
     name: 'read-before-no-op',
     file: reads,
-    replace: 'role.reads.rounds.length >= roundsMax || !knowsCommitted(raft, role)',
-    by: 'role.reads.rounds.length >= roundsMax',
+    replace: 'role.reads.rounds.length >= readRoundsMax || !hasTermCommit(raft, role)',
+    by: 'role.reads.rounds.length >= readRoundsMax',
     bug: 'a new leader reads before it has committed an entry of its term (§6.4, etcd 3.1)',
   },
   {
@@ -149,7 +149,7 @@ const readsOfCore = [
   {
     name: 'lease-before-no-op',
     file: reads,
-    replace: "consistency === 'lease' && knowsCommitted(raft, role) && now <",
+    replace: "consistency === 'lease' && hasTermCommit(raft, role) && now <",
     by: "consistency === 'lease' && now <",
     bug: 'a new leader uses its lease before it has committed an entry of its term',
   },
@@ -172,7 +172,7 @@ const readsOfCore = [
   {
     name: 'lease-without-stickiness',
     file: 'packages/kontiki/src/raft/election.ts',
-    replace: '  return knowsWorkingLeader(raft)\n',
+    replace: '  return hasLiveLeader(raft)\n',
     by: '  return request.term < 0\n',
     bug: 'servers vote for others while their leader has a lease',
     tests: ['packages/kontiki/test/dissertation/4-2-3-disruptive-servers.test.ts'],
@@ -290,7 +290,7 @@ export const mutantsOfEarlyAnswers = [
     file: reads,
     replace:
       'if (sendCommitIndex(raft, role, from) && acceptConfirmedRead(raft, role, reader)) return',
-    by: 'if (sendCommitIndex(raft, role, from)) return grant(raft, reader, raft.commitIndex)',
+    by: 'if (sendCommitIndex(raft, role, from)) return grantRead(raft, reader, raft.commitIndex)',
     bug: "a follower's read misses a write that another follower has answered",
     tests: narrowWindows,
   },
@@ -298,7 +298,9 @@ export const mutantsOfEarlyAnswers = [
     name: 'lease-read-ignores-offers',
     file: reads,
     replace: 'now < leaseDeadline(raft, role)) {\n',
-    by: 'now < leaseDeadline(raft, role)) {\n      return grant(raft, reader, raft.commitIndex)\n',
+    by:
+      'now < leaseDeadline(raft, role)) {\n' +
+      '      return grantRead(raft, reader, raft.commitIndex)\n',
     bug: 'a lease read misses a write that a follower has answered',
     tests: narrowWindows,
   },

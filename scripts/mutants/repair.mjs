@@ -89,8 +89,8 @@ export const mutantsOfRepair = [
   {
     name: 'stale-directory-forgotten',
     file: 'packages/kontiki/src/member/directory.ts',
-    replace: '      this.#requireCurrent()\n',
-    by: "      if (logId === '') this.#requireCurrent()\n",
+    replace: '      this.#requireNotStale()\n',
+    by: "      if (logId === '') this.#requireNotStale()\n",
     bug: 'a stale member votes again after it and the other servers have restarted',
     tests: selfRepair,
   },

@@ -257,8 +257,8 @@ const service = [
   {
     name: 'waiting-reads-left-hanging',
     file: 'packages/kontiki/src/replica/queries.ts',
-    replace: '    const readers = this.#readable.splice(0).map(({ reader }) => reader)\n',
-    by: '    const readers: Reader[] = []\n',
+    replace: '    const readers = this.#unapplied.splice(0).map(({ reader }) => reader)\n',
+    by: '    const readers: PendingQuery[] = []\n',
     bug: 'reads wait forever after their leader has gone',
     tests: ['packages/kontiki/test/replica'],
   },

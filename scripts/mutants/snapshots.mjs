@@ -31,9 +31,9 @@ export const mutantsOfSnapshots = [
     name: 'snapshot-acknowledged-by-first-chunk',
     file: 'packages/kontiki/src/raft/install-snapshot.ts',
     replace:
-      '  const matchIndex = holdsEntries(raft, snapshot) ? snapshot.lastIndex : 0\n' +
+      '  const matchIndex = logCovers(raft, snapshot) ? snapshot.lastIndex : 0\n' +
       '  if (matchIndex > 0)',
-    by: '  const matchIndex = snapshot.lastIndex\n  if (holdsEntries(raft, snapshot))',
+    by: '  const matchIndex = snapshot.lastIndex\n  if (logCovers(raft, snapshot))',
     bug: 'the first chunk of a snapshot is acknowledged as the whole snapshot',
   },
   {
@@ -46,10 +46,11 @@ export const mutantsOfSnapshots = [
   {
     name: 'snapshot-published-without-sync',
     file: 'packages/kontiki/src/storage/snapshot-writer.ts',
-    replace: '    this.#file.sync((failure) => {\n      this.#owner.ended()\n      this.#end(',
+    replace:
+      '    this.#file.sync((failure) => {\n      this.#owner.ended()\n      this.#finishCall(',
     by:
       '    this.#owner.soon(() => {\n      const failure = null as Error | null\n' +
-      '      this.#owner.ended()\n      this.#end(',
+      '      this.#owner.ended()\n      this.#finishCall(',
     bug: 'a snapshot gets its name before its content is durable (etcd 10219)',
   },
   {
@@ -89,8 +90,8 @@ export const mutantsOfSnapshots = [
   {
     name: 'log-trimmed-too-far-on-disk',
     file: 'packages/kontiki/src/storage/segments.ts',
-    replace: '    if (next.startIndex > this.#covered) return\n',
-    by: '    if (next.startIndex > this.#covered + 3) return\n',
+    replace: '    if (next.startIndex > this.#coveredIndex) return\n',
+    by: '    if (next.startIndex > this.#coveredIndex + 3) return\n',
     bug: 'a segment is deleted although the snapshot does not cover its end (redisraft dfe4a3e)',
   },
   {

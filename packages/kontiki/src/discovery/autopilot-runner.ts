@@ -31,12 +31,12 @@ export class AutopilotRunner {
   #silentSince = new Map<ServerId, Milliseconds>()
   #term = 0
   /** The next membership change, and the time at which it was first chosen. */
-  #next: { readonly text: string | undefined; readonly since: Milliseconds } | null = null
+  #nextChange: { readonly text: string | undefined; readonly since: Milliseconds } | null = null
   #isRequestPending = false
   /** Why the last attempt at the next membership change failed; null if none has failed. */
   #refusal: string | null = null
   /** The blocked changes, each with the time at which to report it; Infinity once reported. */
-  #blocked = new Map<string, Milliseconds>()
+  #blockedChanges = new Map<string, Milliseconds>()
 
   constructor(parts: AutopilotRunnerParts) {
     this.#parts = parts
@@ -48,15 +48,16 @@ export class AutopilotRunner {
     if (input === null) return true
     const decision = nextDecision(input)
     const { text, successor } = decision ?? {}
-    if (this.#next === null || text !== this.#next.text) {
-      this.#next = { text, since: this.#parts.now() }
+    if (this.#nextChange === null || text !== this.#nextChange.text) {
+      this.#nextChange = { text, since: this.#parts.now() }
       this.#refusal = null
     }
     this.#reportBlocked(input)
     if (decision === null) return !input.view.isSettled
-    if (successor !== undefined && !this.#isConfirmed(successor, this.#next.since)) return true
+    if (successor !== undefined && !this.#hasAnsweredSince(successor, this.#nextChange.since))
+      return true
     this.#isRequestPending = true
-    ask(leader, decision.question, (answer, problem) => {
+    askAdmin(leader, decision.question, (answer, problem) => {
       this.#isRequestPending = false
       if (answer?.kind === 'changed' || answer?.kind === 'transferred') {
         this.#parts.decided(decision.text)
@@ -74,7 +75,7 @@ export class AutopilotRunner {
   }
 
   /** Whether the learner has answered after `since`, which shows that it is still running. */
-  #isConfirmed({ runsAt, silentMs }: MemberHealth, since: Milliseconds): boolean {
+  #hasAnsweredSince({ runsAt, silentMs }: MemberHealth, since: Milliseconds): boolean {
     const { hasAsked, now } = this.#parts
     return hasAsked(runsAt, since) && now() - (silentMs ?? Infinity) >= since
   }
@@ -87,11 +88,13 @@ export class AutopilotRunner {
         ? blockedMaxMs
         : restartGraceMs
     }
-    const before = this.#blocked
-    this.#blocked = new Map(texts.map((text) => [text, before.get(text) ?? now + delayOf(text)]))
-    for (const [text, dueAt] of this.#blocked) {
+    const before = this.#blockedChanges
+    this.#blockedChanges = new Map(
+      texts.map((text) => [text, before.get(text) ?? now + delayOf(text)]),
+    )
+    for (const [text, dueAt] of this.#blockedChanges) {
       if (now < dueAt) continue
-      this.#blocked.set(text, Number.POSITIVE_INFINITY)
+      this.#blockedChanges.set(text, Number.POSITIVE_INFINITY)
       this.#parts.blocked(text)
     }
   }
@@ -99,14 +102,14 @@ export class AutopilotRunner {
   #inputFor(leader: Replica): AutopilotInput | null {
     const answers: (AdminAnswer | null)[] = []
     // A replica answers `members` synchronously.
-    ask(leader, { kind: 'members' }, (answer) => answers.push(answer))
+    askAdmin(leader, { kind: 'members' }, (answer) => answers.push(answer))
     const [view] = answers
     if (view?.kind !== 'members') return null
     const now = this.#parts.now()
     const before = view.term === this.#term ? this.#silentSince : null
     const unheard = view.members.filter(({ silentMs }) => silentMs === null)
     this.#silentSince = new Map(unheard.map(({ id }) => [id, before?.get(id) ?? now]))
-    if (before === null) this.#blocked.clear()
+    if (before === null) this.#blockedChanges.clear()
     this.#term = view.term
     return {
       ...this.#parts.instances(),
@@ -117,7 +120,7 @@ export class AutopilotRunner {
   }
 }
 
-function ask(
+function askAdmin(
   replica: Replica,
   question: AdminQuestion,
   done: (answer: AdminAnswer | null, problem: string) => void,

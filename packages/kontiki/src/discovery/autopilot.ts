@@ -9,12 +9,12 @@ import type { AdminQuestion, MembersAnswer } from '../wire/index.ts'
 import {
   type Assessment,
   type AutopilotInput,
-  assess,
-  holderOf,
+  assessCluster,
+  blockingMemberOf,
   isReliable,
   isSameServer,
   type MemberHealth,
-  obstacleFor,
+  memberAtAddress,
 } from './member-health.ts'
 import type { InstanceInfo, Readiness } from './messages.ts'
 
@@ -30,7 +30,7 @@ export interface Decision {
 export function nextDecision(input: AutopilotInput): Decision | null {
   const { view } = input
   if (!view.isSettled) return null
-  const assessment = assess(input)
+  const assessment = assessCluster(input)
   const { size, voters, learners, newcomers } = assessment
   if (voters.filter(({ isLive }) => isLive).length < majorityOf(voters.length)) return null
   const others = voters.length === 1 ? voters : voters.filter(({ id }) => id !== view.leaderId)
@@ -38,16 +38,16 @@ export function nextDecision(input: AutopilotInput): Decision | null {
   const lost = others
     .filter(({ gone }) => gone !== null)
     .sort((one, other) => Number(one.isLive) - Number(other.isLive))
-  const successor = mostAdvanced(learners.filter(({ catchUp }) => catchUp?.isCaughtUp === true))
+  const successor = mostUpToDate(learners.filter(({ catchUp }) => catchUp?.isCaughtUp === true))
   const [vacant] = lost
   if (successor !== undefined && vacant !== undefined && voters.length <= size) {
     const { id, address } = successor
-    const exchange = step(view, { kind: 'replace', old: vacant.id, id, address }, vacant.gone)
+    const exchange = nextChange(view, { kind: 'replace', old: vacant.id, id, address }, vacant.gone)
     return exchange && { ...exchange, successor }
   }
   if (successor !== undefined && voters.length < size) {
     const why = `it has caught up, and there are only ${voters.length} of ${size} voters`
-    const promotion = step(view, { kind: 'promote', id: successor.id }, why)
+    const promotion = nextChange(view, { kind: 'promote', id: successor.id }, why)
     return promotion && { ...promotion, successor }
   }
   // A lost voter may return, so it is removed without a successor only if in the way or surplus.
@@ -55,9 +55,10 @@ export function nextDecision(input: AutopilotInput): Decision | null {
     ...learners.filter(({ gone }) => gone !== null),
     ...lost.filter(({ isInTheWay }) => isInTheWay || voters.length > size),
   ]
-  const removal = useless[0] && step(view, { kind: 'remove', id: useless[0].id }, useless[0].gone)
+  const removal =
+    useless[0] && nextChange(view, { kind: 'remove', id: useless[0].id }, useless[0].gone)
   const additions = newcomers.map(({ id, address }) => {
-    return step(view, { kind: 'add', id, address, votes: false }, `it runs at ${address}`)
+    return nextChange(view, { kind: 'add', id, address, votes: false }, `it runs at ${address}`)
   })
   const addition = additions.find((one) => one !== null) ?? null
   return removal ?? handOver(view, voters) ?? addressUpdate(view, assessment) ?? addition
@@ -65,15 +66,15 @@ export function nextDecision(input: AutopilotInput): Decision | null {
 
 /** Describes the membership changes that are needed but not possible now, with the reasons. */
 export function blockedSteps(input: AutopilotInput, expectsRestarts = false): string[] {
-  const { size, members, voters, learners, newcomers } = assess(input)
+  const { size, members, voters, learners, newcomers } = assessCluster(input)
   const additions = newcomers.flatMap((info) => {
-    const obstacle = obstacleFor(info, members)
+    const obstacle = blockingMemberOf(info, members)
     if (obstacle === undefined) return []
     const what = obstacle.id === info.id ? 'that name' : `the address ${obstacle.address}`
     return `cannot add ${info.id} at ${info.address}: the member ${obstacle.id} has ${what}`
   })
   const changes = members.flatMap(({ id, address, runsAt }) => {
-    const holder = runsAt === address ? undefined : holderOf(runsAt, members)
+    const holder = runsAt === address ? undefined : memberAtAddress(runsAt, members)
     if (holder === undefined) return []
     return `cannot record ${id} at ${runsAt}: the member ${holder.id} has ${holder.address}`
   })
@@ -92,7 +93,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
   const { view } = input
   const unsafe = { safeIndex: 0, mayLeave: false, progress: 0 }
   if (!view.isSettled) return unsafe
-  const { size: target, members, voters, learners, newcomers } = assess(input)
+  const { size: target, members, voters, learners, newcomers } = assessCluster(input)
   const member = members.find((one) => isSameServer(info, one, input))
   if (member === undefined) return { ...unsafe, mayLeave: true }
   if (member.gone !== null) {
@@ -120,13 +121,13 @@ function progressOf({ catchUp, matchIndex }: MemberHealth, view: MembersAnswer):
   return 2 + matchIndex + (catchUp?.snapshot?.sentBytes ?? 0) + (view.preparedBytes ?? 0)
 }
 
-function mostAdvanced(members: readonly MemberHealth[]): MemberHealth | undefined {
+function mostUpToDate(members: readonly MemberHealth[]): MemberHealth | undefined {
   return members.filter(isReliable).sort((one, other) => other.matchIndex - one.matchIndex)[0]
 }
 
 /** Transfers the leadership away from a leader that is closing, so that it can be replaced. */
 function handOver({ leaderId }: MembersAnswer, voters: readonly MemberHealth[]): Decision | null {
-  const target = mostAdvanced(voters)
+  const target = mostUpToDate(voters)
   if (target === undefined || voters.some(({ id, gone }) => id === leaderId && !gone)) return null
   const text = `hands the leadership to ${target.id}: ${leaderId} closes`
   return { question: { kind: 'transfer', to: target.id }, text }
@@ -138,7 +139,7 @@ function addressUpdate(
   { members, voters, learners }: Assessment,
 ): Decision | null {
   const moved = members.filter(({ address, runsAt }) => {
-    return runsAt !== address && holderOf(runsAt, members) === undefined
+    return runsAt !== address && memberAtAddress(runsAt, members) === undefined
   })
   const addresses = members.map((one) => [one.id, moved.includes(one) ? one.runsAt : one.address])
   const isUnique = new Set(addresses.map(([, address]) => address)).size === members.length
@@ -158,7 +159,11 @@ function addressUpdate(
 }
 
 /** Returns the next configuration change towards the goal; null if none is possible now. */
-function step(view: MembersAnswer, goal: MembershipGoal, why: string | null): Decision | null {
+function nextChange(
+  view: MembersAnswer,
+  goal: MembershipGoal,
+  why: string | null,
+): Decision | null {
   const next = nextMembershipStep(goal, view, false)
   return next.kind === 'change' ? { question: next.question, text: `${next.what}: ${why}` } : null
 }

@@ -64,7 +64,7 @@ export type BootstrapStep =
 export function nextBootstrapStep(input: BootstrapInput): BootstrapStep {
   const { own, probes } = input
   const all = probes.flatMap(({ info }) => info ?? [])
-  const fellow = all.find(({ founders }) => founders?.some((one) => isSame(one, own)))
+  const fellow = all.find(({ founders }) => founders?.some((one) => isSameMember(one, own)))
   if (fellow !== undefined) {
     const { clusterId, founders } = fellow
     return { kind: 'join', record: { clusterId, founders }, through: fellow }
@@ -132,7 +132,7 @@ function stepWithoutLeader(input: BootstrapInput, infos: readonly InstanceInfo[]
   if (missing !== null) return wait(missing)
   const unreachable = infos.find((one) => {
     const there = probes.find(({ address }) => address === one.address)?.info
-    return !isSame(one, own) && !(there && isSame(there, one))
+    return !isSameMember(one, own) && !(there && isSameMember(there, one))
   })
   if (unreachable !== undefined) {
     const { id, address } = unreachable
@@ -172,7 +172,7 @@ function bootstrapWith(all: readonly InstanceInfo[], own: InstanceInfo): Bootstr
   return { kind: 'bootstrap', founders }
 }
 
-function isSame(one: InitialMember, other: InitialMember): boolean {
+function isSameMember(one: InitialMember, other: InitialMember): boolean {
   return one.id === other.id && one.incarnation === other.incarnation
 }
 

@@ -150,7 +150,7 @@ export class Contacts {
     for (const contact of this.all) {
       const { askedAt, calledAt, confirmedAt, answer } = contact
       if (now - askedAt < probeTimeoutMs) continue
-      if (contact.isAsked) this.#failed(contact, `no answer within ${probeTimeoutMs / 1000} s`)
+      if (contact.isAsked) this.#onError(contact, `no answer within ${probeTimeoutMs / 1000} s`)
       this.#disconnect(contact)
       if (this.#isRecent(Math.max(askedAt, calledAt, confirmedAt))) continue
       if (answer === null || !isKept(answer.info)) this.#contacts.delete(contact.address)
@@ -176,11 +176,11 @@ export class Contacts {
     const channel = this.#parts.openChannel(address, {
       opened: () => {},
       message: (message) => contact.channel === channel && this.#onMessage(contact, message),
-      nonsense: () => contact.channel === channel && this.#failed(contact, 'an invalid answer'),
+      nonsense: () => contact.channel === channel && this.#onError(contact, 'an invalid answer'),
       closed: (error) => {
         if (contact.channel !== channel) return
         const { systemCode } = (error ?? {}) as { systemCode?: unknown }
-        this.#failed(contact, error?.message ?? 'it has hung up', systemCode === 'ECONNREFUSED')
+        this.#onError(contact, error?.message ?? 'it has hung up', systemCode === 'ECONNREFUSED')
       },
     })
     return channel
@@ -191,7 +191,7 @@ export class Contacts {
     const answer = isOk && contact.isAsked ? parseProbeResponse(message.json) : null
     contact.isPlain = message.status === 'badRequest' || message.status === 'denied'
     if (answer === null) {
-      this.#failed(contact, contact.isPlain ? 'it runs without discover' : 'an invalid answer')
+      this.#onError(contact, contact.isPlain ? 'it runs without discover' : 'an invalid answer')
       return
     }
     contact.isAsked = false
@@ -216,7 +216,7 @@ export class Contacts {
     }
   }
 
-  #failed(contact: Contact, problem: string, isRefused = false): void {
+  #onError(contact: Contact, problem: string, isRefused = false): void {
     contact.problem = problem
     contact.refusedSince = isRefused ? (contact.refusedSince ?? this.#parts.now()) : null
     this.#disconnect(contact)

@@ -81,7 +81,7 @@ export interface DiscoveryParts extends DiscoveryPlan {
 const [busyTickMs, idleTickMs] = [50, 250]
 
 /** After a caller begins to wait, the loop runs at the short interval for this long. */
-const busyWaitMs = 4000
+const fastPollPeriodMs = 4000
 
 /** How often a member reports to its leader. After three missed reports, it counts as stopped. */
 const reportEveryMs = 1000
@@ -112,13 +112,13 @@ export class Discovery {
   #firstAnswerAt: Milliseconds | null = null
   /** True if the data directory turned out to be a copy. The instance then only answers probes. */
   #hasWithdrawn = false
-  #hasEntered = false
-  #waiting = { line: '', since: 0, isLogged: true }
+  #hasReportedEntry = false
+  #waitReason = { line: '', since: 0, isLogged: true }
   /** The last report of the leader, and when it was requested. */
   #readiness: (Readiness & { readonly at: Milliseconds }) | null = null
   #leaving: Leaving | null = null
   /** The pending waits of callers. Each function returns true once its condition is met. */
-  readonly #waits = new Set<() => boolean>()
+  readonly #pendingWaits = new Set<() => boolean>()
   #waitBeganAt: Milliseconds = 0
   /** The logged warning for each other cluster that is still seen, by cluster id. */
   #otherClusters = new Map<string, string>()
@@ -133,14 +133,14 @@ export class Discovery {
     this.#member = member
     this.#startedAt = now()
     this.#startId = member.presence.start?.startId ?? 1
-    this.#waiting.line = this.#searchText('it has just started')
+    this.#waitReason.line = this.#searchText('it has just started')
     member.hold()
     const found = (): void => this.#ownAddress.lookedUp(this.#search.listed)
     this.#search = new AddressSearch({ now, lookUp, found })
     this.#contacts = new Contacts({
       openChannel,
       now,
-      ownInfo: () => this.#info,
+      ownInfo: () => this.#ownInfo,
       isListed: (address) => this.#search.listed.includes(address),
       answered: (address, answer) => this.#onProbeResponse(address, answer),
     })
@@ -168,7 +168,7 @@ export class Discovery {
 
   /** Starts discovery. Call it after the member's `start`. */
   start(): void {
-    const own = { info: this.#info, directory: this.#directory }
+    const own = { info: this.#ownInfo, directory: this.#dataState }
     this.#cloneSearch = cloneSearchFor(own, this.#state?.configuration ?? null)
     if (this.#cloneSearch === null) this.#member.resume()
     this.#scheduleTick(0)
@@ -178,8 +178,8 @@ export class Discovery {
     this.#isClosed = true
     this.#cancelTick?.()
     this.#contacts.close()
-    for (const isOver of [...this.#waits]) isOver()
-    this.#waits.clear()
+    for (const isOver of [...this.#pendingWaits]) isOver()
+    this.#pendingWaits.clear()
   }
 
   /** Answers the probes of instances, and passes all other requests on. */
@@ -206,7 +206,7 @@ export class Discovery {
       const isStored = (this.#readiness?.safeIndex ?? 0) >= index && !this.#lacksVoters
       return (isPlain || isStored) && (this.#member.replica?.lastApplied ?? 0) >= index
     }
-    return this.#wait(isSafe, () => {
+    return this.#waitUntil(isSafe, () => {
       this.#wasReady ||= !this.#isClosed
       done(!this.#isClosed)
     })
@@ -221,7 +221,7 @@ export class Discovery {
     const isUninformed = this.#readiness === null && now() - this.#startedAt < runningMs
     const leaving = new Leaving(now(), handOverTimeoutMs, isUninformed)
     this.#leaving = leaving
-    this.#wait(() => {
+    this.#waitUntil(() => {
       if (this.#state === null || this.#hasWithdrawn) return true
       const isNew = this.#readiness !== null && this.#readiness.at >= leaving.since
       return leaving.isOver(now(), this.#state, isNew ? this.#readiness : null)
@@ -234,7 +234,7 @@ export class Discovery {
     const isWaiting = this.#isHeld || !(this.#wasAdded || this.#isBeingRepaired)
     return {
       ...status,
-      waiting: isWaiting ? this.#waiting.line : status.waiting,
+      waiting: isWaiting ? this.#waitReason.line : status.waiting,
       refusals: [...status.refusals, ...this.#otherClusters.values()],
       discovers: true,
       size: this.#parts.size,
@@ -265,7 +265,7 @@ export class Discovery {
     return (this.#state?.configuration.voters.length ?? 0) < Math.min(this.#parts.size, 3)
   }
 
-  get #info(): InstanceInfo {
+  get #ownInfo(): InstanceInfo {
     const { isOld, start: _, ...presence } = this.#member.presence
     return {
       ...presence,
@@ -282,7 +282,7 @@ export class Discovery {
     }
   }
 
-  get #directory(): DirectoryState {
+  get #dataState(): DirectoryState {
     const starts = this.#member.presence.start?.start ?? 1
     if (this.#state === null) return { starts, members: 0, lastIndex: 0, committedIndex: 0 }
     const { configuration, configurations, commitIndex, log } = this.#state
@@ -301,16 +301,16 @@ export class Discovery {
     return (leaderId && this.#member.addressOf(leaderId)) || null
   }
 
-  #wait(isOver: () => boolean, done: () => void): () => void {
+  #waitUntil(isOver: () => boolean, done: () => void): () => void {
     const check = (): boolean => {
       if (!this.#isClosed && !isOver()) return false
       done()
       return true
     }
-    if (!check()) this.#waits.add(check)
+    if (!check()) this.#pendingWaits.add(check)
     this.#waitBeganAt = this.#parts.now()
     this.#scheduleTick(0)
-    return () => void this.#waits.delete(check)
+    return () => void this.#pendingWaits.delete(check)
   }
 
   #scheduleTick(delayMs: Milliseconds): void {
@@ -324,18 +324,19 @@ export class Discovery {
       return isLeaving && leader?.state.configuration.addresses.has(id) === true
     })
     this.#reportOtherClusters()
-    const isAwaited = this.#waits.size > 0 && this.#parts.now() - this.#waitBeganAt < busyWaitMs
+    const isAwaited =
+      this.#pendingWaits.size > 0 && this.#parts.now() - this.#waitBeganAt < fastPollPeriodMs
     let isBusy = isAwaited || this.#leaving !== null
     if (this.#hasWithdrawn) isBusy = false
-    else if (leader !== null) isBusy = this.#lead(leader) || isBusy
+    else if (leader !== null) isBusy = this.#tickAsLeader(leader) || isBusy
     else if (this.#cloneSearch === null && this.#member.clusterId !== null) {
-      this.#follow(isBusy ? busyTickMs : reportEveryMs)
+      this.#tickAsFollower(isBusy ? busyTickMs : reportEveryMs)
     } else {
       isBusy = true
       if (this.#cloneSearch === null) this.#joinOrBootstrap()
       else this.#lookForClones(this.#cloneSearch)
     }
-    for (const isOver of [...this.#waits]) if (isOver()) this.#waits.delete(isOver)
+    for (const isOver of [...this.#pendingWaits]) if (isOver()) this.#pendingWaits.delete(isOver)
     this.#scheduleTick(isBusy ? busyTickMs : idleTickMs)
   }
 
@@ -345,7 +346,7 @@ export class Discovery {
     const { hasLookedUp } = this.#search
     const why = whyHeld({ ...this.#collectProbeResults(), search, hasLookedUp, sinceFirstAnswerMs })
     if (why !== null) {
-      this.#waitFor(
+      this.#setWaitReason(
         this.#searchText(`it must rule out that its data directory is a copy, but ${why}`),
       )
       return
@@ -355,7 +356,7 @@ export class Discovery {
   }
 
   /** Takes a clone out of the cluster. If it has already participated, it stops with an error. */
-  #withdraw(why: string): void {
+  #withdrawAsClone(why: string): void {
     const line =
       `server ${this.#member.id} does not participate: ${why}; start it with an empty ` +
       'directory, and keep data directories out of images'
@@ -364,7 +365,7 @@ export class Discovery {
       return
     }
     this.#hasWithdrawn = true
-    this.#waiting.line = line
+    this.#waitReason.line = line
     this.#parts.warn('DIRECTORY_COPIED', line)
   }
 
@@ -372,7 +373,7 @@ export class Discovery {
     const input = this.#collectProbeResults()
     const step = nextBootstrapStep(input)
     if (step.kind === 'wait') {
-      this.#waitFor(this.#searchText(step.why))
+      this.#setWaitReason(this.#searchText(step.why))
     } else if (step.kind === 'bootstrap') {
       const { founders } = step
       assert(!input.own.hasMetCluster, 'an instance that has met a cluster bootstraps no other')
@@ -399,8 +400,8 @@ export class Discovery {
 
   /** Logs entering a cluster only once, although a restored instance needs several attempts. */
   #reportEntered(text: string): void {
-    if (!this.#hasEntered) this.#recordDecision(text)
-    this.#hasEntered = true
+    if (!this.#hasReportedEntry) this.#recordDecision(text)
+    this.#hasReportedEntry = true
   }
 
   #searchText(why: string): string {
@@ -408,16 +409,17 @@ export class Discovery {
   }
 
   /** Logs why the instance is waiting, once the reason has lasted `logAfterMs`. Null clears it. */
-  #waitFor(line: string | null): void {
+  #setWaitReason(line: string | null): void {
     const now = this.#parts.now()
-    if (line === null) this.#waiting = { line: '', since: now, isLogged: true }
-    else if (line !== this.#waiting.line) this.#waiting = { line, since: now, isLogged: false }
-    if (this.#waiting.isLogged || now - this.#waiting.since < logAfterMs) return
-    this.#waiting.isLogged = true
-    this.#parts.warn('WAITING', this.#waiting.line)
+    if (line === null) this.#waitReason = { line: '', since: now, isLogged: true }
+    else if (line !== this.#waitReason.line)
+      this.#waitReason = { line, since: now, isLogged: false }
+    if (this.#waitReason.isLogged || now - this.#waitReason.since < logAfterMs) return
+    this.#waitReason.isLogged = true
+    this.#parts.warn('WAITING', this.#waitReason.line)
   }
 
-  #follow(everyMs: Milliseconds): void {
+  #tickAsFollower(everyMs: Milliseconds): void {
     const leaders = this.#instances().running.filter(({ isLeader }) => isLeader)
     // A removed server does not learn of the leader through Raft.
     for (const address of [this.#leaderAddress, ...leaders.map((info) => info.address)]) {
@@ -431,7 +433,7 @@ export class Discovery {
     if (this.#parts.now() - heardAt > runningMs) this.#probeAll(searchMs)
     // Repeat a failed look-up, because only a look-up gives the cluster's full DNS name.
     else if (this.#search.problem !== null) this.#search.lookUpEvery(scanMs)
-    if (this.#leaving === null) this.#waitFor(this.#whyFollowerWaits(leaders[0]))
+    if (this.#leaving === null) this.#setWaitReason(this.#whyFollowerWaits(leaders[0]))
   }
 
   #whyFollowerWaits(leader: InstanceInfo | undefined): string | null {
@@ -455,9 +457,9 @@ export class Discovery {
     )
   }
 
-  #lead(leader: Replica): boolean {
-    const own = this.#info
-    this.#waitFor(null)
+  #tickAsLeader(leader: Replica): boolean {
+    const own = this.#ownInfo
+    this.#setWaitReason(null)
     this.#search.lookUpEvery(scanMs)
     for (const address of this.#search.listed) {
       if (address !== own.address) this.#contacts.ask(address, scanMs)
@@ -471,7 +473,7 @@ export class Discovery {
   #probeAll(everyMs: Milliseconds): string[] {
     this.#search.lookUpEvery(searchMs)
     const members = this.#state?.configuration.addresses.values() ?? []
-    const addresses = this.#search.addresses(this.#info, members, this.#contacts)
+    const addresses = this.#search.addresses(this.#ownInfo, members, this.#contacts)
     for (const address of addresses) this.#contacts.ask(address, everyMs)
     return addresses
   }
@@ -481,15 +483,15 @@ export class Discovery {
     const probes = this.#probeAll(probeValidMs / 4).map((one) => this.#contacts.probeResult(one))
     const { size, now } = this.#parts
     const uptimeMs = now() - this.#startedAt
-    const own = { ...this.#info, hasMetCluster: this.#member.presence.hasMetCluster }
+    const own = { ...this.#ownInfo, hasMetCluster: this.#member.presence.hasMetCluster }
     const idPrefix = own.backup === undefined ? '' : this.#parts.hash(own.backup).slice(0, 8)
     return { own, size, idPrefix, uptimeMs, lookUpProblem: this.#search.problem, probes }
   }
 
   #answerTo(probe: Probe): ProbeResponse {
     const { info } = probe
-    const own = this.#info
-    const response = { info: own, directory: this.#directory, readiness: null, reachability: null }
+    const own = this.#ownInfo
+    const response = { info: own, directory: this.#dataState, readiness: null, reachability: null }
     if (isSameProcess(own, info) || this.#hasWithdrawn) return { ...response, others: [] }
     const isKnown = this.#contacts.called(probe)
     if (isKnown) this.#noteMemberAddress(info)
@@ -512,14 +514,14 @@ export class Discovery {
 
   #onProbeResponse(address: string, answer: ProbeResponse): void {
     const { info, readiness, reachability } = answer
-    const own = this.#info
+    const own = this.#ownInfo
     if (isSameProcess(own, info) || this.#hasWithdrawn) return
     this.#firstAnswerAt ??= this.#parts.now()
     const configuration = this.#state?.configuration
     const isHeldVoter = own.isHeld && configuration !== undefined && isOnlyVoter(own, configuration)
-    const why = whyCopy({ info: own, directory: this.#directory }, answer, isHeldVoter)
+    const why = whyCopy({ info: own, directory: this.#dataState }, answer, isHeldVoter)
     if (why !== null) {
-      this.#withdraw(why)
+      this.#withdrawAsClone(why)
       return
     }
     const isFellowMember = info.clusterId !== '' && info.clusterId === own.clusterId
@@ -551,7 +553,7 @@ export class Discovery {
 
   /** Returns the latest report from each data directory of this cluster. */
   #instances(): { running: InstanceInfo[]; closed: InstanceInfo[] } {
-    const own = this.#info
+    const own = this.#ownInfo
     const recent = new Set([own, ...this.#confirmedInstances(runningMs)])
     const latest = new Map([[own.incarnation, own]])
     for (const info of this.#confirmedInstances(Number.POSITIVE_INFINITY)) {
@@ -565,7 +567,7 @@ export class Discovery {
   }
 
   #reportOtherClusters(): void {
-    const own = this.#info
+    const own = this.#ownInfo
     if (own.clusterId === '' || own.isHeld) return
     const before = this.#otherClusters
     this.#otherClusters = new Map()

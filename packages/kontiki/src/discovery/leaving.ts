@@ -6,10 +6,10 @@ import type { Readiness } from './messages.ts'
 export const defaultHandOverTimeoutMs: Milliseconds = 20_000
 
 /** A hand-over that has made no progress for this time is given up. */
-const stalledMs: Milliseconds = 4000
+const stallTimeoutMs: Milliseconds = 4000
 
 /** If no learner can take its vote, a closing member waits only this long, to notify the leader. */
-const notifyMs: Milliseconds = 1000
+const notifyLeaderMs: Milliseconds = 1000
 
 export class Leaving {
   readonly since: Milliseconds
@@ -42,6 +42,6 @@ export class Leaving {
     const isUnknown =
       this.#hasJustStarted && readiness === null && serversOf(configuration).length > 1
     const isPossible = isJoint || configuration.learners.length > 0 || successors > 0 || isUnknown
-    return now - this.#progressAt >= (isPossible ? stalledMs : notifyMs)
+    return now - this.#progressAt >= (isPossible ? stallTimeoutMs : notifyLeaderMs)
   }
 }

@@ -42,7 +42,7 @@ export interface Assessment {
   readonly newcomers: readonly InstanceInfo[]
 }
 
-export function assess(input: AutopilotInput): Assessment {
+export function assessCluster(input: AutopilotInput): Assessment {
   const { view, running } = input
   const staying = running.filter(({ isLeaving }) => !isLeaving)
   const newcomers = staying.filter(
@@ -50,7 +50,7 @@ export function assess(input: AutopilotInput): Assessment {
   )
   const each = view.members.map((member) => assessMember(member, input))
   const members = each.map((member) => {
-    const rival = newcomers.find((info) => obstacleFor(info, each) === member)
+    const rival = newcomers.find((info) => blockingMemberOf(info, each) === member)
     const isRunning = running.some((info) => isSameServer(info, member, input))
     if (rival === undefined || isRunning || !member.isSilent) return member
     const what = rival.id === member.id ? 'name' : 'address'
@@ -94,25 +94,25 @@ function assessMember(member: Member, input: AutopilotInput): MemberHealth {
 }
 
 /** Returns the member that prevents the addition of a newcomer; undefined if there is none. */
-export function obstacleFor(
+export function blockingMemberOf(
   { id, address }: InstanceInfo,
   members: readonly MemberHealth[],
 ): MemberHealth | undefined {
-  return members.find((member) => member.id === id) ?? holderOf(address, members)
+  return members.find((member) => member.id === id) ?? memberAtAddress(address, members)
 }
 
 /**
  * Returns the member that occupies an address in the configuration. If that member has moved, it
  * will release the address, so the search continues with its new address.
  */
-export function holderOf(
+export function memberAtAddress(
   address: string,
   members: readonly MemberHealth[],
 ): MemberHealth | undefined {
   const holder = members.find((member) => member.address === address)
   if (holder === undefined || holder.runsAt === address) return holder
   const others = members.filter((member) => member !== holder)
-  return holderOf(holder.runsAt, others)
+  return memberAtAddress(holder.runsAt, others)
 }
 
 /** Whether the instance is the member, with the data directory that the cluster expects. */

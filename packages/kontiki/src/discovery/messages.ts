@@ -88,7 +88,7 @@ export interface ProbeResponse {
   readonly reachability: Reachability | null
 }
 
-const probeStart = '{"kind":"discover",'
+const probeJsonPrefix = '{"kind":"discover",'
 
 export function encodeProbe({ info, isListed }: Probe): string {
   return JSON.stringify({ kind: 'discover', card: info, isListed })
@@ -96,7 +96,7 @@ export function encodeProbe({ info, isListed }: Probe): string {
 
 /** Parses a probe. Returns null if the JSON is another request. */
 export function parseProbe(json: string): Probe | null {
-  const { card, isListed } = json.startsWith(probeStart) ? fieldsIn(json) : fieldsOf(null)
+  const { card, isListed } = json.startsWith(probeJsonPrefix) ? parseFields(json) : fieldsOf(null)
   const info = parseInfo(card)
   return info && { info, isListed: isListed !== false }
 }
@@ -107,7 +107,7 @@ export function encodeProbeResponse({ info, readiness, ...rest }: ProbeResponse)
 
 /** Returns null if the text is not a valid response. */
 export function parseProbeResponse(json: string): ProbeResponse | null {
-  const { card, directory, others, outlook, reachability } = fieldsIn(json)
+  const { card, directory, others, outlook, reachability } = parseFields(json)
   const info = parseInfo(card)
   const readiness = parseReadiness(outlook)
   if (info === null || !isListOf(others, isAddress)) return null
@@ -117,10 +117,10 @@ export function parseProbeResponse(json: string): ProbeResponse | null {
   return {
     info,
     directory: {
-      starts: count(starts),
-      members: count(members),
-      lastIndex: count(lastIndex),
-      committedIndex: count(committedIndex),
+      starts: countOrZero(starts),
+      members: countOrZero(members),
+      lastIndex: countOrZero(lastIndex),
+      committedIndex: countOrZero(committedIndex),
     },
     others,
     readiness,
@@ -131,7 +131,7 @@ export function parseProbeResponse(json: string): ProbeResponse | null {
 function parseReadiness(value: unknown): Readiness | null {
   const { safeIndex, mayLeave, progress } = fieldsOf(value)
   if (typeof safeIndex !== 'number' || typeof mayLeave !== 'boolean') return null
-  return { safeIndex, mayLeave, progress: count(progress) }
+  return { safeIndex, mayLeave, progress: countOrZero(progress) }
 }
 
 function parseInfo(value: unknown): InstanceInfo | null {
@@ -147,18 +147,20 @@ function parseInfo(value: unknown): InstanceInfo | null {
     ...{ id, incarnation, address, clusterId, founders, clusterName, dnsName },
     ...{ hasMetCluster, isMigrated, isLeader, isLeaving, isHeld: fields.isHeld === true },
     ...(typeof fields.backup === 'string' && isName(fields.backup) && { backup: fields.backup }),
-    startId: count(fields.startId),
-    size: count(fields.size),
+    startId: countOrZero(fields.startId),
+    size: countOrZero(fields.size),
   }
 }
 
 function isInstance(value: unknown): value is InitialMember {
   const { id, incarnation, address } = fieldsOf(value)
-  return typeof id === 'string' && isServerName(id) && count(incarnation) > 0 && isAddress(address)
+  return (
+    typeof id === 'string' && isServerName(id) && countOrZero(incarnation) > 0 && isAddress(address)
+  )
 }
 
 /** Returns 0 for anything but a positive integer. */
-function count(value: unknown): number {
+function countOrZero(value: unknown): number {
   return Number.isSafeInteger(value) ? Math.max(0, value as number) : 0
 }
 
@@ -184,7 +186,7 @@ function fieldsOf(value: unknown): Fields {
   return Object(value)
 }
 
-function fieldsIn(json: string): Fields {
+function parseFields(json: string): Fields {
   try {
     return fieldsOf(JSON.parse(json))
   } catch {

@@ -7,7 +7,7 @@ import type { Milliseconds } from '../raft/index.ts'
 import type { Reachability } from './messages.ts'
 
 /** An instance drops its own address after others have failed to reach it for this long. */
-const failingMaxMs: Milliseconds = 4000
+const unreachableMaxMs: Milliseconds = 4000
 
 interface OwnAddressParts {
   readonly now: () => Milliseconds
@@ -20,7 +20,7 @@ interface OwnAddressParts {
 export class OwnAddress {
   readonly #parts: OwnAddressParts
   /** The most likely address after the last look-up. */
-  #best: string | null = null
+  #bestCandidate: string | null = null
   #wasListed = false
   #wasReached = false
   #failingSince: Milliseconds | null = null
@@ -37,11 +37,11 @@ export class OwnAddress {
     this.#wasListed ||= listed.includes(this.#parts.current())
     const isBetter = !this.#wasListed && (isListed || !this.#wasReached)
     // Switch only if the best address has changed, so that a dropped address is not chosen again.
-    if (isBetter && best !== this.#best) {
+    if (isBetter && best !== this.#bestCandidate) {
       this.#move(best, isListed ? 'discover lists it' : 'it is nearest to the listed addresses')
       this.#wasListed = isListed
     }
-    this.#best = best
+    this.#bestCandidate = best
   }
 
   /** Handles another instance's report on whether it reaches this instance's address. */
@@ -50,7 +50,7 @@ export class OwnAddress {
     const now = this.#parts.now()
     this.#wasReached ||= isReached
     this.#failingSince = isReached ? null : (this.#failingSince ?? now)
-    if (this.#failingSince === null || now - this.#failingSince < failingMaxMs) return
+    if (this.#failingSince === null || now - this.#failingSince < unreachableMaxMs) return
     const candidates = this.#parts.candidates()
     const next = candidates[(candidates.indexOf(address) + 1) % candidates.length]
     if (next !== undefined) this.#move(next, `the others do not reach it at ${address}`)

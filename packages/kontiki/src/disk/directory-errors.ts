@@ -51,15 +51,15 @@ export function lockedByOtherUser(path: string, pid: number): DirectoryError {
 }
 
 /** The directories that this process has locked. All copies of the package share the set. */
-export const lockedHere: Set<string> = sharedSet(Symbol.for('kontiki.lockedDirectories'))
+export const lockedHere: Set<string> = processWideSet(Symbol.for('kontiki.lockedDirectories'))
 
-function sharedSet(name: symbol): Set<string> {
+function processWideSet(name: symbol): Set<string> {
   const shared = globalThis as Record<symbol, Set<string> | undefined>
   shared[name] ??= new Set()
   return shared[name]
 }
 
-const reasons: Readonly<Record<string, (path: string) => string>> = {
+const reasonsByErrorCode: Readonly<Record<string, (path: string) => string>> = {
   EACCES: (path) => `this user may not write to ${path}`,
   EPERM: (path) => `this user may not write to ${path}`,
   EEXIST: (path) => `${path} exists, and is not a directory`,
@@ -75,14 +75,14 @@ const reasons: Readonly<Record<string, (path: string) => string>> = {
  */
 export function directoryProblem(path: string, error: unknown): DirectoryError {
   const { code, path: where, message } = error as NodeJS.ErrnoException
-  const reason = reasons[code ?? '']?.(where ?? path) ?? message ?? String(error)
+  const reason = reasonsByErrorCode[code ?? '']?.(where ?? path) ?? message ?? String(error)
   const problem = `cannot use the data directory ${path}: ${reason}`
   return new DirectoryError('UNUSABLE', problem, null, error)
 }
 
 /** The mode bits that let every user enter a directory, and read a file. */
-const everyoneEnters = 0o001
-const everyoneReads = 0o004
+const othersExecuteBit = 0o001
+const othersReadBit = 0o004
 
 /**
  * Returns a warning if every user of this host can read files of the directory, otherwise null.
@@ -93,8 +93,8 @@ export function exposureOf(path: string): string | null {
     return ((statSync(at, { throwIfNoEntry: false })?.mode ?? 0) & right) !== 0
   }
   // On Windows, modes do not show which users have access.
-  if (isWindows() || !has(path, everyoneEnters)) return null
+  if (isWindows() || !has(path, othersExecuteBit)) return null
   const files = readdirSync(path, { withFileTypes: true }).filter((entry) => entry.isFile())
-  if (!files.some(({ name }) => has(join(path, name), everyoneReads))) return null
+  if (!files.some(({ name }) => has(join(path, name), othersReadBit))) return null
   return `every user of this machine can read the data directory ${path}; run: chmod -R go= ${path}`
 }

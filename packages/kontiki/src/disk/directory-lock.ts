@@ -16,7 +16,7 @@ import { lockedBy, lockedByOtherUser, lockedElsewhere, lockedHere } from './dire
 import { LockRecord, type LockTimes, lockTimes, mountOfHolder, suffixes } from './lock-record.ts'
 import { type Accept, listenIn, listenOnAbstractSocket, probe } from './lock-socket.ts'
 import { inOwnNetwork, type Mount, mayHaveFullBacklog, mountOf, sharesSockets } from './system.ts'
-import { fenceRevoked, observeHolder, removeLock, revoke, type Waiting } from './takeover.ts'
+import { fenceRevoked, observeHolder, removeLock, revoke, type WaitOptions } from './takeover.ts'
 
 interface DirectoryLockOptions {
   /** Where the lock's socket is. Default: in the directory, if the file system supports sockets. */
@@ -64,28 +64,28 @@ export class DirectoryLock {
   /** Called by `check`, and by a timer, when the process must stop using the directory. */
   onRevoked: (error: Error) => void = () => {}
   /** The path as the user wrote it, for messages. */
-  readonly #given: string
+  readonly #shownPath: string
   readonly #directory: string
   readonly #options: DirectoryLockOptions
-  readonly #waiting: Waiting
+  readonly #waitOptions: WaitOptions
   readonly #connections = new Set<Socket>()
-  #answer: Accept = () => {}
-  #own: OwnLock | null = null
+  #onConnection: Accept = () => {}
+  #ownLock: OwnLock | null = null
   #state: 'new' | 'held' | 'released' = 'new'
   #renewal: Promise<void> | null = null
   #problem: Error | null = null
 
   constructor(path: string, options: DirectoryLockOptions) {
-    this.#given = path
+    this.#shownPath = path
     this.#directory = resolve(path)
     this.#options = options
-    this.#waiting = { ...(options.times ?? lockTimes), signal: options.signal }
+    this.#waitOptions = { ...(options.times ?? lockTimes), signal: options.signal }
   }
 
   /** Takes the lock for the first time. Unlike `renew`, this can revoke a silent holder's lock. */
   async take(): Promise<void> {
     const { path } = await this.#acquire()
-    await fenceRevoked(path, () => this.#throwIfRevoked(), this.#waiting)
+    await fenceRevoked(path, () => this.#throwIfRevoked(), this.#waitOptions)
     this.#throwIfRevoked()
     this.#state = 'held'
     lockedHere.add(this.#directory)
@@ -93,13 +93,13 @@ export class DirectoryLock {
 
   /** Passes the current and all later connections of a shared lock to `answer`. Call it once. */
   answerWith(answer: Accept): void {
-    this.#answer = answer
+    this.#onConnection = answer
     for (const socket of this.#connections) answer(socket)
   }
 
   /** Returns an error if another host may have taken the directory. Rarely reads the disk. */
   problem(): Error | null {
-    this.#problem ??= this.#own?.record.problem() ?? null
+    this.#problem ??= this.#ownLock?.record.problem() ?? null
     return this.#problem
   }
 
@@ -111,7 +111,7 @@ export class DirectoryLock {
   /** Whether the lock's files were deleted, so that another process can take the directory. */
   get isLost(): boolean {
     if (this.#state !== 'held') return false
-    const own = this.#own
+    const own = this.#ownLock
     return own === null || own.record.isDeleted || (own.hasFile && !fs.existsSync(own.path))
   }
 
@@ -126,16 +126,16 @@ export class DirectoryLock {
   release(): void {
     if (this.#state === 'held') lockedHere.delete(this.#directory)
     this.#state = 'released'
-    if (this.#own !== null) fs.rmSync(this.#own.path + suffixes.fenced, { force: true })
-    this.#withdraw()
+    if (this.#ownLock !== null) fs.rmSync(this.#ownLock.path + suffixes.fenced, { force: true })
+    this.#removeOwnLock()
   }
 
   async #renew(): Promise<void> {
-    this.#problem ??= this.#own?.record.read() ?? null
+    this.#problem ??= this.#ownLock?.record.read() ?? null
     this.#throwIfRevoked()
-    this.#withdraw()
+    this.#removeOwnLock()
     await this.#acquire()
-    if (this.#state === 'released') this.#withdraw()
+    if (this.#state === 'released') this.#removeOwnLock()
   }
 
   #throwIfRevoked(): void {
@@ -149,24 +149,24 @@ export class DirectoryLock {
       for (const { path, state } of others) if (state === 'dead') removeLock(path)
       const other = others.find(({ state }) => state !== 'dead')
       if (other === undefined) return own
-      this.#withdraw()
+      this.#removeOwnLock()
       if (other.state === 'unreachable') await this.#awaitRemoteHolder(other)
-      else if (other.state === 'denied') throw lockedByOtherUser(this.#given, other.pid)
-      else if (attempt++ === attemptsMax) throw lockedBy(this.#given, other.pid)
+      else if (other.state === 'denied') throw lockedByOtherUser(this.#shownPath, other.pid)
+      else if (attempt++ === attemptsMax) throw lockedBy(this.#shownPath, other.pid)
       await delay(Math.random() * retryAfterMsMax)
     }
   }
 
   /** Resolves when the lock of another host is released or revoked. Throws if its holder runs. */
   async #awaitRemoteHolder({ path, pid, host }: OtherLock): Promise<void> {
-    if (this.#state !== 'new') throw lockedElsewhere(this.#given, pid, host)
-    const seconds = Math.ceil((this.#waiting.silenceMs + 2 * this.#waiting.leaseMs) / 1000)
+    if (this.#state !== 'new') throw lockedElsewhere(this.#shownPath, pid, host)
+    const seconds = Math.ceil((this.#waitOptions.silenceMs + 2 * this.#waitOptions.leaseMs) / 1000)
     this.#options.onWait?.(
-      `the data directory ${this.#given} is locked by process ${pid} on ${host}; if that process ` +
-        `does not answer, this one takes over after about ${seconds} s`,
+      `the data directory ${this.#shownPath} is locked by process ${pid} on ${host}; if that ` +
+        `process does not answer, this one takes over after about ${seconds} s`,
     )
-    const found = await observeHolder(path, this.#waiting)
-    if (found === 'running') throw lockedElsewhere(this.#given, pid, host)
+    const found = await observeHolder(path, this.#waitOptions)
+    if (found === 'running') throw lockedElsewhere(this.#shownPath, pid, host)
     if (found === 'silent') revoke(path)
   }
 
@@ -176,7 +176,7 @@ export class DirectoryLock {
     const { socket: kind, isShared } = this.#options
     const accept: Accept = (socket) => {
       this.#connections.add(socket)
-      this.#answer(socket.on('close', () => this.#connections.delete(socket)))
+      this.#onConnection(socket.on('close', () => this.#connections.delete(socket)))
     }
     const server = await (kind === 'abstract'
       ? listenOnAbstractSocket(this.#directory)
@@ -184,13 +184,13 @@ export class DirectoryLock {
     try {
       const isAbstract = String(server.address()).startsWith('\0')
       const mount = isAbstract ? inOwnNetwork(mountOf(this.#directory)) : mountOf(this.#directory)
-      const record = new LockRecord(path, mount, this.#waiting)
+      const record = new LockRecord(path, mount, this.#waitOptions)
       const timer = setInterval(() => {
         this.#problem ??= record.read()
         this.check()
-      }, this.#waiting.pollMs).unref()
-      this.#own = { path, hasFile: fs.existsSync(path), mount, server, record, timer }
-      return this.#own
+      }, this.#waitOptions.pollMs).unref()
+      this.#ownLock = { path, hasFile: fs.existsSync(path), mount, server, record, timer }
+      return this.#ownLock
     } catch (error) {
       server.close()
       removeLock(path)
@@ -198,9 +198,9 @@ export class DirectoryLock {
     }
   }
 
-  #withdraw(): void {
-    const own = this.#own
-    this.#own = null
+  #removeOwnLock(): void {
+    const own = this.#ownLock
+    this.#ownLock = null
     if (own !== null) {
       clearInterval(own.timer)
       removeLock(own.path)
@@ -243,10 +243,10 @@ function otherLocks(directory: string, mount: Mount, own?: string): Promise<Othe
     return /^lock\.\d+\.[0-9a-f]{8}(?=$|\.host$)/.exec(name) ?? []
   })
   const paths = [...new Set(names)].map((name) => join(directory, name))
-  return Promise.all(paths.filter((path) => path !== own).map((path) => examine(path, mount)))
+  return Promise.all(paths.filter((path) => path !== own).map((path) => examineLock(path, mount)))
 }
 
-async function examine(path: string, mount: Mount): Promise<OtherLock> {
+async function examineLock(path: string, mount: Mount): Promise<OtherLock> {
   const pid = Number(basename(path).split('.')[1])
   const code = await probe(dirname(path), basename(path))
   const theirs = mountOfHolder(path)

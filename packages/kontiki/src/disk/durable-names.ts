@@ -84,7 +84,7 @@ function ignoreUnsupported(error: unknown): void {
 const busyPausesMs = [5, 20, 50, 100, 250, 500, 1000, 2000]
 
 /** Returns the pause before the next attempt. Throws the error if no attempt should follow. */
-function pauseAfter(error: unknown, attempt: number): number {
+function retryDelayOrThrow(error: unknown, attempt: number): number {
   const pauseMs = busyPausesMs[attempt]
   if (isWindows() && hasCode(error, 'EPERM', 'EBUSY') && pauseMs !== undefined) return pauseMs
   throw error
@@ -94,7 +94,7 @@ async function whenNotBusy(change: () => Promise<void>, attempt = 0): Promise<vo
   try {
     await change()
   } catch (error) {
-    await delay(pauseAfter(error, attempt))
+    await delay(retryDelayOrThrow(error, attempt))
     await whenNotBusy(change, attempt + 1)
   }
 }
@@ -104,7 +104,7 @@ export function changeName(change: () => void, attempt = 0): void {
   try {
     change()
   } catch (error) {
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pauseAfter(error, attempt))
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, retryDelayOrThrow(error, attempt))
     changeName(change, attempt + 1)
   }
 }

@@ -38,7 +38,7 @@ export const suffixes = {
 /** A record file begins with the holder's random answer. A probe writes `?` over its first byte. */
 const answerBytes = 8
 const probeMark = '?'
-const newAnswer = (): string => randomBytes(answerBytes / 2).toString('hex')
+const randomAnswer = (): string => randomBytes(answerBytes / 2).toString('hex')
 
 export class LockRecord {
   readonly #lock: string
@@ -54,7 +54,7 @@ export class LockRecord {
     this.#isLocal = mount.isLocal
     this.#leaseMs = leaseMs
     try {
-      const text = `${newAnswer()} ${JSON.stringify(mount)}\n`
+      const text = `${randomAnswer()} ${JSON.stringify(mount)}\n`
       fs.writeFileSync(lock + suffixes.record, text, { mode: fileMode })
     } catch (error) {
       fs.rmSync(lock + suffixes.record, { force: true })
@@ -80,7 +80,7 @@ export class LockRecord {
   read(): Error | null {
     const readAt = { monotonicMs: performance.now(), wallMs: Date.now() }
     try {
-      if (withRecord(this.#lock, 'r', (head) => head.startsWith(probeMark))) this.#answer()
+      if (withRecord(this.#lock, 'r', (head) => head.startsWith(probeMark))) this.#answerProbe()
     } catch (error) {
       this.#revocation ??= revocationOf(this.#lock)
       // On Windows, a virus scanner or a backup can keep other processes from opening a file.
@@ -92,9 +92,9 @@ export class LockRecord {
     return this.#revocation
   }
 
-  #answer(): void {
+  #answerProbe(): void {
     try {
-      withRecord(this.#lock, 'r+', (_, write) => write(newAnswer()))
+      withRecord(this.#lock, 'r+', (_, write) => write(randomAnswer()))
     } catch {
       // The disk may be full. The next reading tries again, or finds that the lock was revoked.
     }

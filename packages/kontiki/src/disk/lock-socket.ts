@@ -27,7 +27,7 @@ const [othersWrite, othersEnter] = [0o022, 0o011]
  * The mode of the socket on macOS, where `fs.watch` throws for a socket. The file watcher chokidar
  * skips a file that cannot be read, and a connection needs only the right to write.
  */
-const ownerWrites = 0o200
+const ownerWriteOnlyMode = 0o200
 
 /** The timeout of a probe on Windows, where connecting to a paused holder would hang. */
 const probeTimeoutMs = 1000
@@ -60,7 +60,7 @@ export async function listenIn(
   }
   const temporary = join(path, `${name}.new`)
   try {
-    fs.chmodSync(temporary, process.platform === 'darwin' ? ownerWrites : fileMode)
+    fs.chmodSync(temporary, process.platform === 'darwin' ? ownerWriteOnlyMode : fileMode)
   } catch {
     // The shared folders of a Mac can hold a socket, but cannot change its mode.
   }
@@ -165,7 +165,7 @@ class SocketDirectory {
   address(name: string): string {
     const direct = join(this.#path, name)
     if (Buffer.byteLength(direct) <= socketPathBytesMax) return direct
-    if (process.platform !== 'linux') return join(this.#link(), name)
+    if (process.platform !== 'linux') return join(this.#shortSymlink(), name)
     this.#descriptor ??= fs.openSync(this.#path, 'r')
     return `/proc/self/fd/${this.#descriptor}/${name}`
   }
@@ -177,7 +177,7 @@ class SocketDirectory {
     fs.rmdirSync(this.#folder)
   }
 
-  #link(): string {
+  #shortSymlink(): string {
     if (this.#folder === null) {
       const isShort = Buffer.byteLength(tmpdir()) <= socketPathBytesMax / 2
       const folder = fs.mkdtempSync(join(isShort ? tmpdir() : '/tmp', 'kontiki-'))

@@ -126,7 +126,7 @@ export class NodeDisk implements Disk {
     try {
       const descriptor = system.openSync(temporary, 'w', fileMode)
       try {
-        for (const { bytes, position } of pieces(head, size)) {
+        for (const { bytes, position } of initialWrites(head, size)) {
           writeAllSync(system, descriptor, [bytes], position)
         }
         system.fsyncSync(descriptor)
@@ -213,14 +213,14 @@ export class NodeDisk implements Disk {
     const system = this.#system
     const temporary = join(this.#directory, name + temporarySuffix)
     try {
-      const descriptor = await promised<number>((done) =>
+      const descriptor = await callAsPromise<number>((done) =>
         system.open(temporary, 'w', fileMode, done),
       )
       try {
-        for (const { bytes, position } of pieces(head, size, isSparse)) {
-          await promised((done) => writeAll(system, descriptor, [bytes], position, done))
+        for (const { bytes, position } of initialWrites(head, size, isSparse)) {
+          await callAsPromise((done) => writeAll(system, descriptor, [bytes], position, done))
         }
-        await promised((done) => system.fsync(descriptor, done))
+        await callAsPromise((done) => system.fsync(descriptor, done))
       } finally {
         system.closeSync(descriptor)
       }
@@ -234,7 +234,7 @@ export class NodeDisk implements Disk {
 }
 
 /** Returns a promise for the result of a call with a callback. */
-function promised<Value = void>(
+function callAsPromise<Value = void>(
   call: (done: (error: Error | null, value?: Value) => void) => void,
 ): Promise<Value> {
   return new Promise((resolve, reject) => {
@@ -254,7 +254,7 @@ async function freeBytesOf(directory: string): Promise<number> {
 }
 
 /** Returns `head`, then zeros up to `size`, in pieces. A sparse file gets only the last zero. */
-function* pieces(
+function* initialWrites(
   head: Uint8Array,
   size: number,
   isSparse: boolean = false,

@@ -91,7 +91,7 @@ export class NodeFile implements DiskFile {
   }
 
   writeDurably(bytes: readonly Uint8Array[], position: number, done: Done): void {
-    const ended = this.#begin(done)
+    const ended = this.#trackCall(done)
     if (this.#durability === 'blocking') {
       this.#writeBlocking(bytes, position, ended)
       return
@@ -107,7 +107,7 @@ export class NodeFile implements DiskFile {
   }
 
   write(bytes: readonly Uint8Array[], position: number, done: Done): void {
-    writeAll(this.#system, this.#descriptor, bytes, position, this.#begin(done))
+    writeAll(this.#system, this.#descriptor, bytes, position, this.#trackCall(done))
   }
 
   /** Closes the file after pending writes. With a large `size`, it closes in the thread pool. */
@@ -129,7 +129,7 @@ export class NodeFile implements DiskFile {
     setImmediate(() => ended(failure))
   }
 
-  #begin(done: Done): Done {
+  #trackCall(done: Done): Done {
     assert(!this.#isClosing, 'nothing is written to a file that was closed')
     this.#pendingCalls++
     return (error) => {

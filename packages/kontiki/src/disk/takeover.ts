@@ -11,7 +11,7 @@ import { askHolder, type LockTimes, mountOfHolder, suffixes } from './lock-recor
 import { fileMode } from './node-file.ts'
 import { hasCode } from './system.ts'
 
-export interface Waiting extends LockTimes {
+export interface WaitOptions extends LockTimes {
   readonly signal?: AbortSignal | undefined
 }
 
@@ -24,9 +24,9 @@ const openSegments = 3
 /** Waits until the holder of a lock answers, releases the lock, or is silent for too long. */
 export async function observeHolder(
   lock: string,
-  { pollMs, silenceMs, signal }: Waiting,
+  { pollMs, silenceMs, signal }: WaitOptions,
 ): Promise<'running' | 'released' | 'silent'> {
-  const look = canAsk(lock) ? askHolder : latestWrite
+  const look = canProbeHolder(lock) ? askHolder : latestWrite
   const first = look(lock)
   const stepMs = pollMs / 5
   // Count steps, not clock time, so that a pause of this process is not taken for silence.
@@ -39,7 +39,7 @@ export async function observeHolder(
   return 'silent'
 }
 
-function canAsk(lock: string): boolean {
+function canProbeHolder(lock: string): boolean {
   try {
     return mountOfHolder(lock) !== null && askHolder(lock) !== null
   } catch (error) {
@@ -51,7 +51,7 @@ function canAsk(lock: string): boolean {
 /** Returns a text that changes with the holder's writes, for a holder that cannot be probed. */
 function latestWrite(lock: string): string | null {
   if (!fs.existsSync(lock) && !fs.existsSync(lock + suffixes.record)) return null
-  return [lock + suffixes.record, ...lastSegments(dirname(lock))].map(versionOf).join()
+  return [lock + suffixes.record, ...lastSegments(dirname(lock))].map(fileVersionOf).join()
 }
 
 export function revoke(lock: string): void {
@@ -77,7 +77,7 @@ export function removeLock(lock: string): void {
 export async function fenceRevoked(
   own: string,
   confirm: () => void,
-  { leaseMs, signal }: Waiting,
+  { leaseMs, signal }: WaitOptions,
 ): Promise<void> {
   const directory = dirname(own)
   const locks = pathsIn(directory, /^lock\.\d+\./)
@@ -105,8 +105,8 @@ export async function fenceRevoked(
 async function replaceByCopy(path: string, copy: string, confirm: () => void): Promise<boolean> {
   try {
     // Copy again if the file has changed: the former holder may wake up and close its database.
-    for (let copied: string | null = null; copied !== versionOf(path); ) {
-      copied = versionOf(path)
+    for (let copied: string | null = null; copied !== fileVersionOf(path); ) {
+      copied = fileVersionOf(path)
       await fs.promises.copyFile(path, copy, fs.constants.COPYFILE_FICLONE)
       await syncPath(copy)
       confirm()
@@ -122,7 +122,7 @@ async function replaceByCopy(path: string, copy: string, confirm: () => void): P
 }
 
 /** Returns a text that changes with each write. NFS checks its cache when a file is opened. */
-function versionOf(path: string): string {
+function fileVersionOf(path: string): string {
   try {
     fs.closeSync(fs.openSync(path, 'r'))
     const { size, mtimeMs } = fs.statSync(path)

@@ -50,9 +50,9 @@ export function decodeText(bytes: Uint8Array, invalid: InvalidBytes = 'replace')
   return text.replace(quotedOrSpace, (found) => (/^["']/.test(found) ? found : ' '))
 }
 
-const inQuotes = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"?|'[^'\n]*'/u
-const outsideOfWord = /(?<![\p{L}\d])[\u00a0\u202f]|[\u00a0\u202f](?![\p{L}\d])/u
-const quotedOrSpace = new RegExp(`${inQuotes.source}|${outsideOfWord.source}`, 'gu')
+const quotedString = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"?|'[^'\n]*'/u
+const strayNonBreakingSpace = /(?<![\p{L}\d])[\u00a0\u202f]|[\u00a0\u202f](?![\p{L}\d])/u
+const quotedOrSpace = new RegExp(`${quotedString.source}|${strayNonBreakingSpace.source}`, 'gu')
 
 function decodeCharacters(given: Uint8Array, invalid: InvalidBytes): string {
   const bytes = Buffer.from(given.buffer, given.byteOffset, given.length)

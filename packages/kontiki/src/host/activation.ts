@@ -12,7 +12,7 @@ import {
   activationOf,
   type FeatureStatus,
   featuresToActivate,
-  isAmong,
+  isFeatureListed,
 } from '../state-machine/index.ts'
 import { type ClientRequestMessage, requestOf, responseTo } from '../wire/index.ts'
 import type { AskStatus } from './comparison.ts'
@@ -23,7 +23,7 @@ import type { HostParts } from './parts.ts'
 type Answers = readonly (FeatureStatus | null)[]
 
 /** A period in which a leader adds no command to its log, so that its state does not change. */
-interface Pause {
+interface WritePause {
   readonly replica: Replica
   readonly term: Term
   readonly held: [ClientRequestMessage, Reply][]
@@ -54,11 +54,11 @@ export class Activator {
   readonly #member: ClusterMember
   readonly #trials: MigrationTrials
   readonly #parts: HostParts
-  #pause: Pause | null = null
+  #pause: WritePause | null = null
   #nextCheckAt = -Infinity
   /** A term in which this leader has applied every activation of its log. */
   #settledTerm: Term | null = null
-  #isPassingQuery = false
+  #isRelayingQuery = false
 
   constructor(host: ActivatingHost, trials: MigrationTrials, parts: HostParts) {
     this.#host = host
@@ -80,7 +80,7 @@ export class Activator {
     const now = this.#parts.clock.now()
     if (now < this.#nextCheckAt || (!hasNew && features.unused.length === 0)) return
     this.#nextCheckAt = now + (hasNew ? featureRetryMs : rollbackCheckMs)
-    this.#ask((answers) => {
+    this.#collectFeatures((answers) => {
       if (hasNew) this.#nextCheckAt = -Infinity
       const replica = this.#leader
       if (this.#pause !== null || replica === null || this.#host.leadsWithOldState) return
@@ -145,7 +145,7 @@ export class Activator {
     const { features } = this.#parts.plan.machine
     const lacked = this.#missingFeaturesOf(request)
     if (features === undefined || lacked.length === 0) return false
-    if (features.unused.some((name) => isAmong(name, lacked))) return true
+    if (features.unused.some((name) => isFeatureListed(name, lacked))) return true
     if (lacked.some((name) => features.isUnwanted(name))) return true
     // An entry that this leader has not applied yet can mark the feature as unused.
     const term = this.#leader?.state.currentTerm
@@ -156,19 +156,19 @@ export class Activator {
   #forwardToLeader(request: ClientRequestMessage): void {
     const { replica } = this.#member
     const leaderId = replica && leaderIdOf(replica.state)
-    if (request.kind !== 'clientQueryRequest' || leaderId === null || this.#isPassingQuery) return
-    this.#isPassingQuery = true
+    if (request.kind !== 'clientQueryRequest' || leaderId === null || this.#isRelayingQuery) return
+    this.#isRelayingQuery = true
     const query = Uint8Array.from(request.query)
     const fields = { consistency: 'stale', query, origin: '', originTerm: 0 } as const
     const options = { address: this.#member.addressOf(leaderId), timeoutMs: rollbackCheckMs }
     const done = (): void => {
-      this.#isPassingQuery = false
+      this.#isRelayingQuery = false
     }
     // The request may come from the same client, which is still sending it.
     this.#parts.defer(() => this.#host.client.call('query', fields, options, done))
   }
 
-  #ask(done: (answers: Answers) => void): void {
+  #collectFeatures(done: (answers: Answers) => void): void {
     const { addresses, features } = this.#member.status()
     const others = Object.entries(addresses).filter(([id]) => id !== this.#member.id)
     // This member's status counts too: it omits features that one of its workers lacks.
@@ -178,7 +178,7 @@ export class Activator {
     }
     if (others.length === 0) done(answers)
     for (const [id, address] of others) {
-      if (this.#pause !== null) this.#askIfRunning(id, address, add)
+      if (this.#pause !== null) this.#requestFeatures(id, address, add)
       else this.#host.statusOf(id, address, (status) => add(status?.features ?? null))
     }
   }
@@ -187,27 +187,34 @@ export class Activator {
    * Asks a member for its features, unless it is down. Retries on failure, because the first
    * request after a member's restart can use the connection to its former process.
    */
-  #askIfRunning(id: string, address: string, done: (one: Answers[0]) => void, attempts = 3): void {
+  #requestFeatures(
+    id: string,
+    address: string,
+    done: (one: Answers[0]) => void,
+    attempts = 3,
+  ): void {
     const { peers, electionTimeoutMs } = this.#member.status()
     const isSilent = (peers?.find((one) => one.id === id)?.contactMs ?? 0) > electionTimeoutMs[1]
     if (attempts === 0 || isSilent || !this.#member.transport.connectedAs(id))
       return void done(null)
     this.#host.statusOf(id, address, (status) => {
-      if (status === null) this.#askIfRunning(id, address, done, attempts - 1)
+      if (status === null) this.#requestFeatures(id, address, done, attempts - 1)
       else done(status.features)
     })
   }
 
   #beginPause(replica: Replica): void {
-    const pause: Pause = { replica, term: replica.state.currentTerm, held: [], bytes: 0 }
+    const pause: WritePause = { replica, term: replica.state.currentTerm, held: [], bytes: 0 }
     this.#pause = pause
     this.#whenApplied(pause, () => {
-      this.#ask((answers) => this.#pauseContinues(pause) && this.#tryMigrations(pause, answers))
+      this.#collectFeatures(
+        (answers) => this.#pauseContinues(pause) && this.#tryMigrations(pause, answers),
+      )
     })
   }
 
   /** Calls `done` when the leader has applied its whole log, unless the pause ends before. */
-  #whenApplied(pause: Pause, done: () => void): void {
+  #whenApplied(pause: WritePause, done: () => void): void {
     pause.replica.handleClient(barrierRequest, ({ status }) => {
       this.#parts.defer(() => {
         if (!this.#pauseContinues(pause)) return
@@ -219,7 +226,7 @@ export class Activator {
   }
 
   /** Dry-runs the migrations on the paused state, and activates those that pass. */
-  #tryMigrations(pause: Pause, answers: Answers): void {
+  #tryMigrations(pause: WritePause, answers: Answers): void {
     const used = [...new Set(pause.held.flatMap(([request]) => this.#missingFeaturesOf(request)))]
     for (const name of used) this.#parts.plan.machine.features?.want(name)
     let activation = this.#agreedActivation(answers)
@@ -261,7 +268,7 @@ export class Activator {
   }
 
   /** Returns whether the pause is still in effect. Ends it if this server has lost leadership. */
-  #pauseContinues(pause: Pause): boolean {
+  #pauseContinues(pause: WritePause): boolean {
     if (pause !== this.#pause) return false
     const { replica, term } = pause
     const leads = replica.state.role.kind === 'leader' && replica.state.currentTerm === term

@@ -6,7 +6,7 @@ import { raftOptions } from '../raft/index.ts'
 import { announceDeparture, membersOf } from './departure.ts'
 import type { HostParts, HostWorkers } from './parts.ts'
 
-interface Closing {
+interface ClosingHost {
   readonly member: ClusterMember
   readonly discovery: Discovery | null
   readonly client: ClientCore
@@ -19,7 +19,7 @@ const snapshotMsMax = 2000
 const snapshotPollMs = 10
 
 /** Calls `done` when the member can be closed. */
-export function withdraw(host: Closing, parts: HostParts, done: () => void): void {
+export function withdraw(host: ClosingHost, parts: HostParts, done: () => void): void {
   const { member, discovery, client } = host
   const leads = (): boolean => member.status().role === 'leader'
   const leave = (): void => {
@@ -31,7 +31,7 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
     const redirect = (): void => {
       // A former leader redirects clients for a moment. Without an answer, a command that is on
       // its way here would have an unknown outcome.
-      if (hasLed && !leads()) parts.dialer.later(redirectingMs(parts), end)
+      if (hasLed && !leads()) parts.dialer.later(redirectPeriodMs(parts), end)
       else parts.defer(end)
     }
     const snapshot = (): void => {
@@ -60,7 +60,7 @@ export function withdraw(host: Closing, parts: HostParts, done: () => void): voi
  * Takes a snapshot to speed up the next start. Skipped if another process waits for the data
  * directory, or if a member is absent, which could then need the whole snapshot.
  */
-function takeSnapshot({ member, workers }: Closing, parts: HostParts, done: () => void): void {
+function takeSnapshot({ member, workers }: ClosingHost, parts: HostParts, done: () => void): void {
   const isPresent = (id: string): boolean => id === member.id || !!member.transport.connectedAs(id)
   const isUseful = workers?.hasSuccessor !== true && membersOf(member).every(isPresent)
   const isTaking = isUseful ? member.replica?.snapshotForRestart() : undefined
@@ -72,6 +72,6 @@ function takeSnapshot({ member, workers }: Closing, parts: HostParts, done: () =
   look()
 }
 
-function redirectingMs({ plan }: HostParts): number {
+function redirectPeriodMs({ plan }: HostParts): number {
   return Math.min(2 * raftOptions(plan.raft).heartbeatIntervalMs, 500)
 }

@@ -26,7 +26,7 @@ const answerAgeMsMax = 5000
 
 /** The longest time that requests wait for a comparison, and the most requests that wait. */
 const holdMsMax = 1500
-const heldMax = 10_000
+const heldRequestsMax = 10_000
 
 /** The state machine that uses the wall-clock time. Timestamps are in milliseconds since 1970. */
 interface ClockUser {
@@ -57,18 +57,18 @@ export class ClusterClock {
   readonly #parts: HostParts
   readonly #answers = new Map<ServerId, ClockAnswer>()
   readonly #heldRequests: (readonly [ClientRequestMessage, Reply])[] = []
-  readonly #warned = new Set<ServerId>()
+  readonly #warnedMembers = new Set<ServerId>()
   /** The members that have not answered their last request. */
-  readonly #silent = new Set<ServerId>()
+  readonly #silentMembers = new Set<ServerId>()
   /** The members whose answers are awaited. Replacing the set discards pending answers. */
-  #asked = new Set<ServerId>()
-  #user: ClockUser | null = null
+  #awaitedMembers = new Set<ServerId>()
+  #clockUser: ClockUser | null = null
   /** The offset that `now` adds to this member's clock. */
   #correctionMs = 0
   /** This member's wall-clock time minus its monotonic time. It changes when the clock is set. */
   #wallClockOffsetMs = 0
   #hadQuorum = false
-  #isCompared = false
+  #hasCompared = false
   /** The term in which the wait for a clock comparison timed out. No request waits again in it. */
   #waitedInTerm: Term | null = null
   #cancelHold = (): void => {}
@@ -79,7 +79,7 @@ export class ClusterClock {
   }
 
   start(user: ClockUser): void {
-    this.#user = user
+    this.#clockUser = user
     this.#wallClockOffsetMs = user.ownWallClock() - this.#parts.clock.now()
   }
 
@@ -89,7 +89,7 @@ export class ClusterClock {
   }
 
   get status(): Pick<ServerStatus, 'clock'> {
-    if (this.#user === null) return {}
+    if (this.#clockUser === null) return {}
     const dateMs = this.#ownWallClock()
     return {
       clock: { dateMs, aheadMs: this.#hadQuorum ? 0 - Math.round(this.#correctionMs) : null },
@@ -98,15 +98,15 @@ export class ClusterClock {
 
   /** Reads the other clocks, and warns once of each wrong one. Call it every second. */
   check(): void {
-    if (this.#user?.needsTimestamp(null) !== true) return
+    if (this.#clockUser?.needsTimestamp(null) !== true) return
     const { clocks, chosen, isAgreed } = this.#compare()
     this.#requestClocks()
     if (clocks.length < 2) return
     for (const clock of clocks) {
       const distanceMs = distanceOf(clock, chosen)
-      if (distanceMs <= toleranceMs) this.#warned.delete(clock.id)
-      if (distanceMs <= 2 * toleranceMs || this.#warned.has(clock.id)) continue
-      this.#warned.add(clock.id)
+      if (distanceMs <= toleranceMs) this.#warnedMembers.delete(clock.id)
+      if (distanceMs <= 2 * toleranceMs || this.#warnedMembers.has(clock.id)) continue
+      this.#warnedMembers.add(clock.id)
       this.#host.warn('CLOCK_SKEW', skewWarning(clock, chosen, isAgreed))
     }
   }
@@ -124,7 +124,7 @@ export class ClusterClock {
       this.#cancelHold = this.#parts.dialer.later(holdMsMax, () => this.release())
       this.#parts.defer(() => this.#requestClocks())
     }
-    if (this.#heldRequests.push([request, reply]) === heldMax) this.release()
+    if (this.#heldRequests.push([request, reply]) === heldRequestsMax) this.release()
     return true
   }
 
@@ -132,34 +132,34 @@ export class ClusterClock {
   release(): void {
     const { member } = this.#host
     this.#cancelHold()
-    this.#waitedInTerm = this.#isCompared ? null : (member.replica?.state.currentTerm ?? null)
+    this.#waitedInTerm = this.#hasCompared ? null : (member.replica?.state.currentTerm ?? null)
     for (const [request, reply] of this.#heldRequests.splice(0)) member.handleClient(request, reply)
   }
 
   #mustWait(request: ClientRequestMessage): boolean {
     const state = this.#host.member.replica?.state
     const command = request.kind === 'clientRequest' ? request.command : null
-    if (state === undefined || this.#user?.needsTimestamp(command) !== true) return false
+    if (state === undefined || this.#clockUser?.needsTimestamp(command) !== true) return false
     this.#ownWallClock()
-    if (this.#isCompared || this.#waitedInTerm === state.currentTerm) return false
+    if (this.#hasCompared || this.#waitedInTerm === state.currentTerm) return false
     // A follower uses the wall-clock time only when its own program reads from it.
     const isLocalRead = 'query' in request && request.query === readBarrier
     if (state.role.kind !== 'leader' && !isLocalRead) return false
     this.#compare()
-    return !this.#isCompared
+    return !this.#hasCompared
   }
 
   /** Reads the local clock. After a jump, `now` ignores the jump until other clocks confirm it. */
   #ownWallClock(): Milliseconds {
-    const dateMs = this.#user?.ownWallClock() ?? 0
+    const dateMs = this.#clockUser?.ownWallClock() ?? 0
     const jumpMs = dateMs - this.#parts.clock.now() - this.#wallClockOffsetMs
     this.#wallClockOffsetMs += jumpMs
     if (Math.abs(jumpMs) > toleranceMs) {
       this.#correctionMs -= jumpMs
       this.#answers.clear()
-      this.#silent.clear()
-      this.#asked = new Set()
-      this.#isCompared = false
+      this.#silentMembers.clear()
+      this.#awaitedMembers = new Set()
+      this.#hasCompared = false
       this.#waitedInTerm = null
     }
     return dateMs
@@ -173,7 +173,7 @@ export class ClusterClock {
   #requestClocks(): void {
     const { member, client } = this.#host
     const [ownDateMs, askedAtMs] = [this.#ownWallClock(), this.#parts.clock.now()]
-    const asked = this.#asked
+    const asked = this.#awaitedMembers
     for (const id of this.#otherVoters()) {
       const address = member.addressOf(id)
       if (asked.has(id) || address === '') continue
@@ -181,17 +181,17 @@ export class ClusterClock {
       client.call('status', { isBrief: true }, { address, timeoutMs: requestMs }, (result) => {
         const answeredAt = this.#ownWallClock()
         asked.delete(id)
-        if (asked !== this.#asked) return
+        if (asked !== this.#awaitedMembers) return
         if (result.error === null) {
-          this.#silent.delete(id)
+          this.#silentMembers.delete(id)
           this.#answers.set(id, {
             askedAtMs,
             ...readClock(id, result.json, ownDateMs, answeredAt),
           })
-        } else this.#silent.add(id)
+        } else this.#silentMembers.add(id)
         this.#parts.defer(() => {
           this.#compare()
-          if (this.#isCompared) this.release()
+          if (this.#hasCompared) this.release()
         })
       })
     }
@@ -199,7 +199,7 @@ export class ClusterClock {
 
   /** Chooses a clock by the recent answers, and corrects this member's time by it. */
   #compare() {
-    const loggedMs = (this.#user?.loggedTimestamp() ?? 0) - this.#ownWallClock()
+    const loggedMs = (this.#clockUser?.loggedTimestamp() ?? 0) - this.#ownWallClock()
     const configuration = this.#host.member.replica?.state.configuration
     const [others, oldestMs] = [this.#otherVoters(), this.#parts.clock.now() - answerAgeMsMax]
     for (const [id, { askedAtMs }] of this.#answers) {
@@ -222,9 +222,9 @@ export class ClusterClock {
     this.#hadQuorum ||= agreed !== undefined
     // In a deploy, one member may be down while another, of an earlier release, reports no clock.
     const isMixed = answers.some(({ clock }) => clock === null)
-    const hasAskedAll = others.every((id) => this.#answers.has(id) || this.#silent.has(id))
+    const hasAskedAll = others.every((id) => this.#answers.has(id) || this.#silentMembers.has(id))
     const isDecided = (isMixed && hasAskedAll) || (earlierMs !== null && clocks.length > 1)
-    this.#isCompared = agreed !== undefined || isComplete || isDecided
+    this.#hasCompared = agreed !== undefined || isComplete || isDecided
     return { clocks, chosen, isAgreed: agreed !== undefined }
   }
 }

@@ -28,7 +28,7 @@ interface ForwardingParts {
 }
 
 /** A forwarded command without an answer. */
-interface Call {
+interface ForwardedCommand {
   readonly kind: 'clientRequest'
   readonly requestId: number
   readonly ticket: number
@@ -37,12 +37,12 @@ interface Call {
 
 export class Forwarding {
   readonly #parts: ForwardingParts
-  readonly #byTicket = new NumberRing<Call>()
+  readonly #forwarded = new NumberRing<ForwardedCommand>()
   /** The log indexes of forwarded commands of `#term` that are not applied yet, in log order. */
   readonly #receipts = new Fifo<Receipt>()
   #term: Term = 0
   #lastTicket: number
-  #answers: [Call, ClientResponseMessage][] = []
+  #responses: [ForwardedCommand, ClientResponseMessage][] = []
 
   constructor(parts: ForwardingParts) {
     this.#parts = parts
@@ -53,10 +53,10 @@ export class Forwarding {
   /** Wraps `open`, so that requests on its channels are marked as forwarded by this member. */
   over(open: OpenChannel): OpenChannel {
     return (address, events) => {
-      const calls = new NumberRing<Call>()
-      const forget = (call: Call): void => {
+      const calls = new NumberRing<ForwardedCommand>()
+      const forget = (call: ForwardedCommand): void => {
         calls.delete(call.requestId)
-        this.#byTicket.delete(call.ticket)
+        this.#forwarded.delete(call.ticket)
       }
       const reply = (response: ClientResponseMessage): void => {
         if (response.kind === 'clientResponse') {
@@ -80,7 +80,7 @@ export class Forwarding {
         if (!channel.send(named)) return false
         const call = { kind, requestId, ticket, reply }
         calls.set(requestId, call)
-        this.#byTicket.set(ticket, call)
+        this.#forwarded.set(ticket, call)
         return true
       }
       return { send, close: () => channel.close() }
@@ -92,7 +92,7 @@ export class Forwarding {
     if (term !== this.#term) this.#receipts.takeAll()
     this.#term = term
     // Drop the indexes of calls that the leader has already answered.
-    while (this.#receipts.first && this.#byTicket.get(this.#receipts.first.ticket) === null) {
+    while (this.#receipts.first && this.#forwarded.get(this.#receipts.first.ticket) === null) {
       this.#receipts.shift()
     }
     for (const receipt of receipts) this.#receipts.push(receipt)
@@ -102,7 +102,7 @@ export class Forwarding {
   applied({ index, term }: Entry, outcome: Outcome): void {
     while ((this.#receipts.first?.index ?? Infinity) <= index) {
       const receipt = this.#receipts.shift() as Receipt
-      const call = this.#byTicket.get(receipt.ticket)
+      const call = this.#forwarded.get(receipt.ticket)
       if (call === null || receipt.index !== index || term !== this.#term) continue
       // A failure may have its cause in this member, so the caller waits for the leader's answer.
       if (outcome.kind === 'failed' || !this.#parts.member.participates) continue
@@ -111,13 +111,13 @@ export class Forwarding {
       if (outcome.kind === 'applied' && outcome.response.length > responseBytesMax) continue
       const response = outcomeResponse(call, outcome, index, responseBytesMax)
       // The caller may send another command, which must not reach the core during one of its steps.
-      if (this.#answers.push([call, response]) === 1) this.#parts.defer(() => this.#deliver())
+      if (this.#responses.push([call, response]) === 1) this.#parts.defer(() => this.#deliver())
     }
   }
 
   #deliver(): void {
-    const answers = this.#answers
-    this.#answers = []
+    const answers = this.#responses
+    this.#responses = []
     for (const [call, response] of answers) call.reply(response)
   }
 

@@ -56,8 +56,8 @@ export class Host {
   readonly #warnings: Warnings
   readonly #trials: MigrationTrials
   readonly #activator: Activator
-  readonly #compareWith: (leaderId: ServerId) => void
-  readonly #whenClosed: (() => void)[] = []
+  readonly #compareWithLeader: (leaderId: ServerId) => void
+  readonly #closeCallbacks: (() => void)[] = []
   #state: 'new' | 'running' | 'closing' | 'closed' = 'new'
   #failure: Error | null = null
   #term: Term = 0
@@ -101,8 +101,8 @@ export class Host {
     })
     this.elsewhere = this.#forwarding.over(withinCluster(proven, this.member))
     this.client = this.#createClient()
-    this.#compareWith = leaderComparison(this.member, this.statusOf, (problem) => {
-      this.#leaderDiffers(problem)
+    this.#compareWithLeader = leaderComparison(this.member, this.statusOf, (problem) => {
+      this.#onLeaderMismatch(problem)
     })
     const { features } = plan.machine
     if (features !== undefined) features.onWanted = () => parts.defer(() => this.#activate())
@@ -139,7 +139,7 @@ export class Host {
     this.#trials.start()
     this.#state = 'running'
     const everyMs = this.#parts.plan.checkEveryMs ?? checkEveryMs
-    this.#stopChecks = this.#parts.repeat(everyMs, () => this.#check())
+    this.#stopChecks = this.#parts.repeat(everyMs, () => this.#runChecks())
   }
 
   readonly acceptClient: Listener = (connection) => {
@@ -172,8 +172,8 @@ export class Host {
   /** Closes the server in order, and calls `done` after the event `closed`. May be repeated. */
   close(done: () => void): void {
     if (this.#state === 'closed') this.#parts.defer(done)
-    else this.#whenClosed.push(done)
-    if (this.#beginClosing()) withdraw(this, this.#parts, () => this.#release())
+    else this.#closeCallbacks.push(done)
+    if (this.#beginClosing()) withdraw(this, this.#parts, () => this.#closeParts())
   }
 
   /** Closes the server at once, after a fatal error. All waiting operations fail. */
@@ -182,7 +182,7 @@ export class Host {
     if (!this.#beginClosing()) return
     this.#failure = error
     this.client.fail('SERVER_FAILED', `server ${this.id} has failed: ${error.message}`)
-    this.#release()
+    this.#closeParts()
     if (wasRunning) this.#parts.emit('error', error)
   }
 
@@ -194,7 +194,7 @@ export class Host {
     return true
   }
 
-  #release(): void {
+  #closeParts(): void {
     assert(this.#state === 'closing', 'a host releases its parts while it closes')
     this.workers?.close?.()
     this.discovery?.close()
@@ -206,7 +206,7 @@ export class Host {
       assert(this.#state === 'closing', 'a host releases its parts once')
       this.#state = 'closed'
       this.#parts.emit('closed', undefined)
-      for (const done of this.#whenClosed.splice(0)) done()
+      for (const done of this.#closeCallbacks.splice(0)) done()
     })
   }
 
@@ -262,7 +262,7 @@ export class Host {
         observer.applied?.(entry, outcome)
         if (!mayBeWrong) this.#forwarding.applied(entry, outcome)
         // After its first entry, a new leader knows which features are active.
-        if (entry.term > this.#appliedTerm) defer(() => this.#check())
+        if (entry.term > this.#appliedTerm) defer(() => this.#runChecks())
         this.#appliedTerm = entry.term
         migrated()
       },
@@ -303,14 +303,14 @@ export class Host {
   }
 
   /** Checks clocks, warnings and features. Runs in each new term, and at regular intervals. */
-  #check(): void {
+  #runChecks(): void {
     if (this.#state !== 'running') return
     const { replica } = this.member
     const leaderId = replica === null ? null : leaderIdOf(replica.state)
     this.wallClock.check()
     this.#warnings.checkLeader(this.member, leaderId !== null)
     this.#warnings.checkPages(this.member)
-    if (leaderId !== null) this.#compareWith(leaderId)
+    if (leaderId !== null) this.#compareWithLeader(leaderId)
     if (this.#parts.migration?.isPending !== true) this.#activate()
     else if (replica !== null && !this.leadsWithOldState) proposeMigration(replica)
   }
@@ -328,7 +328,7 @@ export class Host {
   }
 
   /** Handles a leader with another state machine: a joining server stops, a member only warns. */
-  #leaderDiffers(problem: string): void {
+  #onLeaderMismatch(problem: string): void {
     const { plan, data } = this.#parts
     if ((plan.start === 'join' || plan.start === 'discover') && data.record === null) {
       const remedy = 'let it join again with the program of the cluster and an empty directory'

@@ -11,7 +11,7 @@ export class LocalChannel implements Channel {
   readonly #events: ChannelEvents
   readonly #defer: (callback: () => void) => void
   #responses: ClientResponseMessage[] = []
-  #isOver = false
+  #isClosed = false
 
   constructor(
     replica: Pick<Replica, 'handleClient'>,
@@ -22,19 +22,19 @@ export class LocalChannel implements Channel {
     this.#events = events
     this.#defer = defer
     defer(() => {
-      if (!this.#isOver) events.opened()
+      if (!this.#isClosed) events.opened()
     })
   }
 
   send(message: ClientRequestMessage): boolean {
-    if (this.#isOver) return false
-    this.#replica.handleClient(message, (response) => this.#take(response))
+    if (this.#isClosed) return false
+    this.#replica.handleClient(message, (response) => this.#queueResponse(response))
     return true
   }
 
   close(): void {
-    if (this.#isOver) return
-    this.#isOver = true
+    if (this.#isClosed) return
+    this.#isClosed = true
     this.#defer(() => this.#events.closed(null))
   }
 
@@ -42,7 +42,7 @@ export class LocalChannel implements Channel {
    * Collects responses and delivers them together. The service may answer from inside `send`, and
    * often settles many requests at a time.
    */
-  #take(response: ClientResponseMessage): void {
+  #queueResponse(response: ClientResponseMessage): void {
     this.#responses.push(response)
     if (this.#responses.length === 1) this.#defer(() => this.#deliver())
   }
@@ -51,7 +51,7 @@ export class LocalChannel implements Channel {
     const responses = this.#responses
     this.#responses = []
     for (const response of responses) {
-      if (this.#isOver) return
+      if (this.#isClosed) return
       this.#events.message(response)
     }
   }

@@ -11,7 +11,7 @@ import type { Activation, FeatureStatus, MigrationTrial } from '../state-machine
 import { clientQueryRequest } from '../wire/index.ts'
 import type { HostParts } from './parts.ts'
 
-type Failures = readonly (readonly [MigrationTrial, problem: string])[]
+type TrialFailures = readonly (readonly [MigrationTrial, problem: string])[]
 
 /** A migration must fail for this long to be reported, since the state may be briefly invalid. */
 export const failureThresholdMs = 2000
@@ -28,10 +28,10 @@ export class MigrationTrials {
   readonly #member: ClusterMember
   readonly #parts: HostParts
   readonly #queue: StepQueue
-  #failed: NonNullable<FeatureStatus['failedMigrations']> | null = null
+  #failedMigrations: NonNullable<FeatureStatus['failedMigrations']> | null = null
   #failingSince: Milliseconds | null = null
   #hasCaughtUp = false
-  #cancel = (): void => {}
+  #cancelTimer = (): void => {}
 
   constructor(member: ClusterMember, parts: HostParts) {
     this.#member = member
@@ -40,15 +40,15 @@ export class MigrationTrials {
   }
 
   get status(): Pick<FeatureStatus, 'failedMigrations'> {
-    return this.#hasInactive ? { failedMigrations: this.#failed } : {}
+    return this.#hasInactiveMigration ? { failedMigrations: this.#failedMigrations } : {}
   }
 
   start(): void {
-    if (this.#hasInactive) this.#tryAfter(0)
+    if (this.#hasInactiveMigration) this.#scheduleTrials(0)
   }
 
   close(): void {
-    this.#cancel()
+    this.#cancelTimer()
     this.#queue.clear()
   }
 
@@ -58,26 +58,26 @@ export class MigrationTrials {
   }
 
   /** Runs the trials of an activation, and calls `done` later. */
-  run(activation: Activation | null, done: (failures: Failures) => void): void {
+  run(activation: Activation | null, done: (failures: TrialFailures) => void): void {
     const failed = (error: unknown): void => this.#member.fail(error as Error)
     this.#queue.add(failuresOf(this.of(activation)), done, failed)
   }
 
-  get #hasInactive(): boolean {
+  get #hasInactiveMigration(): boolean {
     const { features } = this.#parts.plan.machine
     if (features === undefined) return false
     return features.known.names.some((name) => !features.has(name) && /migrate\.\d+$/.test(name))
   }
 
-  #tryAfter(delayMs: Milliseconds): void {
-    this.#cancel = this.#parts.dialer.later(delayMs, () => this.#try())
+  #scheduleTrials(delayMs: Milliseconds): void {
+    this.#cancelTimer = this.#parts.dialer.later(delayMs, () => this.#runTrials())
   }
 
-  #try(): void {
+  #runTrials(): void {
     const { plan, clock } = this.#parts
-    if (plan.machine.features === undefined || !this.#hasInactive) return
+    if (plan.machine.features === undefined || !this.#hasInactiveMigration) return
     if (!this.#hasCaughtUp) {
-      this.#tryAfter(retryMs)
+      this.#scheduleTrials(retryMs)
       this.#member.handleClient(barrierRequest, ({ status }) => {
         this.#hasCaughtUp ||= status === 'ok'
       })
@@ -89,23 +89,23 @@ export class MigrationTrials {
       const now = clock.now()
       this.#failingSince = failures.length === 0 ? null : (this.#failingSince ?? now)
       const isOpen = this.#failingSince !== null && now - this.#failingSince < failureThresholdMs
-      this.#tryAfter(isOpen ? retryMs : Math.max(repeatMs, pauseToTrialRatio * (now - began)))
-      if (!isOpen) this.#record(failures)
+      this.#scheduleTrials(isOpen ? retryMs : Math.max(repeatMs, pauseToTrialRatio * (now - began)))
+      if (!isOpen) this.#recordFailures(failures)
     })
   }
 
-  #record(failures: Failures): void {
-    const before = this.#failed ?? []
-    this.#failed = failures.map(([{ machine }, problem]) => ({ machine, problem }))
-    for (const { machine, problem } of this.#failed) {
+  #recordFailures(failures: TrialFailures): void {
+    const before = this.#failedMigrations ?? []
+    this.#failedMigrations = failures.map(([{ machine }, problem]) => ({ machine, problem }))
+    for (const { machine, problem } of this.#failedMigrations) {
       if (before.some((one) => one.machine === machine)) continue
       this.#parts.emit('warning', { code: 'MIGRATION_FAILED', text: problem })
     }
   }
 }
 
-function* failuresOf(trials: readonly MigrationTrial[]): Steps<Failures> {
-  const failures: Failures[number][] = []
+function* failuresOf(trials: readonly MigrationTrial[]): Steps<TrialFailures> {
+  const failures: TrialFailures[number][] = []
   for (const trial of trials) {
     const problem = yield* trial.run()
     const subject = trial.machine && `machines.${trial.machine}: `

@@ -7,7 +7,7 @@ import { noticeWarning } from './notices.ts'
 import type { HostParts } from './parts.ts'
 
 /** A warning that each command or message can cause is repeated at most this often. */
-const repeatMs = 10_000
+const repeatIntervalMs = 10_000
 
 /** A server warns when it has had no leader for this time. */
 const leaderlessMs = 10_000
@@ -23,7 +23,7 @@ export class Warnings {
   #leaderExpectedBy: Milliseconds
   #pagesCheckAt: Milliseconds = 0
   /** The number of successive checks that have found damaged pages. */
-  #damagedChecks = 0
+  #checksWithDamage = 0
 
   constructor(parts: HostParts) {
     this.#parts = parts
@@ -34,11 +34,11 @@ export class Warnings {
     const warning = noticeWarning(this.#parts.plan.id, notice)
     if (warning === null) return
     const canRepeat = notice.kind === 'machineStalled' || notice.kind === 'contradiction'
-    if (!canRepeat || this.#isDue(warning.code)) this.#warn(warning.code, warning.text)
+    if (!canRepeat || this.#mayWarnAgain(warning.code)) this.#warn(warning.code, warning.text)
   }
 
   commandFailed(error: unknown, index: LogIndex): void {
-    if (!this.#isDue('COMMAND_FAILED')) return
+    if (!this.#mayWarnAgain('COMMAND_FAILED')) return
     const text = `the state machine threw at entry ${index}, and the command failed`
     this.#warn('COMMAND_FAILED', `${text}: ${this.#describe(error)}`)
   }
@@ -53,11 +53,11 @@ export class Warnings {
   }
 
   snapshotNotStored(text: string): void {
-    if (this.#isDue('SNAPSHOT_FAILED')) this.#warn('SNAPSHOT_FAILED', text)
+    if (this.#mayWarnAgain('SNAPSHOT_FAILED')) this.#warn('SNAPSHOT_FAILED', text)
   }
 
   machineLacksSpace(): void {
-    if (!this.#isDue('DISK_FULL')) return
+    if (!this.#mayWarnAgain('DISK_FULL')) return
     const { id } = this.#parts.plan
     const problem = `the disk of ${id} has no space for its state machine, so commands wait`
     this.#warn('DISK_FULL', `${problem}; free some space, and it continues by itself`)
@@ -84,14 +84,14 @@ export class Warnings {
     if (now < this.#pagesCheckAt || member.replica === null) return
     this.#pagesCheckAt = now + pagesCheckMs
     const damage = damagedPagesIn(member.replica.machineStats)
-    this.#damagedChecks = damage === null ? 0 : this.#damagedChecks + 1
-    if (this.#damagedChecks === 2) this.#warn('DAMAGE', `server ${member.id} ${damage}`)
+    this.#checksWithDamage = damage === null ? 0 : this.#checksWithDamage + 1
+    if (this.#checksWithDamage === 2) this.#warn('DAMAGE', `server ${member.id} ${damage}`)
   }
 
-  #isDue(code: string): boolean {
+  #mayWarnAgain(code: string): boolean {
     const now = this.#parts.clock.now()
     if (now < (this.#quietUntil.get(code) ?? now)) return false
-    this.#quietUntil.set(code, now + repeatMs)
+    this.#quietUntil.set(code, now + repeatIntervalMs)
     return true
   }
 

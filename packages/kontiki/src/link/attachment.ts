@@ -70,7 +70,7 @@ export class Attachment {
 
   /** Attaches to the holder, or starts the member if there is no holder. */
   begin(): void {
-    this.#search(1)
+    this.#searchForHolder(1)
   }
 
   /**
@@ -93,19 +93,19 @@ export class Attachment {
 
   /** Detaches the worker. The caller must close a member that this worker runs or is starting. */
   close(): void {
-    if (this.#state !== 'closed') this.#become('closed')
+    if (this.#state !== 'closed') this.#setState('closed')
     this.#cancel()
     const left = this.#finishLeave
     this.#finishLeave = null
     left?.()
   }
 
-  #become(state: State): void {
+  #setState(state: State): void {
     assert(nextStates[this.#state].includes(state), `a worker is ${state} after ${this.#state}`)
     this.#state = state
   }
 
-  #search(attempt: number): void {
+  #searchForHolder(attempt: number): void {
     assert(this.#state === 'takingOver', 'only a worker without a holder searches for one')
     let holders: readonly HostLink[]
     try {
@@ -127,7 +127,7 @@ export class Attachment {
         if (this.#state === 'takingOver') {
           const refusal = this.#parts.refusal(report, holder)
           if (refusal !== null) return this.#fail(refusal)
-          this.#become('attached')
+          this.#setState('attached')
           if (this.#finishLeave !== null) this.#askToLeave()
         }
         this.#report = report
@@ -146,11 +146,11 @@ export class Attachment {
 
   #takeOver({ rank, successors = 1 }: WorkerReport): void {
     const { later } = this.#parts
-    this.#become('takingOver')
+    this.#setState('takingOver')
     this.#cancel = later(rank * delayPerRankMs, () => {
       // A leaving worker waits longer, so that a worker that keeps running takes over first.
-      if (this.#finishLeave === null) this.#search(1)
-      else this.#cancel = later(successors * delayPerRankMs, () => this.#search(1))
+      if (this.#finishLeave === null) this.#searchForHolder(1)
+      else this.#cancel = later(successors * delayPerRankMs, () => this.#searchForHolder(1))
     })
   }
 
@@ -163,9 +163,9 @@ export class Attachment {
     this.#parts.start(this.#expected, (error) => {
       if (this.#state === 'closed') return
       if (error === null) {
-        this.#become('holding')
+        this.#setState('holding')
         if (this.#finishLeave !== null) this.close()
-      } else if (isLocked(error) && attempt < attemptsMax) this.#search(attempt + 1)
+      } else if (isLocked(error) && attempt < attemptsMax) this.#searchForHolder(attempt + 1)
       else this.#fail(error)
     })
   }

@@ -54,9 +54,9 @@ const reattachMs = 5000
 export class Workers {
   readonly #host: SharedHost
   readonly #parts: WorkersParts
-  readonly #attached = new Map<Connection, AttachRequest>()
+  readonly #attachedWorkers = new Map<Connection, AttachRequest>()
   /** The features of workers that are expected to attach, each with its timer's cancel function. */
-  readonly #expected = new Map<Features, () => void>()
+  readonly #expectedWorkers = new Map<Features, () => void>()
   readonly #connections = new Set<Connection>()
   #cancelReport = (): void => {}
   /** `closing`: the member has kept or given up its vote. `released`: the directory is free. */
@@ -65,7 +65,7 @@ export class Workers {
   constructor(host: SharedHost, parts: WorkersParts) {
     this.#host = host
     this.#parts = parts
-    this.#expect(parts.expected)
+    this.#expectWorker(parts.expected)
   }
 
   /** Whether another process will take over when this server closes. */
@@ -85,7 +85,7 @@ export class Workers {
     this.#connections.add(connection)
     return {
       frame: (bytes) => {
-        if (handlers === null) handlers = this.#begin(connection, parseFrame(bytes))
+        if (handlers === null) handlers = this.#handleRequest(connection, parseFrame(bytes))
         else handlers.frame?.(bytes)
       },
       closed: (error) => {
@@ -98,7 +98,7 @@ export class Workers {
   /** Sends the status to all attached processes, now and then regularly. */
   report(): void {
     this.#cancelReport()
-    if (this.#attached.size === 0 || this.#state !== 'open') return
+    if (this.#attachedWorkers.size === 0 || this.#state !== 'open') return
     this.#cancelReport = this.#parts.later(reportEveryMs, () => this.report())
     const { address, member } = this.#host
     const status = member.status()
@@ -111,7 +111,7 @@ export class Workers {
       successors: successors.length,
       workerFeatures: status.features && commonFeatures(this.#successorFeatures(status.features)),
     }
-    for (const [connection, worker] of this.#attached) {
+    for (const [connection, worker] of this.#attachedWorkers) {
       const isSuccessor = successors.includes(worker)
       const rank = isSuccessor ? successors.indexOf(worker) : successors.length
       connection.send(encodeFrame({ ...common, rank, isSuccessor }))
@@ -131,13 +131,13 @@ export class Workers {
   /** Ends all connections. Call it when the directory is free, because a worker then takes over. */
   release(): void {
     this.#state = 'released'
-    for (const cancel of [this.#cancelReport, ...this.#expected.values()]) cancel()
+    for (const cancel of [this.#cancelReport, ...this.#expectedWorkers.values()]) cancel()
     for (const connection of this.#connections) connection.close()
   }
 
   /** Returns the workers that are willing and able to take over, the newest first. */
   #successors(own: FeatureStatus | null): AttachRequest[] {
-    const able = [...this.#attached.values()].filter(({ startedAt, features }) => {
+    const able = [...this.#attachedWorkers.values()].filter(({ startedAt, features }) => {
       return startedAt > 0 && (!own || !features || canRun(features.known, own))
     })
     return able.sort((one, other) => other.startedAt - one.startedAt)
@@ -149,18 +149,18 @@ export class Workers {
     const attached = this.#successors(own).flatMap(({ features }) => {
       return features ?? having(assumedFeatures(own.active))
     })
-    const expected = [...this.#expected.keys()].filter((known) => canRun(known, own))
+    const expected = [...this.#expectedWorkers.keys()].filter((known) => canRun(known, own))
     return [...attached, ...expected.flatMap(having)]
   }
 
-  #expect(features: Features | null = null): void {
+  #expectWorker(features: Features | null = null): void {
     if (features === null) return
-    const forget = (): void => void this.#expected.delete(features)
-    this.#expected.set(features, this.#parts.later(reattachMs, forget))
+    const forget = (): void => void this.#expectedWorkers.delete(features)
+    this.#expectedWorkers.set(features, this.#parts.later(reattachMs, forget))
   }
 
-  #begin(connection: Connection, request: WorkerRequest): Partial<ConnectionHandlers> {
-    if (request.kind === 'channel') return this.#channel(connection, request.address)
+  #handleRequest(connection: Connection, request: WorkerRequest): Partial<ConnectionHandlers> {
+    if (request.kind === 'channel') return this.#relayChannel(connection, request.address)
     if (request.kind === 'state') {
       const { machine } = this.#parts
       return sendState(
@@ -177,21 +177,21 @@ export class Workers {
       })
       return { closed: () => waiting.cancel() }
     }
-    this.#attached.set(connection, request)
-    this.#expect(request.expected)
+    this.#attachedWorkers.set(connection, request)
+    this.#expectWorker(request.expected)
     this.report()
     return {
       frame: (bytes) => {
         if (parseFrame<LeaveRequest>(bytes).kind !== 'leave') return
-        this.#attached.set(connection, { ...request, startedAt: 0 })
+        this.#attachedWorkers.set(connection, { ...request, startedAt: 0 })
         this.report()
       },
-      closed: () => this.#attached.delete(connection) && this.report(),
+      closed: () => this.#attachedWorkers.delete(connection) && this.report(),
     }
   }
 
   /** Relays a worker's client messages. The worker owns its sessions, which survive a takeover. */
-  #channel(connection: Connection, address: string | null): ConnectionHandlers {
+  #relayChannel(connection: Connection, address: string | null): ConnectionHandlers {
     if (address === null || address === this.#host.address) {
       connection.send(encodeFrame(true))
       return clientListener(() => this.#host.member)(connection)

@@ -26,7 +26,7 @@ export function refusalOf(
       `(Kontiki ${releaseVersion}) version ${protocolVersion}; run the same release on both`
     return ['OTHER_VERSION', text]
   }
-  if (differs(from.clusterId, us.clusterId)) {
+  if (areKnownAndDifferent(from.clusterId, us.clusterId)) {
     return otherCluster(from.serverId, from.clusterId, us)
   }
   if (to !== us.serverId) return ['OTHER_SERVER', `this is ${us.serverId}, not ${to}`]
@@ -56,7 +56,7 @@ export function objectionTo(
   wanted: ServerIdentity,
   us: ServerIdentity,
 ): Objection | null {
-  if (differs(identity.clusterId, wanted.clusterId)) {
+  if (areKnownAndDifferent(identity.clusterId, wanted.clusterId)) {
     return otherCluster(wanted.serverId, identity.clusterId, us)
   }
   if (identity.serverId !== wanted.serverId) {
@@ -90,7 +90,7 @@ export function isAboutIdentity(code: string): boolean {
 }
 
 /** Whether both values are known and differ. */
-function differs<Value extends string | number>(one: Value, other: Value): boolean {
+function areKnownAndDifferent<Value extends string | number>(one: Value, other: Value): boolean {
   return Boolean(one) && Boolean(other) && one !== other
 }
 
@@ -110,7 +110,7 @@ interface SeenServer {
  * servers therefore remember, while they run, how often it was started and what it acknowledged.
  */
 export class StaleCopyDetector {
-  readonly #seen = new Map<ServerId, SeenServer>()
+  readonly #servers = new Map<ServerId, SeenServer>()
   readonly #acknowledgedBy: (id: ServerId) => AcknowledgedState | null
 
   constructor(acknowledgedBy: (id: ServerId) => AcknowledgedState | null) {
@@ -129,7 +129,7 @@ export class StaleCopyDetector {
       if (!isOther || boot.startId === 0) return null
       return ['OTHER_COPY', `${serverId} already runs with another copy of its data directory`]
     }
-    const seen = this.#seen.get(serverId)
+    const seen = this.#servers.get(serverId)
     const before = seen?.incarnation === incarnation ? seen.boot : null
     // The process is still the same, so it cannot have lost what it acknowledged since its start.
     const isSame = before?.start === boot.start && before.startId === boot.startId
@@ -144,7 +144,7 @@ export class StaleCopyDetector {
     const acknowledged = this.#acknowledgedBy(serverId)
     if (acknowledged === null) return null
     // The configuration may lack a learner's incarnation. Then use the only one that was seen.
-    const seen = this.#seen.get(serverId)
+    const seen = this.#servers.get(serverId)
     const sender = acknowledged.incarnation ?? (seen?.isOnly === true ? seen.incarnation : null)
     if (sender !== incarnation) return null
     const missing = missingAcknowledgements(acknowledged, boot)
@@ -152,10 +152,10 @@ export class StaleCopyDetector {
   }
 
   #remember(serverId: ServerId, seen: SeenServer): void {
-    this.#seen.delete(serverId)
-    this.#seen.set(serverId, seen)
-    const [oldest] = this.#seen.keys()
-    if (this.#seen.size > serversMax && oldest !== undefined) this.#seen.delete(oldest)
+    this.#servers.delete(serverId)
+    this.#servers.set(serverId, seen)
+    const [oldest] = this.#servers.keys()
+    if (this.#servers.size > serversMax && oldest !== undefined) this.#servers.delete(oldest)
   }
 }
 

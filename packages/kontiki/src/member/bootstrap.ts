@@ -23,7 +23,7 @@ export class Bootstrap {
   readonly #parts: MemberParts
   readonly #phase: MemberPhase
   readonly #identity: ClusterIdentity
-  readonly #settle: EnterCluster
+  readonly #enterCluster: EnterCluster
   #hasOtherMembers: boolean
   #isBootstrappingLater = false
   #isSecondClusterReported = false
@@ -37,7 +37,7 @@ export class Bootstrap {
     this.#parts = parts
     this.#phase = phase
     this.#identity = identity
-    this.#settle = settle
+    this.#enterCluster = settle
     this.#hasOtherMembers = parts.data.hasMetCluster
   }
 
@@ -53,15 +53,15 @@ export class Bootstrap {
     const record = this.#identity.identified(peer, by)
     if (record === null || this.#phase.isClosed) return
     // Another initial member already belongs to the cluster, so the cluster exists.
-    if (peer.standing === 'member') this.#settle(record, peer.isMigrated)
+    if (peer.standing === 'member') this.#enterCluster(record, peer.isMigrated)
     else if (this.#isBootstrappingLater) return
     else if (this.#identity.takeMemberListConflict()) this.#bootstrapLater()
-    else this.#settle(record)
+    else this.#enterCluster(record)
   }
 
   /** Handles a refusal, which may show that a cluster exists already. */
   refused(refusal: RefusedServer): void {
-    if (this.#showsCluster(refusal)) this.noteCluster()
+    if (this.#provesClusterExists(refusal)) this.noteCluster()
     this.#checkFormerCluster(refusal)
   }
 
@@ -94,7 +94,7 @@ export class Bootstrap {
    * Whether a refusal shows that a listed server has a cluster. Only refusals by the peer count,
    * since any program can send a hello. A server restored from a backup ignores that cluster.
    */
-  #showsCluster({ by, code }: RefusedServer): boolean {
+  #provesClusterExists({ by, code }: RefusedServer): boolean {
     if (by !== 'peer' || this.#identity.standing !== 'founding' || this.#parts.data.backup !== null)
       return false
     // Two initial members with different ids in their settings have no cluster yet.
@@ -130,7 +130,8 @@ export class Bootstrap {
    * unless it has no port, or stores nothing on disk and so has no data to lose.
    */
   #bootstrapAlone(record: ClusterRecord): void {
-    if (this.#parts.data.start === null || this.#parts.plan.start === 'alone') this.#settle(record)
+    if (this.#parts.data.start === null || this.#parts.plan.start === 'alone')
+      this.#enterCluster(record)
     else this.#bootstrapLater()
   }
 
@@ -146,7 +147,7 @@ export class Bootstrap {
       const record = this.#identity.newCluster()
       if (record === null) return
       if (this.#identity.takeMemberListConflict()) this.#bootstrapLater()
-      else this.#settle(record)
+      else this.#enterCluster(record)
     })
   }
 }

@@ -69,7 +69,7 @@ export class ClusterIdentity {
   /** The server is the only initial member of its cluster, which may exist already. */
   readonly bootstrapsAlone: boolean
   /** The other initial members that were contacted, with their latest identity. */
-  readonly #contacted = new Map<ServerId, ServerIdentity>()
+  readonly #contactedMembers = new Map<ServerId, ServerIdentity>()
   /** A cluster exists that this server should belong to, so it must not bootstrap one. */
   hasMetCluster: boolean
   #hasMemberListConflict = false
@@ -78,7 +78,7 @@ export class ClusterIdentity {
   #committedConfigurationIndex: LogIndex = 0
   #isCurrentMember = false
   #knowsMembers = false
-  #boot: BootRecord = noBoot
+  #bootRecord: BootRecord = noBoot
 
   constructor(start: ClusterStart) {
     const { serverId, incarnation, clusterId, record, founders, backup, hash } = start
@@ -107,13 +107,13 @@ export class ClusterIdentity {
       committedConfigurationIndex: this.#committedConfigurationIndex,
       isCurrentMember: this.#isCurrentMember,
       ...(this.#isMigrated() ? { isMigrated: true } : {}),
-      boot: this.#boot,
+      boot: this.#bootRecord,
     }
   }
 
   /** Sets the boot record of this process, which the server's hello contains. */
   begins(boot: BootRecord): void {
-    this.#boot = boot
+    this.#bootRecord = boot
   }
 
   /** Updates the identity from the configurations in the log. Returns whether it has changed. */
@@ -141,7 +141,7 @@ export class ClusterIdentity {
   get waitsFor(): readonly ServerId[] {
     if (this.#standing !== 'founding') return []
     return [...this.#initialMembers.keys()].filter(
-      (id) => id !== this.#serverId && !this.#contacted.has(id),
+      (id) => id !== this.#serverId && !this.#contactedMembers.has(id),
     )
   }
 
@@ -220,7 +220,7 @@ export class ClusterIdentity {
       return this.#backup === null ? { clusterId: peer.clusterId, founders: null } : null
     }
     if (this.#standing !== 'founding') return null
-    if (by === 'peer') this.#contacted.set(peer.serverId, peer)
+    if (by === 'peer') this.#contactedMembers.set(peer.serverId, peer)
     return this.newCluster()
   }
 
@@ -310,13 +310,13 @@ export class ClusterIdentity {
 
   #allInitialMembers(): InitialMember[] {
     return [...this.#initialMembers].map(([id, address]) => {
-      const incarnation = this.#contacted.get(id)?.incarnation ?? this.#incarnation
+      const incarnation = this.#contactedMembers.get(id)?.incarnation ?? this.#incarnation
       return { id, address, incarnation }
     })
   }
 
   #peerInOtherCluster(clusterId: string): ServerIdentity | null {
-    const heard = [...this.#contacted.values()]
+    const heard = [...this.#contactedMembers.values()]
     return heard.find((peer) => peer.clusterId !== '' && peer.clusterId !== clusterId) ?? null
   }
 }

@@ -16,7 +16,7 @@ export class ConfiguredPeers {
   readonly #transport: PeerTransport
   readonly #addresses: PeerAddresses
   /** Members with an invalid name or address, each with a line for the operator. */
-  #unusable: ReadonlyMap<string, string> = new Map()
+  #invalidMembers: ReadonlyMap<string, string> = new Map()
   /** For each member that may have moved: the function that cancels the check of its address. */
   readonly #moveChecks = new Map<string, () => void>()
 
@@ -34,7 +34,7 @@ export class ConfiguredPeers {
 
   /** Describes each member to which no connection is possible. */
   get problems(): Iterable<string> {
-    return this.#unusable.values()
+    return this.#invalidMembers.values()
   }
 
   /**
@@ -49,7 +49,7 @@ export class ConfiguredPeers {
       serversOf(newest).filter((id) => id !== this.#parts.plan.id && isName(id)),
     )
     const former = new Set([...this.#parts.servers.keys(), ...serversOf(previous ?? newest)])
-    const unusable = unusableIn(newest)
+    const unusable = invalidMembersIn(newest)
     const usable = [...newest.addresses].filter(([id]) => !unusable.has(id))
     this.#addresses.configured(new Map(usable))
     const taken = new Set(newest.addresses.values())
@@ -66,13 +66,13 @@ export class ConfiguredPeers {
       const address = this.#addresses.addressOf(id)
       this.#transport.setPeer({ id, address, incarnation: incarnationOf(newest, id) ?? 0 })
     }
-    this.#warnOf(unusable)
+    this.#warnOfInvalidMembers(unusable)
   }
 
   /** Warns of new unusable members in a later turn, since the start has no listeners yet. */
-  #warnOf(unusable: ReadonlyMap<string, string>): void {
-    const before = this.#unusable
-    this.#unusable = unusable
+  #warnOfInvalidMembers(unusable: ReadonlyMap<string, string>): void {
+    const before = this.#invalidMembers
+    this.#invalidMembers = unusable
     for (const [id, line] of unusable) {
       if (before.get(id) === line) continue
       this.#parts.clock.soon(() => {
@@ -113,7 +113,7 @@ export class ConfiguredPeers {
  * Returns the members with an invalid name or address, to which no connection is possible. Changes
  * that add such a member are refused, but a log from before this rule may contain one.
  */
-function unusableIn(configuration: Configuration): Map<string, string> {
+function invalidMembersIn(configuration: Configuration): Map<string, string> {
   const unusable = new Map<string, string>()
   for (const [id, address] of configuration.addresses) {
     if (!isName(id)) {

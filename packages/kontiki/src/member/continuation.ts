@@ -15,10 +15,10 @@ import {
 import { readStoreSnapshot, writeStoreSnapshot } from '../store/index.ts'
 
 /** The indexes to skip if the clock is wrong: enough for 115 days at 100,000 changes a second. */
-const defaultSkip = 1e12
+const defaultSkippedIndexes = 1e12
 
 /** The highest index at which a cluster may continue. Half of the safe integers remain. */
-const continuationMax = 2 ** 52 - 1
+const continuationIndexMax = 2 ** 52 - 1
 
 /**
  * Returns the log index and the revision at which a new cluster continues. `used` is the highest of
@@ -30,13 +30,15 @@ const continuationMax = 2 ** 52 - 1
  */
 export function continuationOf(used: number, nowMs: Milliseconds): number {
   const now = Math.floor(nowMs * 1000)
-  return withinBounds(now > used ? now : used + defaultSkip + (now % defaultSkip))
+  return checkedContinuation(
+    now > used ? now : used + defaultSkippedIndexes + (now % defaultSkippedIndexes),
+  )
 }
 
-function withinBounds(continuation: number): number {
-  if (continuation <= continuationMax) return continuation
+function checkedContinuation(continuation: number): number {
+  if (continuation <= continuationIndexMax) return continuation
   throw new RangeError(
-    `the new cluster would continue at ${continuation}, above ${continuationMax}; ` +
+    `the new cluster would continue at ${continuation}, above ${continuationIndexMax}; ` +
       'check the clock of this machine, and --bump-revision',
   )
 }
@@ -75,7 +77,7 @@ export function* withRevision(
   const { header, entries } = readStoreSnapshot(reader.section())
   // Drop the lease checkpoints, because the leases may have been renewed since.
   const renewed = { ...header, checkpoints: undefined }
-  const raised = { ...renewed, revision: withinBounds(revision), compactRevision: revision }
+  const raised = { ...renewed, revision: checkedContinuation(revision), compactRevision: revision }
   yield* writeSection(writeStoreSnapshot(raised, entries))
   while (!reader.isAtEnd) yield* writeSection(reader.section())
 }

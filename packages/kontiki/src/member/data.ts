@@ -88,13 +88,13 @@ export function openData(
   const directory = new DataDirectory(files, plan, parts)
   if (plan.rebuild) directory.mended.push(...repairSmallFiles(disk, parts.checksum))
   prepare(files, directory.mended)
-  if (!isUnused(disk)) return openUsed(files, directory, plan, parts)
+  if (!isUnused(disk)) return openMemberData(files, directory, plan, parts)
   requireStart(plan, disk.path)
   const before = disk.list()
   try {
     // Remove an earlier log's `cluster.copy`, so that no repair restores it for the new log.
     if (before.includes(clusterCopyName)) disk.remove(clusterCopyName)
-    return openUsed(files, directory, plan, parts)
+    return openMemberData(files, directory, plan, parts)
   } catch (error) {
     for (const name of disk.list()) {
       if (!before.includes(name) && !name.startsWith('lock.')) disk.remove(name)
@@ -103,7 +103,7 @@ export function openData(
   }
 }
 
-function openUsed(
+function openMemberData(
   disk: Disk,
   directory: DataDirectory,
   plan: DataPlan,

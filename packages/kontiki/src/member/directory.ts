@@ -127,7 +127,7 @@ export class DataDirectory {
   /** The latest entry that is known to be committed. */
   #committedEntry: CommittedEntry
   /** The content of the file `committed`, including a write in progress. */
-  #recorded = { index: 0, sequence: 0 }
+  #recordedProgress = { index: 0, sequence: 0 }
 
   constructor(disk: SmallFiles, plan: DirectoryPlan, parts: DataParts) {
     const { clock, random, checksum, later, failed } = parts
@@ -167,11 +167,11 @@ export class DataDirectory {
       logId === null ? null : readClusterRecord(this.#disk, logId, this.#parts.checksum)
     if (logId === null || record === null || record.backup !== undefined) return this.#open()
     this.#logId = logId
-    const hasOthers = !isAlone && this.#hasOthers(record)
+    const hasOthers = !isAlone && this.#hasHadOtherMembers(record)
     try {
-      this.#requireCurrent()
+      this.#requireNotStale()
       this.#repairTermBound(hasOthers)
-      const open = (): SegmentedLog => (hasOthers ? this.#open() : this.#openAlone())
+      const open = (): SegmentedLog => (hasOthers ? this.#open() : this.#openAsSoleMember())
       return rebuild ? this.#openWithRepair(open) : open()
     } catch (error) {
       const isOfMarks =
@@ -248,7 +248,7 @@ export class DataDirectory {
       if (this.isStale) quarantineSnapshots(this.#disk)
       this.#unmarkStale()
       const log = this.#open()
-      return { storage: log, snapshots: log.snapshots, start: this.#beginAt(log, bound) }
+      return { storage: log, snapshots: log.snapshots, start: this.#recordNewStart(log, bound) }
     })
   }
 
@@ -281,7 +281,7 @@ export class DataDirectory {
     const bound = boundOfRebuild(limit.bound, termMin)
     limit.replace(bound)
     this.#unmarkStale()
-    const start = this.#beginAt(this.#log as SegmentedLog, bound)
+    const start = this.#recordNewStart(this.#log as SegmentedLog, bound)
     return { rebuildTerm: bound.rebuildTerm, start }
   }
 
@@ -296,7 +296,7 @@ export class DataDirectory {
    */
   recordProgress(entry: CommittedEntry | null): void {
     this.#committedEntry = entry ?? this.#committedEntry
-    if (this.#log !== null && this.#changesInProgress === 0) this.#record(this.#log)
+    if (this.#log !== null && this.#changesInProgress === 0) this.#writeProgress(this.#log)
   }
 
   /** Copies the segments with the entries from `from` on. Returns the copies' paths. */
@@ -325,11 +325,13 @@ export class DataDirectory {
     })
   }
 
-  #record({ extent: { sequence, active } }: SegmentedLog): void {
+  #writeProgress({ extent: { sequence, active } }: SegmentedLog): void {
     const progress = { ...this.#committedEntry, sequence, salt: active.salt }
-    const isKnown = progress.index === this.#recorded.index && sequence === this.#recorded.sequence
+    const isKnown =
+      progress.index === this.#recordedProgress.index &&
+      sequence === this.#recordedProgress.sequence
     if (isKnown || sequence === 1 || this.#foreignDirectoryError() !== null) return
-    this.#recorded = progress
+    this.#recordedProgress = progress
     const writer = { segment: active.number, isClosed: this.#isClosed }
     writeCommitted(
       this.#disk,
@@ -367,8 +369,8 @@ export class DataDirectory {
     log.close((error) => {
       this.#whenIdle(() => {
         // The file may have been deleted since its last write.
-        this.#recorded = { index: 0, sequence: 0 }
-        if (error === null) this.#record(log)
+        this.#recordedProgress = { index: 0, sequence: 0 }
+        if (error === null) this.#writeProgress(log)
         this.#whenIdle(() => done(error))
       })
       ended()
@@ -379,7 +381,7 @@ export class DataDirectory {
    * Records a new start with a count of at least the rebuild term. The other servers refuse a start
    * count that they have seen, and a stale directory lacks the latest count.
    */
-  #beginAt(log: SegmentedLog, { rebuildTerm }: TermBound): StartRecord {
+  #recordNewStart(log: SegmentedLog, { rebuildTerm }: TermBound): StartRecord {
     if (log !== this.#log) return this.begin(log, rebuildTerm)
     return countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, rebuildTerm)
   }
@@ -428,7 +430,7 @@ export class DataDirectory {
     if (this.isStale) this.#disk.remove(staleMarkerName)
   }
 
-  #requireCurrent(): void {
+  #requireNotStale(): void {
     if (!this.isStale) return
     const problem = `${this.#disk.path}/${staleMarkerName} marks the data directory as stale`
     throw new StorageError('LOST', `${problem}; ${rebuildRemedy}`, staleMarkerName)
@@ -439,7 +441,7 @@ export class DataDirectory {
   }
 
   /** Opens a lone server's log. In a live copy, `committed` may be ahead, and is then removed. */
-  #openAlone(): SegmentedLog {
+  #openAsSoleMember(): SegmentedLog {
     try {
       return this.#open()
     } catch (error) {
@@ -470,7 +472,7 @@ export class DataDirectory {
   }
 
   /** Whether the cluster has had other members. A lone initial member has a marker file then. */
-  #hasOthers({ founders }: ClusterRecord): boolean {
+  #hasHadOtherMembers({ founders }: ClusterRecord): boolean {
     return founders?.length !== 1 || this.isStale || this.#disk.list().includes(metClusterName)
   }
 

@@ -18,10 +18,10 @@ export const machinesFolder = 'machines'
 const damagedFolder = `${machinesFolder}.damaged`
 
 /** The folder of the empty files that are used while a damaged member waits for a leader. */
-const waitingFolder = `${machinesFolder}.waiting`
+const placeholderFolder = `${machinesFolder}.waiting`
 
 /** The space that a restore should leave for the log. */
-const spareBytes = 64 * 1024 * 1024
+const logHeadroomBytes = 64 * 1024 * 1024
 
 type Done = (error: Error | null) => void
 
@@ -47,7 +47,7 @@ type Operation = (done: Done) => void
 /** A sequence of operations of the port. The error of an operation is thrown at its `yield`. */
 type Change = Generator<Operation, void, void>
 
-interface Queued {
+interface QueuedChange {
   readonly change: Change
   readonly done: Done
 }
@@ -59,7 +59,7 @@ export class MachineFolders {
   readonly #machine: { reset(): void }
   readonly #directory: DataDirectory | undefined
   /** The queue of changes. The first one is in progress. */
-  readonly #changes: Queued[] = []
+  readonly #changes: QueuedChange[] = []
   #isAbandoned = false
 
   constructor(port: FolderPort, machine: { reset(): void }, directory: DataDirectory | undefined) {
@@ -70,7 +70,7 @@ export class MachineFolders {
 
   /** Opens the files at the start. With `rebuild`, damaged files do not stop the start. */
   open(isLogDamaged: boolean, rebuild: boolean, done: Done): void {
-    this.#enqueue(this.#opening(isLogDamaged ? waitingFolder : machinesFolder, rebuild), done)
+    this.#enqueue(this.#openSteps(isLogDamaged ? placeholderFolder : machinesFolder, rebuild), done)
   }
 
   /** Throws if a state machine finds that its files are gone. */
@@ -85,27 +85,27 @@ export class MachineFolders {
 
   /** Closes the files, and leaves them as they are. The state machines forget all entries. */
   suspend(done: Done): void {
-    this.#reopen(this.#opening(waitingFolder, false), done)
+    this.#reopen(this.#openSteps(placeholderFolder, false), done)
   }
 
   /** Opens the files again, and sets `damage`. */
   resume(done: Done): void {
-    this.#reopen(this.#opening(machinesFolder, true), done)
+    this.#reopen(this.#openSteps(machinesFolder, true), done)
   }
 
   /** Quarantines the files, and opens empty ones in their place. */
   replace(done: Done): void {
-    this.#reopen(this.#replacing(), done)
+    this.#reopen(this.#replaceSteps(), done)
   }
 
   /** Deletes all quarantined files of the data directory, in the background. */
   removeQuarantined(): void {
-    this.#enqueue(this.#makingRoom(null), () => {})
+    this.#enqueue(this.#freeSpaceSteps(null), () => {})
   }
 
   /** Closes the files after the changes in progress. */
   close(done: () => void): void {
-    this.#enqueue(this.#closing(), () => done())
+    this.#enqueue(this.#closeSteps(), () => done())
   }
 
   #reopen(opening: Change, done: Done): void {
@@ -114,43 +114,43 @@ export class MachineFolders {
     this.#enqueue(opening, done)
   }
 
-  *#closing(): Change {
+  *#closeSteps(): Change {
     yield (done) => this.#port.close(done)
-    yield (done) => this.#port.remove(waitingFolder, done)
+    yield (done) => this.#port.remove(placeholderFolder, done)
   }
 
-  *#opening(folder: string, toleratesDamage: boolean): Change {
-    yield* this.#closing()
+  *#openSteps(folder: string, toleratesDamage: boolean): Change {
+    yield* this.#closeSteps()
     if (toleratesDamage) this.damage = null
     try {
-      yield (done) => this.#port.open(folder, (port) => this.#adapted(port), done)
+      yield (done) => this.#port.open(folder, (port) => this.#wrapPort(port), done)
     } catch (error) {
-      if (folder === waitingFolder || !toleratesDamage || !isDamage(error)) throw error
+      if (folder === placeholderFolder || !toleratesDamage || !isDamage(error)) throw error
       const problem = `the files in ${this.#port.path}/${folder} are damaged: ${textOf(error)}`
       const remedy = 'without other members, put exact copies back, or restore a backup'
       this.damage = new LocalFailure(`${problem}; ${remedy}`, { cause: error })
-      yield* this.#opening(waitingFolder, false)
+      yield* this.#openSteps(placeholderFolder, false)
     }
   }
 
-  *#replacing(): Change {
-    yield* this.#closing()
+  *#replaceSteps(): Change {
+    yield* this.#closeSteps()
     if (this.#port.exists(machinesFolder)) {
       yield (done) => this.#port.remove(damagedFolder, done)
       yield (done) => this.#port.rename(machinesFolder, damagedFolder, done)
     }
-    yield* this.#opening(machinesFolder, false)
+    yield* this.#openSteps(machinesFolder, false)
   }
 
   /** Deletes the quarantined files, unless `neededBytes` are free. */
-  *#makingRoom(neededBytes: number | null): Change {
+  *#freeSpaceSteps(neededBytes: number | null): Change {
     if (neededBytes !== null && !this.#port.lacks(neededBytes)) return
     this.#directory?.removeQuarantined()
     yield (done) => this.#port.remove(damagedFolder, done)
   }
 
   /** Wraps a port so that it deletes the quarantined files when it needs their space. */
-  #adapted(port: DiskPort): DiskPort {
+  #wrapPort(port: DiskPort): DiskPort {
     return {
       ...port,
       sync: (forgetThrough, done) => {
@@ -165,20 +165,20 @@ export class MachineFolders {
       },
       restore: (chunks, done) => {
         // The snapshot that is about to be restored is durable, so no other files are needed.
-        const neededBytes = (this.#directory?.snapshots?.latest?.size ?? 0) + spareBytes
+        const neededBytes = (this.#directory?.snapshots?.latest?.size ?? 0) + logHeadroomBytes
         // If there is still no space, the restore reports its own failure.
-        this.#enqueue(this.#makingRoom(neededBytes), () => port.restore(chunks, done))
+        this.#enqueue(this.#freeSpaceSteps(neededBytes), () => port.restore(chunks, done))
       },
     }
   }
 
   #enqueue(change: Change, done: Done): void {
-    if (this.#changes.push({ change, done }) === 1) this.#advance(null)
+    if (this.#changes.push({ change, done }) === 1) this.#continueChange(null)
   }
 
   /** Continues the first change with the result of its last operation. */
-  #advance(error: Error | null): void {
-    const { change, done } = this.#changes[0] as Queued
+  #continueChange(error: Error | null): void {
+    const { change, done } = this.#changes[0] as QueuedChange
     let operation: Operation | undefined
     let failure: Error | null = null
     try {
@@ -187,13 +187,13 @@ export class MachineFolders {
       failure = thrown as Error
     }
     if (operation !== undefined) {
-      operation((result) => this.#advance(result))
+      operation((result) => this.#continueChange(result))
       return
     }
     this.#changes.shift()
     // A change that `done` adds to an empty queue begins by itself.
     const hasNext = this.#changes.length > 0
     done(failure)
-    if (hasNext) this.#advance(null)
+    if (hasNext) this.#continueChange(null)
   }
 }

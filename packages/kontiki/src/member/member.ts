@@ -91,13 +91,13 @@ export class ClusterMember {
     this.transport = this.#makeTransport()
     this.#peers = new ConfiguredPeers(parts, this.#phase, this.transport, this.#addresses)
     this.#bootstrap = new Bootstrap(parts, this.#phase, this.#identity, (record, isMigrated) => {
-      this.#settle(record, isMigrated)
+      this.#joinCluster(record, isMigrated)
     })
     this.#repairs = new Repairs(parts, {
       replica: () => this.replica,
       send: (to, bytes) => this.transport.send(to, bytes),
       checked: () => this.#recordIncarnations(),
-      withdraw: (isStopped) => this.#withdraw(isStopped),
+      withdraw: (isStopped) => this.#stopParticipating(isStopped),
       restart: (log, lacksState) => this.#restart(log, lacksState),
       rejoin: (start, rebuildTerm) => this.#rejoin(start, rebuildTerm),
     })
@@ -120,9 +120,10 @@ export class ClusterMember {
     // The configuration must be loaded before the first connection, to check the identity of the
     // peers.
     if (record !== null && damage !== null) this.#startDamaged(record)
-    else if (record !== null && !this.#skip.isDue) this.#load(record)
-    else if (record === null && this.#parts.plan.start === 'join') this.#load({ founders: null })
-    this.#requireAlone()
+    else if (record !== null && !this.#skip.isDue) this.#loadReplica(record)
+    else if (record === null && this.#parts.plan.start === 'join')
+      this.#loadReplica({ founders: null })
+    this.#requireSoleMember()
     if (!this.#isHeld) this.resume()
   }
 
@@ -143,9 +144,9 @@ export class ClusterMember {
       if (this.#phase.participates) this.replica?.receive(bytes, source.id)
       else this.#repairs.receive(bytes, source.id)
     })
-    if (this.#repairs.damageAtStart === null) this.#run()
+    if (this.#repairs.damageAtStart === null) this.#startReplica()
     this.#repairs.start()
-    if (!this.#bootstrap.start() && record !== null && this.#skip.isDue) this.#settle(record)
+    if (!this.#bootstrap.start() && record !== null && this.#skip.isDue) this.#joinCluster(record)
     // Reported in a later turn, when the caller has had time to add its listeners.
     this.#parts.clock.soon(() => {
       if (this.#phase.isClosed) return
@@ -159,7 +160,7 @@ export class ClusterMember {
     if (this.#parts.holds?.(request, reply) === true) return
     const isMigrating = this.#parts.migration?.isPending === true && request.kind !== 'adminRequest'
     const hasState = this.replica !== null && this.replica.fetch === null
-    if ((hasState && !this.#isHeld && !isMigrating) || isAboutServer(request)) {
+    if ((hasState && !this.#isHeld && !isMigrating) || needsNoCluster(request)) {
       this.#currentReplica.handleClient(request, reply)
       return
     }
@@ -220,7 +221,7 @@ export class ClusterMember {
 
   /** Bootstraps or joins the cluster that discovery has selected. */
   enter(record: ClusterRecord, isMigrated: boolean): void {
-    this.#settle(record, isMigrated)
+    this.#joinCluster(record, isMigrated)
   }
 
   /** See {@link Bootstrap.noteCluster}. */
@@ -248,7 +249,7 @@ export class ClusterMember {
   }
 
   /** Throws if a server without a port has the data of a cluster with other members. */
-  #requireAlone(): void {
+  #requireSoleMember(): void {
     const members = serversOf(this.#phase.configuration)
     const hasCluster = this.replica !== null || this.#identity.hasMetCluster
     if (this.#parts.plan.start !== 'alone' || !hasCluster || members.join() === this.id) return
@@ -257,10 +258,10 @@ export class ClusterMember {
   }
 
   get #currentReplica(): Replica {
-    return this.replica ?? this.#placeholder()
+    return this.replica ?? this.#ensurePlaceholder()
   }
 
-  #placeholder(): Replica {
+  #ensurePlaceholder(): Replica {
     this.#placeholderReplica ??= this.#makeReplica(emptyConfiguration, null)
     return this.#placeholderReplica
   }
@@ -280,7 +281,7 @@ export class ClusterMember {
       random: () => jitter.float(),
     }
     return new PeerTransport(this.#identity.own, peers, dialer, options, {
-      identified: (peer, address, by) => this.#identified(peer, address, by),
+      identified: (peer, address, by) => this.#onPeerIdentified(peer, address, by),
       objection: (peer, wanted) => this.#gate.objection(peer, wanted),
       lost: (id, problem) => {
         if (!serversOf(this.#phase.configuration).includes(id)) return
@@ -390,7 +391,7 @@ export class ClusterMember {
     })
   }
 
-  #identified(peer: ServerIdentity, address: string, by: 'us' | 'peer'): void {
+  #onPeerIdentified(peer: ServerIdentity, address: string, by: 'us' | 'peer'): void {
     const { serverId: id } = peer
     this.#gate.accepted(id, by)
     const isKnown = this.#parts.servers.has(id) || this.#gate.placeOf(peer).isMember
@@ -402,12 +403,14 @@ export class ClusterMember {
   }
 
   /** Stores the record of the cluster. From then on the server belongs to it permanently. */
-  #settle(record: ClusterRecord, isMigrated = false): void {
+  #joinCluster(record: ClusterRecord, isMigrated = false): void {
     if (this.#phase.isClosed) return
     if (this.#skip.isDue) {
       // Create the placeholder now: during the skip, it would take over the on-disk state machines.
-      if (this.#parts.data.machineFiles !== undefined) this.#placeholder()
-      this.#skip.run(record, (error) => (error ? this.#parts.failed(error) : this.#settle(record)))
+      if (this.#parts.data.machineFiles !== undefined) this.#ensurePlaceholder()
+      this.#skip.run(record, (error) =>
+        error ? this.#parts.failed(error) : this.#joinCluster(record),
+      )
       return
     }
     try {
@@ -419,17 +422,21 @@ export class ClusterMember {
     }
     this.#identity.settle(record)
     const isNew = this.#phase.current.kind === 'waiting'
-    if (isNew) this.#load(record)
+    if (isNew) this.#loadReplica(record)
     this.transport.become(this.#identity.own)
-    if (isNew) this.#run()
+    if (isNew) this.#startReplica()
   }
 
   /** Starts the replica, if one is loaded. */
-  #run(): void {
+  #startReplica(): void {
     if (this.#phase.current.kind === 'loaded') this.#phase.continueAs('running').start()
   }
 
-  #load({ founders }: Pick<ClusterRecord, 'founders'>, newLog?: NewLog, lacksState = false): void {
+  #loadReplica(
+    { founders }: Pick<ClusterRecord, 'founders'>,
+    newLog?: NewLog,
+    lacksState = false,
+  ): void {
     const data = newLog ?? { ...this.#parts.data, storage: this.#skip.storage }
     const replica = this.#makeReplica(firstConfiguration(founders), data, lacksState)
     this.#phase.enter({ kind: 'loaded', replica })
@@ -448,7 +455,7 @@ export class ClusterMember {
   }
 
   /** Stops participating, and reconnects with a hello that claims no data, which peers accept. */
-  #withdraw(isReplicaStopped: boolean): void {
+  #stopParticipating(isReplicaStopped: boolean): void {
     if (isReplicaStopped) this.#phase.enter({ kind: 'damaged', members: this.#phase.configuration })
     else this.#phase.continueAs('outdated')
     this.#reconnectPeers({ ...noBoot, startId: this.#identity.own.boot.startId })
@@ -456,9 +463,9 @@ export class ClusterMember {
 
   #restart(log: NewLog, lacksState: boolean): void {
     const storage = this.#parts.data.wrapStorage?.(log.storage) ?? log.storage
-    this.#load({ founders: this.#initialMembers }, { ...log, storage }, lacksState)
+    this.#loadReplica({ founders: this.#initialMembers }, { ...log, storage }, lacksState)
     this.#reconnectPeers(this.#identity.own.boot)
-    this.#run()
+    this.#startReplica()
   }
 
   #rejoin(start: StartRecord, rebuildTerm: Term): void {
@@ -517,7 +524,7 @@ export class ClusterMember {
 }
 
 /** Whether a request concerns only this server, and so needs no cluster. */
-function isAboutServer(request: ClientRequestMessage): boolean {
+function needsNoCluster(request: ClientRequestMessage): boolean {
   if (request.kind !== 'adminRequest') return request.kind === 'statusRequest'
   const question = parseAdminQuestion(request.json)
   return typeof question !== 'string' && question.kind === 'observe'

@@ -7,16 +7,16 @@
 import type { ServerId } from '../raft/index.ts'
 
 /** The most reported addresses to remember, since any client can invent names. */
-const reportedMax = 1024
+const reportedAddressesMax = 1024
 
 export class PeerAddresses {
-  readonly #own: ServerId
-  readonly #moved: (id: ServerId, address: string) => void
+  readonly #ownId: ServerId
+  readonly #onMoved: (id: ServerId, address: string) => void
   readonly #addresses: Map<ServerId, string>
   /** The addresses in the newest configuration. */
-  #configured: ReadonlyMap<ServerId, string> = new Map()
+  #configuredAddresses: ReadonlyMap<ServerId, string> = new Map()
   /** The addresses that servers last reported for themselves. */
-  readonly #reported = new Map<ServerId, string>()
+  readonly #reportedAddresses = new Map<ServerId, string>()
 
   /** `moved` is called whenever the address of another server changes. */
   constructor(
@@ -24,8 +24,8 @@ export class PeerAddresses {
     given: ReadonlyMap<ServerId, string>,
     moved: (id: ServerId, address: string) => void,
   ) {
-    this.#own = own
-    this.#moved = moved
+    this.#ownId = own
+    this.#onMoved = moved
     this.#addresses = new Map(given)
   }
 
@@ -36,12 +36,12 @@ export class PeerAddresses {
 
   /** Changes the address of this server. */
   moveOwn(address: string): void {
-    this.#addresses.set(this.#own, address)
+    this.#addresses.set(this.#ownId, address)
   }
 
   /** Returns the address that a server last reported for itself, if another one is in use. */
   unusedAddressOf(id: ServerId): string | null {
-    const declared = this.#reported.get(id)
+    const declared = this.#reportedAddresses.get(id)
     return declared === undefined || declared === this.addressOf(id) ? null : declared
   }
 
@@ -50,12 +50,12 @@ export class PeerAddresses {
    * in missing addresses.
    */
   configured(addresses: ReadonlyMap<ServerId, string>): void {
-    const before = this.#configured
-    this.#configured = addresses
+    const before = this.#configuredAddresses
+    this.#configuredAddresses = addresses
     for (const [id, address] of addresses) {
       const isNews = before.size > 0 && before.get(id) !== address
-      const isConfirmed = this.#reported.get(id) === address
-      if (isNews || isConfirmed || !this.#addresses.has(id)) this.#set(id, address)
+      const isConfirmed = this.#reportedAddresses.get(id) === address
+      if (isNews || isConfirmed || !this.#addresses.has(id)) this.#setAddress(id, address)
     }
   }
 
@@ -65,25 +65,26 @@ export class PeerAddresses {
    */
   declared(id: ServerId, address: string, isMember = true): void {
     if (address === '') return
-    const before = this.#reported.get(id)
-    this.#reported.delete(id)
-    this.#reported.set(id, address)
-    const [oldest] = this.#reported.keys()
-    if (this.#reported.size > reportedMax && oldest !== undefined) this.#reported.delete(oldest)
+    const before = this.#reportedAddresses.get(id)
+    this.#reportedAddresses.delete(id)
+    this.#reportedAddresses.set(id, address)
+    const [oldest] = this.#reportedAddresses.keys()
+    if (this.#reportedAddresses.size > reportedAddressesMax && oldest !== undefined)
+      this.#reportedAddresses.delete(oldest)
     const hasMoved = before !== undefined && before !== address
-    const isConfirmed = this.#configured.get(id) === address
+    const isConfirmed = this.#configuredAddresses.get(id) === address
     const isNews = hasMoved || isConfirmed || !this.#addresses.has(id)
-    if (isMember && isNews) this.#set(id, address)
+    if (isMember && isNews) this.#setAddress(id, address)
   }
 
   /** Takes the address at which a member has just answered. */
   found(id: ServerId, address: string): void {
-    this.#set(id, address)
+    this.#setAddress(id, address)
   }
 
-  #set(id: ServerId, address: string): void {
-    if (id === this.#own || address === '' || this.#addresses.get(id) === address) return
+  #setAddress(id: ServerId, address: string): void {
+    if (id === this.#ownId || address === '' || this.#addresses.get(id) === address) return
     this.#addresses.set(id, address)
-    this.#moved(id, address)
+    this.#onMoved(id, address)
   }
 }

@@ -31,7 +31,7 @@ export class PeerGate {
   readonly #member: PeerGateParts
   /** The peers that have accepted this process with its current count of starts. */
   readonly #acceptedBy = new Set<string>()
-  readonly #staleCopies = new StaleCopyDetector((id) => {
+  readonly #staleCopyDetector = new StaleCopyDetector((id) => {
     const { replica } = this.#phase
     return replica === null ? null : acknowledgedBy(replica.state, id)
   })
@@ -53,7 +53,7 @@ export class PeerGate {
     if (objection !== null || wanted === null) return objection
     const isAnswering = this.#member.transport.openAddressOf(peer.serverId) !== null
     const running = isAnswering ? this.#member.transport.connectedAs(peer.serverId) : null
-    return this.#staleCopies.admit(peer, running)
+    return this.#staleCopyDetector.admit(peer, running)
   }
 
   placeOf({ serverId, incarnation }: ServerIdentity): PeerPlace {

@@ -99,7 +99,7 @@ export class PeerLink {
     this.#address = address
     this.#usesProvenAddress = false
     this.#attempts = 0
-    this.#drop()
+    this.#dropConnection()
     this.#dial()
   }
 
@@ -123,7 +123,7 @@ export class PeerLink {
   renew(): void {
     if (this.#connection === null) return
     this.#attempts = 0
-    this.#drop()
+    this.#dropConnection()
     this.#dial()
   }
 
@@ -137,12 +137,12 @@ export class PeerLink {
   }
 
   stop(): void {
-    this.#drop()
+    this.#dropConnection()
     this.#state = 'stopped'
   }
 
   /** Closes the connection and ignores its later events. */
-  #drop(): void {
+  #dropConnection(): void {
     this.#cancelRetry?.()
     this.#cancelRetry = null
     const connection = this.#connection
@@ -214,12 +214,12 @@ export class PeerLink {
     if (connection !== this.#connection) return
     this.#connection = null
     this.#identity = null
-    this.#failed(
+    this.#onFailure(
       problem ?? { code: 'CONNECTION_LOST', message: `${connection.remote} closed the connection` },
     )
   }
 
-  #failed(problem: ConnectionProblem): void {
+  #onFailure(problem: ConnectionProblem): void {
     const { backoff, dialer } = this.#owner
     const { backoffMinMs, backoffMaxMs, random } = backoff
     const isRefused = this.#state === 'refused'

@@ -157,8 +157,8 @@ export class PeerTransport implements Transport {
   readonly #peers = new Map<string, LinkedPeer>()
   readonly #incoming = new IncomingConnections()
   #receive: Receive | null = null
-  #disconnected: ((from: string) => void) | null = null
-  #arriving: ((peer: string) => void) | null = null
+  #onDisconnected: ((from: string) => void) | null = null
+  #onArriving: ((peer: string) => void) | null = null
   readonly #outages: Outages
   #isStopped = false
 
@@ -189,11 +189,11 @@ export class PeerTransport implements Transport {
   }
 
   onDisconnected(listener: (from: string) => void): void {
-    this.#disconnected = listener
+    this.#onDisconnected = listener
   }
 
   onArriving(listener: (peer: string) => void): void {
-    this.#arriving = listener
+    this.#onArriving = listener
   }
 
   /** Stops sending and receiving. The listener closes its own connections. */
@@ -210,7 +210,7 @@ export class PeerTransport implements Transport {
     const peer = this.#peers.get(to)
     const incoming = peer?.links.normal.state === 'open' ? null : this.#returnPath(to, lane)
     if (incoming !== null) {
-      this.#count(incoming.send(bytes), bytes, 'sendDroppedQueueFull')
+      this.#countSend(incoming.send(bytes), bytes, 'sendDroppedQueueFull')
       return
     }
     if (peer === undefined) {
@@ -223,7 +223,7 @@ export class PeerTransport implements Transport {
     const isHeldBack = isInvitation(peer.peer.incarnation) && link.state !== 'open'
     const isTaken = !isHeldBack && link.send(bytes)
     const isFull = link.state === 'open'
-    this.#count(isTaken, bytes, isFull ? 'sendDroppedQueueFull' : 'sendDroppedNotConnected')
+    this.#countSend(isTaken, bytes, isFull ? 'sendDroppedQueueFull' : 'sendDroppedNotConnected')
   }
 
   /** Returns the connection of a server over which it may be answered; null if there is none. */
@@ -239,7 +239,7 @@ export class PeerTransport implements Transport {
     return (usable.find(({ hello }) => hello.lane === lane) ?? usable[0])?.connection ?? null
   }
 
-  #count(
+  #countSend(
     isSent: boolean,
     { length }: Uint8Array,
     reason: 'sendDroppedQueueFull' | 'sendDroppedNotConnected',
@@ -265,7 +265,7 @@ export class PeerTransport implements Transport {
     const isAnother = known.peer.incarnation !== peer.incarnation
     known.peer = peer
     known.lastRefusals = {}
-    if (isAnother) this.#recheck()
+    if (isAnother) this.#recheckConnections()
     if (!isElsewhere || this.#receive === null) return
     for (const lane of lanes) {
       if (lane === 'normal' || known.links.bulk.state !== 'idle')
@@ -292,7 +292,7 @@ export class PeerTransport implements Transport {
     const { clusterId, boot } = this.#identity
     const isNews = identity.clusterId !== clusterId || identity.boot.start !== boot.start
     this.#identity = identity
-    this.#recheck()
+    this.#recheckConnections()
     if (!isNews || this.#isStopped) return
     const isRepair = boot.startId !== 0 && identity.boot.start !== boot.start
     for (const { connection } of isRepair ? this.#incoming.all : []) {
@@ -335,7 +335,7 @@ export class PeerTransport implements Transport {
   /** Returns why connections to a peer fail; null if they work, or have only just failed. */
   outageOf(id: string): string | null {
     const error = this.#peers.get(id)?.links.normal.lastError ?? null
-    return error === null || this.#outages.isBrief(id) ? null : error.message
+    return error === null || this.#outages.isTooShortToReport(id) ? null : error.message
   }
 
   /** Sends a ping to each connected peer, and calls `answered` for each answer. */
@@ -385,13 +385,13 @@ export class PeerTransport implements Transport {
           if (isHeard) this.#deliver(source, bytes)
         },
         arriving: () => {
-          if (isHeard) this.#arriving?.(id)
+          if (isHeard) this.#onArriving?.(id)
         },
         closed: (error) => {
           if (!remove() || this.#isStopped || !isClosedByPeer(error)) return
           // Report the loss again if the bulk lane closes last, since it may have had a late ping.
           const isGone = hello.lane === 'normal' || this.#incoming.from(id).length === 0
-          if (isGone) this.#disconnected?.(id)
+          if (isGone) this.#onDisconnected?.(id)
         },
       },
     }
@@ -421,7 +421,7 @@ export class PeerTransport implements Transport {
   }
 
   /** Checks all connections again after the expected identities have changed. */
-  #recheck(): void {
+  #recheckConnections(): void {
     if (this.#isStopped || this.#receive === null) return
     for (const { connection, hello } of this.#incoming.all) {
       const refusal = this.#refusalOf(hello)
@@ -460,10 +460,11 @@ export class PeerTransport implements Transport {
         toIncarnation: isInvitation(expected()) ? hintOf(expected()) : expected(),
       }),
       objection: (identity: ServerIdentity) => this.#objectionTo(identity, id, expected()),
-      welcomed: (identity: ServerIdentity) => this.#welcomed(id, identity),
-      received: (identity: ServerIdentity, bytes: Uint8Array) => this.#answered(identity, bytes),
-      arriving: () => this.#arriving?.(id),
-      failed: (problem: ConnectionProblem, lane: Lane) => this.#failed(id, problem, lane),
+      welcomed: (identity: ServerIdentity) => this.#onWelcome(id, identity),
+      received: (identity: ServerIdentity, bytes: Uint8Array) =>
+        this.#onOutgoingLinkMessage(identity, bytes),
+      arriving: () => this.#onArriving?.(id),
+      failed: (problem: ConnectionProblem, lane: Lane) => this.#onLinkFailure(id, problem, lane),
     }
     const links = { normal: new PeerLink('normal', owner), bulk: new PeerLink('bulk', owner) }
     return { peer, links, lastRefusals: {} }
@@ -475,7 +476,7 @@ export class PeerTransport implements Transport {
     return objection ?? this.#events.objection(identity, null)
   }
 
-  #welcomed(id: string, identity: ServerIdentity): void {
+  #onWelcome(id: string, identity: ServerIdentity): void {
     this.counters.connected++
     const known = this.#peers.get(id)
     if (known !== undefined) known.lastRefusals = {}
@@ -487,7 +488,7 @@ export class PeerTransport implements Transport {
    * Handles a message on an outgoing connection. Its sender must pass the same checks as in a
    * hello.
    */
-  #answered(identity: ServerIdentity, bytes: Uint8Array): void {
+  #onOutgoingLinkMessage(identity: ServerIdentity, bytes: Uint8Array): void {
     const { serverId: id } = identity
     const objection = this.#events.objection(identity, this.#identity.incarnation)
     if (objection === null) {
@@ -499,7 +500,7 @@ export class PeerTransport implements Transport {
     this.#reportRefusal({ by: 'us', peer: id, remote, code, text, formerCluster: null })
   }
 
-  #failed(id: string, problem: ConnectionProblem, lane: Lane): void {
+  #onLinkFailure(id: string, problem: ConnectionProblem, lane: Lane): void {
     this.counters.disconnected++
     if (lane === 'normal') this.#outages.failed(id, problem.message)
     const remote = this.#peers.get(id)?.peer.address ?? ''
@@ -518,7 +519,7 @@ export class PeerTransport implements Transport {
   }
 }
 
-interface Incoming {
+interface IncomingConnection {
   readonly connection: ServerConnection
   readonly hello: Hello
   /**
@@ -532,13 +533,13 @@ interface Incoming {
  * Their hellos are kept, because they are checked again when the expected identities change.
  */
 class IncomingConnections {
-  readonly #byLane = new Map<string, Incoming>()
+  readonly #byLane = new Map<string, IncomingConnection>()
 
   /**
    * Adds a connection, and closes an older one of the same server and lane. Returns the function to
    * call when the connection has ended, which returns false if another one has replaced it.
    */
-  add(incoming: Incoming): () => boolean {
+  add(incoming: IncomingConnection): () => boolean {
     const { connection, hello } = incoming
     const { serverId } = hello.from
     const place = `${hello.lane} ${serverId}`
@@ -557,7 +558,7 @@ class IncomingConnections {
   }
 
   /** A copy of the list of all connections. */
-  get all(): readonly Incoming[] {
+  get all(): readonly IncomingConnection[] {
     return [...this.#byLane.values()]
   }
 
@@ -570,7 +571,7 @@ class IncomingConnections {
   }
 
   /** Returns the connections of one server. */
-  from(serverId: string): readonly Incoming[] {
+  from(serverId: string): readonly IncomingConnection[] {
     return this.all.filter(({ hello }) => hello.from.serverId === serverId)
   }
 }
@@ -594,7 +595,7 @@ interface OutageEvents {
 const outageMinMs = 2000
 
 /** The minimum outage that is reported for a peer that has announced its restart. */
-const restartMs = 60_000
+const restartGraceMs = 60_000
 
 /** Reports each outage of a peer once, however many attempts to connect fail. */
 class Outages {
@@ -620,16 +621,19 @@ class Outages {
     const state = this.#states.get(id)
     if (typeof state === 'object') state.problem = problem
     if (state !== 'connected') return
-    const cancel = this.#timers.later(this.expected.delete(id) ? restartMs : outageMinMs, () => {
-      this.#states.set(id, 'lost')
-      this.#events.lost(id, failing.problem)
-    })
+    const cancel = this.#timers.later(
+      this.expected.delete(id) ? restartGraceMs : outageMinMs,
+      () => {
+        this.#states.set(id, 'lost')
+        this.#events.lost(id, failing.problem)
+      },
+    )
     const failing = { problem, cancel }
     this.#states.set(id, failing)
   }
 
   /** Whether the peer's outage is still too short to be reported. */
-  isBrief(id: string): boolean {
+  isTooShortToReport(id: string): boolean {
     return typeof this.#states.get(id) === 'object'
   }
 

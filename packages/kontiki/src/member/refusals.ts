@@ -6,7 +6,7 @@ import { type Configuration, type Milliseconds, serversOf } from '../raft/index.
 import type { RefusedServer } from './peer-transport.ts'
 
 /** Number of servers to list. The oldest is removed first. */
-const linesMax = 64
+const listedServersMax = 64
 
 /**
  * Limit for log lines about unknown servers, which are neither members nor listed by the operator:
@@ -55,7 +55,7 @@ export class Refusals {
   lines(now: Milliseconds): readonly string[] {
     const recent = [...this.#loggedRefusals].filter(([, { at }]) => now - at <= refusalShownMs)
     return recent.map(([place, { line }]) => {
-      return place === '' ? line + andMore(this.#unknownCount - 1) : line
+      return place === '' ? line + omittedCountText(this.#unknownCount - 1) : line
     })
   }
 
@@ -64,16 +64,16 @@ export class Refusals {
    * other server is neither a member nor listed by the operator, so its name may be invented.
    */
   refused(refusal: RefusedServer, isUnknown: boolean, now: Milliseconds): string | null {
-    const line = this.#lineOf(refusal)
+    const line = this.#refusalLine(refusal)
     const { by, peer } = refusal
     const place = isUnknown ? '' : peer
     const before = this.#loggedRefusals.get(place)
     this.#loggedRefusals.delete(place)
     this.#loggedRefusals.set(place, { by, peer, line, at: now })
-    if (isUnknown) return this.#lineOfUnknown(line, now)
+    if (isUnknown) return this.#unknownServerLine(line, now)
     if (before?.line === line) return null
     const [oldest] = this.#loggedRefusals.keys()
-    if (this.#loggedRefusals.size > linesMax && oldest !== undefined)
+    if (this.#loggedRefusals.size > listedServersMax && oldest !== undefined)
       this.#loggedRefusals.delete(oldest)
     return line
   }
@@ -95,7 +95,7 @@ export class Refusals {
     }
   }
 
-  #lineOfUnknown(line: string, now: Milliseconds): string | null {
+  #unknownServerLine(line: string, now: Milliseconds): string | null {
     const lines = this.#unknownServerLines
     this.#unknownCount += 1
     if (now >= this.#periodEndsAt) {
@@ -107,17 +107,17 @@ export class Refusals {
       return null
     }
     lines.add(line)
-    const more = andMore(this.#unloggedCount)
+    const more = omittedCountText(this.#unloggedCount)
     this.#unloggedCount = 0
     return line + more
   }
 
-  #lineOf(refusal: RefusedServer): string {
+  #refusalLine(refusal: RefusedServer): string {
     const { by, peer, code, text } = refusal
-    if (code === 'NAME_TAKEN') return this.#lineOfName(refusal)
-    if (code === 'OTHER_COPY') return this.#lineOfCopy(refusal)
-    if (code === 'NOT_MEMBER') return this.#lineOfFormerMember(refusal)
-    if (isOwnDataLoss(refusal)) return this.#lineOfOurLoss(refusal)
+    if (code === 'NAME_TAKEN') return this.#nameConflictLine(refusal)
+    if (code === 'OTHER_COPY') return this.#cloneLine(refusal)
+    if (code === 'NOT_MEMBER') return this.#formerMemberLine(refusal)
+    if (isOwnDataLoss(refusal)) return this.#ownDataLossLine(refusal)
     if (by === 'us' && code === 'DATA_OLD') {
       return (
         `rejected server ${peer}, whose data directory is stale: ${text}; ` +
@@ -135,7 +135,7 @@ export class Refusals {
     return `${turned}: ${text}`
   }
 
-  #lineOfOurLoss({ peer, code, text }: RefusedServer): string {
+  #ownDataLossLine({ peer, code, text }: RefusedServer): string {
     const rejoin = rejoinAdvice(this.#id, this.#address)
     if (code === 'DATA_OLD') {
       return (
@@ -149,7 +149,7 @@ export class Refusals {
     )
   }
 
-  #lineOfFormerMember({ by, peer, text, remote }: RefusedServer): string {
+  #formerMemberLine({ by, peer, text, remote }: RefusedServer): string {
     const [what, id, address] =
       by === 'us'
         ? [`rejected server ${peer} at ${remote}`, peer, 'ADDRESS']
@@ -158,14 +158,14 @@ export class Refusals {
   }
 
   /** Describes a name conflict. The running server has its data, so do not advise removing it. */
-  #lineOfName({ by, peer, text, remote }: RefusedServer): string {
+  #nameConflictLine({ by, peer, text, remote }: RefusedServer): string {
     if (by === 'us') {
       return `rejected another server ${peer} at ${remote}: ${text}; stop it, or rename it`
     }
     return `server ${peer} rejected this server: ${text}; stop this one, or rename it`
   }
 
-  #lineOfCopy({ by, peer, text, remote }: RefusedServer): string {
+  #cloneLine({ by, peer, text, remote }: RefusedServer): string {
     const [id, address] = by === 'us' ? [peer, 'ADDRESS'] : [this.#id, this.#address]
     const what =
       by === 'us'
@@ -178,7 +178,7 @@ export class Refusals {
   }
 }
 
-function andMore(connections: number): string {
+function omittedCountText(connections: number): string {
   if (connections === 0) return ''
   return ` (and ${connections.toLocaleString('en')} more connections of unknown servers)`
 }

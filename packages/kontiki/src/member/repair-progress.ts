@@ -25,7 +25,7 @@ type Step =
   /** The member participates again, and fetches the state or the entries that it lacks. */
   | { readonly kind: 'catchingUp'; readonly repair: Repair }
 
-const successors: Readonly<Record<Step['kind'], readonly Step['kind'][]>> = {
+const nextSteps: Readonly<Record<Step['kind'], readonly Step['kind'][]>> = {
   none: ['closingFiles', 'awaitingLeader', 'catchingUp'],
   closingFiles: ['awaitingLeader', 'swappingFiles', 'catchingUp'],
   awaitingLeader: ['closingFiles', 'swappingFiles', 'catchingUp'],
@@ -34,7 +34,7 @@ const successors: Readonly<Record<Step['kind'], readonly Step['kind'][]>> = {
 }
 
 /** The plans that may reach each step. */
-const plansOf: Readonly<Record<Exclude<Step['kind'], 'none'>, readonly RepairPlan[]>> = {
+const plansByStep: Readonly<Record<Exclude<Step['kind'], 'none'>, readonly RepairPlan[]>> = {
   closingFiles: ['fetchState', 'swapFiles', 'rebuildLog', 'rebuildAll'],
   awaitingLeader: ['rejoin', 'rebuildLog', 'rebuildAll'],
   swappingFiles: ['swapFiles', 'rebuildLog', 'rebuildAll'],
@@ -65,10 +65,10 @@ export class RepairProgress {
 
   enter(next: Step): void {
     const { kind } = this.#step
-    assert(successors[kind].includes(next.kind), `a repair may go from ${kind} to ${next.kind}`)
+    assert(nextSteps[kind].includes(next.kind), `a repair may go from ${kind} to ${next.kind}`)
     if (next.kind !== 'none') {
       const { plan } = next.repair
-      assert(plansOf[next.kind].includes(plan), `the plan ${plan} has the step ${next.kind}`)
+      assert(plansByStep[next.kind].includes(plan), `the plan ${plan} has the step ${next.kind}`)
       const hasLeader = kind === 'awaitingLeader' || plan === 'swapFiles'
       assert(next.kind !== 'swappingFiles' || hasLeader, 'a log is discarded only for a leader')
     }

@@ -60,14 +60,14 @@ const divergenceMemoryMs = 24 * 60 * 60 * 1000
 
 /** A repair that still needs a snapshot after this many checks requests one less often. */
 const eagerSnapshotChecks = 5
-const lateCheckEvery = 15
+const checksPerLateSnapshot = 15
 
 export class Repairs {
   readonly #parts: MemberParts
   readonly #member: RepairedMember
   readonly #progress = new RepairProgress()
   /** The condition of the on-disk state machines. Unless intact, they have to be replaced. */
-  #state: 'intact' | 'damaged' | 'diverged' = 'intact'
+  #machineState: 'intact' | 'damaged' | 'diverged' = 'intact'
   #hasReplacedState = false
   /** The code of the warning about a fetch that still fails. */
   #fetchWarning: string | null = null
@@ -92,7 +92,7 @@ export class Repairs {
     if (this.isWaiting) {
       return (
         `server ${id} does not participate until it reaches a leader, to get its data from it: ` +
-        `${this.#problem}; if the other members cannot elect a leader, start them, and ` +
+        `${this.#currentProblem}; if the other members cannot elect a leader, start them, and ` +
         'restart those that wait like this one; if that does not help, run kontiki recover with ' +
         'an intact directory, or restore a backup'
       )
@@ -104,7 +104,7 @@ export class Repairs {
 
   /** The part of the cluster's status that describes repairs. */
   get status(): Pick<ClusterStatus, 'repairs'> {
-    const pending = this.#problem
+    const pending = this.#currentProblem
     if (this.#repairCount === 0 && pending === null) return {}
     return { repairs: { count: this.#repairCount, pending, latest: this.#latestProblem } }
   }
@@ -121,7 +121,7 @@ export class Repairs {
   start(): void {
     const { damage, directory } = this.#parts.data
     if (directory === undefined) return
-    for (const line of directory.mended) this.#report('DAMAGE', line, line)
+    for (const line of directory.mended) this.#reportRepair('DAMAGE', line, line)
     for (const line of directory.truncated) this.#warn('LOG_TRUNCATED', line)
     if (this.#isRebuilding && this.#progress.repair === null) {
       const earlier: Damage = { kind: 'log', problem: 'the log was damaged before this start' }
@@ -130,10 +130,10 @@ export class Repairs {
     const { damageAtStart } = this
     const hasDiverged = directory.divergedAt === 'pending'
     if (damage !== null) {
-      if (damageAtStart !== null) this.#state = 'damaged'
+      if (damageAtStart !== null) this.#machineState = 'damaged'
       this.#foundUnusableLog(damage)
     } else if (damageAtStart !== null) this.#member.replica()?.fail(damageAtStart)
-    if (hasDiverged && this.#state === 'damaged') this.#state = 'diverged'
+    if (hasDiverged && this.#machineState === 'damaged') this.#machineState = 'diverged'
     this.#checkLater(directory)
   }
 
@@ -154,7 +154,7 @@ export class Repairs {
         if (!this.#isClosed) {
           if (attemptsLeft === closingAttemptsMax) directory?.repair?.checkAllHeaders()
           this.#checkFiles(directory as DataDirectory)
-          if (this.#state === 'intact') data.machineFiles?.check()
+          if (this.#machineState === 'intact') data.machineFiles?.check()
         }
       } catch (failure) {
         giveUp(problemOf(failure as Error))
@@ -203,7 +203,7 @@ export class Repairs {
     if (directory === undefined) return false
     if (this.isWaiting) return true
     if (rebuild) directory.markStale()
-    const repair = this.#plan({ kind: 'staleDirectory', problem })
+    const repair = this.#chooseRepair({ kind: 'staleDirectory', problem })
     if (repair.plan === 'rejoin') {
       this.#awaitLeader(repair)
       this.#reportWait(repair)
@@ -223,7 +223,7 @@ export class Repairs {
     const damage = damageOf(error)
     if (damage === null || this.#isClosed || this.#parts.data.directory === undefined) return null
     if (this.#member.replica() === null) return null
-    const repair = this.#plan(damage)
+    const repair = this.#chooseRepair(damage)
     return repair.plan === 'stop' ? null : () => this.#closeFiles(repair, error)
   }
 
@@ -238,13 +238,14 @@ export class Repairs {
     if (leaderTerm === null) return
     // The member may have voted for a candidate in a term that the leader does not know.
     const termMin = leaderTerm + termMargin
-    if (step.repair.plan === 'rejoin') this.#then(() => this.#rejoin(step.repair, termMin))(null)
-    else this.#then(() => this.#rebuild(step.repair, termMin))(null)
+    if (step.repair.plan === 'rejoin')
+      this.#onStepDone(() => this.#rejoin(step.repair, termMin))(null)
+    else this.#onStepDone(() => this.#rebuild(step.repair, termMin))(null)
   }
 
-  #plan(damage: Damage, known: Partial<RepairFacts> = {}): Repair {
+  #chooseRepair(damage: Damage, known: Partial<RepairFacts> = {}): Repair {
     const { plan, data, clock } = this.#parts
-    const state = this.#state === 'intact' ? 'intact' : 'damaged'
+    const state = this.#machineState === 'intact' ? 'intact' : 'damaged'
     // Other damage may have made the directory unreadable.
     const divergedAt = damage.kind === 'diverged' ? this.#directory.divergedAt : undefined
     const facts: RepairFacts = {
@@ -262,7 +263,7 @@ export class Repairs {
   /** Begins the rebuild of a log that cannot be opened. Other voters are known to exist. */
   #foundUnusableLog(error: StorageError): void {
     const known = { voters: 'others', isStale: this.#directory.isStale } as const
-    const repair = this.#plan({ kind: 'log', problem: problemOf(error) }, known)
+    const repair = this.#chooseRepair({ kind: 'log', problem: problemOf(error) }, known)
     this.#awaitLeader(repair)
     this.#reportWait(repair)
   }
@@ -273,17 +274,20 @@ export class Repairs {
     const keepsLog = repair.plan === 'fetchState' || repair.plan === 'swapFiles'
     this.#progress.enter({ kind: 'closingFiles', repair })
     if (!keepsLog) this.#reportWait(repair)
-    else if (this.#state === 'intact') this.#report('REBUILD', problem, this.#fetchingLine)
+    else if (this.#machineState === 'intact')
+      this.#reportRepair('REBUILD', problem, this.#fetchingLine)
     if (kind === 'diverged') {
       // Store the divergence: after a restart, the digest of a fetched snapshot would hide it.
       this.#directory.noteDivergence('pending')
-      this.#state = 'diverged'
-    } else if (kind !== 'log' && this.#state === 'intact') this.#state = 'damaged'
+      this.#machineState = 'diverged'
+    } else if (kind !== 'log' && this.#machineState === 'intact') this.#machineState = 'damaged'
     this.#hasReplacedState ||= kind !== 'log' && kind !== 'supersededState'
     // Reset in a later turn: the failing call of the replica may still use the state machine.
     this.#parts.clock.soon(() => {
       if (this.#isClosed) return
-      const next = this.#then(() => (keepsLog ? this.#reopen(repair) : this.#awaitLeader(repair)))
+      const next = this.#onStepDone(() =>
+        keepsLog ? this.#reopen(repair) : this.#awaitLeader(repair),
+      )
       // If a state machine cannot be reset, the server stops, and its next start is rebuilt.
       this.#resetMachines((failure) => next(failure && (cause ?? failure)))
     })
@@ -307,7 +311,7 @@ export class Repairs {
 
   /** Reopens the existing log, and restarts the replica with it. */
   #reopen(repair: Repair): void {
-    const opened = this.#thenWithResult<NewLog | DamagedLog>((log) => {
+    const opened = this.#onStepResult<NewLog | DamagedLog>((log) => {
       if ('damage' in log) this.#foundUnusableLog(log.damage)
       else if (repair.plan === 'fetchState') this.#restart(repair, log)
       else {
@@ -315,7 +319,7 @@ export class Repairs {
         this.#replaceMachines(() => this.#restart(repair, log))
       }
     })
-    this.#directory.keepLock(this.#then(() => this.#directory.reopen(opened)))
+    this.#directory.keepLock(this.#onStepDone(() => this.#directory.reopen(opened)))
   }
 
   #awaitLeader(repair: Repair): void {
@@ -345,7 +349,7 @@ export class Repairs {
     const directory = this.#directory
     this.#progress.enter({ kind: 'swappingFiles', repair })
     const rebuildLog = (then: (log: NewLog) => void) =>
-      directory.rebuild(termMin, this.#thenWithResult(then))
+      directory.rebuild(termMin, this.#onStepResult(then))
     if (repair.plan === 'rebuildLog') rebuildLog((log) => this.#restartWithState(repair, log))
     else {
       // The stale marker makes the rebuild quarantine the snapshot, which lacks the state's files.
@@ -358,9 +362,9 @@ export class Repairs {
 
   #replaceMachines(then: () => void): void {
     const { data, clock } = this.#parts
-    const replaced = this.#then(() => {
-      if (this.#state === 'diverged') this.#directory.noteDivergence(Math.floor(clock.now()))
-      this.#state = 'intact'
+    const replaced = this.#onStepDone(() => {
+      if (this.#machineState === 'diverged') this.#directory.noteDivergence(Math.floor(clock.now()))
+      this.#machineState = 'intact'
       then()
     })
     data.machineFiles?.replace(replaced)
@@ -369,8 +373,8 @@ export class Repairs {
   /** Opens the state that was kept. If that turns out to be damaged, the new replica fetches it. */
   #restartWithState(repair: Repair, log: NewLog): void {
     const { machineFiles } = this.#parts.data
-    const resumed = this.#then(() => {
-      if (machineFiles?.damage) this.#state = 'damaged'
+    const resumed = this.#onStepDone(() => {
+      if (machineFiles?.damage) this.#machineState = 'damaged'
       this.#restart(repair, log)
     })
     if (machineFiles === undefined) resumed(null)
@@ -379,7 +383,7 @@ export class Repairs {
 
   #restart(repair: Repair, log: NewLog): void {
     this.#progress.enter({ kind: 'catchingUp', repair })
-    this.#member.restart(log, this.#state !== 'intact')
+    this.#member.restart(log, this.#machineState !== 'intact')
   }
 
   #recordCommitted(): void {
@@ -395,7 +399,7 @@ export class Repairs {
     return this.#parts.data.directory as DataDirectory
   }
 
-  get #problem(): string | null {
+  get #currentProblem(): string | null {
     return (this.#progress.repair ?? this.#progress.rewrite)?.damage.problem ?? null
   }
 
@@ -427,17 +431,18 @@ export class Repairs {
     const remedy = this.#fetchFailure?.text ?? 'if no member has an intact state, restore a backup'
     return (
       `server ${this.#parts.plan.id} keeps its log, and serves no clients until it has the state ` +
-      `of a leader: ${this.#problem}; ${remedy}`
+      `of a leader: ${this.#currentProblem}; ${remedy}`
     )
   }
 
-  /** Like `#then`, for a step that takes the result of the previous step. */
-  #thenWithResult<Result>(step: (result: Result) => void): (result: Result | Error) => void {
-    return (result) => this.#then(() => step(result as Result))(isError(result) ? result : null)
+  /** Like `#onStepDone`, for a step that takes the result of the previous step. */
+  #onStepResult<Result>(step: (result: Result) => void): (result: Result | Error) => void {
+    return (result) =>
+      this.#onStepDone(() => step(result as Result))(isError(result) ? result : null)
   }
 
   /** Returns a callback that runs the next step, or stops the server if either step fails. */
-  #then(step: () => void): (error: Error | null) => void {
+  #onStepDone(step: () => void): (error: Error | null) => void {
     return (error) => {
       if (this.#isClosed) return
       try {
@@ -450,7 +455,7 @@ export class Repairs {
   }
 
   #checkLater(directory: DataDirectory): void {
-    const check = this.#then(() => {
+    const check = this.#onStepDone(() => {
       if (!this.isWaiting) {
         this.#recordCommitted()
         this.#member.checked()
@@ -468,12 +473,12 @@ export class Repairs {
     if (first !== undefined) {
       const more = problems.length - 1
       const problem = more === 0 ? first : `${first} (and ${more} more)`
-      this.#progress.setRewrite(this.#plan({ kind: 'file', problem }))
-      this.#report('DAMAGE', problem, `${problem}; the data is written again from memory`)
+      this.#progress.setRewrite(this.#chooseRepair({ kind: 'file', problem }))
+      this.#reportRepair('DAMAGE', problem, `${problem}; the data is written again from memory`)
     }
     if (needs !== null) this.#requestSaveAndSnapshot(needs)
     else if (this.#progress.rewrite !== null) {
-      this.#repaired(this.#progress.rewrite.damage)
+      this.#reportRepaired(this.#progress.rewrite.damage)
       this.#progress.setRewrite(null)
     }
     const replica = this.#member.replica()
@@ -481,7 +486,7 @@ export class Repairs {
       replica?.fetch === null && replica.lastApplied >= (replica.state.snapshot?.lastIndex ?? 0)
     const { step } = this.#progress
     if (step.kind === 'catchingUp' && !this.#isRebuilding && hasState) {
-      this.#repaired(step.repair.damage)
+      this.#reportRepaired(step.repair.damage)
       this.#progress.enter({ kind: 'none' })
     }
   }
@@ -509,15 +514,15 @@ export class Repairs {
   }
 
   #useFetchedState(replica: Replica): void {
-    const damage: Damage = { kind: 'supersededState', problem: this.#problem ?? '' }
-    if (!replica.isStopped) replica.retire(() => this.#closeFiles(this.#plan(damage)))
+    const damage: Damage = { kind: 'supersededState', problem: this.#currentProblem ?? '' }
+    if (!replica.isStopped) replica.retire(() => this.#closeFiles(this.#chooseRepair(damage)))
   }
 
   /** Whether a repair of the state must wait for a rewrite of the log, which it will reopen. */
   #awaitsLog(damage: Error): boolean {
     const { rewrite } = this.#progress
     const isRewriting = rewrite !== null && rewrite.checks <= eagerSnapshotChecks
-    return isRewriting && this.#state === 'intact' && this.repairFor(damage) !== null
+    return isRewriting && this.#machineState === 'intact' && this.repairFor(damage) !== null
   }
 
   /** Triggers the save and the snapshot that a repair from memory needs. */
@@ -525,21 +530,22 @@ export class Repairs {
     const replica = this.#member.replica()
     const { rewrite } = this.#progress
     const checks = rewrite === null ? 0 : rewrite.checks++
-    if (replica === null || (checks >= eagerSnapshotChecks && checks % lateCheckEvery !== 0)) return
+    if (replica === null || (checks >= eagerSnapshotChecks && checks % checksPerLateSnapshot !== 0))
+      return
     const isBehind = replica.lastApplied < snapshotThrough
     if ((save || isBehind) && !replica.appendEntry()) this.#parts.appendEntry?.()
     if (snapshotThrough > 0 && !isBehind) replica.takeSnapshot()
   }
 
-  #repaired({ problem }: Damage): void {
+  #reportRepaired({ problem }: Damage): void {
     this.#warn('REPAIRED', `server ${this.#parts.plan.id} is intact again, after: ${problem}`)
   }
 
   #reportWait({ damage }: Repair): void {
-    this.#report('REBUILD', damage.problem, this.waitingLine as string)
+    this.#reportRepair('REBUILD', damage.problem, this.waitingLine as string)
   }
 
-  #report(code: string, problem: string, text: string): void {
+  #reportRepair(code: string, problem: string, text: string): void {
     this.#repairCount += 1
     this.#latestProblem = problem
     this.#warn(code, text)

@@ -86,9 +86,9 @@ export class Skip {
     this.#state = 'running'
     const ended: Done = (error) => {
       if (error === null) this.#state = 'over'
-      if (!this.#parts.isClosed()) done(error && failure(error, this.#parts.data))
+      if (!this.#parts.isClosed()) done(error && skipError(error, this.#parts.data))
     }
-    this.#attempt(ended, () => {
+    this.#runStep(ended, () => {
       if (this.backup === null) this.#applyLog(ended)
       else if (founders === null) ended(this.#followerProblem())
       else this.#moveSnapshot(Math.max(...founders.map((one) => one.incarnation)), ended)
@@ -135,7 +135,7 @@ export class Skip {
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     }
     const parts = { ...this.#parts, machine, snapshots, entries }
-    new LogReplay({ ...parts, done: (ended) => this.#attempt(done, () => save(ended)) }).run()
+    new LogReplay({ ...parts, done: (ended) => this.#runStep(done, () => save(ended)) }).run()
   }
 
   /** Replaces the log by a snapshot, as if a leader had sent it. */
@@ -146,7 +146,7 @@ export class Skip {
     const writer = snapshots.begin('received', { lastIndex, lastTerm, configuration })
     const pieces = content[Symbol.iterator]()
     const then = (step: () => void): Done => {
-      return (error) => (error === null ? this.#attempt(done, step) : done(error))
+      return (error) => (error === null ? this.#runStep(done, step) : done(error))
     }
     const replaceLog = (): void => {
       const saved = snapshot(lastIndex, lastTerm, configuration, writer.size, writer.checksum)
@@ -163,7 +163,7 @@ export class Skip {
     write()
   }
 
-  #attempt(done: Done, step: () => void): void {
+  #runStep(done: Done, step: () => void): void {
     try {
       if (!this.#parts.isClosed()) step()
     } catch (error) {
@@ -187,7 +187,7 @@ function isJustRecovered(recovered: Recovered, incarnation: number): boolean {
   return serversOf(configuration).every((id) => incarnationOf(configuration, id) === incarnation)
 }
 
-function failure(cause: Error, { snapshots }: MemberData): Error {
+function skipError(cause: Error, { snapshots }: MemberData): Error {
   const problem = isOutOfSpace(cause)
     ? noSpaceText('this member', 'a second snapshot', snapshots.latest?.size ?? 0)
     : cause.message

@@ -22,10 +22,10 @@ export interface AcknowledgedState {
    * usually at most one. A server that has rebuilt its log may have acknowledged more in an earlier
    * term than in a later one. The latest term is first; indexes increase.
    */
-  readonly committed: readonly Committed[]
+  readonly committed: readonly CommittedPrefix[]
 }
 
-interface Committed {
+interface CommittedPrefix {
   /** The term in which the server acknowledged the prefix. */
   readonly term: Term
   /** The index of the last entry of the prefix. */
@@ -86,16 +86,16 @@ export function missingAcknowledgements(
   return `entries through ${needed}, and its log ends with ${kept.lastIndex}`
 }
 
-type Matched = Omit<AcknowledgedState, 'incarnation'>
+type PeerMatch = Omit<AcknowledgedState, 'incarnation'>
 
-function matchedStateOf(raft: RaftState, { peers, term }: Leader, id: ServerId): Matched | null {
+function matchedStateOf(raft: RaftState, { peers, term }: Leader, id: ServerId): PeerMatch | null {
   const matchIndex = peers.get(id)?.matchIndex ?? 0
   if (matchIndex === 0) return null
   const index = Math.min(matchIndex, raft.commitIndex)
   return { term, matchIndex, committed: index === 0 ? [] : [{ term, index }] }
 }
 
-function recordAcknowledged(raft: RaftState, id: ServerId, promise: Matched): void {
+function recordAcknowledged(raft: RaftState, id: ServerId, promise: PeerMatch): void {
   const before = raft.acknowledged.get(id) ?? null
   raft.acknowledged.set(
     id,
@@ -124,9 +124,9 @@ function mergeStates(
 }
 
 /** Sorts by term, latest first, and removes elements that a later term covers as well. */
-function newestFirst(all: readonly Committed[]): Committed[] {
+function newestFirst(all: readonly CommittedPrefix[]): CommittedPrefix[] {
   const sorted = all.toSorted((a, b) => b.term - a.term || b.index - a.index)
-  const kept: Committed[] = []
+  const kept: CommittedPrefix[] = []
   for (const one of sorted) if (one.index > (kept.at(-1)?.index ?? 0)) kept.push(one)
   return kept
 }

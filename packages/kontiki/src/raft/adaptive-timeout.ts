@@ -28,13 +28,13 @@ const delayMemoryMs: Milliseconds = 60_000
 const timeoutToDelayRatio = 3
 
 /** Whether the timeouts of a server with these options adapt. */
-export function adapts({ adaptiveTimeoutMaxMs, leaseClockDriftMax }: RaftOptions): boolean {
+export function isAdaptive({ adaptiveTimeoutMaxMs, leaseClockDriftMax }: RaftOptions): boolean {
   return adaptiveTimeoutMaxMs !== null && leaseClockDriftMax === null
 }
 
 /** Whether a delay is long enough to be recorded: over half of the configured timeout. */
 export function isLongDelay({ configured }: RaftState, ms: Milliseconds): boolean {
-  return ms > configured.electionTimeoutMinMs / 2 && adapts(configured)
+  return ms > configured.electionTimeoutMinMs / 2 && isAdaptive(configured)
 }
 
 /** Records a delay that ends now. Overlapping delays are merged into one. */

@@ -136,7 +136,7 @@ export function describeNotice(notice: Notice): string {
       return `has dropped the committed entries ${range}, which ${notice.leaderId} lacks`
     }
     case 'learnerCaughtUp':
-      return `has brought ${notice.learner} up to date in ${rounds(notice.rounds)}`
+      return `has brought ${notice.learner} up to date in ${roundsText(notice.rounds)}`
     case 'removed':
       return `was removed by configuration ${notice.index}`
     case 'added':
@@ -148,6 +148,6 @@ export function describeNotice(notice: Notice): string {
   }
 }
 
-function rounds(count: number): string {
+function roundsText(count: number): string {
   return count === 1 ? '1 round' : `${count} rounds`
 }

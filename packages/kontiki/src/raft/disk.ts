@@ -24,7 +24,8 @@ export function handleSaved(raft: RaftState, saved: Saved): void {
   const { outbox, log } = raft
   assert(saved.saveId > outbox.lastSavedId, 'saves become durable in order')
   assert(saved.saveId <= outbox.lastSaveId, 'only requested saves become durable')
-  if (saved.currentTerm > raft.durableTerm) waitForVotes(raft, raft.now - outbox.diskHeardAt)
+  if (saved.currentTerm > raft.durableTerm)
+    restartTimerAfterVoteSaved(raft, raft.now - outbox.diskHeardAt)
   outbox.lastSavedId = saved.saveId
   outbox.diskHeardAt = raft.now
   assert(saved.currentTerm >= raft.durableTerm, 'the durable term does not go back')
@@ -106,7 +107,7 @@ export function isSavingTerm({ durableTerm, currentTerm }: RaftState): boolean {
  * Restarts the election timer once a vote is durable, since only then is the vote or RequestVote
  * sent. The timeout is extended by two saves, because the other disks may be equally slow.
  */
-function waitForVotes(raft: RaftState, saveMs: Milliseconds): void {
+function restartTimerAfterVoteSaved(raft: RaftState, saveMs: Milliseconds): void {
   if (!raft.options.tolerateSlowDisks || raft.votedFor === null || leaderIdOf(raft) !== null) return
   resetElectionTimer(raft)
   campaignLater(raft, Math.min(2 * saveMs, brokenDiskTimeoutMs(raft)))

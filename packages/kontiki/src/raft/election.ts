@@ -168,7 +168,7 @@ function beginPreVote(raft: RaftState, reason: RoleChangeReason): void {
 export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): void {
   const { currentTerm, log } = raft
   const logIsUpToDate = log.isNoNewerThan(request.lastLogTerm, request.lastLogIndex)
-  const mayVote = !isRebuilding(raft) && !knowsWorkingLeader(raft)
+  const mayVote = !isRebuilding(raft) && !hasLiveLeader(raft)
   const voteGranted = request.term > currentTerm && logIsUpToDate && mayVote && !waitsForDisk(raft)
   raft.refusedPreVote = voteGranted ? null : { request, at: raft.now }
   if (voteGranted) yieldElection(raft, request)
@@ -222,7 +222,7 @@ function countPreVote(raft: RaftState, voter: ServerId): void {
  * Whether this server heard a leader within the shortest election timeout, and has not lost its
  * connection since. On a leader: whether a quorum was in contact with it within that time.
  */
-function knowsWorkingLeader(raft: RaftState): boolean {
+function hasLiveLeader(raft: RaftState): boolean {
   const { role, now, options } = raft
   if (role.kind === 'leader')
     return now - quorumContactAt(raft, role) < options.electionTimeoutMinMs
@@ -237,7 +237,7 @@ function knowsWorkingLeader(raft: RaftState): boolean {
  */
 export function isDisruptive(raft: RaftState, request: RequestVoteRequest): boolean {
   if (!raft.options.preVote || request.isTransfer || request.term < raft.currentTerm) return false
-  return knowsWorkingLeader(raft)
+  return hasLiveLeader(raft)
 }
 
 /* Reports of refused votes, which show an operator why no leader is elected (§3.6.1). */
@@ -269,7 +269,7 @@ function refusalText(raft: RaftState, request: RequestVoteRequest | PreVoteReque
   if (isRebuilding(raft)) return 'its own log was damaged, and is not filled again yet'
   const hasVotedInTerm = !isPreVote && term === currentTerm && votedFor !== null
   if (hasVotedInTerm && votedFor !== from) return `it has voted for ${votedFor} in that term`
-  if (!knowsWorkingLeader(raft)) return `it is still saving term ${currentTerm}`
+  if (!hasLiveLeader(raft)) return `it is still saving term ${currentTerm}`
   return raft.role.kind === 'leader' ? 'it leads' : 'it hears a leader'
 }
 

@@ -107,7 +107,7 @@ export function recordCondition({ role }: RaftState, response: AppendEntriesResp
 }
 
 /** Records how long the first voter took to apply the leader's backlog. Called once per batch. */
-export function measureSuccessors(raft: RaftState, { peers }: Leader): void {
+export function recordSuccessorApplyTime(raft: RaftState, { peers }: Leader): void {
   const { applyBacklog } = raft
   if (applyBacklog === null || backlogMs(raft) < stallMs(raft) / 2) return
   if (![...peers.values()].some((peer) => hasAppliedBacklog(raft, peer))) return

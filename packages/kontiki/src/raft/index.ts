@@ -3,7 +3,7 @@ export { Random } from '../base/random.ts'
 export type { AcknowledgedState, RecoveredState } from './acknowledged.ts'
 export { acknowledgedBy, missingAcknowledgements } from './acknowledged.ts'
 export type { DelayKind } from './adaptive-timeout.ts'
-export { adapts, decisiveDelay } from './adaptive-timeout.ts'
+export { decisiveDelay, isAdaptive } from './adaptive-timeout.ts'
 export type { Configuration } from './configuration.ts'
 export {
   configuration,

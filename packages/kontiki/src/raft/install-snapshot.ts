@@ -73,7 +73,7 @@ export function install(raft: RaftState, peer: Peer): void {
   if (peer.echoes === false) return
   peer.install ??= beginInstall(raft, peer)
   const { install } = peer
-  if (install.isReading || !hasRoom(raft, install)) return
+  if (install.isReading || !maySendChunk(raft, install)) return
   install.isReading = true
   install.askedAt = raft.now
   const { snapshot, nextOffset: offset } = install
@@ -101,7 +101,7 @@ function beginInstall({ snapshot, now, options }: RaftState, peer: Peer): Instal
 }
 
 /** Whether another chunk may be sent. The limits are the same as for entries. */
-function hasRoom({ options }: RaftState, install: Install): boolean {
+function maySendChunk({ options }: RaftState, install: Install): boolean {
   const { snapshot, offset, nextOffset, sent, isStreaming } = install
   if (sent.length === 0) return true
   if (!isStreaming || nextOffset === snapshot.size) return false
@@ -330,7 +330,7 @@ function storeChunk(raft: RaftState, request: InstallSnapshotRequest): void {
  */
 function answerWithoutInstalling(raft: RaftState, request: InstallSnapshotRequest): boolean {
   const { lastIndex, lastTerm } = request.snapshot
-  if (!holdsEntries(raft, request.snapshot)) return false
+  if (!logCovers(raft, request.snapshot)) return false
   if (raft.log.knowsTerm(lastIndex) && !raft.log.matches(lastIndex, lastTerm)) {
     const what = `offers a snapshot with entry ${lastIndex} of term ${lastTerm}, not as committed`
     notice(raft, { kind: 'contradiction', from: request.from, what })
@@ -344,7 +344,7 @@ function answerWithoutInstalling(raft: RaftState, request: InstallSnapshotReques
 }
 
 /** Whether this server already has everything that the snapshot covers. */
-function holdsEntries({ commitIndex, log }: RaftState, { lastIndex, lastTerm }: Snapshot): boolean {
+function logCovers({ commitIndex, log }: RaftState, { lastIndex, lastTerm }: Snapshot): boolean {
   return lastIndex <= commitIndex || log.matches(lastIndex, lastTerm)
 }
 
@@ -366,7 +366,7 @@ function answerChunk(raft: RaftState, stored: ChunkStored): void {
   const { snapshot } = receiving
   receiving.storing = null
   receiving.bytesStored = stored.bytesStored
-  if (holdsEntries(raft, snapshot) || raft.role.kind !== 'follower') {
+  if (logCovers(raft, snapshot) || raft.role.kind !== 'follower') {
     // Entries have made the snapshot unnecessary, or this server has no leader now. The next leader
     // will send what is needed.
     stopReceiving(raft)
@@ -375,7 +375,7 @@ function answerChunk(raft: RaftState, stored: ChunkStored): void {
   }
   // Answer only a sender that still leads. The last chunk of an empty snapshot is answered, too.
   if (raft.role.kind !== 'follower' || request.term !== raft.currentTerm) return
-  const matchIndex = holdsEntries(raft, snapshot) ? snapshot.lastIndex : 0
+  const matchIndex = logCovers(raft, snapshot) ? snapshot.lastIndex : 0
   if (matchIndex > 0) learnCommitIndex(raft, matchIndex, matchIndex)
   const { bytesStored } = stored
   sendAfterSave(raft, installSnapshotResponse(request, raft.currentTerm, bytesStored, matchIndex))

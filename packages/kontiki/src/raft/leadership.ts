@@ -38,7 +38,7 @@ interface StepDownRule {
 type CheckTrigger = 'deadline' | 'heartbeat' | 'batch'
 
 /** The reasons for which a leader gives up leadership, in the order of their checks. */
-const reasonsToLeave: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
+const stepDownRules: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
   deadline: [
     {
       applies: (raft, leader) => raft.now >= diskDeadline(raft, leader),
@@ -84,7 +84,7 @@ function handOverTo(isSuccessor: (raft: RaftState, peer: Peer) => boolean): Step
 
 /** Steps down or begins a transfer, if one of the rules for this trigger applies. */
 export function considerLeaving(raft: RaftState, leader: Leader, occasion: CheckTrigger): void {
-  for (const { applies, leave } of reasonsToLeave[occasion]) {
+  for (const { applies, leave } of stepDownRules[occasion]) {
     if (raft.role === leader && applies(raft, leader)) leave(raft, leader)
   }
 }

@@ -118,33 +118,33 @@ const coversMax = 4096
 
 /** Computes what a peer certainly holds from the number of its successful answers. */
 export class LegacyCredit {
-  /** The last indexes (covers) of the requests above `#certain`, ascending, and their counts. */
+  /** The last indexes (covers) of requests above `#provenIndex`, ascending, and their counts. */
   readonly #covers: LogIndex[] = []
-  readonly #counts: number[] = []
-  /** The number of requests whose cover is at most `#certain`. */
-  #countBelow = 0
-  #sent = 0
-  #successes = 0
-  #certain: LogIndex = 0
+  readonly #requestCounts: number[] = []
+  /** The number of requests whose cover is at most `#provenIndex`. */
+  #coveredRequestCount = 0
+  #sentCount = 0
+  #successCount = 0
+  #provenIndex: LogIndex = 0
 
   /** The peer's log certainly agrees with the leader's through here. Never decreases. */
   get certain(): LogIndex {
-    return this.#certain
+    return this.#provenIndex
   }
 
   /** Records a request that covers the log through `cover`. */
   sent(cover: LogIndex): void {
-    this.#sent += 1
-    if (cover <= this.#certain) {
-      this.#countBelow += 1
+    this.#sentCount += 1
+    if (cover <= this.#provenIndex) {
+      this.#coveredRequestCount += 1
       return
     }
     const at = this.#positionOf(cover)
     if (this.#covers[at] === cover) {
-      this.#counts[at] = (this.#counts[at] as number) + 1
+      this.#requestCounts[at] = (this.#requestCounts[at] as number) + 1
     } else {
       this.#covers.splice(at, 0, cover)
-      this.#counts.splice(at, 0, 1)
+      this.#requestCounts.splice(at, 0, 1)
       if (this.#covers.length > coversMax) this.#mergeLowestGap()
     }
   }
@@ -153,13 +153,13 @@ export class LegacyCredit {
   succeeded(): LogIndex {
     // If there are more successes than requests, some were duplicates. The surplus must not be
     // credited to later requests.
-    if (this.#successes === this.#sent) return this.#certain
-    this.#successes += 1
-    while (this.#successes > this.#countBelow && this.#covers.length > 0) {
-      this.#certain = this.#covers.shift() as LogIndex
-      this.#countBelow += this.#counts.shift() as number
+    if (this.#successCount === this.#sentCount) return this.#provenIndex
+    this.#successCount += 1
+    while (this.#successCount > this.#coveredRequestCount && this.#covers.length > 0) {
+      this.#provenIndex = this.#covers.shift() as LogIndex
+      this.#coveredRequestCount += this.#requestCounts.shift() as number
     }
-    return this.#certain
+    return this.#provenIndex
   }
 
   /** Returns the sorted position of `cover`. Searches from the end, since covers mostly grow. */
@@ -175,14 +175,16 @@ export class LegacyCredit {
    */
   #mergeLowestGap(): void {
     let best = 1
-    for (let i = 2; i < this.#covers.length; i++) if (this.#gap(i) < this.#gap(best)) best = i
-    this.#counts[best - 1] = (this.#counts[best - 1] as number) + (this.#counts[best] as number)
+    for (let i = 2; i < this.#covers.length; i++)
+      if (this.#gapBefore(i) < this.#gapBefore(best)) best = i
+    this.#requestCounts[best - 1] =
+      (this.#requestCounts[best - 1] as number) + (this.#requestCounts[best] as number)
     this.#covers.splice(best, 1)
-    this.#counts.splice(best, 1)
-    assert(this.#covers.length === this.#counts.length, 'each cover has a count')
+    this.#requestCounts.splice(best, 1)
+    assert(this.#covers.length === this.#requestCounts.length, 'each cover has a count')
   }
 
-  #gap(i: number): number {
+  #gapBefore(i: number): number {
     return (this.#covers[i] as LogIndex) - (this.#covers[i - 1] as LogIndex)
   }
 }

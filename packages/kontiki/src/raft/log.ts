@@ -139,7 +139,7 @@ export class Log {
       this.stored?.truncateAfter(from - 1, this.termAt(from - 1))
       this.#tailIndex = from
     }
-    this.#count(this.#entries.splice(from - this.#tailIndex), -1)
+    this.#adjustBytes(this.#entries.splice(from - this.#tailIndex), -1)
     this.#epoch += 1
   }
 
@@ -157,7 +157,7 @@ export class Log {
     this.#baseIndex = index
     this.stored?.discardPrefix(index)
     if (index < this.#tailIndex) return
-    this.#count(this.#entries.slice(0, index + 1 - this.#tailIndex), -1)
+    this.#adjustBytes(this.#entries.slice(0, index + 1 - this.#tailIndex), -1)
     this.#entries = this.#entries.slice(index + 1 - this.#tailIndex)
     this.#tailIndex = index + 1
   }
@@ -177,7 +177,7 @@ export class Log {
     this.#epoch += 1
   }
 
-  #count(entries: readonly Entry[], sign: 1 | -1): void {
+  #adjustBytes(entries: readonly Entry[], sign: 1 | -1): void {
     for (const { command } of entries) this.#bytes += sign * command.length
   }
 

@@ -40,20 +40,20 @@ interface RefusalReason {
 export function changeMembership(raft: RaftState, change: ChangeMembership): void {
   const { changeId } = change
   const { role, outbox } = raft
-  const target = targetOf(change, raft.configuration)
-  const reason = refusalOf(raft, target, change.force)
+  const target = targetConfiguration(change, raft.configuration)
+  const reason = checkChange(raft, target, change.force)
   if (reason !== null || role.kind !== 'leader') {
     const { refusal, servers } = reason ?? refuseBecause('notLeader')
     const leaderId = leaderIdOf(raft)
     outbox.answers.push({ kind: 'changeRefused', changeId, refusal, servers, leaderId })
     return
   }
-  const next = firstStep(raft.configuration, target)
+  const next = firstConfiguration(raft.configuration, target)
   const index = appendConfiguration(raft, role, next)
   outbox.answers.push({ kind: 'changeAccepted', changeId, index, term: raft.currentTerm })
 }
 
-function targetOf(change: ChangeMembership, current: Configuration): Configuration {
+function targetConfiguration(change: ChangeMembership, current: Configuration): Configuration {
   const { voters, learners, addresses } = change
   const simple: Configuration = { voters, votersOld: null, learners, addresses }
   return { ...simple, ...withIncarnations(incarnationsOf(simple, change, current)) }
@@ -82,7 +82,7 @@ function incarnationsOf(
  * Returns the first new configuration of a change. If the voters change, it is a joint one, in
  * which both groups must agree. Any other change is a single step.
  */
-function firstStep(current: Configuration, target: Configuration): Configuration {
+function firstConfiguration(current: Configuration, target: Configuration): Configuration {
   if (isSameGroup(current.voters, target.voters)) return target
   const joint = { ...target, votersOld: current.voters }
   const addresses = new Map<ServerId, string>()
@@ -109,7 +109,7 @@ function finalConfiguration({
   return { ...simple, addresses: new Map(staying), ...withIncarnations(new Map(known)) }
 }
 
-function refusalOf(raft: RaftState, target: Configuration, force: boolean): RefusalReason | null {
+function checkChange(raft: RaftState, target: Configuration, force: boolean): RefusalReason | null {
   const { role, configuration } = raft
   if (role.kind !== 'leader') return refuseBecause('notLeader')
   // Before it has committed an entry of its own term, a leader does not know whether its
@@ -122,7 +122,7 @@ function refusalOf(raft: RaftState, target: Configuration, force: boolean): Refu
   if (target.voters.length === 0) return refuseBecause('noVoter')
   if (configurationProblem(target) !== null) return refuseBecause('invalid')
   if (isSameConfiguration(configuration, target)) return refuseBecause('unchanged')
-  const next = firstStep(configuration, target)
+  const next = firstConfiguration(configuration, target)
   if (!fitsEncoding(next)) return refuseBecause('tooLarge')
   const bytes = encodeConfiguration(next)
   if (bytes.length > raft.options.commandBytesMax) return refuseBecause('tooLarge')
@@ -170,11 +170,11 @@ function isInContact(raft: RaftState, leader: Leader, id: ServerId): boolean {
 
 /** Whether no change is under way: the newest configuration is committed, and is not joint. */
 export function isSettled(raft: RaftState, leader: Leader): boolean {
-  return isDecided(raft, leader) && !isJoint(raft.configuration)
+  return isConfigurationCommitted(raft, leader) && !isJoint(raft.configuration)
 }
 
 /** Whether the newest configuration and an entry of this leader's own term are committed. */
-function isDecided(raft: RaftState, leader: Leader): boolean {
+function isConfigurationCommitted(raft: RaftState, leader: Leader): boolean {
   return raft.commitIndex >= raft.configurations.newestIndex && hasCommittedInTerm(raft, leader)
 }
 
@@ -183,7 +183,7 @@ function hasCommittedInTerm({ commitIndex }: RaftState, { firstIndexOfTerm }: Le
 }
 
 function appendConfiguration(raft: RaftState, leader: Leader, next: Configuration): LogIndex {
-  assert(isDecided(raft, leader), 'at most one configuration is uncommitted')
+  assert(isConfigurationCommitted(raft, leader), 'at most one configuration is uncommitted')
   const index = raft.log.lastIndex + 1
   const bytes = encodeConfiguration(next)
   leader.uncommittedBytes += bytes.length
@@ -199,7 +199,7 @@ function appendConfiguration(raft: RaftState, leader: Leader, next: Configuratio
  */
 export function continueChange(raft: RaftState): void {
   const { role } = raft
-  if (role.kind !== 'leader' || !isDecided(raft, role)) return
+  if (role.kind !== 'leader' || !isConfigurationCommitted(raft, role)) return
   if (isJoint(raft.configuration)) {
     appendConfiguration(raft, role, finalConfiguration(raft.configuration))
     // With only one group left to wait for, more entries may be committed.

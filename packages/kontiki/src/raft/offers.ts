@@ -33,10 +33,10 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
   for (const peer of leader.peers.values()) {
     const index = Math.min(peer.awaitedIndex, peer.nextIndex - 1, raft.durableIndex)
     const isNews = index > Math.max(peer.offeredIndex, peer.sentCommit, raft.log.baseIndex)
-    if (isNews && mayOffer(raft, leader, peer)) {
+    if (isNews && mayOfferCommit(raft, leader, peer)) {
       leader.offeredIndex = Math.max(leader.offeredIndex, index)
       leader.internal.offeredTo.add(peer)
-      offer(raft, peer, index)
+      sendCommitOffer(raft, peer, index)
     }
     // Committed proposals need no offer: the leader answers them itself.
     while ((peer.receipts.first?.index ?? Infinity) <= raft.commitIndex) peer.receipts.shift()
@@ -47,7 +47,7 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
  * Whether the peer's disk would complete a quorum. The leader must have committed an entry of its
  * own term, so that no offer commits an entry of an earlier term (§3.6.2).
  */
-function mayOffer(raft: RaftState, leader: Leader, peer: Peer): boolean {
+function mayOfferCommit(raft: RaftState, leader: Leader, peer: Peer): boolean {
   if (!raft.options.offerCommits || !takesOffers(peer) || !votersCanSave(raft, leader)) return false
   return isSettled(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, peer.id)
 }
@@ -72,7 +72,7 @@ function votersCanSave(raft: RaftState, leader: Leader): boolean {
 }
 
 /** Sends a commit offer through `index`. If it is lost, a later heartbeat carries the commit. */
-function offer(raft: RaftState, peer: Peer, index: LogIndex): void {
+function sendCommitOffer(raft: RaftState, peer: Peer, index: LogIndex): void {
   const { id, currentTerm: term, log, commitIndex } = raft
   const receipts = []
   for (let next = peer.receipts.first; next && next.index <= index; next = peer.receipts.first) {

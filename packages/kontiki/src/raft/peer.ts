@@ -100,7 +100,7 @@ export class Peer {
   readonly #inflight: Inflight[]
   #inflightBytes: number
   /** The number of requests in `#inflight` that carry entries. */
-  #inflightLoads: number
+  #inflightWithEntries: number
 
   /**
    * Answers with a lower request id are ignored. They come from a former peer of the same name, or
@@ -168,7 +168,7 @@ export class Peer {
     this.internal = { durableIndex: 0, durableAsOf: 0, nextTransferAt: Number.NEGATIVE_INFINITY }
     this.#inflight = []
     this.#inflightBytes = 0
-    this.#inflightLoads = 0
+    this.#inflightWithEntries = 0
   }
 
   /** The `matchIndex`, or 0 while the peer is known to have lost entries. */
@@ -210,7 +210,7 @@ export class Peer {
    * not, since some are always on their way if a round trip takes longer than their interval.
    */
   get inflightLoads(): number {
-    return this.#inflightLoads
+    return this.#inflightWithEntries
   }
 
   /**
@@ -221,17 +221,19 @@ export class Peer {
   remember(inflight: Inflight, messagesMax: number): void {
     this.#inflight.push(inflight)
     this.#inflightBytes += inflight.bytes
-    if (inflight.bytes > 0) this.#inflightLoads += 1
+    if (inflight.bytes > 0) this.#inflightWithEntries += 1
     const isLoad = inflight.bytes > 0
-    const ofItsKind = isLoad ? this.#inflightLoads : this.#inflight.length - this.#inflightLoads
+    const ofItsKind = isLoad
+      ? this.#inflightWithEntries
+      : this.#inflight.length - this.#inflightWithEntries
     if (ofItsKind <= messagesMax) return
-    this.#forget(this.#inflight.findIndex(({ bytes }) => bytes > 0 === isLoad))
+    this.#removeInflight(this.#inflight.findIndex(({ bytes }) => bytes > 0 === isLoad))
   }
 
   /** Removes the request with this id and returns it; null if it is not recorded. */
   answered(requestId: RequestId): Inflight | null {
     const at = this.#inflight.findIndex((inflight) => inflight.requestId === requestId)
-    return at === -1 ? null : this.#forget(at)
+    return at === -1 ? null : this.#removeInflight(at)
   }
 
   /**
@@ -247,7 +249,7 @@ export class Peer {
     }
     for (let i = this.#inflight.length - 1; i >= 0; i--) {
       const { cover, requestId } = this.#inflight[i] as Inflight
-      if (cover <= this.matchIndex && requestId < answeredId) this.#forget(i)
+      if (cover <= this.matchIndex && requestId < answeredId) this.#removeInflight(i)
     }
   }
 
@@ -264,7 +266,7 @@ export class Peer {
   stream(): void {
     this.streaming = true
     for (let i = this.#inflight.length - 1; i >= 0; i--) {
-      if ((this.#inflight[i] as Inflight).cover > this.matchIndex) this.#forget(i)
+      if ((this.#inflight[i] as Inflight).cover > this.matchIndex) this.#removeInflight(i)
     }
   }
 
@@ -277,7 +279,7 @@ export class Peer {
     this.refusalsFrom = this.nextRequestId
     this.#inflight.length = 0
     this.#inflightBytes = 0
-    this.#inflightLoads = 0
+    this.#inflightWithEntries = 0
   }
 
   /**
@@ -292,11 +294,11 @@ export class Peer {
     return isNews
   }
 
-  #forget(at: number): Inflight {
+  #removeInflight(at: number): Inflight {
     const [inflight] = this.#inflight.splice(at, 1)
     assert(inflight !== undefined, 'the request is in flight')
     this.#inflightBytes -= inflight.bytes
-    if (inflight.bytes > 0) this.#inflightLoads -= 1
+    if (inflight.bytes > 0) this.#inflightWithEntries -= 1
     assert(this.#inflightBytes >= 0, 'inflightBytes is not negative')
     return inflight
   }

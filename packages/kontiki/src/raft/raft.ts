@@ -23,9 +23,9 @@ import {
 import { resetElectionTimer } from './election-timer.ts'
 import {
   checkMachineStall,
-  measureSuccessors,
   recordApplyBacklog,
   recordCondition,
+  recordSuccessorApplyTime,
 } from './impairment.ts'
 import type { Input, Resume } from './input.ts'
 import {
@@ -111,7 +111,7 @@ export class Raft {
   takeEffects(): Effects {
     const { state } = this
     checkMachineStall(state)
-    lead(state)
+    runLeaderDuties(state)
     requestReadIndex(state)
     trimLog(state)
     manageLogTail(state)
@@ -255,7 +255,7 @@ function receive(raft: RaftState, message: Message): void {
   const { from, to } = message
   if (to !== raft.id) broken(`a message to ${to} has come to ${raft.id}`)
   assert(from !== raft.id, 'no server sends messages to itself')
-  if (isAnswer(message) && !isAwaited(raft, message)) return
+  if (isAnswer(message) && !isFromMember(raft, message)) return
   if (message.kind === 'requestVoteRequest' && isDisruptive(raft, message)) {
     refuseDisruption(raft, message)
     return
@@ -316,7 +316,7 @@ function handle(raft: RaftState, message: Message): void {
  * Whether the answer comes from a member, or from a removed server to which this leader still
  * replicates. A removed server's later term is ignored.
  */
-function isAwaited({ configuration, role, currentTerm }: RaftState, answer: Message): boolean {
+function isFromMember({ configuration, role, currentTerm }: RaftState, answer: Message): boolean {
   if (isMember(configuration, answer.from)) return true
   return role.kind === 'leader' && role.peers.has(answer.from) && answer.term <= currentTerm
 }
@@ -334,7 +334,7 @@ function updateTerm(raft: RaftState, message: Message): void {
  * contact with its quorum sends nothing, not even new proposals: its messages would keep the
  * followers that still hear it from electing a new leader. The next tick makes it step down.
  */
-function lead(raft: RaftState): void {
+function runLeaderDuties(raft: RaftState): void {
   const { role } = raft
   if (role.kind !== 'leader' || raft.now >= quorumDeadline(raft, role)) return
   settleReads(raft)
@@ -345,7 +345,7 @@ function lead(raft: RaftState): void {
   if (round !== null) settleReads(raft)
   offerCommits(raft, role)
   announceCommit(raft, role)
-  measureSuccessors(raft, role)
+  recordSuccessorApplyTime(raft, role)
   reviewWaitingTransfers(raft, role)
   considerLeaving(raft, role, 'batch')
   advanceTransfer(raft)

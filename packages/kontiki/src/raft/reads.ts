@@ -22,7 +22,7 @@ import type { RaftState } from './state.ts'
 import type { LogIndex, Milliseconds, RequestId, ServerId } from './types.ts'
 
 /** The most heartbeat rounds in progress at once. A read waits for at most two round trips. */
-const roundsMax = 2
+const readRoundsMax = 2
 
 /** Accepts or refuses a read. The leader serves it; a follower asks its leader for an index. */
 export function handleRead(raft: RaftState, { readId, consistency, origin }: Read): void {
@@ -31,7 +31,7 @@ export function handleRead(raft: RaftState, { readId, consistency, origin }: Rea
   let refusal: ReadRefusal = 'overloaded'
   if (role.kind === 'leader') {
     const reader = { from: null, id: readId }
-    if (consistency === 'lease' && knowsCommitted(raft, role) && now < leaseDeadline(raft, role)) {
+    if (consistency === 'lease' && hasTermCommit(raft, role) && now < leaseDeadline(raft, role)) {
       if (acceptConfirmedRead(raft, role, reader)) return
     }
     if (origin?.term === raft.currentTerm && requestConfirmsLeadership(raft, role, origin.id)) {
@@ -56,7 +56,7 @@ export function handleRead(raft: RaftState, { readId, consistency, origin }: Rea
  * Whether an entry of the leader's own term is committed. Before that, the leader does not know
  * what its predecessors have committed.
  */
-function knowsCommitted(raft: RaftState, leader: Leader): boolean {
+function hasTermCommit(raft: RaftState, leader: Leader): boolean {
   return raft.commitIndex >= leader.firstIndexOfTerm
 }
 
@@ -67,14 +67,14 @@ function knowsCommitted(raft: RaftState, leader: Leader): boolean {
 export function beginReadRound(raft: RaftState): ReadRound | null {
   const { role } = raft
   if (role.kind !== 'leader' || role.reads.waiting.length === 0) return null
-  if (role.reads.rounds.length >= roundsMax || !knowsCommitted(raft, role)) return null
-  const round = roundOf(raft, role, role.reads.waiting)
+  if (role.reads.rounds.length >= readRoundsMax || !hasTermCommit(raft, role)) return null
+  const round = newReadRound(raft, role, role.reads.waiting)
   role.reads.waiting = []
   role.reads.rounds.push(round)
   return round
 }
 
-function roundOf(raft: RaftState, leader: Leader, readers: readonly Reader[]): ReadRound {
+function newReadRound(raft: RaftState, leader: Leader, readers: readonly Requester[]): ReadRound {
   const after = new Map<ServerId, RequestId>()
   for (const peer of leader.peers.values()) after.set(peer.id, peer.nextRequestId - 1)
   return { index: readIndexOf(raft, leader), readers, after }
@@ -105,7 +105,7 @@ function endConfirmedRounds(raft: RaftState, role: Leader): void {
     const oldest = rounds[0]
     if (oldest === undefined || !isRoundConfirmed(raft, role, oldest)) return
     rounds.shift()
-    if (oldest.index <= raft.commitIndex) settle(raft, role, oldest)
+    if (oldest.index <= raft.commitIndex) grantRound(raft, role, oldest)
     else role.internal.heldReads.push(oldest)
   }
 }
@@ -122,7 +122,7 @@ function isRoundConfirmed(raft: RaftState, leader: Leader, round: ReadRound): bo
 /* Reads that wait on the leader. */
 
 /** A client of this server, with its ReadId; or a follower, with the id of its ReadIndexRequest. */
-interface Reader {
+interface Requester {
   /** Null for a client of this server. */
   readonly from: ServerId | null
   readonly id: number
@@ -132,7 +132,7 @@ interface Reader {
 export interface ReadRound {
   /** The last entry that any server may have applied when the round began. */
   readonly index: LogIndex
-  readonly readers: readonly Reader[]
+  readonly readers: readonly Requester[]
   /**
    * The last request to each peer before the round. Only answers to later requests confirm the
    * leadership, since only those were certainly sent after the reads arrived.
@@ -143,20 +143,20 @@ export interface ReadRound {
 /** The reads that wait until the leader has proved that it still leads. */
 export class PendingReads {
   /** Reads that wait for the next heartbeat round. */
-  waiting: Reader[] = []
+  waiting: Requester[] = []
   /** Rounds in progress, oldest first. Confirming one round also confirms all earlier ones. */
   readonly rounds: ReadRound[] = []
   /** The number of reads that wait for a round, are in a round, or wait for a commit. */
   count = 0
 
-  add(reader: Reader): void {
+  add(reader: Requester): void {
     this.waiting.push(reader)
     this.count += 1
   }
 
   /** Whether this request is already waiting. Followers repeat a request until it is answered. */
   isAwaited(from: ServerId, requestId: RequestId): boolean {
-    const isIt = (reader: Reader): boolean => reader.from === from && reader.id === requestId
+    const isIt = (reader: Requester): boolean => reader.from === from && reader.id === requestId
     return this.waiting.some(isIt) || this.rounds.some(({ readers }) => readers.some(isIt))
   }
 }
@@ -168,14 +168,14 @@ export class PendingReads {
  */
 
 /** Grants or queues a read that needs no heartbeat round. Returns false if too many reads wait. */
-function acceptConfirmedRead(raft: RaftState, leader: Leader, reader: Reader): boolean {
+function acceptConfirmedRead(raft: RaftState, leader: Leader, reader: Requester): boolean {
   if (readIndexOf(raft, leader) === raft.commitIndex) {
-    grant(raft, reader, raft.commitIndex)
+    grantRead(raft, reader, raft.commitIndex)
     return true
   }
   if (leader.reads.count >= raft.options.readsMax) return false
   leader.reads.count += 1
-  leader.internal.heldReads.push(roundOf(raft, leader, [reader]))
+  leader.internal.heldReads.push(newReadRound(raft, leader, [reader]))
   return true
 }
 
@@ -185,17 +185,17 @@ function releaseHeldReads(raft: RaftState, leader: Leader): void {
     if (held.index > raft.commitIndex && !offersWereUnused(raft, leader, held.after)) return
     heldReads.shift()
     for (const { from } of held.readers) if (from !== null) sendCommitIndex(raft, leader, from)
-    settle(raft, leader, held)
+    grantRound(raft, leader, held)
   }
 }
 
-function settle(raft: RaftState, { reads }: Leader, { readers, index }: ReadRound): void {
+function grantRound(raft: RaftState, { reads }: Leader, { readers, index }: ReadRound): void {
   reads.count -= readers.length
-  for (const reader of readers) grant(raft, reader, Math.min(index, raft.commitIndex))
+  for (const reader of readers) grantRead(raft, reader, Math.min(index, raft.commitIndex))
 }
 
 /** Grants a read, which may be served once the state machine has applied the entry at `index`. */
-function grant(raft: RaftState, { from, id }: Reader, index: LogIndex): void {
+function grantRead(raft: RaftState, { from, id }: Requester, index: LogIndex): void {
   if (from === null) raft.outbox.answers.push({ kind: 'readGranted', readId: id, index })
   else sendNow(raft, readIndexResponse(raft.id, from, raft.currentTerm, id, index))
 }
@@ -211,7 +211,11 @@ export function abandonReads(raft: RaftState, leader: Leader, leaderId: ServerId
   reads.count = 0
 }
 
-function refuseAll(raft: RaftState, readers: readonly Reader[], leaderId: ServerId | null): void {
+function refuseAll(
+  raft: RaftState,
+  readers: readonly Requester[],
+  leaderId: ServerId | null,
+): void {
   for (const { from, id } of readers) {
     if (from === null) {
       const refusal = 'leaderLost'
@@ -317,7 +321,7 @@ export function handleReadIndexRequest(raft: RaftState, request: ReadIndexReques
  * the leader are a quorum.
  */
 function requestConfirmsLeadership(raft: RaftState, leader: Leader, from: ServerId): boolean {
-  return knowsCommitted(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, from)
+  return hasTermCommit(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, from)
 }
 
 /**

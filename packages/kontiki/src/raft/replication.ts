@@ -43,7 +43,7 @@ export function replicate(raft: RaftState): void {
     } else if (!peer.streaming) {
       if (!peer.probing && peer.nextIndex <= raft.log.lastIndex) appendEntries(raft, peer)
     } else {
-      while (hasNextEntry(raft, peer) && hasRoom(raft, peer)) appendEntries(raft, peer)
+      while (hasNextEntry(raft, peer) && hasInflightRoom(raft, peer)) appendEntries(raft, peer)
     }
   }
 }
@@ -52,7 +52,7 @@ function hasNextEntry({ log }: RaftState, { nextIndex }: Peer): boolean {
   return nextIndex <= log.lastIndex && log.isLoaded(nextIndex)
 }
 
-function hasRoom(raft: RaftState, peer: Peer): boolean {
+function hasInflightRoom(raft: RaftState, peer: Peer): boolean {
   const { inflightMessagesMax, inflightBytesMax } = raft.options
   return peer.inflightLoads < inflightMessagesMax && peer.inflightBytes < inflightBytesMax
 }
@@ -96,7 +96,7 @@ function appendEntries(raft: RaftState, peer: Peer): void {
     return
   }
   // While a large probe is in flight, send an empty request. Its answer reveals a lost probe.
-  const mayCarry = peer.streaming ? hasRoom(raft, peer) : !hasBacklog(raft, peer)
+  const mayCarry = peer.streaming ? hasInflightRoom(raft, peer) : !hasBacklog(raft, peer)
   const bytesMax = peer.diskIsFull
     ? Math.min(appendEntriesBytesMax, fullDiskBytesMax)
     : appendEntriesBytesMax
@@ -341,14 +341,14 @@ export function announce(raft: RaftState, peer: Peer): void {
 
 /** Returns the newly committed entries, up to the limit of a batch. raft.tla has no such action. */
 export function takeCommitted(raft: RaftState): readonly Entry[] {
-  if (raft.lastApplied === raft.commitIndex) return nothing
+  if (raft.lastApplied === raft.commitIndex) return noCommittedEntries
   const last = Math.min(raft.commitIndex, raft.lastApplied + raft.options.applyEntriesMax)
   const entries = raft.log.loaded(raft.lastApplied + 1, last + 1)
   raft.lastApplied += entries.length
   return entries
 }
 
-const nothing: readonly Entry[] = []
+const noCommittedEntries: readonly Entry[] = []
 
 /**
  * Appends a client's proposal to the leader's log (§3.5; raft.tla's ClientRequest). Other servers
@@ -357,7 +357,7 @@ const nothing: readonly Entry[] = []
 export function clientRequest(raft: RaftState, proposal: Propose): void {
   const { role, currentTerm, log, outbox } = raft
   const { proposalId, entryKind, command } = proposal
-  const refusal = refusalOf(raft, command)
+  const refusal = proposalRefusalOf(raft, command)
   if (refusal !== null || role.kind !== 'leader') {
     const leaderId = leaderIdOf(raft)
     outbox.answers.push({ kind: 'refused', proposalId, refusal: refusal ?? 'notLeader', leaderId })
@@ -370,7 +370,7 @@ export function clientRequest(raft: RaftState, proposal: Propose): void {
   outbox.answers.push({ kind: 'accepted', proposalId, index, term: currentTerm })
 }
 
-function refusalOf(raft: RaftState, command: Uint8Array): Refusal | null {
+function proposalRefusalOf(raft: RaftState, command: Uint8Array): Refusal | null {
   const { role, options } = raft
   if (role.kind !== 'leader') return 'notLeader'
   if (isTransferring(raft)) return 'transferring'

@@ -132,7 +132,7 @@ export function becomeFollower(
   leaveRole(raft, leaderId)
   raft.role = { kind: 'follower', leaderId, reads: new RelayedReads(), offeredIndex: 0 }
   if (leaderId !== null) finishTransfer(raft, leaderId)
-  noticeRole(raft, leaderId, reason)
+  reportRoleChange(raft, leaderId, reason)
 }
 
 /** Refuses the waiting reads, which the next role cannot answer. */
@@ -157,7 +157,7 @@ export function becomePreCandidate(raft: RaftState, reason: RoleChangeReason): v
   const askedAt = raft.now
   raft.role = { kind: 'preCandidate', votesGranted: new Set(), candidacy, askedAt, askedBeforeAt }
   resetElectionTimer(raft)
-  noticeRole(raft, null, reason)
+  reportRoleChange(raft, null, reason)
 }
 
 /**
@@ -172,7 +172,7 @@ export function becomeCandidate(raft: RaftState, reason: RoleChangeReason): void
   raft.votedFor = raft.id
   raft.role = { kind: 'candidate', votesGranted: new Set() }
   resetElectionTimer(raft)
-  noticeRole(raft, null, reason)
+  reportRoleChange(raft, null, reason)
 }
 
 /**
@@ -204,10 +204,10 @@ export function becomeLeader(raft: RaftState): void {
   initializePeers(raft, leader)
   raft.role = leader
   raft.log.append(entry(nextIndex, raft.currentTerm, 'noop', noBytes))
-  noticeRole(raft, raft.id, ['elected', why])
+  reportRoleChange(raft, raft.id, ['elected', why])
 }
 
-function noticeRole(
+function reportRoleChange(
   raft: RaftState,
   leaderId: ServerId | null,
   [cause, why]: RoleChangeReason,

@@ -81,7 +81,7 @@ export function hasBlockedLinks(raft: RaftState, leader: Leader): boolean {
   const { id, now, configuration, options } = raft
   if (!options.tolerateSlowDisks) return false
   const peers = [...leader.peers.values()]
-  const blocked = peers.filter((peer) => isBlocked(raft, peer))
+  const blocked = peers.filter((peer) => isLinkBlocked(raft, peer))
   if (blocked.length === 0) return false
   const present = peers.filter(({ contactAt }) => now < contactAt + options.electionTimeoutMaxMs)
   const reached = present.filter((peer) => !blocked.includes(peer)).map((peer) => peer.id)
@@ -89,7 +89,7 @@ export function hasBlockedLinks(raft: RaftState, leader: Leader): boolean {
   return hasQuorum(configuration, new Set(present.map((peer) => peer.id)))
 }
 
-function isBlocked(raft: RaftState, peer: Peer): boolean {
+function isLinkBlocked(raft: RaftState, peer: Peer): boolean {
   const { now, log, options } = raft
   const isAway = now >= peer.contactAt + options.electionTimeoutMaxMs
   const needsNoEntries = peer.matchIndex === log.lastIndex || peer.install !== null

@@ -154,7 +154,7 @@ export function initialState(setup: RaftSetup): RaftState {
   const coveredIndex = covered?.lastIndex ?? 0
   const { stored } = recovered
   const log = new Log(stored?.tail ?? recovered.entries, coveredIndex, covered?.lastTerm, stored)
-  const initial = bootstrapOf(setup)
+  const initial = initialConfig(setup)
   const base = covered === null ? initial : configurationOf(covered, initial ?? emptyConfiguration)
   const configurations = historyOf(base, coveredIndex, stored?.configurations ?? recovered.entries)
   assert(log.lastTerm <= recovered.currentTerm, 'no entry has a later term than the server')
@@ -222,7 +222,7 @@ function firstLeaderContactAt(
 }
 
 /** Returns the initial configuration from either of its two forms; null if there is none. */
-function bootstrapOf({ id, voters, configuration: given }: RaftSetup): Configuration | null {
+function initialConfig({ id, voters, configuration: given }: RaftSetup): Configuration | null {
   if (voters === undefined) return given ?? null
   assert(given === undefined, 'only one of voters and configuration is set')
   assert(voters.includes(id), `${id} is one of the servers of its configuration`)

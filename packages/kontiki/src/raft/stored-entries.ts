@@ -50,7 +50,7 @@ export class StoredEntries {
   lostIndex: LogIndex = Number.POSITIVE_INFINITY
   #terms: TermRun[]
   /** The batches of entries that have left memory since the start, with their command bytes. */
-  #releases: { readonly lastIndex: LogIndex; readonly bytes: number }[] = []
+  #evictedBatches: { readonly lastIndex: LogIndex; readonly bytes: number }[] = []
   #bytes = 0
 
   constructor({ tailBytes, terms }: LogOutline) {
@@ -80,7 +80,7 @@ export class StoredEntries {
       if (this.#terms.at(-1)?.term === term) this.#terms.pop()
       this.#terms.push({ lastIndex: index, term })
     }
-    this.#releases.push({ lastIndex: (entries.at(-1) as Entry).index, bytes })
+    this.#evictedBatches.push({ lastIndex: (entries.at(-1) as Entry).index, bytes })
     this.#bytes += bytes
     return bytes
   }
@@ -96,8 +96,8 @@ export class StoredEntries {
   /** Forgets the entries through `index`. */
   discardPrefix(index: LogIndex): void {
     this.#terms = this.#terms.filter(({ lastIndex }) => lastIndex > index)
-    this.#releases = this.#releases.filter(({ lastIndex }) => lastIndex > index)
-    this.#bytes = this.#releases.reduce((sum, { bytes }) => sum + bytes, 0)
+    this.#evictedBatches = this.#evictedBatches.filter(({ lastIndex }) => lastIndex > index)
+    this.#bytes = this.#evictedBatches.reduce((sum, { bytes }) => sum + bytes, 0)
     if (this.lostIndex <= index) this.lostIndex = Number.POSITIVE_INFINITY
     if (this.#terms.length === 0) this.pages = []
   }

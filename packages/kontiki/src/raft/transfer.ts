@@ -33,7 +33,7 @@ export interface WaitingTransfer extends Pick<Transfer, 'transferId' | 'to'> {
 const waitingTransfersMax = 64
 
 /** Failed transfers to one server block proposals for at most this share of the time. */
-const blockedShareMax = 1 / 5
+const blockedTimeShareMax = 1 / 5
 
 /** Takes a request for a transfer, from an operator or from a leader that is about to stop. */
 export function handleTransfer(raft: RaftState, { transferId, to }: Transfer): void {
@@ -44,12 +44,12 @@ export function handleTransfer(raft: RaftState, { transferId, to }: Transfer): v
     outbox.answers.push({ kind: 'transferred', transferId, leaderId: raft.id, term: currentTerm })
   } else {
     const deadline = now + options.electionTimeoutMaxMs
-    beginOrWait(raft, role, { transferId, to, goalIndex: raft.commitIndex, deadline })
+    beginOrQueueTransfer(raft, role, { transferId, to, goalIndex: raft.commitIndex, deadline })
   }
 }
 
 /** Begins the transfer if its successor is ready. Otherwise the request waits, or is refused. */
-function beginOrWait(raft: RaftState, leader: Leader, request: WaitingTransfer): void {
+function beginOrQueueTransfer(raft: RaftState, leader: Leader, request: WaitingTransfer): void {
   const { now, currentTerm } = raft
   const { transferId, goalIndex, deadline } = request
   const { waitingTransfers } = leader.internal
@@ -65,7 +65,7 @@ function beginOrWait(raft: RaftState, leader: Leader, request: WaitingTransfer):
     // A named successor gets a full timeout to catch up. A closing leader (no `to`) cannot wait.
     const endsAt = request.to === null ? deadline : now + raft.options.electionTimeoutMaxMs
     const { id: to, internal } = successor
-    internal.nextTransferAt = now + (endsAt - now) / blockedShareMax
+    internal.nextTransferAt = now + (endsAt - now) / blockedTimeShareMax
     raft.transfer = { transferId, to, term: currentTerm, deadline: endsAt, askedAt: null }
   } else if (waitingTransfers.length < waitingTransfersMax) {
     waitingTransfers.push(request)
@@ -84,7 +84,7 @@ function obstacleOf(raft: RaftState, peer: Peer, goalIndex: LogIndex): TransferO
 export function reviewWaitingTransfers(raft: RaftState, leader: Leader): void {
   const { waitingTransfers } = leader.internal
   if (waitingTransfers.length === 0) return
-  for (const request of waitingTransfers.splice(0)) beginOrWait(raft, leader, request)
+  for (const request of waitingTransfers.splice(0)) beginOrQueueTransfer(raft, leader, request)
 }
 
 /** Refuses the waiting requests, because this server no longer leads. */

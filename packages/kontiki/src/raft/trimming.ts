@@ -33,7 +33,7 @@ export function trimLog(raft: RaftState): void {
   if (hasGap) raft.trimTo = coveredIndex
   if (raft.trimTo <= log.baseIndex) return
   let index = Math.min(raft.trimTo, raft.durableIndex)
-  if (role.kind === 'leader' && !hasGap) index = Math.min(index, heldIndex(raft, role))
+  if (role.kind === 'leader' && !hasGap) index = Math.min(index, indexHeldForFollowers(raft, role))
   if (index <= log.baseIndex) return
   assert(index <= (raft.snapshot?.lastIndex ?? 0), 'only covered entries are trimmed')
   log.discardPrefix(index)
@@ -49,7 +49,7 @@ export function trimLog(raft: RaftState): void {
  * snapshot needs the entries after that snapshot, or it would need another one at once. Followers
  * that are down do not count.
  */
-function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
+function indexHeldForFollowers(raft: RaftState, { peers }: Leader): LogIndex {
   let index = Number.POSITIVE_INFINITY
   const patienceMs = followerDownTimeouts * raft.options.electionTimeoutMaxMs
   for (const peer of peers.values()) {
@@ -57,7 +57,7 @@ function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
     // After a long restore, the last answered request is old although the follower is running.
     const isDown = raft.now >= Math.max(contactAt, installedAt ?? contactAt) + patienceMs
     if (matchIndex >= raft.trimTo || isDown) peer.installedAt = null
-    if (!mayHold(raft, peer)) continue
+    if (!mayKeepLogFor(raft, peer)) continue
     const isCatchingUp = peer.installedAt !== null || prefersLogOverSnapshot(raft, peer)
     const needed = install?.snapshot.lastIndex ?? (isCatchingUp ? matchIndex : null)
     // If the entries are gone already, the follower needs another snapshot in any case.
@@ -71,7 +71,7 @@ function heldIndex(raft: RaftState, { peers }: Leader): LogIndex {
  * clients' writes falls behind by less than its snapshot while it receives that snapshot. A slower
  * follower never catches up, and must not fill the leader's disk.
  */
-function mayHold({ log, snapshot, options, diskIsFull }: RaftState, peer: Peer): boolean {
+function mayKeepLogFor({ log, snapshot, options, diskIsFull }: RaftState, peer: Peer): boolean {
   if (log.stored === null) return logBytesOf(log) <= options.heldBytesMax
   const snapshotBytes = Math.max(snapshot?.size ?? 0, peer.installBytes)
   const bytesMax = Math.max(options.heldBytesMax, heldLogToSnapshotRatio * snapshotBytes)

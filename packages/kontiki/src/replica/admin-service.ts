@@ -182,10 +182,10 @@ export class Administration {
     }
     switch (question.kind) {
       case 'members':
-        replyWith(caller, this.#members())
+        replyWith(caller, this.#membersAnswer())
         break
       case 'change':
-        this.#change(question, caller)
+        this.#changeMembership(question, caller)
         break
       case 'transfer': {
         const transferId = nextId()
@@ -198,7 +198,7 @@ export class Administration {
     }
   }
 
-  #members(): MembersAnswer {
+  #membersAnswer(): MembersAnswer {
     const { server, listedAddressOf, disks } = this.#parts
     const view = membersView(server.state, listedAddressOf)
     const members = view.members.map((one) => ({ ...one, copyFailure: this.#copyFailure(one.id) }))
@@ -247,11 +247,11 @@ export class Administration {
         caller.reply(responseTo(caller, { lastIndex, lastTerm, size, ...part.chunk }))
       }
     })
-    if (!isAccepted) this.#awaitCopy(caller, lastIndex)
+    if (!isAccepted) this.#awaitFullSnapshot(caller, lastIndex)
   }
 
   /** Lets a backup wait for a full snapshot, or fails it if that snapshot has failed. */
-  #awaitCopy(caller: Caller, lastIndex: LogIndex): void {
+  #awaitFullSnapshot(caller: Caller, lastIndex: LogIndex): void {
     const { server, disks } = this.#parts
     const error = lastIndex === 0 ? server.snapshotFailures.of('full') : null
     if (error !== null) {
@@ -262,7 +262,7 @@ export class Administration {
     fail([caller], failure('overloaded', 'too many snapshot parts are being read'))
   }
 
-  #change(question: ChangeQuestion, caller: Caller): void {
+  #changeMembership(question: ChangeQuestion, caller: Caller): void {
     const { server, nextId } = this.#parts
     const { basedOn, addresses, voters, learners, force, invited } = question
     if (server.state.configurations.newestIndex !== basedOn) {
@@ -361,7 +361,7 @@ function memberView(raft: RaftState, leader: Leader, id: ServerId, reachedAt: st
   const { configuration, durableIndex } = raft
   const address = configuration.addresses.get(id) ?? ''
   const movedTo = reachedAt === '' || reachedAt === address ? null : reachedAt
-  const part = partOf(configuration, id)
+  const part = memberRoleOf(configuration, id)
   const peer = leader.peers.get(id)
   if (peer === undefined) {
     return { id, address, movedTo, part, matchIndex: durableIndex, silentMs: 0, catchUp: null }
@@ -371,7 +371,7 @@ function memberView(raft: RaftState, leader: Leader, id: ServerId, reachedAt: st
   return { id, address, movedTo, part, matchIndex, silentMs, catchUp: catchUpView(raft, peer) }
 }
 
-function partOf({ voters, votersOld, learners }: Configuration, id: ServerId): MemberPart {
+function memberRoleOf({ voters, votersOld, learners }: Configuration, id: ServerId): MemberPart {
   if (voters.includes(id)) return votersOld?.includes(id) === false ? 'joining' : 'voter'
   return votersOld?.includes(id) === true || !learners.includes(id) ? 'leaving' : 'learner'
 }

@@ -40,7 +40,7 @@ import {
 } from '../wire/index.ts'
 import type { OperatorRequest } from './admin-service.ts'
 import type { RaftDriver } from './driver.ts'
-import { Reading, replaying } from './queries.ts'
+import { QueryService, stillReplayingFailure } from './queries.ts'
 import type { Replica } from './replica.ts'
 import {
   type Caller,
@@ -52,7 +52,7 @@ import {
   type Reply,
 } from './responses.ts'
 import { Waiter, Waiters } from './waiters.ts'
-import { Watching } from './watching.ts'
+import { WatchService } from './watching.ts'
 
 export interface ClientServiceParts {
   /** The driver. Its owner passes its answers, notices and applied entries to this service. */
@@ -83,8 +83,8 @@ export class ClientService {
   readonly #parts: ClientServiceParts
   readonly #refusals: RefusalResponses
   readonly #waiters = new Waiters()
-  readonly #reading: Reading
-  readonly #watching: Watching
+  readonly #queries: QueryService
+  readonly #watches: WatchService
   /** Supplies the cluster's time for new entries, while this server leads. */
   readonly #clusterClock = new ClusterClock()
   #lastApplied: LogIndex = 0
@@ -93,8 +93,8 @@ export class ClientService {
   constructor(parts: ClientServiceParts) {
     this.#parts = parts
     this.#refusals = new RefusalResponses(parts.server, parts.addressOf)
-    this.#reading = new Reading({ ...parts, refusals: this.#refusals })
-    this.#watching = new Watching(parts)
+    this.#queries = new QueryService({ ...parts, refusals: this.#refusals })
+    this.#watches = new WatchService(parts)
   }
 
   /** Number of proposals without an answer. */
@@ -103,11 +103,11 @@ export class ClientService {
   }
 
   get queriesWaiting(): number {
-    return this.#reading.count
+    return this.#queries.count
   }
 
   get queriesServed(): number {
-    return this.#reading.served
+    return this.#queries.served
   }
 
   /**
@@ -126,11 +126,11 @@ export class ClientService {
     }
     switch (request.kind) {
       case 'clientQueryRequest':
-        this.#reading.ask(request, reply)
+        this.#queries.ask(request, reply)
         break
       case 'watchRequest':
-        if (this.#reading.redirectsClients) reply(responseTo(request, this.#reading.stalled))
-        else this.#watching.ask(request, reply)
+        if (this.#queries.redirectsClients) reply(responseTo(request, this.#queries.stalled))
+        else this.#watches.ask(request, reply)
         break
       case 'loginRequest':
         // This server has no access control.
@@ -151,7 +151,7 @@ export class ClientService {
 
   /** Must be called when the connection that uses `reply` has ended. */
   connectionEnded(reply: Reply): void {
-    this.#watching.forget(reply)
+    this.#watches.forget(reply)
   }
 
   /**
@@ -161,7 +161,7 @@ export class ClientService {
   answer(answer: Answer): boolean {
     switch (answer.kind) {
       case 'accepted':
-        return this.#accepted(answer.proposalId, answer.index, answer.term)
+        return this.#onProposalAccepted(answer.proposalId, answer.index, answer.term)
       case 'refused': {
         const waiter = this.#waiters.takeProposed(answer.proposalId)
         if (waiter !== null) fail(waiter.callers, this.#refusals.of(answer.refusal))
@@ -169,7 +169,7 @@ export class ClientService {
       }
       case 'readGranted':
       case 'readRefused':
-        return this.#reading.answered(answer)
+        return this.#queries.answered(answer)
       default:
         return false
     }
@@ -180,8 +180,8 @@ export class ClientService {
     if (index !== this.#lastApplied + 1) broken(`${index} follows ${this.#lastApplied}`)
     this.#lastApplied = index
     this.#clusterClock.applied(this.#parts.machine.timeMs)
-    this.#settle(index, term, outcome, mayBeWrong)
-    this.#reading.applied(index)
+    this.#answerAppliedEntry(index, term, outcome, mayBeWrong)
+    this.#queries.applied(index)
   }
 
   /** Must be called after the state machine was restored from a snapshot up to `index`. */
@@ -189,14 +189,14 @@ export class ClientService {
     assert(index >= this.#lastApplied, 'a snapshot does not move lastApplied back')
     this.#lastApplied = index
     this.#clusterClock.applied(this.#parts.machine.timeMs)
-    this.#reading.applied(index)
+    this.#queries.applied(index)
   }
 
   notice(notice: Notice): void {
-    this.#watching.notice(notice)
-    if (this.#reading.redirectsClients) {
-      this.#reading.refuseWaiting(this.#reading.stalled)
-      this.#watching.end(this.#reading.stalled)
+    this.#watches.notice(notice)
+    if (this.#queries.redirectsClients) {
+      this.#queries.refuseWaiting(this.#queries.stalled)
+      this.#watches.end(this.#queries.stalled)
     }
     if (notice.kind !== 'roleChanged') return
     const { machine, clock } = this.#parts
@@ -210,15 +210,15 @@ export class ClientService {
     for (const { callers } of this.#waiters.takeAccepted()) {
       fail(callers, this.#refusals.unknown('leadership was lost while it waited'))
     }
-    this.#reading.refuseWaiting(this.#refusals.notLeader('the leader has changed'))
+    this.#queries.refuseWaiting(this.#refusals.notLeader('the leader has changed'))
   }
 
   /** Drops all waiting requests without a reply, as if the process had stopped. */
   forget(): void {
     this.#waiters.takeAccepted()
     this.#waiters.takeAllProposed()
-    this.#reading.end(null)
-    this.#watching.end(null)
+    this.#queries.end(null)
+    this.#watches.end(null)
   }
 
   /** Replies to all waiting requests, and to later ones, that the server is closed. */
@@ -231,8 +231,8 @@ export class ClientService {
     const unavailable = this.#waiters.takeAllProposed().flatMap(({ callers }) => callers)
     fail(unknown, failure('unknown', message))
     fail(unavailable, failure('unavailable', message))
-    this.#reading.end(failure('unavailable', message))
-    this.#watching.end(failure('unavailable', message))
+    this.#queries.end(failure('unavailable', message))
+    this.#watches.end(failure('unavailable', message))
   }
 
   /** Proposes the request, unless the same one is already waiting for the log. */
@@ -244,8 +244,8 @@ export class ClientService {
       return
     }
     // The data added to a command, such as expired keys, is wrong until the log is replayed.
-    if (request.kind === 'clientRequest' && this.#parts.hasStamps && this.#reading.isReplaying) {
-      fail([caller], replaying)
+    if (request.kind === 'clientRequest' && this.#parts.hasStamps && this.#queries.isReplaying) {
+      fail([caller], stillReplayingFailure)
       return
     }
     const isNumbered = request.kind === 'clientRequest' && request.clientId !== 0
@@ -253,7 +253,7 @@ export class ClientService {
     const sequenceNum = isNumbered ? request.sequenceNum : 0
     const first = isNumbered ? this.#waiters.find(clientId, sequenceNum) : null
     if (first !== null) {
-      this.#joinWaiting(first.callers, caller)
+      this.#addRepeatedRequest(first.callers, caller)
       return
     }
     const timeMs = this.#clusterClock.read(clock.now(), timeLeapMaxMs(machine.rules))
@@ -275,12 +275,12 @@ export class ClientService {
   }
 
   /** Adds a repeated request to the one that already waits. One entry in the log answers both. */
-  #joinWaiting(callers: Caller[], caller: Caller): void {
+  #addRepeatedRequest(callers: Caller[], caller: Caller): void {
     if (callers.length < this.#parts.options.repeatsMax) callers.push(caller)
     else fail([caller], failure('overloaded', 'too many repeats of this request are waiting'))
   }
 
-  #accepted(proposalId: ProposalId, index: LogIndex, term: number): boolean {
+  #onProposalAccepted(proposalId: ProposalId, index: LogIndex, term: number): boolean {
     const { role, currentTerm } = this.#parts.server.state
     if (role.kind === 'leader' && currentTerm === term) {
       return this.#waiters.accept(proposalId, index, term)
@@ -292,7 +292,7 @@ export class ClientService {
     return waiter !== null
   }
 
-  #settle(index: LogIndex, term: number, outcome: Outcome, mayBeWrong: boolean): void {
+  #answerAppliedEntry(index: LogIndex, term: number, outcome: Outcome, mayBeWrong: boolean): void {
     const waiter = this.#waiters.takeApplied(index)
     if (waiter === null) return
     const { callers } = waiter
@@ -389,13 +389,14 @@ function lengthProblem(
   commandBytesMax: number,
   queryBytesMax: number,
 ): Failure | null {
-  if (request.kind === 'clientRequest') return tooLong('command', request.command, commandBytesMax)
+  if (request.kind === 'clientRequest')
+    return tooLargeFailure('command', request.command, commandBytesMax)
   const isQuery = request.kind === 'clientQueryRequest' || request.kind === 'watchRequest'
-  if (isQuery) return tooLong('query', request.query, queryBytesMax)
+  if (isQuery) return tooLargeFailure('query', request.query, queryBytesMax)
   return null
 }
 
-function tooLong(what: string, { length }: Uint8Array, bytesMax: number): Failure | null {
+function tooLargeFailure(what: string, { length }: Uint8Array, bytesMax: number): Failure | null {
   if (length <= bytesMax) return null
   return failure('tooLarge', `the ${what} has ${length} bytes; the limit is ${bytesMax}`)
 }

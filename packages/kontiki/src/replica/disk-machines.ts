@@ -32,7 +32,7 @@ interface DiskParts {
   readonly fail: (error: Error) => void
 }
 
-const lostHistory = 'have entries that the leader lacks'
+const divergedFilesProblem = 'have entries that the leader lacks'
 
 /** The longest pause after a failed full snapshot, however far the election timeout has grown. */
 const failurePauseMsMax = 20_000
@@ -73,22 +73,22 @@ export class DiskMachines implements DiskHost {
   readonly #runners: readonly DiskRunner[]
   #isWaiting = false
   /** The last index of the latest snapshot begun or restored; 0 if that snapshot is not full. */
-  #fullIndex: LogIndex = 0
+  #fullSnapshotIndex: LogIndex = 0
   /** The snapshot that the full one replaces. It has no files, but may have the same index. */
   #replacedSnapshot: Snapshot | null = null
   /** The snapshot that is being restored. */
-  #restoring: Snapshot | null = null
+  #restoringSnapshot: Snapshot | null = null
   /** Until this time, a member or a backup waits for a full snapshot. */
-  #wantedUntil: Milliseconds = 0
+  #fullWantedUntil: Milliseconds = 0
   /** Until this time, a member, and not only a backup, waits for a full snapshot. */
   #memberWaitsUntil: Milliseconds = 0
   /** Until this time, a new full snapshot stays the latest, so that its readers can open it. */
-  #keptUntil: Milliseconds = 0
+  #fullKeptUntil: Milliseconds = 0
   /** After a failed copy, snapshots are small until this time, so that the log is still trimmed. */
-  #noFullBefore: Milliseconds = 0
+  #fullRetryAt: Milliseconds = 0
   /** `takeDue` returns false before this time. */
   #notDueBefore: Milliseconds = 0
-  #isTaking = false
+  #isTakingSnapshot = false
 
   constructor(parts: DiskParts) {
     this.#parts = parts
@@ -174,7 +174,7 @@ export class DiskMachines implements DiskHost {
       recover: () => storage.recover(),
       close: (closed) => storage.close(closed),
       save: (batches, done) => {
-        if (batches.some(dropsStored)) soon(() => done(foreignFiles(lostHistory)))
+        if (batches.some(dropsStored)) soon(() => done(foreignFiles(divergedFilesProblem)))
         else storage.save(batches, done)
       },
     }
@@ -182,7 +182,7 @@ export class DiskMachines implements DiskHost {
 
   /** Must be called when the core reports the loss of committed entries. */
   lostEntries(from: LogIndex): void {
-    if (from <= this.storedIndex) this.fail(foreignFiles(lostHistory))
+    if (from <= this.storedIndex) this.fail(foreignFiles(divergedFilesProblem))
   }
 
   /* Snapshots. */
@@ -192,35 +192,35 @@ export class DiskMachines implements DiskHost {
   }
 
   get isRestoredDurable(): boolean {
-    return this.snapshotIndex >= (this.#restoring?.lastIndex ?? 0)
+    return this.snapshotIndex >= (this.#restoringSnapshot?.lastIndex ?? 0)
   }
 
   /** Must be called with a snapshot before it is restored, and with null afterwards. */
   restoring(snapshot: Snapshot | null): void {
-    this.#restoring = snapshot
+    this.#restoringSnapshot = snapshot
     if (snapshot === null) this.wake()
   }
 
   foundFiles(): void {
-    this.#fullIndex = this.#restoring?.lastIndex ?? 0
+    this.#fullSnapshotIndex = this.#restoringSnapshot?.lastIndex ?? 0
     this.#replacedSnapshot = null
   }
 
   /** Whether a full snapshot is ready for `peer` (null: a backup). If not, may request one. */
   offer(peer: ServerId | null): boolean {
-    if (this.#isFull) return true
+    if (this.#isLatestFull) return true
     const { role, now, options } = this.#parts.state()
     const known = peer !== null && role.kind === 'leader' ? role.peers.get(peer) : undefined
     const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
     if (isAway || known?.diskIsFull === true) return false
-    this.#wantedUntil = now + this.#fullRequestMs
+    this.#fullWantedUntil = now + this.#fullRequestMs
     if (peer !== null) this.noteWaitingMember()
     return false
   }
 
   /** Ends the pause after a failed copy, because an operator has begun a new backup. */
   endPause(): void {
-    this.#noFullBefore = 0
+    this.#fullRetryAt = 0
   }
 
   noteWaitingMember(): void {
@@ -240,8 +240,8 @@ export class DiskMachines implements DiskHost {
   get repeatsIndex(): boolean {
     const { log } = this.#parts.state()
     return (
-      this.#isWanted &&
-      !this.#isFull &&
+      this.#isFullSnapshotWanted &&
+      !this.#isLatestFull &&
       this.snapshotIndex > 0 &&
       log.lastIndex > this.snapshotIndex
     )
@@ -249,7 +249,7 @@ export class DiskMachines implements DiskHost {
 
   /** The files' last entry, if a restarted leader must commit it for a full snapshot; or null. */
   get unknownCommitIndex(): LogIndex | null {
-    if (!this.#isWanted) return null
+    if (!this.#isFullSnapshotWanted) return null
     const { role, commitIndex, log } = this.#parts.state()
     const { storedIndex } = this
     const isUnknown = storedIndex > commitIndex && storedIndex <= log.lastIndex
@@ -258,15 +258,15 @@ export class DiskMachines implements DiskHost {
 
   /** Whether no snapshot may begin now. */
   get postponesSnapshot(): boolean {
-    if (this.#isFull && this.now() < this.#keptUntil) return true
+    if (this.#isLatestFull && this.now() < this.#fullKeptUntil) return true
     return !this.#runners.every((runner) => runner.isSettled)
   }
 
   /** Returns true once if a snapshot is due, and again after a while if none was taken. */
   takeDue(): boolean {
     const { role, log, now, options } = this.#parts.state()
-    if (this.#isTaking || now < this.#notDueBefore) return false
-    const isDue = this.#isFull ? now >= this.#keptUntil : this.#isWanted
+    if (this.#isTakingSnapshot || now < this.#notDueBefore) return false
+    const isDue = this.#isLatestFull ? now >= this.#fullKeptUntil : this.#isFullSnapshotWanted
     if (!isDue && this.#runners.every(({ resultBytes }) => resultBytes < resultBytesMax))
       return false
     this.#notDueBefore = now + options.electionTimeoutMaxMs
@@ -280,23 +280,23 @@ export class DiskMachines implements DiskHost {
 
   /** Must be called before the machines are asked for the snapshot through `index`. */
   beginSnapshot(index: LogIndex): void {
-    this.wantsFiles = this.#isWanted
-    this.#fullIndex = this.wantsFiles ? index : 0
+    this.wantsFiles = this.#isFullSnapshotWanted
+    this.#fullSnapshotIndex = this.wantsFiles ? index : 0
     this.#replacedSnapshot = this.#parts.store?.latest ?? null
-    this.#isTaking = true
+    this.#isTakingSnapshot = true
   }
 
   /** Must be called when that snapshot is durable, or was given up. */
   endSnapshot(): void {
     for (const runner of this.#runners) runner.endSnapshot()
-    if (this.#isTaking && this.wantsFiles) {
-      this.#wantedUntil = 0
-      this.#keptUntil = this.now() + this.#fullRequestMs
+    if (this.#isTakingSnapshot && this.wantsFiles) {
+      this.#fullWantedUntil = 0
+      this.#fullKeptUntil = this.now() + this.#fullRequestMs
       const pauseMs = Math.min(4 * this.#fullRequestMs, failurePauseMsMax)
-      if (this.#isFull) this.fullBytes = this.#parts.store?.latest?.size ?? 0
-      else this.#noFullBefore = this.now() + pauseMs
+      if (this.#isLatestFull) this.fullBytes = this.#parts.store?.latest?.size ?? 0
+      else this.#fullRetryAt = this.now() + pauseMs
     }
-    this.#isTaking = false
+    this.#isTakingSnapshot = false
   }
 
   /** Returns the values for the status, with the progress of a copy of the files. */
@@ -305,39 +305,39 @@ export class DiskMachines implements DiskHost {
       const values = Object.entries(runner.describeFiles())
       return values.map(([key, value]) => [name === '' ? key : `${name}.${key}`, value])
     })
-    return { ...Object.fromEntries(stats), onDisk: true, ...this.#progress() }
+    return { ...Object.fromEntries(stats), onDisk: true, ...this.#copyProgress() }
   }
 
   /** The bytes of the files that a full snapshot has copied; undefined if none is being taken. */
   get preparedBytes(): number | undefined {
-    const { copying, copiedBytes } = this.#progress()
+    const { copying, copiedBytes } = this.#copyProgress()
     return copying === 'preparing' ? Number(copiedBytes) : undefined
   }
 
-  #progress(): MachineStats {
+  #copyProgress(): MachineStats {
     const { receiving } = this.#parts.state()
     if (receiving !== null) {
       const { bytesStored, snapshot } = receiving
       return { copying: 'receiving', copiedBytes: bytesStored, copyBytes: snapshot.size }
     }
     const copies = this.#runners.flatMap(({ copy }) => copy ?? [])
-    if (copies.length === 0 && this.#restoring === null) return {}
+    if (copies.length === 0 && this.#restoringSnapshot === null) return {}
     return {
-      copying: this.#restoring === null ? 'preparing' : 'restoring',
+      copying: this.#restoringSnapshot === null ? 'preparing' : 'restoring',
       copiedBytes: copies.reduce((sum, { bytes }) => sum + bytes, 0),
-      copyBytes: this.#restoring?.size ?? copies.reduce((sum, { total }) => sum + total, 0),
+      copyBytes: this.#restoringSnapshot?.size ?? copies.reduce((sum, { total }) => sum + total, 0),
     }
   }
 
-  get #isWanted(): boolean {
-    return this.now() >= this.#noFullBefore && this.now() < this.#wantedUntil
+  get #isFullSnapshotWanted(): boolean {
+    return this.now() >= this.#fullRetryAt && this.now() < this.#fullWantedUntil
   }
 
-  get #isFull(): boolean {
+  get #isLatestFull(): boolean {
     const latest = this.#parts.store?.latest ?? null
     return (
-      this.#fullIndex > 0 &&
-      this.#fullIndex === latest?.lastIndex &&
+      this.#fullSnapshotIndex > 0 &&
+      this.#fullSnapshotIndex === latest?.lastIndex &&
       latest !== this.#replacedSnapshot
     )
   }

@@ -42,8 +42,8 @@ export class DiskWatch {
   }
 
   start(): void {
-    this.#space?.watch(() => this.#changed())
-    if (this.#space?.isFull === true) this.#changed()
+    this.#space?.watch(() => this.#onSpaceChanged())
+    if (this.#space?.isFull === true) this.#onSpaceChanged()
   }
 
   /** Reports the disk's state to the core, which may have missed a change while suspended. */
@@ -63,7 +63,7 @@ export class DiskWatch {
     this.#space.recheck()
   }
 
-  #changed(): void {
+  #onSpaceChanged(): void {
     const isFull = this.#space?.isFull === true
     this.#recheckAt = isFull ? this.#parts.now() + recheckMs : Number.POSITIVE_INFINITY
     this.#checksUntilSnapshot = 0

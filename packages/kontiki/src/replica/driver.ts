@@ -57,7 +57,7 @@ export class RaftDriver {
   /** True if a later turn will continue with committed entries. */
   #isContinuationScheduled = false
   /** True if the next entry waits for an on-disk state machine. */
-  #isWaiting = false
+  #isApplyBlocked = false
   /** The time for which the timer was last set. */
   #alarmAt = Number.POSITIVE_INFINITY
   /** The last value of `Clock.suspendedMs`. An increase means that the host was suspended. */
@@ -69,13 +69,13 @@ export class RaftDriver {
     this.#parts = parts
     this.#saver = new Saver(
       parts.storage,
-      (saves) => this.#guard(() => this.#durable(saves)),
+      (saves) => this.#runOrStop(() => this.#onSavesDurable(saves)),
       (error) => this.#stop(error),
     )
-    this.#snapshots = this.#snapshotsOf(parts)
+    this.#snapshots = this.#createSnapshots(parts)
     this.#diskWatch = new DiskWatch(parts.storage.space ?? null, {
       now: () => this.#now(),
-      step: (input) => this.#accept(input),
+      step: (input) => this.#enqueue(input),
       takeSnapshot: () => this.takeSnapshot(),
     })
   }
@@ -84,11 +84,11 @@ export class RaftDriver {
   start(): void {
     assert(this.#state === 'new', 'a server is started once')
     this.#state = 'running'
-    this.#guard(() => this.#snapshots?.restoreLatest())
+    this.#runOrStop(() => this.#snapshots?.restoreLatest())
     this.#diskWatch.start()
     const { transport } = this.#parts
-    transport.onDisconnected?.((from) => this.#accept({ kind: 'disconnected', from }))
-    transport.onArriving?.((peer) => this.#accept({ kind: 'arriving', peer }))
+    transport.onDisconnected?.((from) => this.#enqueue({ kind: 'disconnected', from }))
+    transport.onArriving?.((peer) => this.#enqueue({ kind: 'arriving', peer }))
     this.#setAlarm()
   }
 
@@ -110,7 +110,7 @@ export class RaftDriver {
    * snapshot does not cover everything up to `to`.
    */
   takeSnapshot(to: LogIndex = Number.POSITIVE_INFINITY): void {
-    if (this.#state === 'running') this.#guard(() => this.#snapshots?.take(to))
+    if (this.#state === 'running') this.#runOrStop(() => this.#snapshots?.take(to))
   }
 
   /**
@@ -140,7 +140,7 @@ export class RaftDriver {
 
   /** Handles a message from another server. The caller has checked that the sender is a member. */
   receive(message: Message): void {
-    this.#accept({ kind: 'receive', message })
+    this.#enqueue({ kind: 'receive', message })
   }
 
   /**
@@ -153,7 +153,7 @@ export class RaftDriver {
     entryKind: ProposedKind = 'command',
     origin?: ProposalOrigin,
   ): void {
-    this.#accept({ kind: 'propose', proposalId, entryKind, command, origin })
+    this.#enqueue({ kind: 'propose', proposalId, entryKind, command, origin })
   }
 
   /**
@@ -162,13 +162,13 @@ export class RaftDriver {
    * closed one never.
    */
   read(readId: ReadId, consistency: ReadConsistency, origin?: ReadOrigin): void {
-    this.#accept({ kind: 'read', readId, consistency, origin })
+    this.#enqueue({ kind: 'read', readId, consistency, origin })
   }
 
   /** Proposes another configuration. The `answer` callback gets the result, as for a proposal. */
   changeMembership(change: Omit<ChangeMembership, 'kind'>): void {
     const { incarnations = this.#incarnationsOf([...change.voters, ...change.learners]) } = change
-    this.#accept({ ...change, incarnations, kind: 'changeMembership' })
+    this.#enqueue({ ...change, incarnations, kind: 'changeMembership' })
   }
 
   /**
@@ -176,7 +176,7 @@ export class RaftDriver {
    * `answer` callback gets the result once, at the latest after an election timeout.
    */
   transfer(transferId: TransferId, to: ServerId | null): void {
-    this.#accept({ kind: 'transfer', transferId, to })
+    this.#enqueue({ kind: 'transfer', transferId, to })
   }
 
   /**
@@ -197,13 +197,13 @@ export class RaftDriver {
   resume(rebuildTerm?: Term): void {
     if (this.#state !== 'suspended') return
     this.#state = 'running'
-    this.#accept(rebuildTerm === undefined ? { kind: 'resume' } : { kind: 'resume', rebuildTerm })
+    this.#enqueue(rebuildTerm === undefined ? { kind: 'resume' } : { kind: 'resume', rebuildTerm })
     this.#diskWatch.reportSpace()
   }
 
   /** Calls `callback` in a later turn, unless the server has stopped by then. */
   soon(callback: () => void): void {
-    this.#parts.clock.soon(() => this.#guard(callback))
+    this.#parts.clock.soon(() => this.#runOrStop(callback))
   }
 
   /** Stops the server because of an error outside the driver, and reports the error to `fatal`. */
@@ -230,14 +230,14 @@ export class RaftDriver {
    * Queues an input until the end of the turn. All inputs of one turn are then processed together,
    * which needs only one save and one message per peer. Ignored unless the server is running.
    */
-  #accept(input: Input): void {
+  #enqueue(input: Input): void {
     if (this.#state !== 'running') return
     this.#inbox.push(input)
     if (this.#isDrainScheduled) return
     this.#isDrainScheduled = true
     this.#parts.clock.soon(() => {
       this.#isDrainScheduled = false
-      this.#guard(() => this.#drain())
+      this.#runOrStop(() => this.#drain())
     })
   }
 
@@ -246,7 +246,7 @@ export class RaftDriver {
     // waiting.
     this.#inbox.push({ kind: 'tick' })
     this.#diskWatch.wake()
-    this.#guard(() => this.#drain())
+    this.#runOrStop(() => this.#drain())
   }
 
   #drain(): void {
@@ -260,7 +260,7 @@ export class RaftDriver {
     const forMs = Math.max(0, now - Math.max(this.#alarmAt, raft.state.now))
     if (this.#wasPaused(now)) raft.step({ kind: 'paused', forMs }, now)
     for (const input of inputs) raft.step(input, now)
-    this.#perform()
+    this.#performEffects()
     this.#isDraining = false
     this.#setAlarm()
   }
@@ -278,17 +278,17 @@ export class RaftDriver {
     return this.#suspendedMs > before || now > this.#alarmAt + heartbeatIntervalMs
   }
 
-  #durable(saves: readonly Save[]): void {
+  #onSavesDurable(saves: readonly Save[]): void {
     const last = saves[saves.length - 1]
     assert(last !== undefined, 'at least one save is complete')
     this.#parts.raft.step(saved(last), this.#now())
     if (this.#state !== 'running') return
     for (const save of saves) this.#send(save.thenSend)
-    this.#perform()
+    this.#performEffects()
     this.#setAlarm()
   }
 
-  #perform(): void {
+  #performEffects(): void {
     const { raft, answer, notice } = this.#parts
     const effects = raft.takeEffects()
     this.#send(effects.send)
@@ -301,9 +301,9 @@ export class RaftDriver {
     for (const what of effects.answers) if (what.kind === 'readGranted') answer(what)
     this.#snapshots?.perform(effects)
     for (const first of effects.reads ?? []) {
-      this.#parts.readEntries?.(first, (input) => this.#accept(input))
+      this.#parts.readEntries?.(first, (input) => this.#enqueue(input))
     }
-    if (raft.hasMore && !this.#isWaiting) this.continueSoon()
+    if (raft.hasMore && !this.#isApplyBlocked) this.continueSoon()
   }
 
   /** Continues with entries and snapshots in a later turn, even if there is no input. */
@@ -317,7 +317,7 @@ export class RaftDriver {
   #apply(entries: readonly Entry[]): void {
     const { raft, clock, apply } = this.#parts
     const end = clock.now() + applyBudgetMs
-    this.#isWaiting = false
+    this.#isApplyBlocked = false
     for (const [i, entry] of entries.entries()) {
       if (this.isStopped) return
       if (i % clockCheckEveryEntries === clockCheckEveryEntries - 1 && clock.now() >= end) {
@@ -326,7 +326,7 @@ export class RaftDriver {
       }
       const progress = apply(entry)
       if (progress === 'unfinished' || progress === 'waiting') {
-        this.#isWaiting = progress === 'waiting'
+        this.#isApplyBlocked = progress === 'waiting'
         raft.takeBack(entry.index)
         return
       }
@@ -342,15 +342,15 @@ export class RaftDriver {
 
   #drainMore(): void {
     this.#isContinuationScheduled = false
-    if (this.#state === 'running') this.#perform()
+    if (this.#state === 'running') this.#performEffects()
   }
 
-  #snapshotsOf({ snapshots, raft }: RaftDriverParts): Snapshots | null {
+  #createSnapshots({ snapshots, raft }: RaftDriverParts): Snapshots | null {
     if (snapshots == null) return null
     return new Snapshots(snapshots, {
       raft,
       soon: (callback) => this.soon(callback),
-      step: (input) => this.#accept(input),
+      step: (input) => this.#enqueue(input),
       failed: (error) => this.#stop(error),
       failures: this.snapshotFailures,
     })
@@ -381,7 +381,7 @@ export class RaftDriver {
    * Runs `action`. An exception is a broken invariant or a failed state machine, and stops the
    * server.
    */
-  #guard(action: () => void): void {
+  #runOrStop(action: () => void): void {
     if (this.#state === 'stopped') return
     try {
       action()
@@ -441,10 +441,10 @@ export interface RaftDriverParts {
 export class Saver {
   readonly #storage: Storage
   /** Called in order, with the saves that became durable together. */
-  readonly #durable: (saves: readonly Save[]) => void
-  readonly #failed: (error: Error) => void
-  #waiting: Save[] = []
-  #underWay: readonly Save[] | null = null
+  readonly #onSavesDurable: (saves: readonly Save[]) => void
+  readonly #onFailure: (error: Error) => void
+  #queuedSaves: Save[] = []
+  #runningSaves: readonly Save[] | null = null
   #state: 'open' | 'failed' | 'closed' = 'open'
 
   constructor(
@@ -453,47 +453,48 @@ export class Saver {
     failed: (error: Error) => void,
   ) {
     this.#storage = storage
-    this.#durable = durable
-    this.#failed = failed
+    this.#onSavesDurable = durable
+    this.#onFailure = failed
   }
 
   /** Number of saves that are not durable yet. */
   get pending(): number {
-    return this.#waiting.length + (this.#underWay?.length ?? 0)
+    return this.#queuedSaves.length + (this.#runningSaves?.length ?? 0)
   }
 
   enqueue(save: Save): void {
     if (this.#state !== 'open') return
-    this.#waiting.push(save)
-    if (this.#underWay === null) this.#start()
+    this.#queuedSaves.push(save)
+    if (this.#runningSaves === null) this.#startSaves()
   }
 
   /** Drops waiting saves, and ignores the result of the one in progress. */
   close(): void {
     this.#state = 'closed'
-    this.#waiting = []
+    this.#queuedSaves = []
   }
 
-  #start(): void {
-    assert(this.#waiting.length > 0, 'at least one save is waiting')
-    this.#underWay = this.#waiting
-    this.#waiting = []
-    this.#storage.save(this.#underWay, (error) => this.#done(error))
+  #startSaves(): void {
+    assert(this.#queuedSaves.length > 0, 'at least one save is waiting')
+    this.#runningSaves = this.#queuedSaves
+    this.#queuedSaves = []
+    this.#storage.save(this.#runningSaves, (error) => this.#onSavesDone(error))
   }
 
-  #done(error: Error | null): void {
-    const saves = this.#underWay
+  #onSavesDone(error: Error | null): void {
+    const saves = this.#runningSaves
     assert(saves !== null, 'a completed save was started')
-    this.#underWay = null
+    this.#runningSaves = null
     if (this.#state !== 'open') return
     if (error !== null) {
       // After a failed write or sync, the content of the disk is uncertain. The save is neither
       // repeated nor acknowledged.
       this.#state = 'failed'
-      this.#failed(error)
+      this.#onFailure(error)
       return
     }
-    this.#durable(saves)
-    if (this.#state === 'open' && this.#underWay === null && this.#waiting.length > 0) this.#start()
+    this.#onSavesDurable(saves)
+    if (this.#state === 'open' && this.#runningSaves === null && this.#queuedSaves.length > 0)
+      this.#startSaves()
   }
 }

@@ -106,8 +106,8 @@ export class Observer {
   /** When the turn began; null if nothing has happened since the last report. */
   #turnStartedAt: Milliseconds | null = null
   /** The reported state, each value as JSON. */
-  #reported: Readonly<Record<string, string>> = {}
-  #knownLog = { epoch: -1, lastIndex: 0 }
+  #reportedState: Readonly<Record<string, string>> = {}
+  #reportedLogEnd = { epoch: -1, lastIndex: 0 }
 
   constructor(parts: ObserverParts) {
     this.#parts = parts
@@ -137,7 +137,9 @@ export class Observer {
     const state = this.#parts.state()
     const observed = observedState(state, isSuspended())
     const values = Object.entries(observed)
-    const changed = values.filter(([name, value]) => this.#reported[name] !== JSON.stringify(value))
+    const changed = values.filter(
+      ([name, value]) => this.#reportedState[name] !== JSON.stringify(value),
+    )
     const [received, sent, log] = [this.#received, this.#sent, this.#newEntries(state)]
     this.#turnStartedAt = null
     this.#received = []
@@ -146,7 +148,7 @@ export class Observer {
     const hasTimer = observed.role !== 'leader' && observed.status === 'running'
     const isReported = report({
       at,
-      isFirst: this.#knownLog.epoch === -1,
+      isFirst: this.#reportedLogEnd.epoch === -1,
       received,
       sent,
       changed: Object.fromEntries(changed),
@@ -154,17 +156,17 @@ export class Observer {
       timeLeft: hasTimer ? Math.max(0, state.electionDeadline - clock.now()) : null,
     })
     if (!isReported) return
-    this.#reported = Object.fromEntries(
+    this.#reportedState = Object.fromEntries(
       values.map(([name, value]) => [name, JSON.stringify(value)]),
     )
-    this.#knownLog = { epoch: state.log.epoch, lastIndex: state.log.lastIndex }
+    this.#reportedLogEnd = { epoch: state.log.epoch, lastIndex: state.log.lastIndex }
   }
 
   #newEntries({ log }: RaftState): ObservedLog | null {
     const { epoch, tailIndex, lastIndex } = log
-    const isSame = epoch === this.#knownLog.epoch
-    if (isSame && lastIndex === this.#knownLog.lastIndex) return null
-    const known = isSame ? this.#knownLog.lastIndex : 0
+    const isSame = epoch === this.#reportedLogEnd.epoch
+    if (isSame && lastIndex === this.#reportedLogEnd.lastIndex) return null
+    const known = isSame ? this.#reportedLogEnd.lastIndex : 0
     const after = Math.max(known, tailIndex - 1, lastIndex - observedEntriesMax)
     const entries = log.slice(after + 1, lastIndex + 1)
     return { after, entries: entries.map((one) => observedEntry(one, this.#parts.describeCommand)) }
@@ -203,12 +205,12 @@ export function observedEntry(
   // Clients also open their sessions through the log, and close them.
   if (session !== null && session.kind !== 'request') return { index, term, kind: 'noop', text: '' }
   const bytes = session?.command ?? command
-  const text = describe?.(bytes) ?? summaryOf(bytes)
+  const text = describe?.(bytes) ?? commandSummary(bytes)
   return { index, term, kind: 'command', text: text.slice(0, textLengthMax) }
 }
 
 /** Returns the command as text, or its size if it is binary. */
-function summaryOf(command: Uint8Array): string {
+function commandSummary(command: Uint8Array): string {
   const text = command.some((byte) => byte < 9) ? null : utf8Decode(command)
   return text ?? `${command.length} bytes`
 }
@@ -236,22 +238,22 @@ function observedMessage(message: Message): ObservedMessage {
 const observationTimeoutMs = 10_000
 
 /** The maximum JSON length of all stored observations, which must fit into one response. */
-const keptLengthMax = 256 * 1024
+const storedLengthMax = 256 * 1024
 
 /**
  * The maximum length of the observations between two requests. Further ones are dropped. The next
  * observation contains what has changed meanwhile, so that only messages are missing.
  */
-const newLengthMax = 24 * 1024
+const unreadLengthMax = 24 * 1024
 
 export class Observations {
   readonly #parts: Omit<ObserverParts, 'report'>
   /** The current observer; null while no page polls this server. */
   observer: Observer | null = null
-  #kept: string[] = []
-  #keptLength = 0
+  #observations: string[] = []
+  #storedLength = 0
   /** The JSON length of the observations that were stored since the last request. */
-  #newLength = 0
+  #unreadLength = 0
   /** The number of the last observation. It starts from the clock, so that it is never reused. */
   #lastNumber: number
   #askedAt = 0
@@ -268,32 +270,35 @@ export class Observations {
   take(after: number): ObservedAnswer {
     const now = this.#parts.clock.now()
     this.#askedAt = now
-    this.#newLength = 0
+    this.#unreadLength = 0
     const last = this.#lastNumber
     const missing = last - after
-    const isContinued = missing >= 0 && missing <= this.#kept.length
+    const isContinued = missing >= 0 && missing <= this.#observations.length
     if (this.observer === null || !isContinued) {
       this.observer = new Observer({ ...this.#parts, report: (one) => this.#store(one) })
       this.observer.look()
     }
-    const observations = isContinued ? this.#kept.slice(this.#kept.length - missing) : []
+    const observations = isContinued
+      ? this.#observations.slice(this.#observations.length - missing)
+      : []
     return { kind: 'observed', now, last, observations }
   }
 
   #store(observation: Observation): boolean {
     if (this.#parts.clock.now() - this.#askedAt > observationTimeoutMs) {
       this.observer = null
-      this.#kept = []
-      this.#keptLength = 0
+      this.#observations = []
+      this.#storedLength = 0
       return false
     }
-    if (this.#newLength > newLengthMax) return false
+    if (this.#unreadLength > unreadLengthMax) return false
     const text = JSON.stringify(observation)
-    this.#newLength += text.length
+    this.#unreadLength += text.length
     this.#lastNumber += 1
-    this.#kept.push(text)
-    this.#keptLength += text.length
-    while (this.#keptLength > keptLengthMax) this.#keptLength -= this.#kept.shift()?.length ?? 0
+    this.#observations.push(text)
+    this.#storedLength += text.length
+    while (this.#storedLength > storedLengthMax)
+      this.#storedLength -= this.#observations.shift()?.length ?? 0
     return true
   }
 }

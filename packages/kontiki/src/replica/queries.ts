@@ -29,14 +29,14 @@ import {
   type Reply,
 } from './responses.ts'
 
-interface Reader {
+interface PendingQuery {
   readonly caller: Caller
   readonly query: Uint8Array
   /** Whether the delay that the state machine has requested is over; see `delayQuery`. */
   readonly mayRead?: () => boolean
 }
 
-interface ReadingParts extends Pick<ClientServiceParts, 'isAdmitted'> {
+interface QueryServiceParts extends Pick<ClientServiceParts, 'isAdmitted'> {
   readonly server: Pick<RaftDriver, 'read' | 'soon' | 'state'>
   readonly machine: Pick<SessionMachine, 'query'> &
     Partial<Pick<SessionMachine, 'queryInSteps' | 'queryLater' | 'delayQuery'>>
@@ -48,12 +48,12 @@ interface ReadingParts extends Pick<ClientServiceParts, 'isAdmitted'> {
 }
 
 /** Time for queries in one turn of the event loop, well below a heartbeat interval. */
-const turnMs: Milliseconds = 10
+const turnBudgetMs: Milliseconds = 10
 
 /** This many long queries may be in progress. Each holds the memory of its first step. */
 const longQueriesMax = 1024
 
-export const replaying: Failure = failure(
+export const stillReplayingFailure: Failure = failure(
   'unavailable',
   'this server has not applied its log since its start',
 )
@@ -64,27 +64,27 @@ export const replaying: Failure = failure(
  */
 export const readBarrier: Uint8Array = new Uint8Array(0)
 
-export class Reading {
+export class QueryService {
   /** Number of queries that have reached the state machine. */
   served = 0
-  readonly #parts: ReadingParts
+  readonly #parts: QueryServiceParts
   /** Queries that wait for the core's answer. */
-  readonly #unconfirmed = new Map<ProposalId, Reader>()
+  readonly #awaitingReadIndex = new Map<ProposalId, PendingQuery>()
   /** Queries that wait for their index to be applied, the lowest index last. */
-  readonly #readable: { readonly index: LogIndex; readonly reader: Reader }[] = []
+  readonly #unapplied: { readonly index: LogIndex; readonly reader: PendingQuery }[] = []
   /** Queries that can be answered, and wait for their turn. */
-  readonly #ready = new Fifo<Reader>()
+  readonly #readyQueries = new Fifo<PendingQuery>()
   /** Queries that run over several turns. `#longCallers` has their callers. */
   readonly #longQueries: StepQueue
   readonly #longCallers = new Set<Caller>()
   #longBytes = 0
   /** Total bytes of the waiting queries. */
-  #bytes = 0
+  #waitingBytes = 0
   #lastApplied: LogIndex = 0
   /** The state before a restart included at most the entries up to this index. */
   #replayIndex: LogIndex
 
-  constructor(parts: ReadingParts) {
+  constructor(parts: QueryServiceParts) {
     this.#parts = parts
     this.#longQueries = new StepQueue((step) => parts.server.soon(step))
     this.#replayIndex = parts.server.state.log.lastIndex
@@ -111,7 +111,10 @@ export class Reading {
   /** Number of queries without an answer. */
   get count(): number {
     return (
-      this.#unconfirmed.size + this.#readable.length + this.#ready.length + this.#longCallers.size
+      this.#awaitingReadIndex.size +
+      this.#unapplied.length +
+      this.#readyQueries.length +
+      this.#longCallers.size
     )
   }
 
@@ -119,26 +122,26 @@ export class Reading {
     const { options, server, nextId, refusals } = this.#parts
     const { consistency, query } = request
     const caller = callerOf(request, reply)
-    const reader: Reader = { caller, query }
+    const reader: PendingQuery = { caller, query }
     const needsLeader = !options.followerReads && query !== readBarrier
     if (this.redirectsClients) {
       fail([caller], this.stalled)
       return
     }
     if (consistency === 'stale') {
-      if (this.isReplaying) fail([caller], replaying)
-      else this.#read(reader)
+      if (this.isReplaying) fail([caller], stillReplayingFailure)
+      else this.#runQuery(reader)
     } else if (needsLeader && server.state.role.kind !== 'leader') {
       fail([caller], refusals.notLeader())
     } else if (
       this.count >= options.queriesMax ||
-      this.#bytes + query.length > options.queriesBytesMax
+      this.#waitingBytes + query.length > options.queriesBytesMax
     ) {
       fail([caller], failure('overloaded', 'too many queries wait'))
     } else {
-      this.#bytes += query.length
+      this.#waitingBytes += query.length
       const readId = nextId()
-      this.#unconfirmed.set(readId, reader)
+      this.#awaitingReadIndex.set(readId, reader)
       const { origin: id, originTerm: term } = request
       const isForwarded = id !== '' && this.#parts.isAdmitted?.(id)
       server.read(readId, consistency, isForwarded ? { id, term } : undefined)
@@ -147,9 +150,9 @@ export class Reading {
 
   /** Handles the core's answer to a read. Returns false if the read was not requested here. */
   answered(answer: ReadAnswer): boolean {
-    const reader = this.#unconfirmed.get(answer.readId)
+    const reader = this.#awaitingReadIndex.get(answer.readId)
     if (reader === undefined) return false
-    this.#unconfirmed.delete(answer.readId)
+    this.#awaitingReadIndex.delete(answer.readId)
     if (answer.kind === 'readRefused') {
       fail(this.#remove([reader]), this.#parts.refusals.of(answer.refusal))
     } else if (answer.index <= this.#lastApplied) {
@@ -157,7 +160,7 @@ export class Reading {
     } else if (this.redirectsClients) {
       fail(this.#remove([reader]), this.stalled)
     } else {
-      this.#waitFor(answer.index, reader)
+      this.#waitForIndex(answer.index, reader)
     }
     return true
   }
@@ -166,9 +169,9 @@ export class Reading {
   applied(lastApplied: LogIndex): void {
     assert(lastApplied >= this.#lastApplied, 'lastApplied does not go back')
     this.#lastApplied = lastApplied
-    for (let last = this.#readable.at(-1); last !== undefined; last = this.#readable.at(-1)) {
+    for (let last = this.#unapplied.at(-1); last !== undefined; last = this.#unapplied.at(-1)) {
       if (last.index > lastApplied) break
-      this.#readable.pop()
+      this.#unapplied.pop()
       this.#enqueueReady(last.reader)
     }
   }
@@ -178,69 +181,70 @@ export class Reading {
    * it. The core itself refuses the reads that it has not answered.
    */
   refuseWaiting(why: Failure): void {
-    const readers = this.#readable.splice(0).map(({ reader }) => reader)
+    const readers = this.#unapplied.splice(0).map(({ reader }) => reader)
     fail(this.#remove(readers.reverse()), why)
   }
 
   /** Removes all waiting queries. They fail with `why`, or get no reply if it is null. */
   end(why: Failure | null): void {
-    const readable = this.#readable.splice(0).map(({ reader }) => reader)
+    const readable = this.#unapplied.splice(0).map(({ reader }) => reader)
     const callers = this.#remove([
-      ...this.#ready.takeAll(),
+      ...this.#readyQueries.takeAll(),
       ...readable,
-      ...this.#unconfirmed.values(),
+      ...this.#awaitingReadIndex.values(),
     ])
-    this.#unconfirmed.clear()
+    this.#awaitingReadIndex.clear()
     this.#longQueries.clear()
     this.#longBytes = 0
     if (why !== null) fail([...this.#longCallers, ...callers], why)
     this.#longCallers.clear()
   }
 
-  #waitFor(index: LogIndex, reader: Reader): void {
+  #waitForIndex(index: LogIndex, reader: PendingQuery): void {
     // Indexes arrive almost in ascending order, so the position is near the front.
     let place = 0
-    while ((this.#readable[place]?.index ?? 0) > index) place += 1
-    this.#readable.splice(place, 0, { index, reader })
+    while ((this.#unapplied[place]?.index ?? 0) > index) place += 1
+    this.#unapplied.splice(place, 0, { index, reader })
   }
 
-  #enqueueReady(reader: Reader): void {
-    this.#ready.push(reader)
+  #enqueueReady(reader: PendingQuery): void {
+    this.#readyQueries.push(reader)
     // The limit includes the time that this turn has already used, for applying entries for
     // example.
-    if (this.#ready.length === 1) this.#readUntil(this.#parts.server.state.now + turnMs)
+    if (this.#readyQueries.length === 1)
+      this.#answerUntil(this.#parts.server.state.now + turnBudgetMs)
   }
 
   /** Answers queries until `end`, and continues in a later turn. */
-  #readUntil(end: Milliseconds): void {
+  #answerUntil(end: Milliseconds): void {
     const { server, clock } = this.#parts
-    while (this.#ready.first !== undefined) {
+    while (this.#readyQueries.first !== undefined) {
       if (clock.now() >= end) {
-        server.soon(() => this.#readUntil(clock.now() + turnMs))
+        server.soon(() => this.#answerUntil(clock.now() + turnBudgetMs))
         return
       }
-      const reader = this.#ready.shift() as Reader
-      if (this.#delay(reader)) continue
-      this.#bytes -= reader.query.length
-      this.#read(reader)
+      const reader = this.#readyQueries.shift() as PendingQuery
+      if (this.#delayIfNeeded(reader)) continue
+      this.#waitingBytes -= reader.query.length
+      this.#runQuery(reader)
     }
   }
 
   /** Lets a query wait for the next entry, if the state machine needs that. */
-  #delay(reader: Reader): boolean {
+  #delayIfNeeded(reader: PendingQuery): boolean {
     if (reader.mayRead?.() === true) return false
     const mayRead = reader.mayRead ?? this.#parts.machine.delayQuery?.(reader.query) ?? null
-    if (mayRead !== null) this.#waitFor(this.#lastApplied + 1, { ...reader, mayRead })
+    if (mayRead !== null) this.#waitForIndex(this.#lastApplied + 1, { ...reader, mayRead })
     return mayRead !== null
   }
 
   /** Removes the bytes of these queries from the total, and returns their callers. */
-  #remove(readers: readonly Reader[]): Caller[] {
-    for (const { query } of readers) this.#bytes -= query.length
+  #remove(readers: readonly PendingQuery[]): Caller[] {
+    for (const { query } of readers) this.#waitingBytes -= query.length
     return readers.map(({ caller }) => caller)
   }
 
-  #read({ caller, query }: Reader): void {
+  #runQuery({ caller, query }: PendingQuery): void {
     const { machine, options } = this.#parts
     if (query === readBarrier) {
       caller.reply(queryResponse(caller, noBytes, this.#lastApplied, options.responseBytesMax))
@@ -253,7 +257,7 @@ export class Reading {
       const steps = machine.queryInSteps?.(query, options.responseBytesMax) ?? null
       const step = steps?.next()
       if (steps !== null && step?.done !== true) {
-        this.#continue(caller, steps, query.length)
+        this.#continueQuery(caller, steps, query.length)
         return
       }
       answer = step?.done === true ? step.value : machine.query(query)
@@ -293,7 +297,7 @@ export class Reading {
   }
 
   /** Runs the remaining steps of a query in later turns. */
-  #continue(caller: Caller, steps: Steps<Uint8Array>, bytes: number): void {
+  #continueQuery(caller: Caller, steps: Steps<Uint8Array>, bytes: number): void {
     const { responseBytesMax } = this.#parts.options
     if (!this.#admitLong(caller, bytes)) {
       steps.return(noBytes)

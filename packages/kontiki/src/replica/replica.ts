@@ -83,14 +83,14 @@ export class Replica {
   readonly #machine: SessionMachine
   readonly #applier: Applier
   /** The on-disk state machines; null if all state machines are in memory. */
-  readonly #disks: DiskMachines | null
+  readonly #diskMachines: DiskMachines | null
   readonly #server: RaftDriver
   readonly #service: ClientService
   readonly #digests: Digests | null
   readonly #comparison: StateComparison | null
   readonly #administration: Administration
   readonly #observations: Observations
-  readonly #recent = new RecentEvents()
+  readonly #recentEvents = new RecentEvents()
   readonly #createdAt: number
   #directReads = 0
   /** Whether a snapshot is partly restored, or still to be fetched. The entries after it wait. */
@@ -120,7 +120,7 @@ export class Replica {
     if (features !== undefined) {
       features.onSnapshotWanted = () => parts.clock.soon(() => this.takeSnapshot())
     }
-    this.#disks = this.#makeDisks()
+    this.#diskMachines = this.#makeDiskMachines()
     this.#server = this.#makeServer()
     const store = parts.lacksState === true ? parts.snapshots?.store : undefined
     this.fetch = store === undefined ? null : new StateFetch(this.#server, parts.transport, store)
@@ -135,7 +135,7 @@ export class Replica {
     this.#administration = new Administration({
       ...common,
       listedAddressOf: (id) => this.#addressOf(id),
-      disks: this.#disks,
+      disks: this.#diskMachines,
       observations: this.#observations,
     })
     this.#service = new ClientService({
@@ -154,7 +154,7 @@ export class Replica {
   /** Starts the timers. */
   start(): void {
     this.#server.start()
-    const stored = this.#disks?.storedIndex ?? 0
+    const stored = this.#diskMachines?.storedIndex ?? 0
     if (stored > this.state.log.lastIndex && !isRebuilding(this.state)) {
       this.#server.fail(foreignFiles(`have entry ${stored}, which the log lacks`))
     }
@@ -264,7 +264,7 @@ export class Replica {
   }
 
   get machineStats(): MachineStats {
-    return { ...this.#runner.describe(), ...(this.isStopped ? {} : this.#disks?.describe()) }
+    return { ...this.#runner.describe(), ...(this.isStopped ? {} : this.#diskMachines?.describe()) }
   }
 
   status(): ServerStatus {
@@ -286,7 +286,7 @@ export class Replica {
       machine: this.machineStats,
       features: this.#runner.features?.status ?? null,
       cluster: this.#parts.cluster?.() ?? null,
-      recent: this.#recent.list(this.#parts.clock.now()),
+      recent: this.#recentEvents.list(this.#parts.clock.now()),
       now: this.#parts.clock.now(),
       eventLoop: this.#parts.eventLoop?.() ?? null,
       ...(snapshotFailure !== undefined && { snapshotFailure }),
@@ -406,7 +406,7 @@ export class Replica {
     return new RaftDriver({
       raft,
       clock,
-      storage: this.#disks?.guarded(storage, (callback) => clock.soon(callback)) ?? storage,
+      storage: this.#diskMachines?.guarded(storage, (callback) => clock.soon(callback)) ?? storage,
       transport,
       encode: (message) => {
         this.#observations.observer?.sent(message)
@@ -423,11 +423,11 @@ export class Replica {
       ...(this.#parts.incarnationOf === undefined
         ? {}
         : { incarnationOf: this.#parts.incarnationOf }),
-      fatal: (error) => this.#failed(error),
+      fatal: (error) => this.#onFatalError(error),
     })
   }
 
-  #failed(error: Error): void {
+  #onFatalError(error: Error): void {
     const beginRepair = this.#parts.repairFor?.(error) ?? null
     if (beginRepair !== null) {
       this.retire(beginRepair)
@@ -440,7 +440,7 @@ export class Replica {
     this.#events.stopped?.(error)
   }
 
-  #makeDisks(): DiskMachines | null {
+  #makeDiskMachines(): DiskMachines | null {
     const { snapshots } = this.#parts
     const runners = this.#runner.diskRunners()
     if (runners.size === 0) return null
@@ -467,7 +467,7 @@ export class Replica {
       send: (to, report) => transport.send(to, encodeDigestReport(report)),
       diverged: (error) => this.#server.fail(error),
       undecided: (text) => this.#events.statesDiffer?.(text),
-      coversState: (index) => this.#disks?.areComparedAt(index) ?? true,
+      coversState: (index) => this.#diskMachines?.areComparedAt(index) ?? true,
     })
   }
 
@@ -501,7 +501,7 @@ export class Replica {
     const { transport } = this.#parts
     const parts = { driver: this.#server, transport, hasState: this.fetch === null }
     if (message.kind === 'stateRequest') {
-      this.#disks?.noteWaitingMember()
+      this.#diskMachines?.noteWaitingMember()
       answerStateRequest(parts, message, from)
     } else this.fetch?.received(message, from)
   }
@@ -515,7 +515,7 @@ export class Replica {
       notStored: (text) => this.#events.snapshotNotStored?.(text),
       store: snapshots.store,
       options: snapshotOptions(snapshots.options),
-      disks: this.#disks,
+      disks: this.#diskMachines,
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
         isApplying: () => this.#machine.isApplying || this.#isRestoring,
@@ -533,12 +533,12 @@ export class Replica {
     const read = this.#comparison?.restoring()
     const sender = leaderIdOf(this.state) ?? this.id
     this.#isRestoring = true
-    this.#disks?.restoring(snapshot)
+    this.#diskMachines?.restoring(snapshot)
     const origin = (yield* this.#machine.restoreInSteps(chunks, read)) ?? sender
-    this.#disks?.checkApplied(snapshot.lastIndex)
+    this.#diskMachines?.checkApplied(snapshot.lastIndex)
     this.#isRestoring = false
-    this.#disks?.restoring(null)
-    const isMixed = origin !== this.id && this.#disks?.haveKeptFiles === true
+    this.#diskMachines?.restoring(null)
+    const isMixed = origin !== this.id && this.#diskMachines?.haveKeptFiles === true
     this.#digests?.restored(isMixed ? mixedOrigin : origin)
     this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
@@ -547,7 +547,7 @@ export class Replica {
   }
 
   #apply(entry: Entry): 'unfinished' | 'waiting' | 'finished' | undefined {
-    const disks = this.#disks
+    const disks = this.#diskMachines
     if (this.#isRestoring) return disks === null ? 'unfinished' : 'waiting'
     const wasApplying = this.#machine.isApplying
     this.#comparison?.changing()
@@ -568,9 +568,9 @@ export class Replica {
   #notice(notice: Notice): void {
     this.#service.notice(notice)
     this.#events.noticed?.(notice)
-    this.#recent.add(notice, this.#parts.clock.now())
+    this.#recentEvents.add(notice, this.#parts.clock.now())
     this.#observations.observer?.look()
-    if (notice.kind === 'committedEntriesLost') this.#disks?.lostEntries(notice.from)
+    if (notice.kind === 'committedEntriesLost') this.#diskMachines?.lostEntries(notice.from)
     if (notice.kind !== 'roleChanged') return
     const { role, term, leaderId, why } = notice
     this.#roleChanged(role, term, leaderId, why)
@@ -696,11 +696,11 @@ export interface ReplicaCounters {
  */
 
 /** The margin of the term limit, for hosts whose clock starts at 0. It lasts for years. */
-const termAllowance: Term = 2 ** 32
+const termLimitMargin: Term = 2 ** 32
 
 /** Returns the highest term that a server accepts at this time of its clock. */
 export function termMaxAt(now: Milliseconds): Term {
-  return termAllowance + Math.floor(now)
+  return termLimitMargin + Math.floor(now)
 }
 
 export function isBelievable({ term }: Message, now: Milliseconds): boolean {

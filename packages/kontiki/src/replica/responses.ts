@@ -151,12 +151,12 @@ export class RefusalResponses {
   }
 
   notLeader(message: string = ''): Failure {
-    return this.#withHint('notLeader', message)
+    return this.#withLeaderHint('notLeader', message)
   }
 
   /** An unknown outcome: whether the request takes effect depends on the next leader. */
   unknown(message: string): Failure {
-    return this.#withHint('unknown', message)
+    return this.#withLeaderHint('unknown', message)
   }
 
   /** Translates a refusal of the core. */
@@ -172,20 +172,20 @@ export class RefusalResponses {
       case 'transferring':
         return failure('unavailable', 'the leader is handing over to another server')
       case 'diskFull':
-        return failure('diskFull', this.#whoseDisk)
+        return failure('diskFull', this.#diskFullText)
       default:
         return unreachable(refusal)
     }
   }
 
-  get #whoseDisk(): string {
+  get #diskFullText(): string {
     const { id, diskIsFull, role } = this.#server.state
     if (diskIsFull || role.kind !== 'leader') return `the disk of ${id} is full`
     const full = [...role.peers.values()].filter((peer) => peer.diskIsFull).map((peer) => peer.id)
     return `too few servers have room: the disks of ${full.join(', ')} are full`
   }
 
-  #withHint(status: Failure['status'], message: string): Failure {
+  #withLeaderHint(status: Failure['status'], message: string): Failure {
     const id = leaderIdOf(this.#server.state)
     return failure(status, message, id === null ? null : { id, address: this.#addressOf(id) })
   }

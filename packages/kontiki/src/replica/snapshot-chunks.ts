@@ -16,7 +16,7 @@ import {
 type ReadChunk = Extract<ChunkEffect, { kind: 'readChunk' }>
 type StoreChunk = Extract<ChunkEffect, { kind: 'storeChunk' }>
 
-interface Receiving {
+interface IncomingSnapshot {
   readonly snapshot: Snapshot
   readonly writer: SnapshotWriter
 }
@@ -25,15 +25,15 @@ export class SnapshotChunks {
   readonly #store: SnapshotStore
   readonly #step: (input: Input) => void
   /** Called if this server's own snapshot cannot be read, and nothing repairs it. */
-  readonly #failed: (error: Error) => void
+  readonly #onReadError: (error: Error) => void
   /**
    * The snapshot being sent to each follower. It stays open after a newer one is taken, until the
    * follower has installed it, because the last chunk may have to be sent again.
    */
   readonly #readers = new Map<ServerId, SnapshotReader>()
-  readonly #offer: (peer: ServerId) => boolean
-  readonly #notStored: (snapshot: Snapshot, error: unknown) => void
-  #receiving: Receiving | null = null
+  readonly #maySendTo: (peer: ServerId) => boolean
+  readonly #onNotStored: (snapshot: Snapshot, error: unknown) => void
+  #receiving: IncomingSnapshot | null = null
   #isClosed = false
 
   /**
@@ -47,11 +47,11 @@ export class SnapshotChunks {
     offer: (peer: ServerId) => boolean = () => true,
     notStored: (snapshot: Snapshot, error: unknown) => void = () => {},
   ) {
-    this.#notStored = notStored
-    this.#offer = offer
+    this.#onNotStored = notStored
+    this.#maySendTo = offer
     this.#store = store
     this.#step = step
-    this.#failed = failed
+    this.#onReadError = failed
   }
 
   perform(effect: ChunkEffect): void {
@@ -73,7 +73,7 @@ export class SnapshotChunks {
   closeUnneeded({ role }: RaftState): void {
     for (const peer of this.#readers.keys()) {
       const install = role.kind === 'leader' ? role.peers.get(peer)?.install : null
-      if (install == null) this.#forget(peer)
+      if (install == null) this.#closeReader(peer)
     }
   }
 
@@ -104,18 +104,18 @@ export class SnapshotChunks {
       if (chunk !== null) this.#step({ ...said, ...chunk })
       else if (this.#store.unreadable?.(snapshot, error) === true) {
         // The snapshot will be replaced. The core asks for the new one after a heartbeat.
-        if (this.#readers.get(peer) === reader) this.#forget(peer)
+        if (this.#readers.get(peer) === reader) this.#closeReader(peer)
         this.#step({ ...said, data: null, checksum: 0 })
-      } else this.#failed(error ?? new Error('a chunk could not be read'))
+      } else this.#onReadError(error ?? new Error('a chunk could not be read'))
     })
   }
 
   #readerOf(peer: ServerId, snapshot: Snapshot): SnapshotReader | null {
     const open = this.#readers.get(peer)
     if (open !== undefined && isSameSnapshot(open.snapshot, snapshot)) return open
-    this.#forget(peer)
+    this.#closeReader(peer)
     const { latest } = this.#store
-    if (latest === null || !isSameSnapshot(latest, snapshot) || !this.#offer(peer)) return null
+    if (latest === null || !isSameSnapshot(latest, snapshot) || !this.#maySendTo(peer)) return null
     const reader = this.#openLatest(latest)
     if (reader !== null) this.#readers.set(peer, reader)
     return reader
@@ -135,13 +135,13 @@ export class SnapshotChunks {
     }
   }
 
-  #forget(peer: ServerId): void {
+  #closeReader(peer: ServerId): void {
     this.#readers.get(peer)?.close()
     this.#readers.delete(peer)
   }
 
   #storeChunk({ snapshot, offset, data, checksum }: StoreChunk): void {
-    if (offset === 0) this.#begin(snapshot)
+    if (offset === 0) this.#beginReceiving(snapshot)
     const receiving = this.#receiving
     const stored = (bytesStored: number, isWhole: boolean): void => {
       if (!this.#isClosed) this.#step({ kind: 'chunkStored', snapshot, bytesStored, isWhole })
@@ -162,18 +162,21 @@ export class SnapshotChunks {
     })
   }
 
-  #begin(snapshot: Snapshot): void {
+  #beginReceiving(snapshot: Snapshot): void {
     this.#receiving?.writer.abandon()
     this.#receiving = null
     try {
       this.#receiving = { snapshot, writer: this.#store.begin('received', snapshot) }
     } catch (error) {
       // The disk is full. The core is informed that nothing is stored, and requests it again later.
-      this.#notStored(snapshot, error)
+      this.#onNotStored(snapshot, error)
     }
   }
 
-  #finish(receiving: Receiving, stored: (bytesStored: number, isWhole: boolean) => void): void {
+  #finish(
+    receiving: IncomingSnapshot,
+    stored: (bytesStored: number, isWhole: boolean) => void,
+  ): void {
     const { writer, snapshot } = receiving
     if (writer.checksum !== snapshot.checksum) {
       this.#discardReceived(receiving, stored)
@@ -186,11 +189,11 @@ export class SnapshotChunks {
   }
 
   #discardReceived(
-    receiving: Receiving,
+    receiving: IncomingSnapshot,
     stored: (bytesStored: number, isWhole: boolean) => void,
     error?: Error,
   ): void {
-    if (error !== undefined) this.#notStored(receiving.snapshot, error)
+    if (error !== undefined) this.#onNotStored(receiving.snapshot, error)
     receiving.writer.abandon()
     if (this.#receiving === receiving) this.#receiving = null
     stored(0, false)

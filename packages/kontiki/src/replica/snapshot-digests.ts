@@ -17,10 +17,10 @@ const snapshotBytesMax = 1024 * 1024
 export class SnapshotDigests {
   readonly #machine: ByteMachine
   /** The digest of the state at the start or after a restore; null before the start. */
-  #basis: number | null = null
+  #startingDigest: number | null = null
   readonly #onRestoreMismatch: () => void
   /** The digest of the restored snapshot, until the state has been compared with it. */
-  #expected: number | null = null
+  #expectedDigest: number | null = null
   #isVerified = false
   #isDisabled = false
 
@@ -33,53 +33,54 @@ export class SnapshotDigests {
   /** Hashes the state at the start or after a restore. `bytes` is the size of its snapshot. */
   begin(bytes: number): void {
     if (bytes > snapshotBytesMax) this.#isDisabled = true
-    this.#basis = this.#read()?.digest ?? null
+    this.#startingDigest = this.#computeDigest()?.digest ?? null
   }
 
   /** Returns the function that hashes the chunks of a snapshot while it is restored. */
   restoring(): (chunk: Uint8Array) => void {
     this.verify()
-    this.#expected = 0
+    this.#expectedDigest = 0
     let bytes = 0
     return (chunk) => {
       bytes += chunk.length
-      if (bytes <= snapshotBytesMax) this.#expected = crc32(chunk, this.#expected ?? 0)
+      if (bytes <= snapshotBytesMax) this.#expectedDigest = crc32(chunk, this.#expectedDigest ?? 0)
     }
   }
 
   restored(bytes: number): void {
     // The snapshot can be of an older program, whose format may differ.
     const { features } = this.#machine
-    if (features !== undefined && featuresToActivate(features, []) !== null) this.#expected = null
-    if (this.#basis === null) return
+    if (features !== undefined && featuresToActivate(features, []) !== null)
+      this.#expectedDigest = null
+    if (this.#startingDigest === null) return
     this.begin(bytes)
     this.#compareRestored()
   }
 
   /** Hashes the initial state again before it changes, to detect a dependence on the clock. */
   verify(): void {
-    if (this.#isVerified || this.#basis === null) return
+    if (this.#isVerified || this.#startingDigest === null) return
     this.#isVerified = true
-    if (this.#read()?.digest !== this.#basis) this.#isDisabled = true
+    if (this.#computeDigest()?.digest !== this.#startingDigest) this.#isDisabled = true
     this.#compareRestored()
   }
 
   #compareRestored(): void {
-    const expected = this.#expected
-    this.#expected = null
-    if (this.#isDisabled || this.#basis === null || expected === null) return
-    if (expected !== this.#basis) this.#onRestoreMismatch()
+    const expected = this.#expectedDigest
+    this.#expectedDigest = null
+    if (this.#isDisabled || this.#startingDigest === null || expected === null) return
+    if (expected !== this.#startingDigest) this.#onRestoreMismatch()
   }
 
   /** Returns the digest of the current state; null if the state machine cannot be compared. */
   take(): StateDigest | null {
-    const first = this.#read()
-    if (first === null || this.#basis === null) return null
-    if (this.#read()?.digest !== first.digest) this.#isDisabled = true
-    return this.#isDisabled ? null : { ...first, basis: this.#basis }
+    const first = this.#computeDigest()
+    if (first === null || this.#startingDigest === null) return null
+    if (this.#computeDigest()?.digest !== first.digest) this.#isDisabled = true
+    return this.#isDisabled ? null : { ...first, basis: this.#startingDigest }
   }
 
-  #read(): Omit<StateDigest, 'basis'> | null {
+  #computeDigest(): Omit<StateDigest, 'basis'> | null {
     if (this.#isDisabled) return null
     let digest = 0
     let bytes = 0

@@ -11,7 +11,7 @@ import { textOf } from '../state-machine/index.ts'
  */
 export type SnapshotKind = 'own' | 'full' | 'received' | 'unpacked'
 
-const purposes: Readonly<Record<SnapshotKind, string>> = {
+const kindTexts: Readonly<Record<SnapshotKind, string>> = {
   own: 'a snapshot',
   full: 'a copy of its data for a backup or another member',
   received: "the leader's snapshot",
@@ -23,7 +23,7 @@ const copyFailureKeptMs: Milliseconds = 60_000
 
 /** Returns the error for a member whose disk is too small. `neededBytes` is 0 if unknown. */
 export function noSpaceError(id: string, kind: SnapshotKind, neededBytes: number): KontikiError {
-  return new KontikiError('DISK_FULL', 'notApplied', noSpaceText(id, purposes[kind], neededBytes))
+  return new KontikiError('DISK_FULL', 'notApplied', noSpaceText(id, kindTexts[kind], neededBytes))
 }
 
 export class SnapshotFailures {
@@ -45,7 +45,7 @@ export class SnapshotFailures {
 
   record(kind: SnapshotKind, cause: unknown, neededBytes: number): KontikiError {
     const { id, now } = this.#state()
-    const other = `${id} cannot store ${purposes[kind]}: ${textOf(cause)}`
+    const other = `${id} cannot store ${kindTexts[kind]}: ${textOf(cause)}`
     const error = isOutOfSpace(cause)
       ? noSpaceError(id, kind, neededBytes)
       : new KontikiError('REFUSED', 'notApplied', other)

@@ -80,22 +80,22 @@ export class Snapshots {
   /** The `to` argument of a postponed `take`; 0 if no snapshot is postponed. */
   #postponedIndex: LogIndex = 0
   #wasDiskFull = false
-  /** The number of the last attempt that `#takeRetry` has caused. */
+  /** The number of the last attempt that `#claimRetryAfterFullDisk` has caused. */
   #retriedAttempt = 0
   /** Runs the remaining steps of a snapshot's restore, in later turns. */
-  readonly #restoring: StepQueue
+  readonly #restoreQueue: StepQueue
   /** Steps that wait for an on-disk state machine. They continue in the driver's next turn. */
-  readonly #waiting: (() => void)[] = []
+  readonly #blockedSteps: (() => void)[] = []
 
   constructor(parts: SnapshotParts, driver: SnapshotDriver) {
     const { step, failed, failures } = driver
     const soon = (callback: () => void): void => {
-      if (parts.disks?.takeWaiting() === true) this.#waiting.push(callback)
+      if (parts.disks?.takeWaiting() === true) this.#blockedSteps.push(callback)
       else driver.soon(callback)
     }
     this.#parts = parts
     this.#driver = driver
-    this.#restoring = new StepQueue(soon)
+    this.#restoreQueue = new StepQueue(soon)
     this.#taker = new SnapshotTaker(parts, failures, soon, (snapshot) => {
       step({ kind: 'snapshotTaken', snapshot })
     })
@@ -122,7 +122,7 @@ export class Snapshots {
     const steps = this.#restoreSteps(contentOf(reader), reader.snapshot)
     while (steps.next().done !== true) {
       if (disks?.takeWaiting() !== true) continue
-      this.#continue(steps)
+      this.#continueRestore(steps)
       return
     }
   }
@@ -135,17 +135,17 @@ export class Snapshots {
     if (restore === null) return
     this.#driver.failures.clear('received')
     this.#taker.restored()
-    this.#restoring.clear()
+    this.#restoreQueue.clear()
     const steps = this.#restoreSteps(this.#chunks.takeReceived()[Symbol.iterator](), restore)
     // A snapshot of a newer program is refused in the first step, before it replaces the log.
-    if (steps.next().done !== true) this.#continue(steps)
+    if (steps.next().done !== true) this.#continueRestore(steps)
   }
 
-  #continue(steps: Steps<void>): void {
+  #continueRestore(steps: Steps<void>): void {
     const failed = (error: unknown): never => {
       throw error
     }
-    this.#restoring.add(steps, () => {}, failed)
+    this.#restoreQueue.add(steps, () => {}, failed)
   }
 
   /** Restores a snapshot. If an on-disk state machine runs out of space, retries after a pause. */
@@ -183,9 +183,9 @@ export class Snapshots {
     if (discardPrefix !== null) this.#parts.store.discardPrefix(discardPrefix)
     const committed = this.#parts.disks?.unknownCommitIndex ?? null
     if (committed !== null) this.#driver.step({ kind: 'committed', index: committed })
-    if (this.#waiting.length > 0) for (const step of this.#waiting.splice(0)) step()
+    if (this.#blockedSteps.length > 0) for (const step of this.#blockedSteps.splice(0)) step()
     const isDue = this.#taker.isDue() || this.#parts.disks?.takeDue() === true
-    if (isDue || this.#takeRetry()) this.take()
+    if (isDue || this.#claimRetryAfterFullDisk()) this.take()
     else if (this.#postponedIndex > 0) this.take(this.#postponedIndex)
   }
 
@@ -193,7 +193,7 @@ export class Snapshots {
    * Returns true if a full disk has space again, and the last snapshot has failed. The retry may
    * fill the disk itself, so its own failure is not retried.
    */
-  #takeRetry(): boolean {
+  #claimRetryAfterFullDisk(): boolean {
     const { raft, failures } = this.#driver
     const hasRegainedSpace = this.#wasDiskFull && !raft.state.diskIsFull
     this.#wasDiskFull = raft.state.diskIsFull
@@ -245,7 +245,7 @@ export class Snapshots {
   }
 
   close(): void {
-    this.#restoring.clear()
+    this.#restoreQueue.clear()
     this.#taker.abandon()
     this.#chunks.close()
     this.#downloads.close()
@@ -272,13 +272,13 @@ export type SnapshotReadCallback = (
 ) => void
 
 /** The most bytes of a snapshot in one response to a backup. */
-const partBytes = 256 * 1024
+const downloadPartBytes = 256 * 1024
 
 /** The number of parts that are read at once. A backup requests one part at a time. */
-const readsMax = 4
+const concurrentReadsMax = 4
 
 /** The most snapshots that stay open for backups. Each backup takes a snapshot of its own. */
-const openMax = 4
+const openSnapshotsMax = 4
 
 /** An open file uses disk space even after its removal, so it is closed after this time. */
 const idleMaxMs: Milliseconds = 60_000
@@ -287,8 +287,8 @@ class SnapshotDownloads {
   readonly #store: SnapshotStore
   readonly #now: () => Milliseconds
   /** The open snapshots by their last index, in the order of their last use. */
-  readonly #open = new Map<LogIndex, { reader: SnapshotReader; readAt: Milliseconds }>()
-  #reads = 0
+  readonly #readers = new Map<LogIndex, { reader: SnapshotReader; readAt: Milliseconds }>()
+  #readsInProgress = 0
 
   constructor(store: SnapshotStore, now: () => Milliseconds) {
     this.#store = store
@@ -301,11 +301,11 @@ class SnapshotDownloads {
    * progress.
    */
   read(lastIndex: LogIndex, offset: number, done: SnapshotReadCallback): boolean {
-    if (this.#reads >= readsMax) return false
-    this.#reads += 1
+    if (this.#readsInProgress >= concurrentReadsMax) return false
+    this.#readsInProgress += 1
     if (lastIndex === 0) this.#closeReplaced()
     this.#read(lastIndex || (this.#store.latest?.lastIndex ?? 0), offset, (error, part) => {
-      this.#reads -= 1
+      this.#readsInProgress -= 1
       done(error, part)
     })
     return true
@@ -324,39 +324,39 @@ class SnapshotDownloads {
       return
     }
     const { snapshot } = reader
-    reader.read(offset, partBytes, (error, chunk) => {
+    reader.read(offset, downloadPartBytes, (error, chunk) => {
       done(error, chunk === null ? null : { snapshot, chunk })
     })
   }
 
   closeUnneeded(): void {
-    for (const [lastIndex, { reader, readAt }] of this.#open) {
-      if (this.#open.size <= openMax && this.#now() <= readAt + idleMaxMs) return
-      this.#open.delete(lastIndex)
+    for (const [lastIndex, { reader, readAt }] of this.#readers) {
+      if (this.#readers.size <= openSnapshotsMax && this.#now() <= readAt + idleMaxMs) return
+      this.#readers.delete(lastIndex)
       reader.close()
     }
   }
 
   close(): void {
-    for (const { reader } of this.#open.values()) reader.close()
-    this.#open.clear()
+    for (const { reader } of this.#readers.values()) reader.close()
+    this.#readers.clear()
   }
 
   /** Closes an open snapshot that another one with the same index has replaced. */
   #closeReplaced(): void {
     const { latest } = this.#store
-    const reader = this.#open.get(latest?.lastIndex ?? 0)?.reader
+    const reader = this.#readers.get(latest?.lastIndex ?? 0)?.reader
     if (latest === null || reader === undefined || reader.snapshot === latest) return
-    this.#open.delete(latest.lastIndex)
+    this.#readers.delete(latest.lastIndex)
     reader.close()
   }
 
   #readerOf(lastIndex: LogIndex): SnapshotReader | null {
     const isLatest = this.#store.latest?.lastIndex === lastIndex
-    const reader = this.#open.get(lastIndex)?.reader ?? (isLatest ? this.#store.open() : null)
+    const reader = this.#readers.get(lastIndex)?.reader ?? (isLatest ? this.#store.open() : null)
     if (reader === null) return null
-    this.#open.delete(lastIndex)
-    this.#open.set(lastIndex, { reader, readAt: this.#now() })
+    this.#readers.delete(lastIndex)
+    this.#readers.set(lastIndex, { reader, readAt: this.#now() })
     this.closeUnneeded()
     return reader
   }
@@ -369,7 +369,7 @@ class SnapshotDownloads {
  */
 
 /** Approximate size of a log entry without its command. */
-const entryBytes = 32
+const entryOverheadBytes = 32
 
 /** The largest snapshot that a server takes while it closes. A larger one would take too long. */
 const closingSnapshotBytesMax = 64 * 1024 * 1024
@@ -378,12 +378,12 @@ const closingSnapshotBytesMax = 64 * 1024 * 1024
  * Size of the part that is read and written in one turn. Entries wait meanwhile. With smaller
  * parts, the log of a busy server would grow faster than the snapshot.
  */
-const turnBytes = 512 * 1024
+const bytesPerTurn = 512 * 1024
 
 /** The buffer for one turn. All snapshots share it, because their writers copy it at once. */
-const turnBuffer = new Uint8Array(turnBytes)
+const turnBuffer = new Uint8Array(bytesPerTurn)
 
-interface Taking {
+interface ActiveWrite {
   readonly writer: SnapshotWriter
   readonly pieces: Iterator<Uint8Array>
   /** The remainder of a chunk that was too large for one turn. */
@@ -396,13 +396,13 @@ class SnapshotTaker {
   readonly #parts: SnapshotParts
   readonly #failures: SnapshotFailures
   readonly #soon: (callback: () => void) => void
-  readonly #taken: (snapshot: Snapshot) => void
-  #taking: Taking | null = null
+  readonly #onTaken: (snapshot: Snapshot) => void
+  #inProgress: ActiveWrite | null = null
   /** Bytes and entries applied since the last snapshot was begun. */
-  #bytes = 0
-  #entries = 0
+  #appliedBytes = 0
+  #appliedEntries = 0
   /** The largest estimate of the state's size since the last snapshot was begun. */
-  #estimateMax = 0
+  #largestSizeEstimate = 0
   #failure: string | null = null
   /** The kind of the snapshot that was begun last. */
   #kind: SnapshotKind = 'own'
@@ -416,11 +416,11 @@ class SnapshotTaker {
     this.#parts = parts
     this.#failures = failures
     this.#soon = soon
-    this.#taken = taken
+    this.#onTaken = taken
   }
 
   get isTaking(): boolean {
-    return this.#taking !== null
+    return this.#inProgress !== null
   }
 
   /** Why the last attempt failed; null if it did not fail, or is still in progress. */
@@ -429,50 +429,53 @@ class SnapshotTaker {
   }
 
   applied(entry: Entry): void {
-    this.#bytes += entry.command.length + entryBytes
-    this.#entries += 1
+    this.#appliedBytes += entry.command.length + entryOverheadBytes
+    this.#appliedEntries += 1
   }
 
   /** Abandons the snapshot in progress, because the state was just replaced by another snapshot. */
   restored(): void {
     this.abandon()
-    this.#bytes = 0
-    this.#entries = 0
-    this.#estimateMax = 0
+    this.#appliedBytes = 0
+    this.#appliedEntries = 0
+    this.#largestSizeEstimate = 0
   }
 
   /** Whether the log has grown enough for a snapshot, or the state has shrunk to half its size. */
   isDue(): boolean {
     const { store, source, options } = this.#parts
     const estimate = source.nextBytes?.() ?? 0
-    this.#estimateMax = Math.max(this.#estimateMax, estimate)
-    if (this.#taking !== null || this.#entries === 0) return false
+    this.#largestSizeEstimate = Math.max(this.#largestSizeEstimate, estimate)
+    if (this.#inProgress !== null || this.#appliedEntries === 0) return false
     // While the state grows as fast as the log, a snapshot would only write the same bytes again.
     const size = Math.max(store.latest?.size ?? 0, estimate)
     // Take a snapshot after large deletions, or restarts and new members would load deleted data.
-    const freedBytes = this.#estimateMax - estimate
+    const freedBytes = this.#largestSizeEstimate - estimate
     if (freedBytes > Math.max(options.logBytesMin, estimate, size / 2)) return true
-    return this.#bytes >= logBytesAfter(size, options) || this.#entries >= options.logEntriesMax
+    return (
+      this.#appliedBytes >= logBytesAfter(size, options) ||
+      this.#appliedEntries >= options.logEntriesMax
+    )
   }
 
   /** Whether the state is small, and a snapshot would spare the next start a long log replay. */
   get wouldSpeedUpRestart(): boolean {
     const size = this.#parts.source.nextBytes?.() ?? 0
     const logBytesMin = Math.max(this.#parts.options.logBytesMin, size / 4)
-    return size <= closingSnapshotBytesMax && (this.isTaking || this.#bytes >= logBytesMin)
+    return size <= closingSnapshotBytesMax && (this.isTaking || this.#appliedBytes >= logBytesMin)
   }
 
   /** Starts a snapshot of the current state. */
   take(point: SnapshotPoint): void {
-    assert(this.#taking === null, 'one snapshot is taken at a time')
+    assert(this.#inProgress === null, 'one snapshot is taken at a time')
     assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')
     const { store, source, disks } = this.#parts
     // Reset even if the attempt fails, for example on a full disk. The log is then kept, and the
     // next attempt follows after the same growth, or once when a full disk has space again. So
     // failed attempts are always retried, but write at most twice as much as the log does.
-    this.#bytes = 0
-    this.#entries = 0
-    this.#estimateMax = 0
+    this.#appliedBytes = 0
+    this.#appliedEntries = 0
+    this.#largestSizeEstimate = 0
     this.attempts += 1
     this.#failure = null
     this.#kind = 'own'
@@ -490,10 +493,14 @@ class SnapshotTaker {
       this.#failures.clear('full')
     }
     this.#runMachineCode(writer, () => {
-      const taking: Taking = { writer, pieces: source.take()[Symbol.iterator](), rest: noBytes }
-      this.#taking = taking
+      const taking: ActiveWrite = {
+        writer,
+        pieces: source.take()[Symbol.iterator](),
+        rest: noBytes,
+      }
+      this.#inProgress = taking
       source.taking?.(true)
-      this.#soon(() => this.#next(taking))
+      this.#soon(() => this.#writeNextPart(taking))
     })
   }
 
@@ -508,7 +515,7 @@ class SnapshotTaker {
     } catch (error) {
       if (threw === undefined) throw error
       const neededBytes = this.#neededBytes
-      this.#end()
+      this.#endSnapshot()
       writer.abandon()
       if (isOutOfSpace(error)) {
         this.#failure = this.#failures.report(this.#kind, error, neededBytes)
@@ -522,8 +529,8 @@ class SnapshotTaker {
 
   /** Abandons the snapshot in progress. */
   abandon(): void {
-    const taking = this.#taking
-    this.#end()
+    const taking = this.#inProgress
+    this.#endSnapshot()
     try {
       taking?.pieces.return?.()
     } catch {
@@ -532,8 +539,8 @@ class SnapshotTaker {
     taking?.writer.abandon()
   }
 
-  #end(): void {
-    this.#taking = null
+  #endSnapshot(): void {
+    this.#inProgress = null
     this.#parts.source.taking?.(false)
     this.#parts.disks?.endSnapshot()
   }
@@ -548,51 +555,51 @@ class SnapshotTaker {
     const { source, store, disks } = this.#parts
     const inMemory = source.nextBytes?.() || (store.latest?.size ?? 0)
     const onDisk = this.#kind === 'full' ? Number(disks?.describe().copyBytes ?? 0) : 0
-    return Math.max(inMemory + onDisk, this.#taking?.writer.size ?? 0)
+    return Math.max(inMemory + onDisk, this.#inProgress?.writer.size ?? 0)
   }
 
   get #coveredIndex(): LogIndex {
     return this.#parts.store.latest?.lastIndex ?? 0
   }
 
-  #next(taking: Taking): void {
-    if (this.#taking !== taking) return
+  #writeNextPart(taking: ActiveWrite): void {
+    if (this.#inProgress !== taking) return
     let bytes: Uint8Array | null = null
     this.#runMachineCode(taking.writer, () => {
       bytes = nextTurnBytes(taking)
     })
-    if (this.#taking !== taking) return
+    if (this.#inProgress !== taking) return
     if (bytes === null) {
-      taking.writer.finish((error) => this.#finished(taking, error))
+      taking.writer.finish((error) => this.#onWritten(taking, error))
       return
     }
     // Skip an empty append: it takes a turn, in which the state machine's wake-up could be missed.
     if (this.#parts.disks != null && (bytes as Uint8Array).length === 0) {
-      this.#soon(() => this.#next(taking))
+      this.#soon(() => this.#writeNextPart(taking))
       return
     }
     this.#parts.disks?.takeWaiting()
     taking.writer.append(bytes, (error) => {
-      if (this.#taking !== taking) return
+      if (this.#inProgress !== taking) return
       if (error !== null) this.#fail(error)
-      else this.#soon(() => this.#next(taking))
+      else this.#soon(() => this.#writeNextPart(taking))
     })
   }
 
-  #finished(taking: Taking, error: Error | null): void {
-    if (this.#taking !== taking) return
+  #onWritten(taking: ActiveWrite, error: Error | null): void {
+    if (this.#inProgress !== taking) return
     if (error !== null) {
       this.#fail(error)
       return
     }
     taking.writer.publish((failure, snapshot) => {
-      if (this.#taking !== taking) return
+      if (this.#inProgress !== taking) return
       if (snapshot === null || failure !== null) {
         this.#fail(failure)
         return
       }
-      this.#end()
-      this.#taken(snapshot)
+      this.#endSnapshot()
+      this.#onTaken(snapshot)
     })
   }
 }
@@ -610,16 +617,16 @@ export function logBytesAfter(size: number, options: SnapshotOptions): number {
  * Returns the bytes for one turn: several small pieces, or a part of a large one. Returns null at
  * the end.
  */
-function nextTurnBytes(taking: Taking): Uint8Array | null {
+function nextTurnBytes(taking: ActiveWrite): Uint8Array | null {
   let bytes = 0
-  while (bytes < turnBytes) {
+  while (bytes < bytesPerTurn) {
     if (taking.rest.length === 0) {
       const next = taking.pieces.next()
       if (next.done === true) return bytes === 0 ? null : turnBuffer.subarray(0, bytes)
       if (next.value === snapshotPause) break
       taking.rest = next.value
     }
-    const part = taking.rest.subarray(0, turnBytes - bytes)
+    const part = taking.rest.subarray(0, bytesPerTurn - bytes)
     taking.rest = taking.rest.subarray(part.length)
     turnBuffer.set(part, bytes)
     bytes += part.length

@@ -34,10 +34,10 @@ export class StateComparison {
   /** The reports of all servers, also of this one, by index. */
   readonly #reports = new Map<LogIndex, Map<ServerId, StateReport>>()
   /** Each server's starting digest (`basis`) when its state last matched this server's state. */
-  readonly #agreed = new Map<ServerId, number>()
-  readonly #differing = new Set<ServerId>()
+  readonly #agreedDigests = new Map<ServerId, number>()
+  readonly #differingServers = new Set<ServerId>()
   #origin: ServerId
-  #bytes = 0
+  #stateBytes = 0
   /** Whether the chunks of a snapshot are being read. Two reads at once may be unsupported. */
   isTakingSnapshot = false
 
@@ -57,7 +57,7 @@ export class StateComparison {
 
   /** Must be called after the start, when the latest snapshot is restored. */
   started(): void {
-    this.#snapshots?.begin(this.#bytes)
+    this.#snapshots?.begin(this.#stateBytes)
   }
 
   /** Must be called before an entry changes the state. */
@@ -72,8 +72,8 @@ export class StateComparison {
 
   restored(origin: ServerId, bytes: number): void {
     this.#origin = origin
-    this.#bytes = bytes
-    this.#agreed.clear()
+    this.#stateBytes = bytes
+    this.#agreedDigests.clear()
     this.#snapshots?.restored(bytes)
   }
 
@@ -81,12 +81,14 @@ export class StateComparison {
     const { state, everyEntries, send } = this.#parts
     if (index % everyEntries !== 0) return
     // The interval grows by powers of two, so servers with different sizes share some indexes.
-    const doublings = Math.ceil(Math.log2(Math.max(1, this.#bytes / bytesPerEntry / everyEntries)))
+    const doublings = Math.ceil(
+      Math.log2(Math.max(1, this.#stateBytes / bytesPerEntry / everyEntries)),
+    )
     if (index % (everyEntries * 2 ** doublings) !== 0) return
     const others = serversOf(state.configuration).filter((id) => id !== state.id)
     const own = others.length === 0 ? null : this.#digest()
     if (own === null) return
-    this.#bytes = own.bytes
+    this.#stateBytes = own.bytes
     const report = { digest: own.digest, basis: own.basis, origin: this.#origin }
     for (const id of others) send(id, index, report)
     this.received(index, report, state.id)
@@ -111,13 +113,13 @@ export class StateComparison {
 
   #compare(index: LogIndex, own: StateReport, id: ServerId, other: StateReport): void {
     if (other.digest === own.digest) {
-      if (this.#snapshots !== null) this.#agreed.set(id, other.basis)
-      this.#differing.delete(id)
+      if (this.#snapshots !== null) this.#agreedDigests.set(id, other.basis)
+      this.#differingServers.delete(id)
       return
     }
-    const isComparable = other.basis === own.basis || other.basis === this.#agreed.get(id)
-    if (!isComparable || this.#differing.has(id)) return
-    this.#differing.add(id)
+    const isComparable = other.basis === own.basis || other.basis === this.#agreedDigests.get(id)
+    if (!isComparable || this.#differingServers.has(id)) return
+    this.#differingServers.add(id)
     const doubt = this.#snapshots === null ? '' : ', or equal states give different snapshots'
     this.#parts.differs(
       `the states of ${this.#parts.state.id} and ${id} differ after entry ${index}, and their ` +
@@ -128,7 +130,7 @@ export class StateComparison {
   #digest(): StateDigest | null {
     if (this.#snapshots !== null) return this.isTakingSnapshot ? null : this.#snapshots.take()
     // A failed attempt can cost as much as a digest, so the next one comes later.
-    this.#bytes = 2 * Math.max(this.#bytes, bytesPerEntry * this.#parts.everyEntries)
+    this.#stateBytes = 2 * Math.max(this.#stateBytes, bytesPerEntry * this.#parts.everyEntries)
     return this.#parts.machine.digestState?.() ?? null
   }
 }

@@ -93,7 +93,7 @@ export class Digests {
   /** The digests that other servers sent to this one as their leader, by index. */
   readonly #reportsByIndex = new Map<LogIndex, Map<ServerId, DigestVote>>()
   #origin: ServerId
-  #period = 0
+  #lastDigestPeriod = 0
   /** The groups of servers that were last reported as undecided. */
   #undecidedSplit = ''
 
@@ -119,8 +119,8 @@ export class Digests {
   /** Reports the digest if one is due. `timeMs` is the cluster's time, the same on all servers. */
   applied(index: LogIndex, digest: number, timeMs: Milliseconds): void {
     const period = Math.floor(timeMs / this.#parts.everyMs)
-    if (index % this.#parts.everyEntries !== 0 && period === this.#period) return
-    this.#period = period
+    if (index % this.#parts.everyEntries !== 0 && period === this.#lastDigestPeriod) return
+    this.#lastDigestPeriod = period
     const { state, send } = this.#parts
     addBounded(this.#ownDigests, index, digest)
     const leaderId = leaderIdOf(state)

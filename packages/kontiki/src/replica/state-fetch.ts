@@ -81,7 +81,7 @@ export class StateFetch {
   readonly #ownSnapshot: Snapshot | null
   #transfer: Transfer | null = null
   /** The number of requests in a row that the current leader has not answered. */
-  #unanswered = 0
+  #unansweredRequests = 0
   /** The latest term whose leader has answered a request, and so is known to support them. */
   #answeredTerm: Term | null = null
 
@@ -98,14 +98,15 @@ export class StateFetch {
     const { state } = this.#driver
     const leaderId = leaderIdOf(state)
     const asksLeader = this.#transfer === null && leaderId !== null && leaderId !== state.id
-    this.#unanswered =
-      asksLeader && this.#answeredTerm !== state.currentTerm ? this.#unanswered + 1 : 0
-    if (this.#transfer !== null) this.#continue(this.#transfer)
-    else if (asksLeader) this.#ask(leaderId, 0, 0)
+    this.#unansweredRequests =
+      asksLeader && this.#answeredTerm !== state.currentTerm ? this.#unansweredRequests + 1 : 0
+    if (this.#transfer !== null) this.#continueTransfer(this.#transfer)
+    else if (asksLeader) this.#requestChunk(leaderId, 0, 0)
     else if (leaderId === state.id) {
-      for (const id of votersOf(state.configuration)) if (id !== state.id) this.#ask(id, 0, 0)
+      for (const id of votersOf(state.configuration))
+        if (id !== state.id) this.#requestChunk(id, 0, 0)
     }
-    return this.#unanswered > ignoredRequestsMax ? 'unsupported' : 'fetching'
+    return this.#unansweredRequests > ignoredRequestsMax ? 'unsupported' : 'fetching'
   }
 
   received(
@@ -118,35 +119,36 @@ export class StateFetch {
     if (hasState && state.role.kind === 'leader') this.#driver.transfer(0, from)
     if (part === null) return
     const { snapshot, offset, data, checksum } = part
-    if (offset === 0 && from === leaderIdOf(state)) this.#transfer ??= this.#begin(snapshot, from)
+    if (offset === 0 && from === leaderIdOf(state))
+      this.#transfer ??= this.#beginTransfer(snapshot, from)
     const transfer = this.#transfer
     if (transfer?.step !== 'asking' || !isSameSnapshot(transfer.snapshot, snapshot)) return
     const { writer } = transfer
     if (offset !== writer.size || writer.checksumWith(data) !== checksum) return
     writer.append(
       data,
-      this.#afterWrite(transfer, () => this.#appended(transfer)),
+      this.#afterWrite(transfer, () => this.#onChunkWritten(transfer)),
     )
   }
 
-  #begin(snapshot: Snapshot, from: ServerId): Transfer | null {
+  #beginTransfer(snapshot: Snapshot, from: ServerId): Transfer | null {
     // The log may lack the entries between an older snapshot and the latest one.
     if (snapshot.lastIndex < (this.#store.latest?.lastIndex ?? 0)) return null
     try {
       const writer = this.#store.begin('own', snapshot)
       return { from, snapshot, writer, step: 'asking', idleTicks: 0 }
     } catch (error) {
-      this.#failed(error, snapshot, 0)
+      this.#recordFailure(error, snapshot, 0)
       return null
     }
   }
 
-  #appended(transfer: Transfer): void {
+  #onChunkWritten(transfer: Transfer): void {
     const { writer, snapshot, from } = transfer
     transfer.step = 'asking'
     transfer.idleTicks = 0
     if (writer.size > (this.failure?.offset ?? 0)) this.failure = null
-    if (writer.size < snapshot.size) this.#ask(from, snapshot.lastIndex, writer.size)
+    if (writer.size < snapshot.size) this.#requestChunk(from, snapshot.lastIndex, writer.size)
     else if (writer.checksum !== snapshot.checksum) this.#abandon()
     else writer.finish(this.#afterWrite(transfer, () => this.#publish(transfer)))
   }
@@ -160,7 +162,7 @@ export class StateFetch {
     transfer.writer.publish(this.#afterWrite(transfer, () => {}))
   }
 
-  #continue(transfer: Transfer): void {
+  #continueTransfer(transfer: Transfer): void {
     const { step, from, snapshot, writer } = transfer
     if (step === 'complete') this.#publish(transfer)
     if (step !== 'asking') return
@@ -168,7 +170,7 @@ export class StateFetch {
     const isDeposed = from !== leaderIdOf(this.#driver.state)
     if (transfer.idleTicks > (isDeposed ? 1 : idleTicksMax)) this.#abandon()
     else if (retryTicks.includes(transfer.idleTicks))
-      this.#ask(from, snapshot.lastIndex, writer.size)
+      this.#requestChunk(from, snapshot.lastIndex, writer.size)
   }
 
   /** Returns the callback for a call of the writer. After a failure, the transfer begins again. */
@@ -177,11 +179,11 @@ export class StateFetch {
     return (error) => {
       if (this.#driver.isStopped) return
       if (error === null) then()
-      else this.#failed(error, transfer.snapshot, transfer.writer.size)
+      else this.#recordFailure(error, transfer.snapshot, transfer.writer.size)
     }
   }
 
-  #failed(error: unknown, { size }: Snapshot, offset: number): void {
+  #recordFailure(error: unknown, { size }: Snapshot, offset: number): void {
     const furthest = Math.max(offset, this.failure?.offset ?? 0)
     this.failure = { error, neededBytes: 2 * size, offset: furthest }
     this.#abandon()
@@ -192,7 +194,7 @@ export class StateFetch {
     this.#transfer = null
   }
 
-  #ask(to: ServerId, lastIndex: number, offset: number): void {
+  #requestChunk(to: ServerId, lastIndex: number, offset: number): void {
     this.#transport.send(to, encodeStateMessage({ kind: 'stateRequest', lastIndex, offset }))
   }
 }

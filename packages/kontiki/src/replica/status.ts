@@ -4,11 +4,11 @@
  */
 import { protocolVersion, releaseVersion } from '../base/versions.ts'
 import {
-  adapts,
   type DelayKind,
   decisiveDelay,
   describeNotice,
   diskStalledAt,
+  isAdaptive,
   isMember,
   isVoter,
   type LogIndex,
@@ -229,7 +229,7 @@ export function statusOf(raft: RaftState, driver: DriverStatus): ServerStatus {
     voters: configuration.voters,
     votersOld: configuration.votersOld,
     learners: configuration.learners,
-    part: partOf(raft),
+    part: memberRoleOf(raft),
     addresses: Object.fromEntries(configuration.addresses),
     peers: role.kind === 'leader' && !isStopped ? peersOf(role, log.lastIndex, now) : null,
     // A full disk does not complete saves either, and the missing space is the cause to report.
@@ -253,7 +253,7 @@ function timeoutReasonOf(
 ): Pick<ServerStatus, 'electionTimeoutReason' | 'configuredElectionTimeoutMs'> {
   const { configured, options } = raft
   if (configured.leaseClockDriftMax !== null) return { electionTimeoutReason: 'fixed for leases' }
-  if (!adapts(configured)) return { electionTimeoutReason: 'fixed by the settings' }
+  if (!isAdaptive(configured)) return { electionTimeoutReason: 'fixed by the settings' }
   const delay = decisiveDelay(raft)
   if (delay === null || options === configured)
     return { electionTimeoutReason: 'no repeated delays' }
@@ -263,7 +263,7 @@ function timeoutReasonOf(
   }
 }
 
-function partOf({ configuration, id, wasMember }: RaftState): Part {
+function memberRoleOf({ configuration, id, wasMember }: RaftState): Part {
   if (isVoter(configuration, id)) return 'voter'
   if (isMember(configuration, id)) return 'learner'
   return configuration.voters.length > 0 && wasMember ? 'removed' : 'joining'

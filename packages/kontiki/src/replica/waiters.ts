@@ -71,7 +71,7 @@ export class Waiters {
   add(waiter: Waiter): void {
     const { clientId, sequenceNum } = waiter
     this.#proposed.push(waiter)
-    if (clientId !== 0) this.#ringOf(clientId).set(sequenceNum, waiter)
+    if (clientId !== 0) this.#waitersOfClient(clientId).set(sequenceNum, waiter)
     this.#bytes += waiter.bytes
   }
 
@@ -94,7 +94,7 @@ export class Waiters {
     const waiter = this.#proposed.first
     if (waiter?.proposalId !== proposalId) return null
     this.#proposed.shift()
-    this.#forget(waiter)
+    this.#removeWaiter(waiter)
     return waiter
   }
 
@@ -107,21 +107,21 @@ export class Waiters {
     if (waiter === undefined || waiter.index > index) return null
     assert(waiter.index === index, 'requests with a lower index were answered')
     this.#accepted.shift()
-    this.#forget(waiter)
+    this.#removeWaiter(waiter)
     return waiter
   }
 
   /** Removes and returns all waiters whose entries are in the log, in log order. */
   takeAccepted(): Waiter[] {
-    return this.#forgetAll(this.#accepted.takeAll())
+    return this.#removeWaiters(this.#accepted.takeAll())
   }
 
   /** Removes and returns all waiters that the core has not answered. */
   takeAllProposed(): Waiter[] {
-    return this.#forgetAll(this.#proposed.takeAll())
+    return this.#removeWaiters(this.#proposed.takeAll())
   }
 
-  #ringOf(clientId: number): NumberRing<Waiter> {
+  #waitersOfClient(clientId: number): NumberRing<Waiter> {
     let ring = this.#sessions.get(clientId)
     if (ring === undefined) {
       ring = new NumberRing<Waiter>()
@@ -130,12 +130,12 @@ export class Waiters {
     return ring
   }
 
-  #forgetAll(waiters: Waiter[]): Waiter[] {
-    for (const waiter of waiters) this.#forget(waiter)
+  #removeWaiters(waiters: Waiter[]): Waiter[] {
+    for (const waiter of waiters) this.#removeWaiter(waiter)
     return waiters
   }
 
-  #forget({ clientId, sequenceNum, bytes }: Waiter): void {
+  #removeWaiter({ clientId, sequenceNum, bytes }: Waiter): void {
     this.#bytes -= bytes
     assert(this.#bytes >= 0, 'the size of waiting requests is not negative')
     if (clientId === 0) return

@@ -20,7 +20,7 @@ interface Watcher {
   isReady: boolean
 }
 
-interface WatchingParts {
+interface WatchServiceParts {
   readonly server: Pick<RaftDriver, 'soon'>
   readonly machine: Pick<SessionMachine, 'openWatch'>
   readonly clock: Pick<Clock, 'now'>
@@ -28,25 +28,25 @@ interface WatchingParts {
 }
 
 /** Time for answers in one turn of the event loop, well below a heartbeat interval. */
-const turnMs: Milliseconds = 10
+const turnBudgetMs: Milliseconds = 10
 
 /** Watches fail after this many role changes without a leader. A normal election needs fewer. */
 const leaderlessRoleChangesMax = 4
 
 const noLeader: Failure = failure('unavailable', 'this server finds no leader')
 
-export class Watching {
-  readonly #parts: WatchingParts
+export class WatchService {
+  readonly #parts: WatchServiceParts
   /** The waiting requests of each connection. */
   readonly #watchers = new Map<Reply, Set<Watcher>>()
-  readonly #ready = new Fifo<Watcher>()
+  readonly #readyWatchers = new Fifo<Watcher>()
   #count = 0
   /** Total bytes of the waiting queries. */
-  #bytes = 0
+  #queryBytes = 0
   /** Changes of this server's role since it last had a leader. */
   #leaderlessRoleChanges = 0
 
-  constructor(parts: WatchingParts) {
+  constructor(parts: WatchServiceParts) {
     this.#parts = parts
   }
 
@@ -57,11 +57,11 @@ export class Watching {
       reply(responseTo(request, noLeader))
     } else if (
       this.#count >= options.watchesMax ||
-      this.#bytes + length > options.queriesBytesMax
+      this.#queryBytes + length > options.queriesBytesMax
     ) {
       reply(responseTo(request, failure('overloaded', 'too many watches wait')))
     } else {
-      const query = machine.openWatch(request.query, () => this.#changed(watcher))
+      const query = machine.openWatch(request.query, () => this.#queueAnswer(watcher))
       const watcher: Watcher = { request, reply, query, isReady: false }
       this.#add(watcher)
       this.#answer(watcher)
@@ -98,7 +98,7 @@ export class Watching {
     if (watchers === undefined) this.#watchers.set(reply, new Set([watcher]))
     else watchers.add(watcher)
     this.#count += 1
-    this.#bytes += request.query.length
+    this.#queryBytes += request.query.length
   }
 
   #remove(watcher: Watcher): void {
@@ -107,27 +107,27 @@ export class Watching {
     if (watchers?.delete(watcher) !== true) return
     if (watchers.size === 0) this.#watchers.delete(reply)
     this.#count -= 1
-    this.#bytes -= request.query.length
+    this.#queryBytes -= request.query.length
     query?.close()
   }
 
   /** Queues the answer of a watch for a later turn, because an entry is being applied now. */
-  #changed(watcher: Watcher): void {
+  #queueAnswer(watcher: Watcher): void {
     if (watcher.isReady) return
     watcher.isReady = true
-    this.#ready.push(watcher)
-    if (this.#ready.length === 1) this.#parts.server.soon(() => this.#answerReady())
+    this.#readyWatchers.push(watcher)
+    if (this.#readyWatchers.length === 1) this.#parts.server.soon(() => this.#answerReady())
   }
 
   #answerReady(): void {
     const { clock, server } = this.#parts
-    const end = clock.now() + turnMs
-    while (this.#ready.first !== undefined) {
+    const end = clock.now() + turnBudgetMs
+    while (this.#readyWatchers.first !== undefined) {
       if (clock.now() >= end) {
         server.soon(() => this.#answerReady())
         return
       }
-      const watcher = this.#ready.shift() as Watcher
+      const watcher = this.#readyWatchers.shift() as Watcher
       watcher.isReady = false
       this.#answer(watcher)
     }

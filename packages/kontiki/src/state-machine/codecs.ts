@@ -89,11 +89,11 @@ export function withCodecs<Command, Query, Result, Answer>(
     ...(machine.digestState === undefined
       ? {}
       : { digestState: machine.digestState.bind(machine) }),
-    ...methodsOfBytes(machine),
+    ...codecFreeMethods(machine),
   }
 }
 
-type Wrapper = <Given extends unknown[]>(action: (...given: Given) => Uint8Array) => typeof action
+type Wrapper = <Args extends unknown[]>(action: (...given: Args) => Uint8Array) => typeof action
 
 /** A state machine whose commands may have to wait for other work, such as its snapshot. */
 interface HasStepsBeforeApply {
@@ -102,7 +102,7 @@ interface HasStepsBeforeApply {
 }
 
 /** Returns the optional methods of a {@link ByteMachine} that need no codecs. */
-function methodsOfBytes(machine: object): Partial<ByteMachine> {
+function codecFreeMethods(machine: object): Partial<ByteMachine> {
   const names = [
     'describeCommand',
     'openWatch',

@@ -52,7 +52,7 @@ const timestampBytes = new Uint8Array(8)
 const timestampView = new DataView(timestampBytes.buffer)
 
 /** The first byte of each result and answer. An empty result means that nothing is active. */
-const resultMark = Uint8Array.of(1)
+const resultPrefix = Uint8Array.of(1)
 
 /** The pause before a batch or a restore is repeated after a full disk. */
 export const fullPauseMs = 1000
@@ -104,7 +104,7 @@ export class DiskRunner extends Runner {
   #failure: LocalFailure | null = null
   #snapshotInProgress: SnapshotInProgress | null = null
   /** The number of resets. Calls that began before the last one have no effect when they end. */
-  #resets = 0
+  #resetCount = 0
 
   constructor(version: number, features: readonly string[], use?: FeatureUse) {
     super()
@@ -129,7 +129,7 @@ export class DiskRunner extends Runner {
   /** Forgets all state. `open` must be called afterwards, with new files. */
   reset(): void {
     this.endSnapshot()
-    this.#resets += 1
+    this.#resetCount += 1
     this.#setStored({ index: 0, results: [] })
     this.#appliedIndex = 0
     this.#pendingCalls = 0
@@ -193,22 +193,24 @@ export class DiskRunner extends Runner {
     this.#results.delete(index)
     this.#appliedIndex = index
     this.resultBytes += result.length
-    return concatBytes([resultMark, result])
+    return concatBytes([resultPrefix, result])
   }
 
   /** Throws if the log up to `index` lacks the last command in the files. */
   checkApplied(index: LogIndex): void {
-    if (this.#appliedIndex < this.#storedIndex && this.#storedIndex <= index) throw this.#mismatch()
+    if (this.#appliedIndex < this.#storedIndex && this.#storedIndex <= index)
+      throw this.#otherClusterError()
   }
 
   answering(query: Uint8Array): Answering {
     return (done) => {
       if (this.features.active === null) return done({ value: noBytes })
-      const resets = this.#resets
+      const resets = this.#resetCount
       this.#port.query(query, (ended) => {
-        if ('value' in ended) return done({ value: concatBytes([resultMark, ended.value]) })
-        const isCurrent = resets === this.#resets
-        if (isCurrent && isDamage(ended.error)) this.host.fail(failure('in a query', ended.error))
+        if ('value' in ended) return done({ value: concatBytes([resultPrefix, ended.value]) })
+        const isCurrent = resets === this.#resetCount
+        if (isCurrent && isDamage(ended.error))
+          this.host.fail(diskMachineFailure('in a query', ended.error))
         done(ended)
       })
     }
@@ -284,10 +286,11 @@ export class DiskRunner extends Runner {
 
   /** Throws if the seed of the last stored command differs from its seed in the log. */
   #checkSeed(logged: ArrayLike<number>): void {
-    if (this.#storedSeed?.some((byte, at) => byte !== (logged[at] ?? byte))) throw this.#mismatch()
+    if (this.#storedSeed?.some((byte, at) => byte !== (logged[at] ?? byte)))
+      throw this.#otherClusterError()
   }
 
-  #mismatch(): LocalFailure {
+  #otherClusterError(): LocalFailure {
     return lostFiles(`are those of another cluster: entry ${this.#storedIndex} differs in the log`)
   }
 
@@ -310,7 +313,7 @@ export class DiskRunner extends Runner {
       } else if (lacksSpace(ended.error)) {
         this.#retryAt = this.host.now() + fullPauseMs
         this.host.lacksSpace()
-      } else this.#failure = failure('in a batch', ended.error)
+      } else this.#failure = diskMachineFailure('in a batch', ended.error)
     })
     this.#port.apply({ commands, version, features }, done)
   }
@@ -320,7 +323,7 @@ export class DiskRunner extends Runner {
       taking.next = 'value' in ended ? { value: null } : ended
       // Stop the server: after a failed sync, a retry can report success for lost data.
       if ('error' in ended && !lacksSpace(ended.error))
-        this.host.fail(failure('to sync', ended.error))
+        this.host.fail(diskMachineFailure('to sync', ended.error))
     })
     // Keep the results after the current snapshot, since a restart may still begin from it.
     this.#port.sync(this.host.snapshotIndex, done)
@@ -376,7 +379,7 @@ export class DiskRunner extends Runner {
     const done = this.#trackBlockingCall<StoredCommands>((ended) => {
       if ('value' in ended) this.#setStored(ended.value)
       else if (this.copy === copy) {
-        const failed = failure('to restore a snapshot', ended.error)
+        const failed = diskMachineFailure('to restore a snapshot', ended.error)
         // The snapshot is durable, so the old files may be deleted to make room.
         const isInTheWay = lacksSpace(ended.error) && this.#storedIndex > 0
         this.#failure = isInTheWay ? new UnusableFiles('supersededState', failed) : failed
@@ -393,10 +396,10 @@ export class DiskRunner extends Runner {
 
   /** Wraps the callback of a call to the files, and counts the call as pending until it ends. */
   #trackCall<Value>(done: Done<Value>): Done<Value> {
-    const resets = this.#resets
+    const resets = this.#resetCount
     this.#pendingCalls += 1
     return (ended) => {
-      if (resets !== this.#resets) return
+      if (resets !== this.#resetCount) return
       this.#pendingCalls -= 1
       done(ended)
       this.host.wake()
@@ -432,7 +435,7 @@ export function lacksSpace(error: unknown): boolean {
   return code === 'ENOSPC' || code === 'EDQUOT'
 }
 
-function failure(when: string, cause: unknown): LocalFailure {
+function diskMachineFailure(when: string, cause: unknown): LocalFailure {
   return new LocalFailure(`the on-disk state machine failed ${when}: ${textOf(cause)}`, { cause })
 }
 

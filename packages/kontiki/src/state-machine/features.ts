@@ -95,7 +95,7 @@ export class ActiveFeatures implements FeatureStatus {
   known: Features
   #active: Features | null = null
   #names: ReadonlySet<string> = new Set()
-  #unused: readonly string[] = []
+  #unusedNames: readonly string[] = []
   #areAllActive = false
   readonly #unrequestedOnDemand: Set<string>
   /** Called when an on-demand feature is requested for the first time. */
@@ -124,9 +124,9 @@ export class ActiveFeatures implements FeatureStatus {
   get status(): FeatureStatus {
     const initialStates = this.hooks?.initialStates() ?? {}
     // An empty `unused` list shows the leader that this release understands `unusedPrefix`.
-    const showsUnused = this.#unused.length > 0 || (this.use !== null && !this.#areAllActive)
+    const showsUnused = this.#unusedNames.length > 0 || (this.use !== null && !this.#areAllActive)
     const active = this.#active && withUnused(this.#active)
-    const status = { known: this.known, active, ...(showsUnused && { unused: this.#unused }) }
+    const status = { known: this.known, active, ...(showsUnused && { unused: this.#unusedNames }) }
     return Object.keys(initialStates).length === 0 ? status : { ...status, initialStates }
   }
 
@@ -160,7 +160,7 @@ export class ActiveFeatures implements FeatureStatus {
   }
 
   get unused(): readonly string[] {
-    return this.#unused
+    return this.#unusedNames
   }
 
   /** The active features as snapshots store them: unused ones have `unusedPrefix`. */
@@ -173,7 +173,7 @@ export class ActiveFeatures implements FeatureStatus {
   }
 
   isChangedBy(features: Features): boolean {
-    const next = activeAfter(this.#active, features)
+    const next = mergeActivated(this.#active, features)
     return !includesFeatures(this.#active, next) || !includesFeatures(next, this.#active ?? next)
   }
 
@@ -181,7 +181,7 @@ export class ActiveFeatures implements FeatureStatus {
   activate({ initialStates = {}, ...features }: Activation): void {
     const previous = this.#active
     const isChanged = this.isChangedBy(features)
-    this.restore(activeAfter(previous, features))
+    this.restore(mergeActivated(previous, features))
     if (isChanged) this.hooks?.activated(previous, initialStates)
   }
 
@@ -191,12 +191,12 @@ export class ActiveFeatures implements FeatureStatus {
     if (missing.length > 0) throw outdatedError(missing)
     this.#active = active
     this.#names = new Set(active?.names)
-    this.#unused = namesAfterPrefix(unusedPrefix, active?.names ?? [])
+    this.#unusedNames = namesAfterPrefix(unusedPrefix, active?.names ?? [])
     this.#areAllActive = includesFeatures(active, this.known)
   }
 }
 
-function activeAfter(previous: Features | null, { version, names }: Features): Features {
+function mergeActivated(previous: Features | null, { version, names }: Features): Features {
   if (previous === null) return { version, names }
   // The entry may still list a feature as unused after its first use. The feature stays used.
   const fresh = names.filter((name) => !hasName(previous, withoutUnusedPrefix(name)))
@@ -257,7 +257,7 @@ export function featuresToActivate(
   const { active } = leader
   const answers = others.filter((one) => one !== null)
   if (active !== null && answers.length < others.length) return null
-  const common = answers.map(({ known }) => known).reduce(commonOf, leader.known)
+  const common = answers.map(({ known }) => known).reduce(intersectionOf, leader.known)
   return includesFeatures(active, common) ? null : common
 }
 
@@ -286,7 +286,7 @@ export function commonStatus(
   first: FeatureStatus,
   others: readonly FeatureStatus[],
 ): FeatureStatus {
-  const known = others.map((one) => one.known).reduce(commonOf, first.known)
+  const known = others.map((one) => one.known).reduce(intersectionOf, first.known)
   const initialStates = oldestStates([first, ...others])
   const { active, unused } = first
   const showsUnused = unused && (unused.length > 0 || others.every((one) => one.unused))
@@ -300,7 +300,7 @@ export function includesFeatures(features: Features | null, others: Features): b
   return features.version >= others.version && others.names.every((name) => hasName(features, name))
 }
 
-function commonOf(one: Features, other: Features): Features {
+function intersectionOf(one: Features, other: Features): Features {
   const all = [...new Set([...one.names, ...other.names])]
   const names = all.filter((name) => hasName(one, name) && hasName(other, name))
   return { version: Math.min(one.version, other.version), names }

@@ -125,14 +125,14 @@ class MemoryRunner extends Runner {
   applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array> {
     const machine = this.#machine
     return (
-      machine.applyInSteps?.(command, context) ?? oneStep(() => machine.apply(command, context))
+      machine.applyInSteps?.(command, context) ?? inOneStep(() => machine.apply(command, context))
     )
   }
 
   answering(query: Uint8Array, bytesMax: number): Answering {
     const machine = this.#machine
     const steps = (): Steps<Uint8Array> => {
-      return machine.queryInSteps?.(query, bytesMax) ?? oneStep(() => machine.query(query))
+      return machine.queryInSteps?.(query, bytesMax) ?? inOneStep(() => machine.query(query))
     }
     if (machine.queryLater === undefined) return steps()
     return (done) => {
@@ -152,7 +152,7 @@ class MemoryRunner extends Runner {
   }
 
   restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
-    return this.#machine.restoreInSteps?.(chunks) ?? oneStep(() => this.#machine.restore(chunks))
+    return this.#machine.restoreInSteps?.(chunks) ?? inOneStep(() => this.#machine.restore(chunks))
   }
 
   describe(): MachineStats {
@@ -198,6 +198,6 @@ class MemoryRunner extends Runner {
 }
 
 // biome-ignore lint/correctness/useYield: the work has only one step.
-function* oneStep<Result>(work: () => Result): Steps<Result> {
+function* inOneStep<Result>(work: () => Result): Steps<Result> {
   return work()
 }

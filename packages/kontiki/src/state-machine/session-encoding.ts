@@ -11,7 +11,7 @@ import { KontikiError } from '../base/errors.ts'
 import { Slab } from '../base/slab.ts'
 import type { LogIndex, Milliseconds } from '../raft/index.ts'
 import type { Activation, Features } from './features.ts'
-import { Session, type SessionRules, SessionTable, wrongRule } from './session-machine.ts'
+import { invalidRule, Session, type SessionRules, SessionTable } from './session-machine.ts'
 import type { Response } from './state-machine.ts'
 
 /** A session's id: the index of the entry that registered it. */
@@ -49,7 +49,7 @@ export type SessionCommand =
 /** Shared buffers for encoded entries, which are freed in log order. */
 const slab = new Slab()
 
-const codes = { register: 1, request: 2, keepAlive: 3, close: 4, activate: 5 } as const
+const commandCodes = { register: 1, request: 2, keepAlive: 3, close: 4, activate: 5 } as const
 
 /** Maximum size of a request without its command. */
 export const requestOverheadMax: number = 1 + 5 * 8
@@ -61,10 +61,10 @@ export function encodeSessionCommand(session: SessionCommand): Uint8Array {
     return encodeSessionRequest(timeMs, clientId, sequenceNum, lowestUnanswered, command)
   }
   const writer = new ByteWriter(requestOverheadMax)
-  writer.byte(codes[kind]).number(timeMs)
+  writer.byte(commandCodes[kind]).number(timeMs)
   switch (kind) {
     case 'register':
-      assert(wrongRule(session.rules) === null, 'the rules of sessions are within their bounds')
+      assert(invalidRule(session.rules) === null, 'the rules of sessions are within their bounds')
       writeRules(writer, session.rules)
       break
     case 'keepAlive':
@@ -92,7 +92,7 @@ export function encodeSessionRequest(
   command: Uint8Array,
 ): Uint8Array {
   const writer = new ByteWriter(requestOverheadMax + command.length)
-  writer.byte(codes.request).number(timeMs)
+  writer.byte(commandCodes.request).number(timeMs)
   writer.number(clientId).number(sequenceNum).number(lowestUnanswered)
   return writer.bytes(command).finishIn(slab)
 }
@@ -111,11 +111,11 @@ export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
 
 function readBody(reader: ByteReader, code: number, timeMs: Milliseconds): SessionCommand | null {
   switch (code) {
-    case codes.register: {
+    case commandCodes.register: {
       const rules = readRules(reader)
       return rules === null ? null : { kind: 'register', timeMs, rules }
     }
-    case codes.request:
+    case commandCodes.request:
       return {
         kind: 'request',
         timeMs,
@@ -124,11 +124,11 @@ function readBody(reader: ByteReader, code: number, timeMs: Milliseconds): Sessi
         lowestUnanswered: reader.number(),
         command: reader.bytes(),
       }
-    case codes.keepAlive:
+    case commandCodes.keepAlive:
       return { kind: 'keepAlive', timeMs, clientId: reader.number() }
-    case codes.close:
+    case commandCodes.close:
       return { kind: 'close', timeMs, clientId: reader.number() }
-    case codes.activate:
+    case commandCodes.activate:
       return { kind: 'activate', timeMs, features: readActivation(reader) }
     default:
       return null
@@ -170,7 +170,7 @@ function readRules(reader: ByteReader): SessionRules | null {
     responsesMax: reader.number(),
     responsesBytesMax: reader.number(),
   }
-  return wrongRule(rules) === null ? rules : null
+  return invalidRule(rules) === null ? rules : null
 }
 
 /*
@@ -344,7 +344,7 @@ export function* writeSection(chunks: Iterable<Uint8Array>): Generator<Uint8Arra
 export class SectionReader {
   readonly #source: Iterator<Uint8Array>
   #chunk: Uint8Array = noBytes
-  #at = 0
+  #chunkOffset = 0
 
   constructor(chunks: Iterable<Uint8Array>) {
     this.#source = chunks[Symbol.iterator]()
@@ -358,10 +358,10 @@ export class SectionReader {
   section(read?: (chunk: Uint8Array) => void): Iterable<Uint8Array> {
     let isOver = false
     const next = (): IteratorResult<Uint8Array, undefined> => {
-      const length = isOver ? 0 : this.#number()
+      const length = isOver ? 0 : this.#readVarint()
       isOver = length === 0
       if (isOver) return { done: true, value: undefined }
-      const value = this.#take(length - 1)
+      const value = this.#readBytes(length - 1)
       read?.(value)
       return { value }
     }
@@ -373,23 +373,23 @@ export class SectionReader {
     return !this.#fill()
   }
 
-  #number(): number {
+  #readVarint(): number {
     let value = 0
     for (let factor = 1; ; factor *= 0x80) {
       if (!this.#fill()) throw truncatedSnapshotError()
-      const byte = this.#chunk[this.#at++] as number
+      const byte = this.#chunk[this.#chunkOffset++] as number
       value += (byte & 0x7f) * factor
       if (!Number.isSafeInteger(value)) throw new SnapshotError('a length is out of bounds')
       if (byte < 0x80) return value
     }
   }
 
-  #take(length: number): Uint8Array {
-    if (length <= this.#chunk.length - this.#at) return this.#slice(length)
+  #readBytes(length: number): Uint8Array {
+    if (length <= this.#chunk.length - this.#chunkOffset) return this.#slice(length)
     const parts: Uint8Array[] = []
     for (let missing = length; missing > 0; ) {
       if (!this.#fill()) throw truncatedSnapshotError()
-      const part = this.#slice(Math.min(missing, this.#chunk.length - this.#at))
+      const part = this.#slice(Math.min(missing, this.#chunk.length - this.#chunkOffset))
       parts.push(part)
       missing -= part.length
     }
@@ -397,17 +397,17 @@ export class SectionReader {
   }
 
   #slice(length: number): Uint8Array {
-    this.#at += length
-    return this.#chunk.subarray(this.#at - length, this.#at)
+    this.#chunkOffset += length
+    return this.#chunk.subarray(this.#chunkOffset - length, this.#chunkOffset)
   }
 
   /** Reads from the source if necessary. Returns false at the end of the stream. */
   #fill(): boolean {
-    while (this.#at === this.#chunk.length) {
+    while (this.#chunkOffset === this.#chunk.length) {
       const next = this.#source.next()
       if (next.done === true) return false
       this.#chunk = next.value
-      this.#at = 0
+      this.#chunkOffset = 0
     }
     return true
   }

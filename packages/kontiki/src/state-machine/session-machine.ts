@@ -34,9 +34,9 @@ import {
   writeOutcome,
 } from './state-machine.ts'
 
-const nothing: Outcome = { kind: 'nothing' }
+const emptyOutcome: Outcome = { kind: 'nothing' }
 const keptAlive: Outcome = { kind: 'keptAlive' }
-const closed: Outcome = { kind: 'closed' }
+const closedOutcome: Outcome = { kind: 'closed' }
 const unknownSession: Outcome = { kind: 'sessionExpired', why: 'unknown' }
 const discardedResponse: Outcome = { kind: 'sessionExpired', why: 'discarded' }
 
@@ -61,9 +61,9 @@ export class SessionMachine {
   #timeMs: Milliseconds = 0
   #digest = 0
   /** The remaining steps of a partly applied command; null if there is none. */
-  #steps: Steps<Uint8Array> | null = null
+  #remainingSteps: Steps<Uint8Array> | null = null
   /** The session and the sequence number of the partly applied command, if it has a session. */
-  #pending: { readonly session: Session; readonly sequenceNum: number } | null = null
+  #pendingRequest: { readonly session: Session; readonly sequenceNum: number } | null = null
 
   /** `checksum` computes the CRC-32 of long inputs, for which Node's native function is faster. */
   constructor(given: Runnable, checksum: Checksum = crc32, threw: ExceptionListener = () => {}) {
@@ -114,12 +114,13 @@ export class SessionMachine {
 
   /** Whether an entry is partly applied. */
   get isApplying(): boolean {
-    return this.#steps !== null
+    return this.#remainingSteps !== null
   }
 
   /** Like `apply`, but returns null if the entry needs more steps. Then call it again. */
   applyStep(entry: Entry): Outcome | null {
-    const outcome = this.#steps === null ? this.#outcomeOf(entry) : this.#continue(entry)
+    const outcome =
+      this.#remainingSteps === null ? this.#outcomeOf(entry) : this.#continueCommand(entry)
     if (outcome === null) return null
     writeOutcome(this.#digestInput.number(entry.index), outcome)
     this.#digest = this.#digestInput.useAndClear(this.#digestOf)
@@ -172,7 +173,7 @@ export class SessionMachine {
       sessionsAhead.set(request.clientId, ahead)
       latestMs = Math.max(latestMs, request.timeMs)
       const mayExpire = session.lastActiveMs < latestMs - this.#rules.sessionTimeoutMs
-      if (entry !== entries[0] && (mayExpire || this.#admit(ahead, request) !== null)) return
+      if (entry !== entries[0] && (mayExpire || this.#earlyOutcome(ahead, request) !== null)) return
       ahead.executed(request.sequenceNum, entry.index)
       yield [entry.index, request.command]
     }
@@ -195,7 +196,7 @@ export class SessionMachine {
     const additional = this.#machine.snapshotAdditional()
     if (origin !== null || additional.length > 0)
       parts.push(origin === null ? [] : [utf8Encode(origin)])
-    return sections([...parts, ...additional])
+    return writeSections([...parts, ...additional])
   }
 
   /**
@@ -217,9 +218,9 @@ export class SessionMachine {
     const machineChunks = reader.section(read)
     yield* this.#machine.restoreInSteps(machineChunks)
     // Abandon a partly applied command only now: until here it hid its changes from queries.
-    this.#steps?.return(noBytes)
-    this.#steps = null
-    this.#pending = null
+    this.#remainingSteps?.return(noBytes)
+    this.#remainingSteps = null
+    this.#pendingRequest = null
     // Read the chunks that the state machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);
     const origin = reader.isAtEnd ? null : originIn([...reader.section()], reader.isAtEnd)
@@ -235,11 +236,11 @@ export class SessionMachine {
     return origin
   }
 
-  #continue(entry: Entry): Outcome | null {
+  #continueCommand(entry: Entry): Outcome | null {
     const response = this.#execute(entry, noBytes)
     if (response === null) return null
-    this.#pending?.session.keep(this.#pending.sequenceNum, response)
-    this.#pending = null
+    this.#pendingRequest?.session.keep(this.#pendingRequest.sequenceNum, response)
+    this.#pendingRequest = null
     return response
   }
 
@@ -247,7 +248,7 @@ export class SessionMachine {
     switch (entry.kind) {
       case 'noop':
       case 'configuration':
-        return nothing
+        return emptyOutcome
       case 'command':
         return this.#execute(entry, entry.command)
       case 'session':
@@ -275,10 +276,10 @@ export class SessionMachine {
         return this.#touchSession(session.clientId) === undefined ? unknownSession : keptAlive
       case 'close':
         this.#sessions.close(session.clientId)
-        return closed
+        return closedOutcome
       case 'activate':
         this.#machine.features?.activate(session.features)
-        return nothing
+        return emptyOutcome
       default:
         return unreachable(session)
     }
@@ -305,16 +306,16 @@ export class SessionMachine {
     const session = this.#touchSession(request.clientId)
     if (session === undefined) return unknownSession
     const { sequenceNum } = request
-    const outcome = this.#admit(session, request)
+    const outcome = this.#earlyOutcome(session, request)
     if (outcome !== null) return outcome
     const response = this.#execute(entry, request.command)
-    if (response === null) this.#pending = { session, sequenceNum }
+    if (response === null) this.#pendingRequest = { session, sequenceNum }
     else session.keep(sequenceNum, response)
     return response
   }
 
   /** Returns null if a request must be executed, and otherwise its outcome. */
-  #admit(session: Session | SessionAhead, request: Request): Outcome | null {
+  #earlyOutcome(session: Session | SessionAhead, request: Request): Outcome | null {
     const { sequenceNum, lowestUnanswered } = request
     if (lowestUnanswered < 1 || lowestUnanswered > sequenceNum) {
       return badRequest('lowestUnanswered is from 1 up to sequenceNum')
@@ -330,10 +331,10 @@ export class SessionMachine {
     // The lowest request is always accepted. Until it is answered, no stored response can be
     // discarded. If later requests had used up the limit, the client would otherwise be overloaded
     // forever.
-    return sequenceNum === lowest ? null : this.#overloadOf(session, request.command)
+    return sequenceNum === lowest ? null : this.#overloadOutcome(session, request.command)
   }
 
-  #overloadOf(session: Session | SessionAhead, command: Uint8Array): Outcome | null {
+  #overloadOutcome(session: Session | SessionAhead, command: Uint8Array): Outcome | null {
     const { responsesMax, responsesBytesMax } = this.#rules
     if (session.responseCount >= responsesMax) {
       return { kind: 'overloaded', message: `${session.responseCount} requests are unanswered` }
@@ -353,11 +354,11 @@ export class SessionMachine {
     assert(index > 0, 'an executed command is in the log')
     try {
       const context = { index, term, timeMs: this.#timeMs }
-      const steps = this.#steps ?? this.#machine.applyInSteps(command, context)
-      this.#steps = null
+      const steps = this.#remainingSteps ?? this.#machine.applyInSteps(command, context)
+      this.#remainingSteps = null
       const step = steps.next()
       if (step.done !== true) {
-        this.#steps = steps
+        this.#remainingSteps = steps
         return null
       }
       const response = step.value
@@ -393,7 +394,7 @@ export function startedChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array
   return { [Symbol.iterator]: () => ({ next, return: end }) }
 }
 
-function* sections(parts: readonly Iterable<Uint8Array>[]): Generator<Uint8Array> {
+function* writeSections(parts: readonly Iterable<Uint8Array>[]): Generator<Uint8Array> {
   for (const part of parts) yield* writeSection(part)
 }
 
@@ -449,7 +450,7 @@ export const defaultSessionRules: SessionRules = {
 }
 
 /** The lowest and highest value of each rule. An entry with other values is invalid. */
-const bounds: { readonly [K in keyof SessionRules]: readonly [number, number] } = {
+const ruleBounds: { readonly [K in keyof SessionRules]: readonly [number, number] } = {
   sessionsMax: [1, 1_000_000],
   sessionTimeoutMs: [100, 366 * 24 * 60 * 60 * 1000],
   responsesMax: [1, 1_000_000],
@@ -460,9 +461,9 @@ const bounds: { readonly [K in keyof SessionRules]: readonly [number, number] } 
 export function sessionRules(given: Partial<SessionRules> = {}): SessionRules {
   checkNames('sessions', given, Object.keys(defaultSessionRules))
   const rules = { ...defaultSessionRules, ...given }
-  const wrong = wrongRule(rules)
+  const wrong = invalidRule(rules)
   if (wrong === null) return rules
-  const [least, greatest] = bounds[wrong]
+  const [least, greatest] = ruleBounds[wrong]
   throw new OptionError(
     wrong,
     `must be a whole number from ${least} to ${greatest}; it is ${rules[wrong]}`,
@@ -470,9 +471,9 @@ export function sessionRules(given: Partial<SessionRules> = {}): SessionRules {
 }
 
 /** Returns the first rule that is out of bounds; null if there is none. */
-export function wrongRule(rules: SessionRules): keyof SessionRules | null {
-  for (const name of Object.keys(bounds) as (keyof SessionRules)[]) {
-    const [least, greatest] = bounds[name]
+export function invalidRule(rules: SessionRules): keyof SessionRules | null {
+  for (const name of Object.keys(ruleBounds) as (keyof SessionRules)[]) {
+    const [least, greatest] = ruleBounds[name]
     const value = rules[name]
     if (!Number.isSafeInteger(value) || value < least || value > greatest) return name
   }

@@ -278,7 +278,7 @@ export type Response =
    */
   | { readonly kind: 'failed'; readonly message: string; readonly index: LogIndex }
 
-const codes: { readonly [K in Outcome['kind']]: number } = {
+const outcomeCodes: { readonly [K in Outcome['kind']]: number } = {
   nothing: 0,
   applied: 1,
   refused: 2,
@@ -293,7 +293,7 @@ const codes: { readonly [K in Outcome['kind']]: number } = {
 
 /** Writes an outcome for the digest: everything except the text of an exception. */
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
-  writer.byte(codes[outcome.kind])
+  writer.byte(outcomeCodes[outcome.kind])
   switch (outcome.kind) {
     case 'nothing':
     case 'keptAlive':

@@ -13,7 +13,7 @@ import {
   unusedPrefix,
 } from './features.ts'
 
-export interface Round {
+export interface ActivationRound {
   /** The features of the members that have answered. */
   readonly answers: readonly FeatureStatus[]
   /** The features that all members have; null if all of those are active already. */
@@ -25,7 +25,7 @@ export interface Round {
 }
 
 /** Returns the activation that a leader should propose; null if it would change nothing. */
-export function activationOf(features: ActiveFeatures, round: Round): Activation | null {
+export function activationOf(features: ActiveFeatures, round: ActivationRound): Activation | null {
   const { active, unused, use } = features
   const { answers, agreed, used, isFirstProgram } = round
   if (active === null) return agreed
@@ -46,7 +46,7 @@ export function activationOf(features: ActiveFeatures, round: Round): Activation
     all.version > active.version ||
     added.some((name) => /@\d+$/.test(name) && !additions.includes(name))
   const mayWait = !isFirstProgram && !raisesVersion && answers.every((one) => one.unused)
-  const waiting = mayWait ? additions.filter((name) => !isAmong(name, used)) : []
+  const waiting = mayWait ? additions.filter((name) => !isFeatureListed(name, used)) : []
   const marked = names.map((name) => (waiting.includes(name) ? unusedPrefix + name : name))
   const activation = { version: all.version, names: marked, initialStates }
   return features.isChangedBy(activation) ? activation : null
@@ -56,7 +56,7 @@ export function activationOf(features: ActiveFeatures, round: Round): Activation
  * Whether a feature is in a list, where `machines.seats` stands for all features of that state
  * machine.
  */
-export function isAmong(name: string, used: readonly string[]): boolean {
+export function isFeatureListed(name: string, used: readonly string[]): boolean {
   return used.includes(name) || used.includes(`machines.${machineNameOf(name) ?? ''}`)
 }
 

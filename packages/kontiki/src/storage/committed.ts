@@ -24,7 +24,7 @@ export interface DurableFrames {
 }
 
 /** The content of the file. */
-interface Progress extends CommittedEntry, DurableFrames {
+interface CommittedRecord extends CommittedEntry, DurableFrames {
   /** The number of the segment in use. */
   readonly segment: number
   readonly isClosed: boolean
@@ -34,7 +34,7 @@ export const committedName = 'committed'
 
 /** The offsets of the file's four records. Each has two numbers, followed by their checksum. */
 const [entryAt, framesAt, writerAt, filesAt] = [0, 20, 40, 60]
-const checkedBytes = 16
+const payloadBytes = 16
 
 /** Returns the committed entry that the file records; null if it records none. */
 export function readCommitted(disk: ReadableDisk, checksum: Checksum): CommittedEntry | null {
@@ -79,8 +79,8 @@ function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number
   try {
     const bytes = disk.read(committedName).subarray(at)
     const view = viewOf(bytes)
-    const sum = checksum(bytes.subarray(0, checkedBytes), 0)
-    if (view.getUint32(checkedBytes, true) !== sum) return null
+    const sum = checksum(bytes.subarray(0, payloadBytes), 0)
+    if (view.getUint32(payloadBytes, true) !== sum) return null
     return [getUint64(view, 0), getUint64(view, 8)]
   } catch {
     return null
@@ -90,7 +90,7 @@ function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number
 /** Writes the file in the background. Calls `done` afterwards, or at once, even after a failure. */
 export function writeCommitted(
   disk: Disk,
-  { index, term, sequence, salt, segment, isClosed }: Progress,
+  { index, term, sequence, salt, segment, isClosed }: CommittedRecord,
   checksum: Checksum,
   done: () => void,
 ): void {
@@ -99,7 +99,7 @@ export function writeCommitted(
   const putRecord = (at: number, first: number, second: number): void => {
     setUint64(view, at, first)
     setUint64(view, at + 8, second)
-    view.setUint32(at + checkedBytes, checksum(bytes.subarray(at, at + checkedBytes), 0), true)
+    view.setUint32(at + payloadBytes, checksum(bytes.subarray(at, at + payloadBytes), 0), true)
   }
   putRecord(entryAt, index, term)
   putRecord(framesAt, sequence, salt)

@@ -13,12 +13,12 @@ import { sectorBytes } from './format.ts'
 import { formatVersion, hex32, type LogId, requireFormat } from './segments.ts'
 
 /** The fields that every file has. */
-interface Stored {
+interface FileHeader {
   readonly format: number
   readonly logId: LogId
 }
 
-function encodeFile(name: string, content: Stored, checksum: Checksum): Uint8Array {
+function encodeFile(name: string, content: FileHeader, checksum: Checksum): Uint8Array {
   const sum = hex32(checksum(utf8Encode(JSON.stringify(content)), 0))
   const text = JSON.stringify({ ...content, checksum: sum }, null, 2)
   // The count of starts fills one sector, which can be overwritten on a full disk.
@@ -29,7 +29,7 @@ function encodeFile(name: string, content: Stored, checksum: Checksum): Uint8Arr
  * Decodes a file. Throws if it is damaged, or in the format of another version. Its fields must
  * have the types of an example: a file that was changed by hand may have a correct checksum.
  */
-function decodeFile<Content extends Stored>(
+function decodeFile<Content extends FileHeader>(
   path: string,
   name: string,
   bytes: Uint8Array,
@@ -74,7 +74,7 @@ function hasShapeOf(value: unknown, example: unknown): boolean {
 export function isIntactFile(disk: ReadableDisk, name: string, checksum: Checksum): boolean {
   try {
     const bytes = disk.read(name)
-    const content = contentOf(bytes) as Stored | null
+    const content = contentOf(bytes) as FileHeader | null
     return content !== null && bytesEqual(bytes, encodeFile(name, content, checksum))
   } catch (error) {
     if (isUnreadable(error)) return false
@@ -83,7 +83,7 @@ export function isIntactFile(disk: ReadableDisk, name: string, checksum: Checksu
 }
 
 /** Reads and decodes a file; null if it does not exist. */
-function readFile<Content extends Stored>(
+function readFile<Content extends FileHeader>(
   disk: ReadableDisk,
   name: string,
   checksum: Checksum,
@@ -129,7 +129,7 @@ export function decodeIdentity(
   checksum: Checksum,
 ): Identity & { readonly logId: LogId } {
   const example = { format: 0, serverId: '', servers: [''], logId: '' }
-  return decodeFile<Identity & Stored>(path, identityName, bytes, checksum, example)
+  return decodeFile<Identity & FileHeader>(path, identityName, bytes, checksum, example)
 }
 
 /**
@@ -144,7 +144,7 @@ export function requireIdentity(
 ): LogId {
   const content = decodeIdentity(path, bytes, checksum)
   if (content.serverId !== identity.serverId) {
-    throw mismatch(path, `belongs to server ${content.serverId}, not to ${identity.serverId}`)
+    throw mismatchError(path, `belongs to server ${content.serverId}, not to ${identity.serverId}`)
   }
   const gone = content.servers.filter((server) => !identity.servers.includes(server))
   const added = identity.servers.filter((server) => !content.servers.includes(server))
@@ -153,12 +153,12 @@ export function requireIdentity(
       ...(gone.length > 0 ? [`the list no longer has ${gone.join(', ')}`] : []),
       ...(added.length > 0 ? [`the list now also has ${added.join(', ')}`] : []),
     ]
-    throw mismatch(path, `was made for another list of servers: ${differences.join(', and ')}`)
+    throw mismatchError(path, `was made for another list of servers: ${differences.join(', and ')}`)
   }
   return content.logId
 }
 
-function mismatch(path: string, what: string): StorageError {
+function mismatchError(path: string, what: string): StorageError {
   return new StorageError(
     'IDENTITY_MISMATCH',
     `the data directory ${path} ${what}; give the server its own directory, or the arguments ` +
@@ -203,7 +203,7 @@ export function readClusterRecord(
 ): ClusterRecord | null {
   const joined = { format: 0, clusterId: '', logId: '', founders: null }
   const bootstrapped = { ...joined, founders: [{ id: '', address: '', incarnation: 0 }] }
-  const examples: readonly (ClusterRecord & Stored)[] = [joined, bootstrapped]
+  const examples: readonly (ClusterRecord & FileHeader)[] = [joined, bootstrapped]
   const content = readFile(disk, clusterRecordName, checksum, ...examples)
   if (content !== null && content.logId !== logId) {
     throw new StorageError(
@@ -291,7 +291,7 @@ export function countStart(
     write(startRecordName, record)
     return record
   }
-  const bound = readStarts(disk, startRecordName, logId, checksum)
+  const bound = readStartCount(disk, startRecordName, logId, checksum)
   if (bound?.startId !== 0 || bound.start <= start) {
     write(startRecordName, { start: start + startMargin, startId: 0 })
   }
@@ -304,14 +304,14 @@ export function readStartRecord(
   logId: LogId,
   checksum: Checksum,
 ): StartRecord | null {
-  const own = readStarts(disk, startCountName, logId, checksum)
-  const other = readStarts(disk, startRecordName, logId, checksum)
+  const own = readStartCount(disk, startCountName, logId, checksum)
+  const other = readStartCount(disk, startRecordName, logId, checksum)
   if (own === null || other === null) return own ?? other
   return other.startId !== 0 && other.start > own.start ? other : own
 }
 
 /** Reads a start count; null if its file is missing. Avoids `list`, which blocks on the disk. */
-function readStarts(
+function readStartCount(
   disk: ReadableDisk,
   name: string,
   logId: LogId,
@@ -320,7 +320,7 @@ function readStarts(
   const example = { format: 0, logId: '', start: 0, startId: 0 }
   try {
     const content = decodeFile(disk.path, name, disk.read(name), checksum, example)
-    requireLog(disk, name, content, logId)
+    requireSameLogId(disk, name, content, logId)
     return { start: content.start, startId: content.startId }
   } catch (error) {
     if (isMissing(error)) return null
@@ -328,7 +328,12 @@ function readStarts(
   }
 }
 
-function requireLog({ path }: ReadableDisk, name: string, content: Stored, logId: LogId): void {
+function requireSameLogId(
+  { path }: ReadableDisk,
+  name: string,
+  content: FileHeader,
+  logId: LogId,
+): void {
   if (content.logId === logId) return
   throw corrupt(path, name, 0, `the file belongs to another log, ${content.logId}`)
 }
@@ -354,7 +359,7 @@ export interface TermBound {
 }
 
 /** The content of `terms.json`, in which `rebuildTerm` is named `refillTerm`. */
-interface StoredTermBound extends Stored, Omit<TermBound, 'rebuildTerm'> {
+interface StoredTermBound extends FileHeader, Omit<TermBound, 'rebuildTerm'> {
   readonly refillTerm: Term
 }
 
@@ -375,7 +380,7 @@ export function readTermBound(
   const example = { format: 0, logId: '', below: 0, refillTerm: 0, isClearing: false }
   const content = readFile<StoredTermBound>(disk, termBoundName, checksum, example)
   if (content === null) return null
-  requireLog(disk, termBoundName, content, logId)
+  requireSameLogId(disk, termBoundName, content, logId)
   const { below, refillTerm: rebuildTerm, isClearing } = content
   return { below, rebuildTerm, isClearing }
 }

@@ -22,7 +22,7 @@ interface LogSpaceParts {
 }
 
 /** A save that waits for space. */
-interface Waiting {
+interface BlockedSave {
   readonly again: () => void
   /** Called if the log is closed before there is space. */
   readonly giveUp: () => void
@@ -31,8 +31,8 @@ interface Waiting {
 export class LogSpace implements Space {
   readonly #parts: LogSpaceParts
   #isFull: boolean
-  #changed: () => void = () => {}
-  #waiting: Waiting | null = null
+  #onChange: () => void = () => {}
+  #blockedSave: BlockedSave | null = null
   #isChecking = false
   #isClosed = false
 
@@ -55,7 +55,7 @@ export class LogSpace implements Space {
   }
 
   watch(changed: () => void): void {
-    this.#changed = changed
+    this.#onChange = changed
   }
 
   /** Records that a background write has found the disk full. */
@@ -64,15 +64,15 @@ export class LogSpace implements Space {
   }
 
   /** Records that the disk is full, and repeats the waiting save once there may be space. */
-  wait(waiting: Waiting): void {
-    assert(this.#waiting === null, 'one save waits at a time')
+  wait(waiting: BlockedSave): void {
+    assert(this.#blockedSave === null, 'one save waits at a time')
     this.#setFull(true)
     if (this.#isClosed) {
       waiting.giveUp()
       return
     }
-    this.#waiting = waiting
-    this.#parts.reserve.giveUp(() => this.#resume())
+    this.#blockedSave = waiting
+    this.#parts.reserve.giveUp(() => this.#retryBlockedSave())
   }
 
   /** Recreates the reserve if another program has removed it, or changed its size. */
@@ -88,20 +88,20 @@ export class LogSpace implements Space {
   /** Deletes the reserve for a snapshot, which may allow the log to remove segments. */
   makeRoom(): void {
     if (!this.#isFull || this.#isChecking) return
-    this.#parts.reserve.giveUp(() => this.#resume())
+    this.#parts.reserve.giveUp(() => this.#retryBlockedSave())
   }
 
   recheck(): void {
     if (!this.#isFull || this.#isClosed || this.isBusy) return
-    if (this.#waiting !== null) {
-      this.#resume()
+    if (this.#blockedSave !== null) {
+      this.#retryBlockedSave()
       return
     }
     if (this.#parts.isWanted()) return
     this.#isChecking = true
     this.#parts.makeNext((isThere) => {
       // Recreate the reserve, unless the log is closed or a waiting save needs the space.
-      if (isThere && !this.#isClosed && this.#waiting === null) {
+      if (isThere && !this.#isClosed && this.#blockedSave === null) {
         this.#parts.reserve.make((isWhole) => this.#onSpaceChecked(isWhole))
       } else {
         this.#onSpaceChecked(false)
@@ -111,20 +111,20 @@ export class LogSpace implements Space {
 
   close(): void {
     this.#isClosed = true
-    const waiting = this.#waiting
-    this.#waiting = null
+    const waiting = this.#blockedSave
+    this.#blockedSave = null
     waiting?.giveUp()
   }
 
   #onSpaceChecked(hasSpace: boolean): void {
     this.#isChecking = false
     if (hasSpace) this.#setFull(false)
-    this.#resume()
+    this.#retryBlockedSave()
   }
 
-  #resume(): void {
-    const waiting = this.#waiting
-    this.#waiting = null
+  #retryBlockedSave(): void {
+    const waiting = this.#blockedSave
+    this.#blockedSave = null
     waiting?.again()
     this.#parts.whenQuiet()
   }
@@ -133,7 +133,7 @@ export class LogSpace implements Space {
     if (this.#isFull === isFull || this.#isClosed) return
     this.#isFull = isFull
     this.#parts.soon(() => {
-      if (!this.#isClosed) this.#changed()
+      if (!this.#isClosed) this.#onChange()
     })
   }
 }
@@ -195,7 +195,9 @@ export class Reserve {
     this.#removalCallbacks.push(gone)
     if (this.#state === 'changing') return
     this.#state = 'changing'
-    this.#disk.removeLater(reserveName, (error) => this.#ended(error === null ? 'gone' : 'there'))
+    this.#disk.removeLater(reserveName, (error) =>
+      this.#setState(error === null ? 'gone' : 'there'),
+    )
   }
 
   /**
@@ -211,12 +213,12 @@ export class Reserve {
     this.#state = 'changing'
     this.#disk.createLater(reserveName, noBytes, this.#bytes, (error, file) => {
       file?.close()
-      this.#ended(error === null ? 'there' : 'gone')
+      this.#setState(error === null ? 'there' : 'gone')
       made(error === null)
     })
   }
 
-  #ended(state: 'there' | 'gone'): void {
+  #setState(state: 'there' | 'gone'): void {
     this.#state = state
     const waiting = this.#removalCallbacks
     this.#removalCallbacks = []

@@ -48,7 +48,7 @@ export class EntryReader {
   read(first: ReadEntries, done: Done): void {
     const { kept, soon } = this.#parts
     if (first.index <= kept.covered) soon(() => done(null, []))
-    else this.#search(first, this.#segmentsFor(first), done)
+    else this.#searchSegments(first, this.#segmentsFor(first), done)
   }
 
   /** Reads the entries from `from` to the end of `runs`, synchronously. Throws StorageError. */
@@ -81,7 +81,7 @@ export class EntryReader {
     return all.filter((_, i) => (all[i + 1]?.startIndex ?? index) >= index).map((one) => one.number)
   }
 
-  #search(first: ReadEntries, numbers: readonly number[], done: Done): void {
+  #searchSegments(first: ReadEntries, numbers: readonly number[], done: Done): void {
     const { disk, kept, logId, checksum, damaged } = this.#parts
     const number = numbers[0] as number
     const failed = (error: StorageError): void => {
@@ -91,7 +91,7 @@ export class EntryReader {
         done(error, [])
       }
     }
-    this.#load(segmentName(number), failed, (bytes) => {
+    this.#loadFile(segmentName(number), failed, (bytes) => {
       let entries: Entry[]
       try {
         const segment = checkSegment(disk.path, number, bytes, logId, checksum)
@@ -102,11 +102,11 @@ export class EntryReader {
         return
       }
       if (entries.length > 0) done(null, entries)
-      else this.#search(first, numbers.slice(1), done)
+      else this.#searchSegments(first, numbers.slice(1), done)
     })
   }
 
-  #load(
+  #loadFile(
     name: string,
     failed: (error: StorageError) => void,
     loaded: (bytes: Uint8Array) => void,

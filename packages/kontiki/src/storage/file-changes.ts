@@ -1,7 +1,7 @@
 /** Detects replaced or overwritten log files, by their inode numbers and timestamps. */
 import type { Disk } from '../ports/index.ts'
 
-interface Seen {
+interface FileMetadata {
   readonly ino: number
   /** The file's ctime and mtime; null while the server itself may write to the file. */
   readonly times: string | null
@@ -11,7 +11,7 @@ interface Seen {
 
 export class FileChanges {
   readonly #disk: Pick<Disk, 'stat'>
-  readonly #seen = new Map<string, Seen>()
+  readonly #lastMetadata = new Map<string, FileMetadata>()
 
   constructor(disk: Pick<Disk, 'stat'>) {
     this.#disk = disk
@@ -25,10 +25,10 @@ export class FileChanges {
     const stat = this.#stat(name)
     if (stat === undefined) return 'same'
     const { ino } = stat
-    const before = this.#seen.get(name)
+    const before = this.#lastMetadata.get(name)
     if (salt !== undefined && before?.salt === salt && before.ino !== ino) return 'detached'
     const times = isSettled ? `${stat.ctimeMs} ${stat.mtimeMs}` : null
-    this.#seen.set(name, { ino, times, salt })
+    this.#lastMetadata.set(name, { ino, times, salt })
     if (before === undefined) return 'same'
     const isWritten = times !== null && before.times !== null && times !== before.times
     return isWritten || ino !== before.ino ? 'changed' : 'same'
@@ -36,8 +36,9 @@ export class FileChanges {
 
   /** Forgets the files that no longer exist, once more than `countMax` are known. */
   prune(countMax: number): void {
-    if (this.#seen.size <= countMax) return
-    for (const name of this.#seen.keys()) if (!this.#stat(name)) this.#seen.delete(name)
+    if (this.#lastMetadata.size <= countMax) return
+    for (const name of this.#lastMetadata.keys())
+      if (!this.#stat(name)) this.#lastMetadata.delete(name)
   }
 
   #stat(name: string): ReturnType<NonNullable<Disk['stat']>> {

@@ -13,12 +13,12 @@ import type { SegmentedLog } from './segmented-log.ts'
 import { encodeHeader, segmentName } from './segments.ts'
 import { snapshotName } from './snapshot-files.ts'
 
-/** One step of the check performs this many reads of `pieceBytes` each. */
-const piecesPerStep = 4
-const pieceBytes = 64 * 1024
+/** One step of the check performs this many reads of `bytesPerRead` each. */
+const readsPerStep = 4
+const bytesPerRead = 64 * 1024
 
 /** The reads per step for a file that another program has changed, which is checked at once. */
-const urgentPiecesPerStep = 256
+const urgentReadsPerStep = 256
 
 /** This many steps after the last save, the current segment's timestamps must stay unchanged. */
 const writeSettleSteps = 2
@@ -30,11 +30,11 @@ const headersPerStep = 32
 const idleSteps = { min: 4, perMiB: 30, max: 600 }
 
 /** A read that the check waits for. The check continues with its bytes, or with its error. */
-type Read = (done: (error: Error | null, bytes: Uint8Array | null) => void) => void
-type Reading<Result> = Generator<Read, Result, Uint8Array>
+type PendingRead = (done: (error: Error | null, bytes: Uint8Array | null) => void) => void
+type ReadSteps<Result> = Generator<PendingRead, Result, Uint8Array>
 
 /** The sequence numbers of a segment's first frame, and of the frame after its last intact one. */
-interface Frames {
+interface FrameRange {
   readonly first: number
   readonly next: number
   /** The end of the last intact frame. */
@@ -45,12 +45,12 @@ export class FileCheck {
   readonly #disk: Disk
   readonly #log: SegmentedLog
   readonly #checksum: Checksum
-  readonly #found: (damage: StorageError) => void
+  readonly #onDamage: (damage: StorageError) => void
   readonly #changes: FileChanges
   /** The names of the files that another program has changed, and that must be read next. */
-  readonly #changed = new Set<string>()
-  readonly #fullPass = new Pass(piecesPerStep)
-  readonly #urgentPass = new Pass(urgentPiecesPerStep)
+  readonly #changedFiles = new Set<string>()
+  readonly #fullPass = new CheckPass(readsPerStep)
+  readonly #urgentPass = new CheckPass(urgentReadsPerStep)
   /** The log's sequence number, and the step that first saw it. */
   #lastSave = { sequence: 0, step: 0 }
   /** The steps since the end of the last pass. */
@@ -66,7 +66,7 @@ export class FileCheck {
     this.#disk = disk
     this.#log = log
     this.#checksum = checksum
-    this.#found = found
+    this.#onDamage = found
     this.#changes = new FileChanges(disk)
     const { kept, spare, active } = log.extent
     for (const { number } of [...kept, spare ?? active]) this.#detectSegmentChange(number)
@@ -80,7 +80,7 @@ export class FileCheck {
     const { kept, spare, active } = this.#log.extent
     for (const { number } of [...kept, ...(spare === null ? [] : [spare])]) {
       if (number < active.number && (number + this.#steps) % every !== 0) continue
-      this.#attempt(segmentName(number), () => this.#checkSegment(number))
+      this.#runCheck(segmentName(number), () => this.#checkSegment(number))
     }
   }
 
@@ -94,14 +94,14 @@ export class FileCheck {
     // A snapshot with the same index replaces the file a moment before it becomes the latest.
     if (snapshots.latest !== null && !snapshots.isBusy) {
       const name = snapshotName(snapshots.latest.lastIndex)
-      if (this.#changes.look(name, true) === 'changed') this.#changed.add(name)
-      this.#attempt(name, () => snapshots.checkHeader())
+      if (this.#changes.look(name, true) === 'changed') this.#changedFiles.add(name)
+      this.#runCheck(name, () => snapshots.checkHeader())
     }
     this.#changes.prune(kept.length + 2)
     if (this.#urgentPass.isRunning) this.#urgentPass.step()
-    else if (this.#changed.size > 0) {
-      const names = new Set(this.#changed)
-      this.#changed.clear()
+    else if (this.#changedFiles.size > 0) {
+      const names = new Set(this.#changedFiles)
+      this.#changedFiles.clear()
       this.#urgentPass.begin(this.#readFiles((name) => names.has(name)))
     }
     if (this.#fullPass.isRunning) this.#fullPass.step()
@@ -133,7 +133,8 @@ export class FileCheck {
     const isIdle = sequence === seen && this.#steps >= step + writeSettleSteps
     const change = this.#changes.look(segmentName(number), number < active.number || isIdle, salt)
     // Only the next segment shows that the last frames of this one are missing.
-    if (change === 'changed') this.#changed.add(segmentName(number)).add(segmentName(number + 1))
+    if (change === 'changed')
+      this.#changedFiles.add(segmentName(number)).add(segmentName(number + 1))
     return change === 'detached' ? salt : undefined
   }
 
@@ -157,40 +158,40 @@ export class FileCheck {
     }
   }
 
-  #attempt(name: string, check: () => void): void {
+  #runCheck(name: string, check: () => void): void {
     try {
       check()
     } catch (error) {
-      this.#failed(name, error)
+      this.#onCheckError(name, error)
     }
   }
 
-  #failed(name: string, error: unknown): void {
+  #onCheckError(name: string, error: unknown): void {
     const [oldest, next] = this.#log.extent.kept
     const isCovered =
       (next?.startIndex ?? Infinity) <= (this.#log.snapshots.latest?.lastIndex ?? -1)
     // The log may just be removing its oldest segment.
     if (isCovered && isMissing(error) && name === segmentName(oldest?.number ?? 0)) return
     const damage = damageOf(this.#disk.path, name, error)
-    if (damage !== null) this.#found(damage)
+    if (damage !== null) this.#onDamage(damage)
   }
 
-  *#readFiles(isWanted: (name: string) => boolean): Reading<void> {
+  *#readFiles(isWanted: (name: string) => boolean): ReadSteps<void> {
     const { kept, sequence } = this.#log.extent
     const numbers = kept.map(({ number }) => number)
-    let before: Frames | null = null
+    let before: FrameRange | null = null
     for (const number of numbers) {
       try {
         const isKept = number >= (this.#log.extent.kept[0]?.number ?? 0)
         const isRead = isKept && isWanted(segmentName(number))
-        const frames: Frames | null = isRead ? yield* this.#readSegment(number, sequence) : null
+        const frames: FrameRange | null = isRead ? yield* this.#readSegment(number, sequence) : null
         if (before !== null && frames !== null)
           this.#requireFrames(number - 1, before, frames.first)
         if (frames !== null && number === numbers.at(-1))
           this.#requireFrames(number, frames, sequence)
         before = frames
       } catch (error) {
-        this.#failed(segmentName(number), error)
+        this.#onCheckError(segmentName(number), error)
         before = null
       }
     }
@@ -198,9 +199,11 @@ export class FileCheck {
   }
 
   /** Reports a segment whose intact frames end before the frame `until`. */
-  #requireFrames(number: number, { next, position }: Frames, until: number): void {
+  #requireFrames(number: number, { next, position }: FrameRange, until: number): void {
     if (next === until) return
-    this.#found(corrupt(this.#disk.path, segmentName(number), position, `frame ${next} is damaged`))
+    this.#onDamage(
+      corrupt(this.#disk.path, segmentName(number), position, `frame ${next} is damaged`),
+    )
   }
 
   /** Opens a segment, and throws if its header or its size is wrong. */
@@ -223,10 +226,10 @@ export class FileCheck {
   }
 
   /** Reads a segment's frames up to the first broken one. The frame `until` is not read. */
-  *#readSegment(number: number, until: number): Reading<Frames> {
+  *#readSegment(number: number, until: number): ReadSteps<FrameRange> {
     const { file, salt } = this.#open(number)
     const window = new ReadWindow(file)
-    let frames = null as Frames | null
+    let frames = null as FrameRange | null
     try {
       for (let position = sectorBytes; position < file.size && frames?.next !== until; ) {
         const head = yield* window.from(position)
@@ -251,65 +254,65 @@ export class FileCheck {
     throw corrupt(this.#disk.path, segmentName(number), sectorBytes, 'the first frame is damaged')
   }
 
-  *#readSnapshot(isWanted: (name: string) => boolean): Reading<void> {
+  *#readSnapshot(isWanted: (name: string) => boolean): ReadSteps<void> {
     const { snapshots } = this.#log
     const { latest } = snapshots
     if (latest === null || !isWanted(snapshotName(latest.lastIndex))) return
     try {
       const reader = snapshots.open()
       try {
-        for (let at = 0; at < latest.size && snapshots.latest === latest; at += pieceBytes) {
+        for (let at = 0; at < latest.size && snapshots.latest === latest; at += bytesPerRead) {
           yield (done) =>
-            reader.read(at, pieceBytes, (error, part) => done(error, part?.data ?? null))
+            reader.read(at, bytesPerRead, (error, part) => done(error, part?.data ?? null))
         }
       } finally {
         reader.close()
       }
     } catch (error) {
       const isReplaced = snapshots.isBusy || snapshots.latest !== latest
-      if (!isReplaced) this.#failed(snapshotName(latest.lastIndex), error)
+      if (!isReplaced) this.#onCheckError(snapshotName(latest.lastIndex), error)
     }
   }
 }
 
 /** Performs the reads of a pass over files, a limited number in each step. */
-class Pass {
-  readonly #piecesPerStep: number
-  #reading: Reading<void> | null = null
+class CheckPass {
+  readonly #readsPerStep: number
+  #readSteps: ReadSteps<void> | null = null
   /** The read with which the next step begins; null while a read is in progress. */
-  #due: Read | null = null
+  #nextRead: PendingRead | null = null
 
   constructor(pieces: number) {
-    this.#piecesPerStep = pieces
+    this.#readsPerStep = pieces
   }
 
   get isRunning(): boolean {
-    return this.#reading !== null
+    return this.#readSteps !== null
   }
 
-  begin(reading: Reading<void>): void {
-    this.#reading = reading
-    this.#continue(reading.next(), this.#piecesPerStep)
+  begin(reading: ReadSteps<void>): void {
+    this.#readSteps = reading
+    this.#continue(reading.next(), this.#readsPerStep)
   }
 
-  step(pieces: number = this.#piecesPerStep): void {
-    const [reading, read] = [this.#reading, this.#due]
-    this.#due = null
+  step(pieces: number = this.#readsPerStep): void {
+    const [reading, read] = [this.#readSteps, this.#nextRead]
+    this.#nextRead = null
     read?.((error, bytes) => {
-      if (reading === null || this.#reading !== reading) return
+      if (reading === null || this.#readSteps !== reading) return
       this.#continue(bytes === null ? reading.throw(error) : reading.next(bytes), pieces - 1)
     })
   }
 
   close(): void {
-    this.#reading?.return()
-    this.#reading = null
+    this.#readSteps?.return()
+    this.#readSteps = null
   }
 
-  #continue(next: IteratorResult<Read, void>, pieces: number): void {
-    if (next.done === true) this.#reading = null
+  #continue(next: IteratorResult<PendingRead, void>, pieces: number): void {
+    if (next.done === true) this.#readSteps = null
     else {
-      this.#due = next.value
+      this.#nextRead = next.value
       if (pieces > 0) this.step(pieces)
     }
   }
@@ -326,9 +329,9 @@ class ReadWindow {
   }
 
   /** Returns bytes from `position` on, at least up to the end of that sector. */
-  *from(position: number): Reading<Uint8Array> {
+  *from(position: number): ReadSteps<Uint8Array> {
     if (position >= this.#position + this.#bytes.length) {
-      const length = Math.min(pieceBytes, this.#file.size - position)
+      const length = Math.min(bytesPerRead, this.#file.size - position)
       this.#bytes = yield (done) => this.#file.read(position, length, done)
       this.#position = position
     }

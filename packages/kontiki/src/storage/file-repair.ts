@@ -33,7 +33,7 @@ export class FileRepair {
   /** The log has to continue in a segment after this one. */
   #segmentToLeave = 0
   /** The small files that wait for space. */
-  #unwritten: readonly string[] = []
+  #pendingFiles: readonly string[] = []
   #wasFull = false
 
   constructor(disk: SmallFiles, log: SegmentedLog, checksum: Checksum) {
@@ -57,7 +57,7 @@ export class FileRepair {
     // When the disk becomes full, delete the quarantined files to free space.
     if (space.isFull && !this.#wasFull) removeQuarantined(this.#disk)
     this.#wasFull = space.isFull
-    return { problems: this.#problems.splice(0), needs: this.#advance() }
+    return { problems: this.#problems.splice(0), needs: this.#continueRepair() }
   }
 
   /** Checks that no segment is gone. The next step returns the problems. */
@@ -71,9 +71,9 @@ export class FileRepair {
 
   #rewriteSmallFiles(): void {
     const names = this.#disk.damaged()
-    const news = names.filter((name) => !this.#unwritten.includes(name))
+    const news = names.filter((name) => !this.#pendingFiles.includes(name))
     this.#problems.push(...news.map((name) => `${this.#disk.path}/${name} is damaged or missing`))
-    this.#unwritten = names.filter((name) => {
+    this.#pendingFiles = names.filter((name) => {
       try {
         this.#disk.rewrite(name)
         return false
@@ -87,11 +87,12 @@ export class FileRepair {
   #onDamage(damage: StorageError): void {
     const [number] = segmentNumbers([damage.file ?? ''])
     const [index] = snapshotIndexes([damage.file ?? ''])
-    const isNews = number === undefined ? this.#noteSnapshot(index) : this.#noteSegment(number)
+    const isNews =
+      number === undefined ? this.#markSnapshotDamaged(index) : this.#markSegmentDamaged(number)
     if (isNews) this.#problems.push(problemOf(damage))
   }
 
-  #noteSnapshot(index: LogIndex | undefined): boolean {
+  #markSnapshotDamaged(index: LogIndex | undefined): boolean {
     const { snapshots } = this.#log
     if (snapshots.isLatestDamaged || index === undefined) return false
     if (index !== snapshots.latest?.lastIndex) return false
@@ -99,7 +100,7 @@ export class FileRepair {
     return true
   }
 
-  #noteSegment(number: number): boolean {
+  #markSegmentDamaged(number: number): boolean {
     const { kept, active } = this.#log.extent
     const isKept = kept.some((segment) => segment.number === number)
     const mustRemove = isKept && number > this.#removedThrough
@@ -112,7 +113,7 @@ export class FileRepair {
     return mustRemove || mustLeave
   }
 
-  #advance(): RepairNeeds | null {
+  #continueRepair(): RepairNeeds | null {
     const { snapshots, extent } = this.#log
     const { kept } = extent
     const covered = snapshots.latest?.lastIndex ?? 0
@@ -124,6 +125,6 @@ export class FileRepair {
     if (snapshots.isLatestDamaged) return { save, snapshotThrough: covered }
     if (needed > covered) return { save, snapshotThrough: needed }
     if (needed > 0) snapshots.discardPrefix(needed)
-    return save || doomed > 0 || this.#unwritten.length > 0 ? { save, snapshotThrough: 0 } : null
+    return save || doomed > 0 || this.#pendingFiles.length > 0 ? { save, snapshotThrough: 0 } : null
   }
 }

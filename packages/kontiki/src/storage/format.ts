@@ -110,7 +110,7 @@ function putMark(
 ): void {
   const view = viewOf(bytes)
   view.setUint32(0, magic, true)
-  view.setUint32(4, kindCodes.indexOf(kind) + 1, true)
+  view.setUint32(4, markKindsByCode.indexOf(kind) + 1, true)
   setUint64(view, 8, sequence)
   view.setUint32(16, length, true)
   view.setUint32(20, contentChecksum, true)
@@ -118,7 +118,7 @@ function putMark(
   view.setUint32(28, checksum(bytes.subarray(0, 28), salt), true)
 }
 
-const kindCodes: readonly MarkKind[] = ['frame', 'seal', 'continued']
+const markKindsByCode: readonly MarkKind[] = ['frame', 'seal', 'continued']
 
 /** Returns the frame header or seal at `position`, or null if there is no intact one. */
 export function readMark(
@@ -132,7 +132,7 @@ export function readMark(
   if (view.getUint32(position, true) !== magic) return null
   const sum = checksum(bytes.subarray(position, position + 28), salt)
   if (view.getUint32(position + 28, true) !== sum) return null
-  const kind = kindCodes[view.getUint32(position + 4, true) - 1]
+  const kind = markKindsByCode[view.getUint32(position + 4, true) - 1]
   if (kind === undefined) return null
   return {
     kind,
@@ -195,7 +195,7 @@ const replaceType = 5
 const serverIdBytesMax = 65_535
 
 /** A buffer up to this size is kept for the next save. A larger one is dropped. */
-const keptBytesMax = 4 * 1024 * 1024
+const reusedBufferBytesMax = 4 * 1024 * 1024
 
 /** Encodes records one after the other, after space for their frame's header. */
 export class RecordBuffer {
@@ -217,29 +217,29 @@ export class RecordBuffer {
 
   clear(): void {
     this.length = this.reserved
-    if (this.bytes.length > keptBytesMax) this.#replace(new Uint8Array(1024))
+    if (this.bytes.length > reusedBufferBytesMax) this.#replace(new Uint8Array(1024))
   }
 
   start(lastIndex: LogIndex, lastTerm: Term): void {
-    this.#put(startType, 0, lastIndex, lastTerm, null)
+    this.#putRecord(startType, 0, lastIndex, lastTerm, null)
   }
 
   hardState(currentTerm: Term, votedFor: ServerId | null): void {
     const name = votedFor === null ? null : utf8Encode(votedFor)
     assert((name?.length ?? 0) <= serverIdBytesMax, 'a server id is at most 65535 bytes long')
-    this.#put(hardStateType, votedFor === null ? 0 : 1, currentTerm, 0, name)
+    this.#putRecord(hardStateType, votedFor === null ? 0 : 1, currentTerm, 0, name)
   }
 
   replace(lastIndex: LogIndex, lastTerm: Term): void {
-    this.#put(replaceType, 0, lastIndex, lastTerm, null)
+    this.#putRecord(replaceType, 0, lastIndex, lastTerm, null)
   }
 
   truncate(from: LogIndex): void {
-    this.#put(truncateType, 0, from, 0, null)
+    this.#putRecord(truncateType, 0, from, 0, null)
   }
 
   entry({ index, term, kind, command }: Entry): void {
-    this.#put(entryType, codeOfKind(kind), index, term, command)
+    this.#putRecord(entryType, codeOfKind(kind), index, term, command)
   }
 
   /** Makes room for `more` bytes at once, so that the buffer does not grow step by step. */
@@ -251,7 +251,7 @@ export class RecordBuffer {
     this.#replace(grown)
   }
 
-  #put(type: number, detail: number, a: number, b: number, payload: Uint8Array | null): void {
+  #putRecord(type: number, detail: number, a: number, b: number, payload: Uint8Array | null): void {
     const payloadBytes = payload === null ? 0 : payload.length
     this.ensure(recordBytes + payloadBytes)
     const at = this.length
@@ -342,14 +342,20 @@ const recordKindCodes: Readonly<Record<EntryKind, number>> = {
   configuration: 4,
 }
 
-const kinds: readonly (EntryKind | null)[] = [null, 'noop', 'command', 'session', 'configuration']
+const entryKinds: readonly (EntryKind | null)[] = [
+  null,
+  'noop',
+  'command',
+  'session',
+  'configuration',
+]
 
 function codeOfKind(kind: EntryKind): number {
   return recordKindCodes[kind]
 }
 
 function kindOfCode(code: number): EntryKind | null {
-  return kinds[code] ?? null
+  return entryKinds[code] ?? null
 }
 
 /*

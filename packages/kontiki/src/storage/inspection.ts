@@ -82,13 +82,13 @@ export function inspectDirectory(disk: ReadableDisk, checksum: Checksum): Inspec
   const segments = numbers.map((number) => segmentPart(disk, number))
   if (logId.value === null) {
     const log = { value: null, problem: logId.problem }
-    const rest = { cluster: nothing, snapshot: nothing, starts: nothing, terms: nothing }
+    const rest = { cluster: absent, snapshot: absent, starts: absent, terms: absent }
     return { identity, log, segments, ...rest }
   }
   const options = { logId: logId.value, checksum, soon: unusedSoon }
   const snapshot = readPart(disk, () => recoverSnapshot(disk, names, options).snapshot)
   const log = readPart(disk, () => {
-    if (numbers.length === 0) throw lostLog(disk)
+    if (numbers.length === 0) throw lostLogError(disk)
     const missing = missingSegment(numbers, snapshotIndexes(names).length > 0)
     if (missing !== null) {
       throw new StorageError('LOST', `${disk.path}/${missing} is missing`, missing)
@@ -105,7 +105,7 @@ export function inspectDirectory(disk: ReadableDisk, checksum: Checksum): Inspec
   return { identity, cluster, log, snapshot, starts, terms, segments }
 }
 
-const nothing = { value: null, problem: null }
+const absent = { value: null, problem: null }
 
 /** Returns the content of the directory's snapshot in chunks, and verifies each checksum. */
 export function* snapshotContent(
@@ -128,7 +128,7 @@ function unusedSoon(): void {}
 function readPart<T>(disk: ReadableDisk, read: () => T | null): Part<T> {
   try {
     const value = read()
-    return value === null ? nothing : { value, problem: null }
+    return value === null ? absent : { value, problem: null }
   } catch (error) {
     if (error instanceof StorageError) return { value: null, problem: error }
     return { value: null, problem: diskFailed(disk.path, 'read', null, null, error) }
@@ -157,7 +157,7 @@ function requireBlank(
   throw new StorageError('LOST', what, clusterRecordName)
 }
 
-function lostLog(disk: ReadableDisk): StorageError {
+function lostLogError(disk: ReadableDisk): StorageError {
   return new StorageError('LOST', `${disk.path} has an identity and no log`, segmentName(1))
 }
 

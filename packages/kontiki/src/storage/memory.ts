@@ -98,34 +98,34 @@ export class MemoryStorage implements Storage {
 
 /* Snapshots in memory: the contract of `SnapshotStore` without a disk. */
 
-interface Held {
+interface StoredSnapshot {
   readonly snapshot: Snapshot
   readonly content: Uint8Array
 }
 
 export class MemorySnapshots implements SnapshotStore {
   readonly #soon: (callback: () => void) => void
-  readonly #discard: (last: LogIndex) => void
-  #held: Held | null = null
-  #received: MemoryWriter | null = null
+  readonly #discardLogPrefix: (last: LogIndex) => void
+  #storedSnapshot: StoredSnapshot | null = null
+  #receivingWriter: MemoryWriter | null = null
 
   constructor(soon: (callback: () => void) => void, discard: (last: LogIndex) => void = () => {}) {
-    this.#discard = discard
+    this.#discardLogPrefix = discard
     this.#soon = soon
   }
 
   get latest(): Snapshot | null {
-    return this.#held?.snapshot ?? null
+    return this.#storedSnapshot?.snapshot ?? null
   }
 
   begin(purpose: 'own' | 'received', point: SnapshotPoint): SnapshotWriter {
     const writer = new MemoryWriter(point, this.#soon, (held) => this.#publish(held))
-    if (purpose === 'received') this.#received = writer
+    if (purpose === 'received') this.#receivingWriter = writer
     return writer
   }
 
   open(): SnapshotReader {
-    const held = this.#held
+    const held = this.#storedSnapshot
     assert(held !== null, 'there is a snapshot to read')
     const { content } = held
     // The checksums up to the ends of earlier chunks. Otherwise a transfer takes quadratic time.
@@ -149,27 +149,27 @@ export class MemorySnapshots implements SnapshotStore {
       index <= (this.latest?.lastIndex ?? 0),
       'only entries that a snapshot covers are discarded',
     )
-    this.#discard(index)
+    this.#discardLogPrefix(index)
   }
 
   /** Publishes the received snapshot, which replaces the log. */
   putInForce(snapshot: Snapshot): void {
-    const received = this.#received
+    const received = this.#receivingWriter
     assert(received !== null, 'only a received snapshot is activated')
     const { held } = received
     assert(isSameSnapshot(held.snapshot, snapshot), 'the received snapshot is the requested one')
     this.#publish(held)
   }
 
-  #publish(held: Held): void {
-    if (held.snapshot.lastIndex >= (this.latest?.lastIndex ?? 0)) this.#held = held
+  #publish(held: StoredSnapshot): void {
+    if (held.snapshot.lastIndex >= (this.latest?.lastIndex ?? 0)) this.#storedSnapshot = held
   }
 }
 
 class MemoryWriter implements SnapshotWriter {
   readonly #point: SnapshotPoint
   readonly #soon: (callback: () => void) => void
-  readonly #publish: (held: Held) => void
+  readonly #publish: (held: StoredSnapshot) => void
   readonly #pieces: Uint8Array[] = []
   size = 0
   checksum = 0
@@ -178,14 +178,14 @@ class MemoryWriter implements SnapshotWriter {
   constructor(
     point: SnapshotPoint,
     soon: (callback: () => void) => void,
-    publish: (held: Held) => void,
+    publish: (held: StoredSnapshot) => void,
   ) {
     this.#point = point
     this.#soon = soon
     this.#publish = publish
   }
 
-  get held(): Held {
+  get held(): StoredSnapshot {
     const { lastIndex, lastTerm, configuration } = this.#point
     const { size, checksum } = this
     const content = concatBytes(this.#pieces)

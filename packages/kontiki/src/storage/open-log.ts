@@ -151,7 +151,7 @@ function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): S
   const { checksum } = options
   const logId = knownLogId(disk, options)
   const known = logId === null ? null : readTermBound(disk, logId, checksum)
-  if (logId === null || known === null) return openIntact(disk, options, segmentBytes, noBound)
+  if (logId === null || known === null) return openIntact(disk, options, segmentBytes, noTermBound)
   const withNewLog = (given: TermBound): SegmentedLog => {
     const header = firstHeader(options, logId, segmentBytes)
     const begun = replaceLog(disk, header, given, checksum)
@@ -183,7 +183,7 @@ export function knownLogId(
   return requireIdentity(disk.path, readIdentity(disk), identity, checksum)
 }
 
-const noBound: TermBound = { below: 0, rebuildTerm: 0, isClearing: false }
+const noTermBound: TermBound = { below: 0, rebuildTerm: 0, isClearing: false }
 
 /** Opens the log, or throws if it is damaged. `bound` is null if the log has no `terms.json`. */
 function openIntact(

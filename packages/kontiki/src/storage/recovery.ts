@@ -94,7 +94,7 @@ export function recoverLog(
   // `committed` may describe a log that a rebuild has replaced. It then has a different salt.
   const isOfThisLog = [segment, next].some((one) => one?.header.salt === durable?.salt)
   if (durable !== null && isOfThisLog && sequence < durable.sequence) {
-    throw lostLastWrites({ path: disk.path, segment, position, sequence, checksum })
+    throw lostLastWritesError({ path: disk.path, segment, position, sequence, checksum })
   }
   return {
     isSealed: tail.sealed,
@@ -178,7 +178,7 @@ class Replay {
       if (this.lastFrameAt === 0) {
         this.kept.push({ number: segment.header.number, startIndex: this.state.lastIndex })
       }
-      this.#frame(segment, this.position, length)
+      this.#replayFrame(segment, this.position, length)
       this.hasFrames = true
       this.lastFrameAt = this.position
       this.position += frameExtent(length)
@@ -194,7 +194,7 @@ class Replay {
     return isFrameIntact(bytes, position, mark, header.salt, this.#checksum) ? mark.length : null
   }
 
-  #frame(segment: Segment, position: number, length: number): void {
+  #replayFrame(segment: Segment, position: number, length: number): void {
     const from = position + markBytes
     const reader = new RecordReader(segment.bytes, from, from + length)
     for (;;) {
@@ -306,7 +306,7 @@ function examineTail(
 ): Tail {
   const end: FrameGap = { path, segment, position, sequence, checksum }
   const here = examineLastSegment(end)
-  const nextCutTo = next === null ? sectorBytes : examineNext(end, next)
+  const nextCutTo = next === null ? sectorBytes : examineNextSegment(end, next)
   if (here.cutTo > position && nextCutTo > sectorBytes) {
     const at = next?.name ?? ''
     throw damageError(end, `something was written to ${at}, which comes after it`)
@@ -323,7 +323,7 @@ function examineLastSegment(end: FrameGap): { sealed: boolean; cutTo: number } {
   if (mark.sequence !== sequence) {
     throw damageError(end, `a mark of frame ${mark.sequence} stands in its place`)
   }
-  if (mark.kind === 'continued') throw lostContinuation(end)
+  if (mark.kind === 'continued') throw missingNextFrameError(end)
   if (mark.kind === 'seal') {
     return { sealed: true, cutTo: cutTo === position + sectorBytes ? position : cutTo }
   }
@@ -332,7 +332,7 @@ function examineLastSegment(end: FrameGap): { sealed: boolean; cutTo: number } {
 }
 
 /** Examines the next segment, which may be empty or hold a part of its first frame. */
-function examineNext(end: FrameGap, next: Segment): number {
+function examineNextSegment(end: FrameGap, next: Segment): number {
   const mark = markAt(end, next, sectorBytes)
   const isDue = mark !== null && mark.kind === 'frame' && mark.sequence === end.sequence
   const cutTo = endOfNonZero(next.bytes, sectorBytes)
@@ -382,7 +382,7 @@ function damageError({ path, segment, position, sequence }: FrameGap, proof: str
   return corrupt(path, segment.name, position, what)
 }
 
-function lostLastWrites(at: FrameGap): StorageError {
+function lostLastWritesError(at: FrameGap): StorageError {
   const { code, message, file, offset } = damageError(
     at,
     'the file committed shows that it was durable',
@@ -390,7 +390,7 @@ function lostLastWrites(at: FrameGap): StorageError {
   return new StorageError(code, message, file, offset, { lacksLastWrites: true })
 }
 
-function lostContinuation({ path, segment, position, sequence }: FrameGap): StorageError {
+function missingNextFrameError({ path, segment, position, sequence }: FrameGap): StorageError {
   const name = segmentName(segment.header.number + 1)
   const what =
     `frame ${sequence} is damaged or missing, yet ${segment.name} says at offset ${position} ` +

@@ -43,14 +43,14 @@ export class SegmentedLog implements Storage {
   readonly #options: LogOptions
   readonly space: LogSpace
   readonly #supply: SegmentSupply
-  readonly #marks: MarkWriter
+  readonly #markWriter: MarkWriter
   readonly #encoder: SaveEncoder
-  readonly #kept: KeptSegments
+  readonly #keptSegments: KeptSegments
   readonly snapshots: SnapshotFiles
   /** Called if a read of old entries finds a segment damaged or missing. */
   onDamage: (error: StorageError) => void = () => {}
   #recovered: Recovered | null
-  #active: OpenSegment
+  #activeSegment: OpenSegment
   #isActiveClosed = false
   /** The sequence number of the next frame. */
   #sequence: number
@@ -75,18 +75,18 @@ export class SegmentedLog implements Storage {
     this.notes = log.notes
     this.#path = disk.path
     this.#options = options
-    this.#active = files.active
+    this.#activeSegment = files.active
     const whenQuiet = (): void => this.#releaseWhenQuiet()
     this.space = new LogSpace({
       soon: options.soon,
       reserve: files.reserve,
-      roomBytes: () => this.#supply.roomBytes(this.#active),
-      makeNext: (made) => this.#supply.makeNext(this.#active, made),
+      roomBytes: () => this.#supply.roomBytes(this.#activeSegment),
+      makeNext: (made) => this.#supply.makeNext(this.#activeSegment, made),
       isWanted: () => snapshots.isWriting,
       whenQuiet,
     })
     this.#supply = new SegmentSupply(disk, options, files.spare, this.space)
-    this.#marks = new MarkWriter({
+    this.#markWriter = new MarkWriter({
       path: disk.path,
       checksum: options.checksum,
       broke: (failure) => this.#failInBackground(failure),
@@ -94,14 +94,14 @@ export class SegmentedLog implements Storage {
       whenQuiet,
     })
     this.#encoder = new SaveEncoder(log.state, replacedBy)
-    this.#kept = new KeptSegments(disk, log.kept, whenQuiet)
+    this.#keptSegments = new KeptSegments(disk, log.kept, whenQuiet)
     this.snapshots = snapshots
-    snapshots.discard = (index) => this.#kept.discard(index)
+    snapshots.discard = (index) => this.#keptSegments.discard(index)
     snapshots.whenQuiet = whenQuiet
     snapshots.makeRoom = () => this.space.makeRoom()
     snapshots.lacking = () => this.space.lacking()
     const damaged = (error: StorageError): void => this.onDamage(error)
-    const reader = new EntryReader({ ...options, disk, kept: this.#kept, damaged })
+    const reader = new EntryReader({ ...options, disk, kept: this.#keptSegments, damaged })
     const { tailBytes } = options
     this.#recovered =
       tailBytes === undefined
@@ -126,9 +126,9 @@ export class SegmentedLog implements Storage {
 
   /** The files of the log at this moment, and the sequence number of the next frame. */
   get extent(): LogExtent {
-    const { header: active } = this.#active
+    const { header: active } = this.#activeSegment
     const [sequence, lastFrame] = [this.#sequence, this.#lastFrame]
-    return { kept: this.#kept.all, spare: this.#supply.spare, active, sequence, lastFrame }
+    return { kept: this.#keptSegments.all, spare: this.#supply.spare, active, sequence, lastFrame }
   }
 
   /** Makes the next frame begin a new segment, because the current or the next one is damaged. */
@@ -148,7 +148,7 @@ export class SegmentedLog implements Storage {
     assert(this.#closed === null, 'nothing is saved after close')
     assert(this.#recovered === null, 'recover is called before the first save')
     this.#isSaving = true
-    const failure = this.#failure ?? tooLarge(this.#path, batches)
+    const failure = this.#failure ?? tooLargeError(this.#path, batches)
     if (failure !== null) {
       this.#options.soon(() => this.#fail(failure, done))
       return
@@ -185,8 +185,8 @@ export class SegmentedLog implements Storage {
 
   #saveRecords(batches: readonly SaveBatch[], done: Done): void {
     const save = this.#encoder.encode(batches)
-    if (this.#encoder.body.isEmpty) this.#options.soon(() => this.#end(done))
-    else this.#marks.afterSeal(() => this.#placeFrame(save, done))
+    if (this.#encoder.body.isEmpty) this.#options.soon(() => this.#finishSave(done))
+    else this.#markWriter.afterSeal(() => this.#placeFrame(save, done))
   }
 
   close(closed: Done = () => {}): void {
@@ -206,7 +206,7 @@ export class SegmentedLog implements Storage {
     const isLeaving = this.#mustSwitchSegment
     this.#mustSwitchSegment = false
     if (isLeaving) this.#supply.dropSpare()
-    const active = this.#active
+    const active = this.#activeSegment
     const extent = frameExtent(this.#encoder.body.length - markBytes)
     const isFirst = active.position === sectorBytes
     // One sector stays free for the `continued` mark, which points to the next segment.
@@ -265,7 +265,7 @@ export class SegmentedLog implements Storage {
     const sequence = this.#sequence
     const bytes = encodeFrame(first, this.#encoder.body, sequence, segment.header.salt, checksum)
     const extent = bytes.reduce((sum, piece) => sum + piece.length, 0)
-    this.#active = segment
+    this.#activeSegment = segment
     segment.file.writeDurably(bytes, segment.position, (cause) => {
       if (cause !== null) {
         const failure = diskFailed(this.#path, 'write', segment.name, segment.position, cause)
@@ -277,10 +277,10 @@ export class SegmentedLog implements Storage {
       segment.position += extent
       this.#supply.wrote(extent)
       this.#sequence = sequence + 1
-      this.#wrote(save, segment.header.number)
-      if (left !== null) this.#marks.leave(left, sequence)
+      this.#onFrameDurable(save, segment.header.number)
+      if (left !== null) this.#markWriter.leave(left, sequence)
       this.#supply.prepare(segment.header.number + 1, () => this.#releaseWhenQuiet())
-      this.#end(done)
+      this.#finishSave(done)
     })
   }
 
@@ -288,11 +288,11 @@ export class SegmentedLog implements Storage {
    * Updates the list of segments after a durable frame. If a snapshot in the frame replaces the
    * log, the earlier segments are removed.
    */
-  #wrote({ startIndex, replaces }: EncodedSave, number: number): void {
-    this.#kept.wrote(number, startIndex)
+  #onFrameDurable({ startIndex, replaces }: EncodedSave, number: number): void {
+    this.#keptSegments.wrote(number, startIndex)
     if (replaces === null) return
-    this.#kept.replaced()
-    this.#kept.discard(replaces.lastIndex)
+    this.#keptSegments.replaced()
+    this.#keptSegments.discard(replaces.lastIndex)
   }
 
   /**
@@ -312,7 +312,7 @@ export class SegmentedLog implements Storage {
     this.#options.failed?.(this.#failure)
   }
 
-  #end(done: Done): void {
+  #finishSave(done: Done): void {
     this.#isSaving = false
     done(null)
     this.#sealLater()
@@ -342,28 +342,30 @@ export class SegmentedLog implements Storage {
   }
 
   #sealIfIdle(sequence: number): void {
-    const isBusy = this.#isSaving || this.#marks.isSealing
+    const isBusy = this.#isSaving || this.#markWriter.isSealing
     const isOver = this.#failure !== null || this.#closed !== null
     if (isBusy || isOver || this.#sealedSequence === sequence) return
     this.#sealedSequence = sequence
-    this.#marks.seal(this.#active, sequence)
+    this.#markWriter.seal(this.#activeSegment, sequence)
   }
 
   /** Closes the files once no operation is in progress, after a last seal, which is synced. */
   #releaseWhenQuiet(): void {
-    const isWriting = this.#isSaving || this.#marks.isWriting || this.space.isBusy
-    const isQuiet = !isWriting && !this.#kept.isRemoving && !this.snapshots.isBusy
+    const isWriting = this.#isSaving || this.#markWriter.isWriting || this.space.isBusy
+    const isQuiet = !isWriting && !this.#keptSegments.isRemoving && !this.snapshots.isBusy
     if (this.#closed === null || this.#isReleased || !isQuiet || this.#supply.isMaking) return
     this.#isReleased = true
-    if (this.#failure !== null || this.#active.position === sectorBytes) {
-      this.#options.soon(() => this.#release(this.#failure))
+    if (this.#failure !== null || this.#activeSegment.position === sectorBytes) {
+      this.#options.soon(() => this.#closeFiles(this.#failure))
       return
     }
-    this.#marks.writeFinalSeal(this.#active, this.#sequence, (error) => this.#release(error))
+    this.#markWriter.writeFinalSeal(this.#activeSegment, this.#sequence, (error) =>
+      this.#closeFiles(error),
+    )
   }
 
-  #release(error: Error | null): void {
-    if (!this.#isActiveClosed) this.#active.file.close()
+  #closeFiles(error: Error | null): void {
+    if (!this.#isActiveClosed) this.#activeSegment.file.close()
     this.#supply.close()
     this.#closed?.(error)
   }
@@ -459,7 +461,7 @@ class SaveEncoder {
     let replaces = this.#dueSnapshot
     this.body.clear()
     for (const batch of batches) {
-      this.#batch(batch)
+      this.#encodeBatch(batch)
       replaces = batch.snapshot ?? replaces
     }
     const first = (): RecordBuffer => {
@@ -471,7 +473,7 @@ class SaveEncoder {
     return { first, startIndex: lastIndex, replaces }
   }
 
-  #batch(batch: SaveBatch): void {
+  #encodeBatch(batch: SaveBatch): void {
     const { currentTerm, votedFor, truncateFrom, entries } = batch
     const state = this.#state
     if (currentTerm !== state.currentTerm || votedFor !== state.votedFor) {
@@ -499,7 +501,7 @@ class SaveEncoder {
 }
 
 /** Returns an error if the batches are too large for one save, otherwise null. */
-function tooLarge(path: string, batches: readonly SaveBatch[]): StorageError | null {
+function tooLargeError(path: string, batches: readonly SaveBatch[]): StorageError | null {
   let bytes = 0
   for (const { entries } of batches) {
     for (const { command } of entries) bytes += recordBytes + command.length
@@ -555,7 +557,7 @@ class MarkWriter {
   /** Writes a seal: all frames below `sequence` are durable. */
   seal(segment: OpenSegment, sequence: number): void {
     this.#isSealing = true
-    segment.file.write([this.#mark('seal', segment, sequence)], segment.position, (cause) => {
+    segment.file.write([this.#encodeMark('seal', segment, sequence)], segment.position, (cause) => {
       this.#isSealing = false
       if (cause !== null) this.#failed(segment, cause)
       const afterSeal = this.#afterSeal
@@ -568,7 +570,7 @@ class MarkWriter {
   /** Records durably that the log continues in the next segment, and closes this one. */
   leave(segment: OpenSegment, sequence: number): void {
     this.#marksInProgress += 1
-    const mark = this.#mark('continued', segment, sequence)
+    const mark = this.#encodeMark('continued', segment, sequence)
     segment.file.writeDurably([mark], segment.position, (cause) => {
       this.#marksInProgress -= 1
       segment.file.close()
@@ -583,7 +585,7 @@ class MarkWriter {
     sequence: number,
     done: (error: StorageError | null) => void,
   ): void {
-    const mark = this.#mark('seal', segment, sequence)
+    const mark = this.#encodeMark('seal', segment, sequence)
     segment.file.writeDurably([mark], segment.position, (cause) => {
       done(cause === null || isFull(cause) ? null : this.#failure(segment, cause))
     })
@@ -598,7 +600,7 @@ class MarkWriter {
     return diskFailed(this.#parts.path, 'write', name, position, cause)
   }
 
-  #mark(kind: 'seal' | 'continued', { header }: OpenSegment, sequence: number): Uint8Array {
+  #encodeMark(kind: 'seal' | 'continued', { header }: OpenSegment, sequence: number): Uint8Array {
     return encodeSeal(kind, sequence, header.salt, this.#parts.checksum)
   }
 }

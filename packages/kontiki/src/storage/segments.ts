@@ -225,7 +225,7 @@ export class SegmentSupply {
   readonly #disk: Disk
   readonly #options: SegmentSupplyOptions
   readonly #space: DiskFullCallbacks
-  #spare: NewSegment | null
+  #spareSegment: NewSegment | null
   #isMaking = false
   /** Whether creating the next segment in the background has failed. `prepare` does not retry. */
   #hasFailed = false
@@ -242,7 +242,7 @@ export class SegmentSupply {
     this.#space = space
     this.#disk = disk
     this.#options = options
-    this.#spare = spare
+    this.#spareSegment = spare
   }
 
   get isMaking(): boolean {
@@ -251,18 +251,18 @@ export class SegmentSupply {
 
   /** The header of the next segment, if that segment has been created. */
   get spare(): SegmentHeader | null {
-    return this.#spare?.header ?? null
+    return this.#spareSegment?.header ?? null
   }
 
   /** Discards the next segment. `take` creates another file with the same name. */
   dropSpare(): void {
-    this.#spare?.file.close()
-    this.#spare = null
+    this.#spareSegment?.file.close()
+    this.#spareSegment = null
   }
 
   /** Returns how many bytes of entries still fit, without the reserve for terms and votes. */
   roomBytes({ header, position }: OpenSegment): number {
-    const spareBytes = this.#spare?.header.size ?? 0
+    const spareBytes = this.#spareSegment?.header.size ?? 0
     const left = header.size - position + spareBytes - 2 * sectorBytes
     return Math.max(0, left - header.size * termReserveShare)
   }
@@ -274,8 +274,8 @@ export class SegmentSupply {
 
   /** Creates segment `number` in the background, unless it exists, is under way, or has failed. */
   prepare(number: number, made: () => void): void {
-    if (this.#spare !== null || this.#isMaking || this.#hasFailed) return
-    this.#make(number, this.#options.segmentBytes, (error) => {
+    if (this.#spareSegment !== null || this.#isMaking || this.#hasFailed) return
+    this.#createSegment(number, this.#options.segmentBytes, (error) => {
       this.#hasFailed = error !== null
       if (error?.code === 'FULL') this.#space.lacking()
       made()
@@ -286,9 +286,9 @@ export class SegmentSupply {
   makeNext({ header, position }: OpenSegment, made: (isThere: boolean) => void): void {
     this.#hasFailed = false
     // The next segment is created only when the current one holds a frame.
-    if (position === sectorBytes || this.#spare !== null) made(true)
+    if (position === sectorBytes || this.#spareSegment !== null) made(true)
     else if (this.#isMaking) made(false)
-    else this.prepare(header.number + 1, () => made(this.#spare !== null))
+    else this.prepare(header.number + 1, () => made(this.#spareSegment !== null))
   }
 
   /**
@@ -301,7 +301,7 @@ export class SegmentSupply {
       this.#onCreated = () => this.take(number, bytes, taken)
       return
     }
-    const spare = this.#spare
+    const spare = this.#spareSegment
     if (spare !== null && spare.header.size >= bytes) {
       assert(spare.header.number === number, 'the segment that was made is the next one')
       this.#takeSpare(taken)
@@ -309,7 +309,7 @@ export class SegmentSupply {
     }
     // The spare segment is missing or too small for this save, so create a large enough one.
     this.dropSpare()
-    this.#make(number, Math.max(this.#options.segmentBytes, bytes), (error) => {
+    this.#createSegment(number, Math.max(this.#options.segmentBytes, bytes), (error) => {
       if (error === null) {
         this.#takeSpare(taken)
       } else if (error.code === 'FULL') {
@@ -327,21 +327,21 @@ export class SegmentSupply {
   }
 
   #takeSpare(taken: SegmentCallback): void {
-    const spare = this.#spare
+    const spare = this.#spareSegment
     assert(spare !== null, 'there is a segment to return')
-    this.#spare = null
+    this.#spareSegment = null
     this.#hasFailed = false
     taken(null, spare)
   }
 
-  #make(number: number, size: number, made: (error: StorageError | null) => void): void {
+  #createSegment(number: number, size: number, made: (error: StorageError | null) => void): void {
     const { checksum, random, logId } = this.#options
     const header = { number, logId, salt: random.uint32(), size }
     const name = segmentName(number)
     this.#isMaking = true
     const created = (cause: Error | null, file: DiskFile | null): void => {
       this.#isMaking = false
-      if (file !== null) this.#spare = { name, header, file }
+      if (file !== null) this.#spareSegment = { name, header, file }
       made(cause === null ? null : diskFailed(this.#disk.path, 'make', name, null, cause))
       const whenMade = this.#onCreated
       this.#onCreated = null
@@ -371,7 +371,7 @@ export class KeptSegments {
   /** The segments, oldest first. The log writes to the last one. */
   readonly #segments: KeptSegment[]
   #isRemoving = false
-  #covered: LogIndex = 0
+  #coveredIndex: LogIndex = 0
   #whenQuiet: () => void = () => {}
 
   constructor(disk: Disk, segments: readonly KeptSegment[], whenQuiet: () => void) {
@@ -391,7 +391,7 @@ export class KeptSegments {
 
   /** Entries through this index were discarded. Their segments may be gone. */
   get covered(): LogIndex {
-    return this.#covered
+    return this.#coveredIndex
   }
 
   /** Records a durable frame in segment `number`, and adds the segment if it is new. */
@@ -409,14 +409,14 @@ export class KeptSegments {
    * covers them.
    */
   discard(index: LogIndex): void {
-    this.#covered = Math.max(this.#covered, index)
+    this.#coveredIndex = Math.max(this.#coveredIndex, index)
     this.#removeNext()
   }
 
   #removeNext(): void {
     const [oldest, next] = this.#segments
     if (this.#isRemoving || oldest === undefined || next === undefined) return
-    if (next.startIndex > this.#covered) return
+    if (next.startIndex > this.#coveredIndex) return
     this.#isRemoving = true
     this.#disk.removeLater(segmentName(oldest.number), (error) => {
       this.#isRemoving = false

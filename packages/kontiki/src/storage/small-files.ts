@@ -36,7 +36,7 @@ export const copyNames: ReadonlyMap<string, string> = new Map([
   ['machine', 'machine.copy'],
 ])
 
-const smallNames: readonly string[] = [
+const smallFileNames: readonly string[] = [
   ...[...copyNames].flat(),
   termBoundName,
   startCountName,
@@ -61,18 +61,20 @@ export class SmallFiles implements Disk {
 
   /** Reads the files, and brings their copies up to date. Call it when they were found intact. */
   remember(): void {
-    const names = this.list().filter((name) => smallNames.includes(name))
+    const names = this.list().filter((name) => smallFileNames.includes(name))
     for (const name of names) {
       // A copy that cannot be read is written again below.
       const isLostCopy = name.endsWith('.copy') && this.#isUnreadable(name)
       if (!isLostCopy) this.#contents.set(name, this.read(name))
     }
-    for (const name of names) this.#copy(name)
+    for (const name of names) this.#updateCopy(name)
   }
 
   /** Returns the names of the files that are damaged or missing. */
   damaged(): string[] {
-    return [...this.#contents].filter(([name, bytes]) => this.#differs(name, bytes)).map(([n]) => n)
+    return [...this.#contents]
+      .filter(([name, bytes]) => this.#differsOnDisk(name, bytes))
+      .map(([n]) => n)
   }
 
   /** Writes a file again from memory. */
@@ -87,14 +89,14 @@ export class SmallFiles implements Disk {
 
   create(name: string, head: Uint8Array, size: number): void {
     this.#disk.create(name, head, size)
-    this.#wrote(name, head)
-    this.#copy(name)
+    this.#rememberContent(name, head)
+    this.#updateCopy(name)
   }
 
   createLater(...[name, head, size, done, mayBeSparse]: Parameters<Disk['createLater']>): void {
     this.#contents.delete(name)
     const created: typeof done = (error, file) => {
-      if (error === null) this.#wrote(name, head)
+      if (error === null) this.#rememberContent(name, head)
       done(error, file)
     }
     this.#disk.createLater(name, head, size, created, mayBeSparse)
@@ -103,7 +105,7 @@ export class SmallFiles implements Disk {
   /** Overwrites a file. For a small file, `bytes` must be its whole content. */
   overwrite(name: string, bytes: Uint8Array, position: number): void {
     this.#disk.overwrite(name, bytes, position)
-    this.#wrote(name, bytes)
+    this.#rememberContent(name, bytes)
   }
 
   remove(name: string): void {
@@ -139,11 +141,11 @@ export class SmallFiles implements Disk {
     return this.#disk.createTemporary(temporary)
   }
 
-  #wrote(name: string, bytes: Uint8Array): void {
-    if (smallNames.includes(name)) this.#contents.set(name, bytes)
+  #rememberContent(name: string, bytes: Uint8Array): void {
+    if (smallFileNames.includes(name)) this.#contents.set(name, bytes)
   }
 
-  #copy(name: string): void {
+  #updateCopy(name: string): void {
     const [copy, bytes] = [copyNames.get(name), this.#contents.get(name)]
     if (copy === undefined || bytes === undefined) return
     const before = this.#contents.get(copy)
@@ -167,7 +169,7 @@ export class SmallFiles implements Disk {
   }
 
   /** Whether a file is changed, missing or unreadable. A lack of descriptors does not count. */
-  #differs(name: string, bytes: Uint8Array): boolean {
+  #differsOnDisk(name: string, bytes: Uint8Array): boolean {
     try {
       return !bytesEqual(this.read(name), bytes)
     } catch (error) {

@@ -49,8 +49,8 @@ export class SnapshotFiles implements SnapshotStore {
   readonly #disk: Disk
   readonly #options: SnapshotFilesOptions
   #latest: Snapshot | null
-  #received: SnapshotFileWriter | null = null
-  #own: SnapshotFileWriter | null = null
+  #receivingWriter: SnapshotFileWriter | null = null
+  #ownWriter: SnapshotFileWriter | null = null
   /** Removes the segments that hold no entry after this index. Set by the log. */
   discard: (index: LogIndex) => void = () => {}
   /** Called when the disk has nothing more to do for snapshots. */
@@ -80,13 +80,13 @@ export class SnapshotFiles implements SnapshotStore {
   }
 
   begin(purpose: 'own' | 'received', point: SnapshotPoint): SnapshotWriter {
-    if (purpose === 'received') this.#received?.abandon()
-    else this.#own?.abandon()
+    if (purpose === 'received') this.#receivingWriter?.abandon()
+    else this.#ownWriter?.abandon()
     this.makeRoom()
     const file = this.#disk.createTemporary(temporaryName(purpose))
     const writer = new SnapshotFileWriter(this.#writerOwner(purpose), point, file)
-    if (purpose === 'received') this.#received = writer
-    else this.#own = writer
+    if (purpose === 'received') this.#receivingWriter = writer
+    else this.#ownWriter = writer
     return writer
   }
 
@@ -138,7 +138,7 @@ export class SnapshotFiles implements SnapshotStore {
 
   /** Makes the received snapshot durable. It has to be the one that the save names. */
   putInForce(snapshot: Snapshot, done: (error: Error | null) => void): void {
-    const received = this.#received
+    const received = this.#receivingWriter
     assert(received !== null, 'only a received snapshot is activated')
     assert(
       isSameSnapshot(received.snapshot, snapshot),
@@ -152,7 +152,7 @@ export class SnapshotFiles implements SnapshotStore {
 
   /** True while this server takes a snapshot, or while a chunk of a received one is written. */
   get isWriting(): boolean {
-    return this.isBusy || this.#own?.isOver === false
+    return this.isBusy || this.#ownWriter?.isOver === false
   }
 
   get isBusy(): boolean {
@@ -165,8 +165,8 @@ export class SnapshotFiles implements SnapshotStore {
    */
   close(): void {
     this.#isClosed = true
-    this.#received?.abandon()
-    this.#own?.abandon()
+    this.#receivingWriter?.abandon()
+    this.#ownWriter?.abandon()
   }
 
   #writerOwner(purpose: 'own' | 'received'): SnapshotWriterOwner {
@@ -177,27 +177,27 @@ export class SnapshotFiles implements SnapshotStore {
       logId,
       checksum,
       soon,
-      published: (snapshot) => this.#published(snapshot),
+      published: (snapshot) => this.#updateLatest(snapshot),
       // Only a received snapshot marks the disk as full. The server's own one is retried later.
       lacking: () => {
         if (purpose === 'received') this.lacking()
       },
-      began: () => this.#began(),
-      ended: () => this.#ended(),
+      began: () => this.#onCallBegan(),
+      ended: () => this.#onCallEnded(),
     }
   }
 
-  #began(): void {
+  #onCallBegan(): void {
     this.#callsInProgress++
   }
 
-  #ended(): void {
+  #onCallEnded(): void {
     this.#callsInProgress--
     // Report in a later turn, since the callbacks of this disk call may start another call.
     if (this.#callsInProgress === 0) this.#options.soon(() => this.whenQuiet())
   }
 
-  #published(snapshot: Snapshot): void {
+  #updateLatest(snapshot: Snapshot): void {
     const before = this.#latest
     const isLater = before === null || snapshot.lastIndex >= before.lastIndex
     if (isLater) {
@@ -209,8 +209,8 @@ export class SnapshotFiles implements SnapshotStore {
     // A snapshot with the same index has replaced the file of the old one.
     if (old === null || before?.lastIndex === snapshot.lastIndex) return
     // A file that cannot be removed now is removed at the next start.
-    this.#began()
-    this.#disk.removeLater(snapshotName(old.lastIndex), () => this.#ended())
+    this.#onCallBegan()
+    this.#disk.removeLater(snapshotName(old.lastIndex), () => this.#onCallEnded())
   }
 }
 
@@ -228,14 +228,14 @@ export function recoverSnapshot(
   if (latest === undefined) return { snapshot: null, superseded: [] }
   const name = snapshotName(latest)
   try {
-    return { snapshot: check(disk, name, options), superseded: older.map(snapshotName) }
+    return { snapshot: verifyFile(disk, name, options), superseded: older.map(snapshotName) }
   } catch (error) {
     if (error instanceof StorageError) throw error
     throw diskFailed(disk.path, 'read', name, null, error)
   }
 }
 
-function check(disk: ReadableDisk, name: string, options: SnapshotFilesOptions): Snapshot {
+function verifyFile(disk: ReadableDisk, name: string, options: SnapshotFilesOptions): Snapshot {
   const { logId, checksum, soon } = options
   const file = disk.openToRead(name)
   try {

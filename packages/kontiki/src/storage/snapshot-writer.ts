@@ -55,8 +55,8 @@ export class SnapshotFileWriter implements SnapshotWriter {
   #block: Uint8Array = new Uint8Array(blockBytes + blockChecksumBytes)
   /** Written blocks, for reuse. New buffers for a large snapshot would keep much memory in use. */
   readonly #spareBlocks: Uint8Array[] = []
-  #filled = 0
-  #blocks = 0
+  #bytesInBlock = 0
+  #blockCount = 0
   /** The position up to which the file was synced while it grew. */
   #syncedTo = 0
   #isBeingRead = false
@@ -93,19 +93,19 @@ export class SnapshotFileWriter implements SnapshotWriter {
     const position = this.#position
     let at = 0
     while (at < bytes.length) {
-      const part = bytes.subarray(at, at + blockBytes - this.#filled)
-      this.#block.set(part, this.#filled)
-      this.#filled += part.length
+      const part = bytes.subarray(at, at + blockBytes - this.#bytesInBlock)
+      this.#block.set(part, this.#bytesInBlock)
+      this.#bytesInBlock += part.length
       at += part.length
       this.size += part.length
       this.checksum = this.#owner.checksum(part, this.checksum)
-      if (this.#filled === blockBytes) pieces.push(this.#sealBlock())
+      if (this.#bytesInBlock === blockBytes) pieces.push(this.#sealBlock())
     }
     const written: Done = (error) => {
       this.#spareBlocks.push(...pieces)
       this.#syncIfDue(error, done)
     }
-    if (pieces.length === 0) this.#owner.soon(() => this.#end(null, done))
+    if (pieces.length === 0) this.#owner.soon(() => this.#finishCall(null, done))
     else this.#write(pieces, position, written)
   }
 
@@ -113,7 +113,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
     assert(this.#stage === 'open', 'a snapshot is finished once')
     this.#stage = 'finished'
     const position = this.#position
-    const last = this.#filled > 0 ? [this.#sealBlock()] : []
+    const last = this.#bytesInBlock > 0 ? [this.#sealBlock()] : []
     const { logId, checksum } = this.#owner
     const header = encodeSnapshotHeader(this.snapshot, logId, checksum)
     const { configuration } = this.#point
@@ -127,13 +127,13 @@ export class SnapshotFileWriter implements SnapshotWriter {
   /** Syncs the file. This detects a full disk before anything depends on the snapshot. */
   #sync(error: Error | null, done: Done): void {
     if (error !== null || this.#stage === 'abandoned') {
-      this.#end(error, done)
+      this.#finishCall(error, done)
       return
     }
     this.#owner.began()
     this.#file.sync((failure) => {
       this.#owner.ended()
-      this.#end(failure, done)
+      this.#finishCall(failure, done)
     })
   }
 
@@ -189,7 +189,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   #syncIfDue(error: Error | null, done: Done): void {
     const isDue = this.#position >= this.#syncedTo + syncBytes
     if (error !== null || !isDue || this.#stage === 'abandoned') {
-      this.#end(error, done)
+      this.#finishCall(error, done)
       return
     }
     const position = this.#position
@@ -197,7 +197,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
     this.#file.sync((failure) => {
       this.#owner.ended()
       this.#syncedTo = position
-      this.#end(failure, done)
+      this.#finishCall(failure, done)
     })
   }
 
@@ -210,7 +210,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   }
 
   get #position(): number {
-    return this.#positionOf(this.#blocks)
+    return this.#positionOf(this.#blockCount)
   }
 
   #positionOf(block: number): number {
@@ -218,15 +218,15 @@ export class SnapshotFileWriter implements SnapshotWriter {
   }
 
   #sealBlock(): Uint8Array {
-    const whole = this.#block.subarray(0, this.#filled + blockChecksumBytes)
-    viewOf(whole).setUint32(this.#filled, this.checksum, true)
+    const whole = this.#block.subarray(0, this.#bytesInBlock + blockChecksumBytes)
+    viewOf(whole).setUint32(this.#bytesInBlock, this.checksum, true)
     this.#block = this.#spareBlocks.pop() ?? new Uint8Array(blockBytes + blockChecksumBytes)
-    this.#filled = 0
-    this.#blocks += 1
+    this.#bytesInBlock = 0
+    this.#blockCount += 1
     return whole
   }
 
-  #end(error: Error | null, done: Done): void {
+  #finishCall(error: Error | null, done: Done): void {
     if (this.#stage === 'abandoned') return
     done(error === null ? null : this.#failure(error))
   }
