@@ -150,9 +150,21 @@ test.for([
   { width: 390, height: 664 },
 ])('the keyboard leads through the first lesson at $width × $height', async (viewport) => {
   const page = await open('', { viewport })
-  for (let i = 0; i < 10 && (await count(page, '.primary:focus')) === 0; i++) {
+  await reach(page, 1, 'before')
+  await page.evaluate("location.hash = '#lesson-2'")
+  await reach(page, 2, 'before')
+  const focusedBack = '.guide .quiet:focus'
+  for (let i = 0; i < 10 && (await count(page, focusedBack)) === 0; i++) {
     await page.keyboard.press('Tab')
   }
+  await page.keyboard.press('Enter')
+  await reach(page, 1, 'before')
+  // The browser takes the focus from a disabled button only when it draws the next frame.
+  await page.evaluate('new Promise((r) => requestAnimationFrame(() => requestAnimationFrame(r)))')
+  expect(await count(page, focusedBack)).toBe(1)
+  // In the first step, "Back" does nothing.
+  await page.keyboard.press('Enter')
+  await page.keyboard.press('Tab')
   for (const [i, { action, result }] of steps.entries()) {
     await reach(page, i + 1, 'before')
     expect(await page.textContent('.primary')).toBe(action)

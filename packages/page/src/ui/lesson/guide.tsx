@@ -23,6 +23,9 @@ const phase: ReadonlySignal<Phase> = computed(() => {
 export function Guide({ step }: { readonly step: number }): JSX.Element {
   const { title, text, result } = steps[step] as Step
   const [label, move] = nextMove(step)
+  const back = (): void => {
+    if (step > 0) go(step - 1)
+  }
   useEffect(() => {
     // Slow playback down during the lesson: a beginner needs more time to follow a message.
     const before = player.speed.peek()
@@ -51,7 +54,8 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
         )}
       </div>
       <nav aria-label="Steps">
-        <button type="button" class="quiet" disabled={step === 0} onClick={() => go(step - 1)}>
+        {/* With `disabled`, the button would lose the keyboard focus in the first step. */}
+        <button type="button" class="quiet" aria-disabled={step === 0} onClick={back}>
           Back
         </button>
         <button type="button" class="primary" onClick={unlessDoubleClick(move)}>
