@@ -27,7 +27,7 @@ export const mutantsOfEtcd = [
   {
     name: 'rejected-update-is-imported',
     file: `${source}/etcd-data/members.ts`,
-    replace: '(knowsPast || !isApplied) && !isTaken(given, others)',
+    replace: '(knowsPast || !isApplied) && !isAddressTaken(given, others)',
     by: 'knowsPast || !isApplied',
     bug: 'a member gets a peer URL that etcd has refused, and the cluster does not find it',
     tests: ofDirectories,

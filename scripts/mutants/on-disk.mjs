@@ -79,7 +79,7 @@ export const mutantsOfTransactions = [
   {
     name: 'read-counter-is-no-condition',
     file: `${sqlite}/client/recorded-statement.ts`,
-    replace: 'this.#isSeen[name] = true',
+    replace: 'this.#isCounterRead[name] = true',
     by: '',
     bug: 'the program uses a rowid that another write has taken',
     tests,
@@ -95,7 +95,7 @@ export const mutantsOfTransactions = [
   {
     name: 'batch-condition-unchecked',
     file: `${sqlite}/client/transaction.ts`,
-    replace: "this.#writes.get(table)?.read('changes')",
+    replace: "this.#statementsByResult.get(table)?.read('changes')",
     by: 'void table',
     bug: 'expectRows holds in the trial, and not at the commit',
     tests,

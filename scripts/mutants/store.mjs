@@ -265,8 +265,8 @@ const apiOfEtcd = [
   {
     name: 'refusal-of-the-first-watch',
     file: watches,
-    replace: 'const noWatch = -1',
-    by: 'const noWatch = 0',
+    replace: 'const noWatchId = -1',
+    by: 'const noWatchId = 0',
     bug: 'a refused watch has the id of the first one, which clients then close (etcd 3.4.21)',
     tests: watchesOfEtcd,
   },
@@ -313,7 +313,7 @@ const apiOfEtcd = [
   {
     name: 'round-progress-overtakes',
     file: watches,
-    replace: ' || saved !== null) return',
+    replace: ' || prefetched !== null) return',
     by: ') return',
     bug: 'progress overtakes the events that were taken before a compaction',
     tests: ['packages/server/test/etcd/watch-rounds.test.ts'],
@@ -321,8 +321,8 @@ const apiOfEtcd = [
   {
     name: 'no-progress-without-changes',
     file: watches,
-    replace: 'if (!one.hasSent && this.#isCurrent(one)) this.#sendProgress(one.id)',
-    by: 'if (one.hasSent && this.#isCurrent(one)) this.#sendProgress(one.id)',
+    replace: 'if (!one.hasSent && this.#isCaughtUp(one)) this.#sendProgress(one.id)',
+    by: 'if (one.hasSent && this.#isCaughtUp(one)) this.#sendProgress(one.id)',
     bug: 'a watch that never had a change reports no progress (etcd 17507)',
     tests: watchesOfEtcd,
   },

@@ -41,7 +41,7 @@ export class AnswerQueue {
   /** The queued responses. A slot becomes null once its response is sent. */
   readonly #answers: (Answer | null)[] = []
   readonly #prefixBytes: number
-  #first = 0
+  #firstIndex = 0
   /** How much of the first answer, with its prefix, was sent. */
   #sentBytes = 0
   #parts: Iterator<Uint8Array> | null = null
@@ -54,14 +54,14 @@ export class AnswerQueue {
   }
 
   get isEmpty(): boolean {
-    return this.#first === this.#answers.length
+    return this.#firstIndex === this.#answers.length
   }
 
   add(answer: Answer): void {
     // A short Buffer can be a part of Node's pool, and would keep the whole pool in memory.
     const mayBePooled = Buffer.isBuffer(answer) && answer.length < Buffer.poolSize / 2
     this.#answers.push(mayBePooled ? new Uint8Array(answer) : answer)
-    this.#count(answer, 1)
+    this.#adjustByteCounts(answer, 1)
   }
 
   /**
@@ -69,7 +69,7 @@ export class AnswerQueue {
    * length of the payload. Throws, without writing, if the parts of the answer fail.
    */
   writeFrame(writer: FrameWriter, id: number, bytesMax: number): number {
-    const answer = this.#answers[this.#first] as Answer
+    const answer = this.#answers[this.#firstIndex] as Answer
     const start = this.#sentBytes
     if (this.#unsentPart.length === 0) this.#unsentPart = this.#nextPart(answer)
     const prefix =
@@ -99,17 +99,17 @@ export class AnswerQueue {
   }
 
   #removeFirst(answer: Answer): void {
-    this.#count(answer, -1)
-    this.#answers[this.#first++] = null
+    this.#adjustByteCounts(answer, -1)
+    this.#answers[this.#firstIndex++] = null
     this.#sentBytes = 0
     this.#parts = null
     this.#unsentPart = noBytes
-    if (this.#first < 64 || this.#first * 2 < this.#answers.length) return
-    this.#answers.splice(0, this.#first)
-    this.#first = 0
+    if (this.#firstIndex < 64 || this.#firstIndex * 2 < this.#answers.length) return
+    this.#answers.splice(0, this.#firstIndex)
+    this.#firstIndex = 0
   }
 
-  #count(answer: Answer, sign: 1 | -1): void {
+  #adjustByteCounts(answer: Answer, sign: 1 | -1): void {
     const heldBytes = answer instanceof Uint8Array ? answer.length : (answer.heldBytes ?? 0)
     this.waitingBytes += sign * (answer.length + overheadBytes)
     this.heldBytes += sign * (heldBytes + overheadBytes)

@@ -93,7 +93,7 @@ class Deferred<T> {
   }
 }
 
-const unitsMs: Readonly<Record<string, number>> = {
+const timeoutUnitsMs: Readonly<Record<string, number>> = {
   H: 3_600_000,
   M: 60_000,
   S: 1000,
@@ -105,7 +105,7 @@ const unitsMs: Readonly<Record<string, number>> = {
 /** Returns the value of the header `grpc-timeout` in milliseconds, or NaN. */
 function timeoutMs(text: string): number {
   const digits = text.slice(0, -1)
-  const unit = unitsMs[text.slice(-1)]
+  const unit = timeoutUnitsMs[text.slice(-1)]
   return unit !== undefined && digits.length > 0 && digits.length <= 8
     ? Number(digits) * unit
     : Number.NaN
@@ -151,7 +151,7 @@ export class ServerCall implements BidirectionalCall {
   #reader: Deferred<Uint8Array | null> | null = null
   #writer: Deferred<void> | null = null
   #abort: AbortController | null = null
-  #closedBy: GrpcError | null = null
+  #closeError: GrpcError | null = null
 
   constructor(connection: Connection, id: number, headers: readonly HeaderField[]) {
     this.#connection = connection
@@ -175,7 +175,7 @@ export class ServerCall implements BidirectionalCall {
   get signal(): AbortSignal {
     if (this.#abort === null) {
       this.#abort = new AbortController()
-      if (this.#closedBy !== null) this.#abort.abort(this.#closedBy)
+      if (this.#closeError !== null) this.#abort.abort(this.#closeError)
     }
     return this.#abort.signal
   }
@@ -188,12 +188,12 @@ export class ServerCall implements BidirectionalCall {
   addHeader(name: string, value: string): void {
     if (this.#hasSentHeaders) throw new Error('add headers before the first answer of the call')
     this.#addedHeaders ??= []
-    this.#addedHeaders.push(metadata(name, value))
+    this.#addedHeaders.push(checkedMetadata(name, value))
   }
 
   addTrailer(name: string, value: string): void {
     this.#addedTrailers ??= []
-    this.#addedTrailers.push(metadata(name, value))
+    this.#addedTrailers.push(checkedMetadata(name, value))
   }
 
   /** Starts the call after its headers. `isLast` is true if the client has ended the stream. */
@@ -279,7 +279,7 @@ export class ServerCall implements BidirectionalCall {
     if (this.#reader !== null) throw new Error('the last read of this call still waits')
     const reader = new Deferred<Uint8Array | null>()
     if (this.isOpen) this.#reader = reader
-    else reader.reject(this.#closedBy ?? callHasEnded())
+    else reader.reject(this.#closeError ?? callHasEnded())
     return reader.promise
   }
 
@@ -294,7 +294,7 @@ export class ServerCall implements BidirectionalCall {
     if (this.#counts !== null) this.#counts.sentBytes += message.length + prefixBytes
     const isNext = this.#answers === null && message instanceof Uint8Array
     if (isNext && this.#connection.sendAnswer(this, message)) return true
-    this.#queue(message)
+    this.#queueAnswer(message)
     return this.#waitingBytes < outputBytesMax
   }
 
@@ -302,7 +302,7 @@ export class ServerCall implements BidirectionalCall {
     if (this.isOpen && this.#waitingBytes < outputBytesMax) return Promise.resolve()
     const writer = this.#writer ?? new Deferred<void>()
     if (this.isOpen) this.#writer = writer
-    else writer.reject(this.#closedBy ?? callHasEnded())
+    else writer.reject(this.#closeError ?? callHasEnded())
     return writer.promise
   }
 
@@ -340,7 +340,7 @@ export class ServerCall implements BidirectionalCall {
     if (!isLast) return
     this.#connection.hold(answers.heldBytes - heldBytes)
     if (answers.isEmpty) this.#answers = null
-    if (answers.isEmpty && this.#status !== undefined) this.#finish(this.#status)
+    if (answers.isEmpty && this.#status !== undefined) this.#endNow(this.#status)
     if (this.#writer !== null && this.#waitingBytes < outputBytesMax / 2) {
       this.#writer.resolve()
       this.#writer = null
@@ -367,7 +367,7 @@ export class ServerCall implements BidirectionalCall {
   close(reason: GrpcError | null): void {
     if (!this.isOpen) return
     this.isOpen = false
-    this.#closedBy = reason
+    this.#closeError = reason
     const code = (reason ?? this.#status)?.code ?? Status.OK
     this.#counts?.end(code, this.#startMs)
     this.#connection.hold(-this.heldBytes)
@@ -388,7 +388,7 @@ export class ServerCall implements BidirectionalCall {
     return this.#answers?.waitingBytes ?? 0
   }
 
-  #queue(answer: Answer): void {
+  #queueAnswer(answer: Answer): void {
     this.#answers ??= new AnswerQueue(!this.isPage)
     const { heldBytes } = this.#answers
     this.#answers.add(answer)
@@ -463,17 +463,17 @@ export class ServerCall implements BidirectionalCall {
   }
 
   #handlerReturned(value: unknown): void {
-    if (!('unary' in (this.#method as Method))) this.#end(null)
+    if (!('unary' in (this.#method as Method))) this.#endAfterAnswers(null)
     else if (isAnswer(value)) {
       this.write(value)
-      this.#end(null)
+      this.#endAfterAnswers(null)
     } else {
       this.#handlerFailed(new TypeError(`the handler of ${this.path} must return bytes`))
     }
   }
 
   #handlerFailed(error: unknown): void {
-    this.#end(this.#statusOf(error))
+    this.#endAfterAnswers(this.#statusOf(error))
   }
 
   /** Returns the status for an error of the handler, and reports an unexpected one. */
@@ -484,13 +484,13 @@ export class ServerCall implements BidirectionalCall {
   }
 
   /** Ends the call with the handler's status, once all queued responses are sent. */
-  #end(error: GrpcError | null): void {
+  #endAfterAnswers(error: GrpcError | null): void {
     if (!this.isOpen || this.#status !== undefined) return
     this.#status = error
-    if (this.#answers === null) this.#finish(error)
+    if (this.#answers === null) this.#endNow(error)
   }
 
-  #finish(error: GrpcError | null): void {
+  #endNow(error: GrpcError | null): void {
     this.#sendStatus(error)
     this.close(error)
   }
@@ -552,8 +552,8 @@ export class ServerCall implements BidirectionalCall {
   #sendPage({ fields, body }: Page): void {
     const { encoder, writer } = this.#connection
     writer.headers(this.id, encoder.fields(fields), 0)
-    if (body.length > 0) this.#queue(body)
-    this.#end(null)
+    if (body.length > 0) this.#queueAnswer(body)
+    this.#endAfterAnswers(null)
   }
 
   /** Passes the next request, or the end of the stream, to a pending `read` of the handler. */
@@ -627,7 +627,7 @@ function unimplemented(path: string, methods: ReadonlyMap<string, Method>): Grpc
 }
 
 /** Validates metadata that a handler adds, so that it cannot forge other headers. */
-function metadata(name: string, value: string): HeaderField {
+function checkedMetadata(name: string, value: string): HeaderField {
   if (!/^[a-z0-9_.-]+$/.test(name) || name.startsWith('grpc-status') || name === 'grpc-message') {
     throw new TypeError(`'${name}' is not a name for metadata: use a-z, 0-9, '-', '_' and '.'`)
   }

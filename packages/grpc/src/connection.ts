@@ -78,10 +78,10 @@ const cancelledCallFrames = 5
 /** Each DATA frame of a response allows the client this many control frames, such as pings. */
 const framesPerAnswer = 4
 /** A smaller DATA frame earns no control frames, because the client's small window caused it. */
-const usefulPartBytes = 1024
+const usefulDataBytesMin = 1024
 /** The limit on concurrent plain HTTP requests, and the cost of each toward `idleFramesMax`. */
 const pagesMax = 4
-const pageFrames = 50
+const idleFramesPerPage = 50
 const pingTimeoutMs = 20_000
 /** How long a closing connection waits for the client to read its last bytes. */
 const closeGraceMs = 1000
@@ -126,24 +126,24 @@ export class Connection implements FrameReceiver {
   readonly #decoder: HeaderDecoder
   #prefaceBytes = 0
   /** The header block that still waits for CONTINUATION frames; otherwise null. */
-  #block: HeaderBlock | null = null
-  #lastId = 0
+  #headerBlock: HeaderBlock | null = null
+  #lastStreamId = 0
   #isClosed = false
   #sendWindow = streamWindowBytes
   #receivedBytes = 0
   /** Calls with queued responses, served round-robin as the socket and the windows allow. */
-  readonly #sending: Set<ServerCall> = new Set()
+  readonly #sendingCalls: Set<ServerCall> = new Set()
   /** Calls whose large requests wait until other calls release their reserved memory. */
-  readonly #uploads: Set<ServerCall> = new Set()
+  readonly #waitingUploads: Set<ServerCall> = new Set()
   #reservedBytes = 0
-  readonly #pages: Set<ServerCall> = new Set()
+  readonly #pageCalls: Set<ServerCall> = new Set()
   /** The last validated headers. The decoder returns the same array for a repeated block. */
   #lastValidHeaders: readonly HeaderField[] | null = null
   /** Handlers that still run although their calls have ended. */
   #lateHandlers = 0
   #idleFrames = 0
   /** The graceful shutdown: `announced` after the first GOAWAY, `final` after the second. */
-  #drain: 'no' | 'announced' | 'final' = 'no'
+  #drainPhase: 'no' | 'announced' | 'final' = 'no'
   #silentMs = 0
   #stalledMs = 0
   #acceptedBytes = 0
@@ -160,14 +160,14 @@ export class Connection implements FrameReceiver {
     this.#decoder = new HeaderDecoder(service.limits.headerBytesMax)
     this.#sendPreface()
     socket.on('data', (chunk: Buffer) => this.receive(chunk))
-    socket.on('drain', () => this.#guard(() => this.#onDrain()))
+    socket.on('drain', () => this.#runGuarded(() => this.#onDrain()))
     socket.on('end', () => this.close())
     socket.on('close', () => this.close())
   }
 
   /** Receives bytes from the socket. */
   receive(chunk: Buffer): void {
-    this.#guard(() => this.#read(chunk))
+    this.#runGuarded(() => this.#read(chunk))
   }
 
   #read(chunk: Buffer): void {
@@ -186,7 +186,7 @@ export class Connection implements FrameReceiver {
   frame(type: number, flags: number, id: number, bytes: Buffer, start: number, end: number): void {
     if (this.#isClosed) return
     this.#silentMs = 0
-    if (this.#block !== null && type !== FrameType.continuation) {
+    if (this.#headerBlock !== null && type !== FrameType.continuation) {
       throw protocolError('another frame interrupts headers')
     }
     if (type === FrameType.data) this.#onData(flags, id, bytes, start, end)
@@ -214,7 +214,7 @@ export class Connection implements FrameReceiver {
   sent(call: ServerCall, length: number, isLast: boolean): void {
     call.sendWindow -= length
     this.#sendWindow -= length
-    if (isLast || length >= usefulPartBytes) {
+    if (isLast || length >= usefulDataBytesMin) {
       this.#idleFrames = Math.max(0, this.#idleFrames - framesPerAnswer)
     }
   }
@@ -222,17 +222,17 @@ export class Connection implements FrameReceiver {
   /** Answers a plain HTTP request. Returns null if the client has too many such requests. */
   pageFor(call: ServerCall): Promise<Page> | null {
     // A plain HTTP request costs more than a call, so it counts as several idle frames.
-    this.#countIdleFrames(pageFrames)
+    this.#countIdleFrames(idleFramesPerPage)
     const { pages } = this.service
-    if (pages === undefined || this.#pages.size >= pagesMax) return null
-    this.#pages.add(call)
+    if (pages === undefined || this.#pageCalls.size >= pagesMax) return null
+    this.#pageCalls.add(call)
     return pages.get(call.headers, this.#socket, call.signal)
   }
 
   /** Sends the waiting answers of a call as soon as windows and socket allow it. */
   sendLater(call: ServerCall): void {
-    this.#sending.add(call)
-    this.#pump()
+    this.#sendingCalls.add(call)
+    this.#sendQueuedAnswers()
   }
 
   updateWindow(id: number, bytes: number): void {
@@ -254,7 +254,7 @@ export class Connection implements FrameReceiver {
     if (more <= 0) return true
     const reservedMax = this.service.limits.messageBytesMax * 4
     if (this.#reservedBytes > 0 && this.#reservedBytes + more > reservedMax) {
-      this.#uploads.add(call)
+      this.#waitingUploads.add(call)
       return false
     }
     this.#reservedBytes += more
@@ -267,10 +267,10 @@ export class Connection implements FrameReceiver {
     if (call.reservedBytes === 0) return
     this.#reservedBytes -= call.reservedBytes
     call.reservedBytes = 0
-    for (const other of this.#uploads) {
-      this.#uploads.delete(other)
+    for (const other of this.#waitingUploads) {
+      this.#waitingUploads.delete(other)
       other.extendWindow()
-      if (this.#uploads.has(other)) return
+      if (this.#waitingUploads.has(other)) return
     }
   }
 
@@ -290,9 +290,9 @@ export class Connection implements FrameReceiver {
   /** Removes a call that has ended. */
   forget(call: ServerCall, isRunning: boolean): void {
     this.calls.delete(call.id)
-    this.#sending.delete(call)
-    this.#uploads.delete(call)
-    this.#pages.delete(call)
+    this.#sendingCalls.delete(call)
+    this.#waitingUploads.delete(call)
+    this.#pageCalls.delete(call)
     this.release(call)
     if (isRunning) this.#lateHandlers += 1
     this.#closeIfDrained()
@@ -305,8 +305,8 @@ export class Connection implements FrameReceiver {
 
   /** Shuts down gracefully: accepts no new calls, and closes once the open calls have ended. */
   drain(): void {
-    if (this.#drain !== 'no' || this.#isClosed) return
-    this.#drain = 'announced'
+    if (this.#drainPhase !== 'no' || this.#isClosed) return
+    this.#drainPhase = 'announced'
     // Accept new calls until the client answers the ping, because some may already be in flight.
     this.#goAway(windowMax, ErrorCode.noError, 'the server shuts down')
     this.#sendPing(0)
@@ -356,7 +356,7 @@ export class Connection implements FrameReceiver {
   }
 
   /** Runs `work`, and turns any exception into the end of this connection, not of the process. */
-  #guard(work: () => void): void {
+  #runGuarded(work: () => void): void {
     try {
       work()
     } catch (error) {
@@ -409,11 +409,11 @@ export class Connection implements FrameReceiver {
     if (flags & Flag.priority) checkPriority(id, bytes, from - 5)
     const isLast = (flags & Flag.endStream) !== 0
     if (flags & Flag.endHeaders) this.#onHeaderBlock(id, isLast, bytes, from, to)
-    else this.#block = { id, isLast, parts: [bytes.subarray(from, to)], bytes: to - from }
+    else this.#headerBlock = { id, isLast, parts: [bytes.subarray(from, to)], bytes: to - from }
   }
 
   #onContinuation(flags: number, id: number, payload: Buffer): void {
-    const block = this.#block
+    const block = this.#headerBlock
     if (block === null || block.id !== id) {
       throw protocolError('a continuation without headers')
     }
@@ -424,24 +424,24 @@ export class Connection implements FrameReceiver {
       throw new ConnectionError(ErrorCode.enhanceYourCalm, 'the headers of a call are too large')
     }
     if ((flags & Flag.endHeaders) === 0) return
-    this.#block = null
+    this.#headerBlock = null
     this.#onHeaderBlock(id, block.isLast, Buffer.concat(block.parts), 0, block.bytes)
   }
 
   #onHeaderBlock(id: number, isLast: boolean, bytes: Buffer, start: number, end: number): void {
     // Decode even if the call is refused, because later header blocks depend on the HPACK table.
     const fields = this.#decoder.decode(bytes, start, end)
-    if (id <= this.#lastId) {
+    if (id <= this.#lastStreamId) {
       // A known stream id: these must be the request's trailers, which gRPC does not use.
       if (!isLast || fields?.some(({ name }) => name.startsWith(':'))) {
         throw protocolError(`the id ${id} is not new`)
       }
       this.#countIdleFrames(1)
       this.calls.get(id)?.receive(bytes, 0, 0, 0, isLast)
-    } else if (this.#drain !== 'final') {
-      this.#lastId = id
+    } else if (this.#drainPhase !== 'final') {
+      this.#lastStreamId = id
       if (this.calls.size + this.#lateHandlers < this.service.limits.callsMax) {
-        this.#open(id, fields, isLast)
+        this.#openStream(id, fields, isLast)
       } else {
         this.#countIdleFrames(1)
         this.resetStream(id, ErrorCode.refusedStream)
@@ -449,7 +449,7 @@ export class Connection implements FrameReceiver {
     }
   }
 
-  #open(id: number, fields: readonly HeaderField[] | null, isLast: boolean): void {
+  #openStream(id: number, fields: readonly HeaderField[] | null, isLast: boolean): void {
     if (fields !== null && fields !== this.#lastValidHeaders && !isWellFormed(fields)) {
       this.#countIdleFrames(1)
       this.resetStream(id, ErrorCode.protocolError)
@@ -510,9 +510,9 @@ export class Connection implements FrameReceiver {
       if (call === undefined) return
       call.sendWindow += bytes
       if (bytes === 0 || call.sendWindow > windowMax) throw windowError()
-      if (call.hasAnswers) this.#sending.add(call)
+      if (call.hasAnswers) this.#sendingCalls.add(call)
     }
-    this.#pump()
+    this.#sendQueuedAnswers()
   }
 
   #onSettings(flags: number, payload: Buffer): void {
@@ -541,18 +541,18 @@ export class Connection implements FrameReceiver {
     for (const call of this.calls.values()) {
       call.sendWindow += more
       if (call.sendWindow > windowMax) throw windowError()
-      if (call.hasAnswers) this.#sending.add(call)
+      if (call.hasAnswers) this.#sendingCalls.add(call)
     }
-    this.#pump()
+    this.#sendQueuedAnswers()
   }
 
   #onPing(flags: number, payload: Buffer): void {
     if ((flags & Flag.ack) === 0) {
       this.writer.begin(8, FrameType.ping, Flag.ack, 0)
       this.writer.bytes(payload)
-    } else if (this.#drain === 'announced') {
-      this.#drain = 'final'
-      this.#goAway(this.#lastId, ErrorCode.noError, 'the server shuts down')
+    } else if (this.#drainPhase === 'announced') {
+      this.#drainPhase = 'final'
+      this.#goAway(this.#lastStreamId, ErrorCode.noError, 'the server shuts down')
       this.#closeIfDrained()
     }
   }
@@ -565,26 +565,26 @@ export class Connection implements FrameReceiver {
   }
 
   /** Sends queued responses, round-robin, as far as the windows and the socket allow. */
-  #pump(): void {
-    if (this.#sending.size > 0) inTurns(this.#sendFrame)
+  #sendQueuedAnswers(): void {
+    if (this.#sendingCalls.size > 0) inTurns(this.#sendFrame)
   }
 
   /** Sends a frame for the call whose turn it is, if windows and socket allow it. */
   readonly #sendFrame: Step = () => {
-    const [call] = this.#sending
+    const [call] = this.#sendingCalls
     if (call === undefined || this.#sendWindow <= 0 || this.#isBlocked) return false
-    this.#sending.delete(call)
+    this.#sendingCalls.delete(call)
     const bytesMax = Math.min(payloadBytesMax, this.#sendWindow, call.sendWindow)
     if (bytesMax <= 0) return true
-    this.#guard(() => call.sendFrame(bytesMax))
-    if (call.hasAnswers) this.#sending.add(call)
+    this.#runGuarded(() => call.sendFrame(bytesMax))
+    if (call.hasAnswers) this.#sendingCalls.add(call)
     return true
   }
 
   /** Resumes reading and then sending, once the socket has drained. */
   #onDrain(): void {
     this.#socket.resume()
-    this.#pump()
+    this.#sendQueuedAnswers()
   }
 
   #countIdleFrames(count: number): void {
@@ -597,7 +597,10 @@ export class Connection implements FrameReceiver {
   /** Returns the call of a stream, or undefined if it has ended. Throws for an unopened stream. */
   #knownCall(id: number): ServerCall | undefined {
     const call = this.calls.get(id)
-    if (call === undefined && (id === 0 || (id > this.#lastId && this.#drain !== 'final'))) {
+    if (
+      call === undefined &&
+      (id === 0 || (id > this.#lastStreamId && this.#drainPhase !== 'final'))
+    ) {
       throw protocolError(`there is no call with the id ${id}`)
     }
     return call
@@ -618,12 +621,12 @@ export class Connection implements FrameReceiver {
   }
 
   #closeIfDrained(): void {
-    if (this.#drain === 'final' && this.calls.size === 0) this.close()
+    if (this.#drainPhase === 'final' && this.calls.size === 0) this.close()
   }
 
   #fail(code: number, text: string): void {
     if (this.#isClosed) return
-    this.#goAway(this.#lastId, code, text)
+    this.#goAway(this.#lastStreamId, code, text)
     this.close()
   }
 

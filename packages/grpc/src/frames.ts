@@ -54,7 +54,7 @@ export interface FrameReceiver {
 export class FrameReader {
   readonly #receiver: FrameReceiver
   /** A buffer for an incomplete frame, or only for its header if that is incomplete too. */
-  #partial: Buffer | null = null
+  #partialFrame: Buffer | null = null
   #filledBytes = 0
 
   constructor(receiver: FrameReceiver) {
@@ -63,7 +63,7 @@ export class FrameReader {
 
   /** Throws a {@link ConnectionError} if a frame is too large. */
   push(chunk: Buffer): void {
-    let at = this.#partial === null ? 0 : this.#complete(this.#partial, chunk)
+    let at = this.#partialFrame === null ? 0 : this.#fillPartialFrame(this.#partialFrame, chunk)
     while (chunk.length - at >= frameHeaderBytes) {
       const end = at + frameHeaderBytes + payloadBytes(chunk, at)
       if (end > chunk.length) break
@@ -75,12 +75,12 @@ export class FrameReader {
 
   #keepPartial(rest: Buffer): void {
     const payload = rest.length < frameHeaderBytes ? 0 : payloadBytes(rest, 0)
-    this.#partial = Buffer.allocUnsafe(frameHeaderBytes + payload)
-    this.#filledBytes = rest.copy(this.#partial)
+    this.#partialFrame = Buffer.allocUnsafe(frameHeaderBytes + payload)
+    this.#filledBytes = rest.copy(this.#partialFrame)
   }
 
   /** Adds the chunk to the partial frame. Returns where the next frame begins. */
-  #complete(partial: Buffer, chunk: Buffer): number {
+  #fillPartialFrame(partial: Buffer, chunk: Buffer): number {
     const copied = chunk.copy(partial, this.#filledBytes)
     this.#filledBytes += copied
     if (this.#filledBytes < partial.length) return copied
@@ -88,10 +88,10 @@ export class FrameReader {
     if (partial.length < frameHeaderBytes + payload) {
       const frame = Buffer.allocUnsafe(frameHeaderBytes + payload)
       partial.copy(frame)
-      this.#partial = frame
-      return copied + this.#complete(frame, chunk.subarray(copied))
+      this.#partialFrame = frame
+      return copied + this.#fillPartialFrame(frame, chunk.subarray(copied))
     }
-    this.#partial = null
+    this.#partialFrame = null
     this.#deliver(partial, 0, partial.length)
     return copied
   }

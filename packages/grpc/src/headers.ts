@@ -8,7 +8,7 @@ const pseudoHeaders: ReadonlyMap<string, number> = new Map([
   [':path', 4],
   [':authority', 8],
 ])
-const required = 1 | 2 | 4
+const requiredPseudoHeaderBits = 1 | 2 | 4
 
 /** Headers about a connection of HTTP/1.1, which HTTP/2 forbids. */
 export const connectionHeaders: ReadonlySet<string> = new Set([
@@ -30,7 +30,12 @@ export function isWellFormed(fields: readonly HeaderField[]): boolean {
     const bit = pseudoHeaders.get(name)
     if (invalidValue.test(value)) return false
     if (bit !== undefined) {
-      if (hasOthers || (seen & bit) !== 0 || (value === '' && (bit & required) !== 0)) return false
+      if (
+        hasOthers ||
+        (seen & bit) !== 0 ||
+        (value === '' && (bit & requiredPseudoHeaderBits) !== 0)
+      )
+        return false
       seen |= bit
     } else {
       hasOthers = true
@@ -38,5 +43,5 @@ export function isWellFormed(fields: readonly HeaderField[]): boolean {
       if (name === 'te' && value !== 'trailers') return false
     }
   }
-  return (seen & required) === required
+  return (seen & requiredPseudoHeaderBits) === requiredPseudoHeaderBits
 }

@@ -96,14 +96,14 @@ export class HeaderDecoder {
   readonly #listBytesMax: number
   readonly #table: HeaderField[] = new Array<HeaderField>(tableSlots)
   /** The number of fields ever added to the table. It gives the ring's next free slot. */
-  #added = 0
-  #entries = 0
+  #addedCount = 0
+  #entryCount = 0
   /** Incremented whenever the dynamic table may have changed. */
-  #changes = 0
+  #tableVersion = 0
   #tableBytes = 0
   #tableBytesMax = tableBytesMax
   #bytes: Buffer = Buffer.alloc(0)
-  #at = 0
+  #offset = 0
   #end = 0
   /** Caches the last block, which most calls repeat. Null if that block has changed the table. */
   #lastFields: readonly HeaderField[] | null = null
@@ -121,9 +121,9 @@ export class HeaderDecoder {
    */
   decode(bytes: Buffer, start: number, end: number): readonly HeaderField[] | null {
     if (this.#repeatsLastBlock(bytes, start, end)) return this.#lastFields
-    const changes = this.#changes
+    const changes = this.#tableVersion
     const fields = this.#decode(bytes, start, end)
-    const isRepeatable = this.#changes === changes && end - start <= cachedBlockBytesMax
+    const isRepeatable = this.#tableVersion === changes && end - start <= cachedBlockBytesMax
     this.#lastFields = isRepeatable ? fields : null
     this.#lastBytes = isRepeatable ? end - start : 0
     for (let at = 0; at < this.#lastBytes; at++) this.#lastBlock[at] = bytes[start + at] as number
@@ -138,12 +138,12 @@ export class HeaderDecoder {
 
   #decode(bytes: Buffer, start: number, end: number): HeaderField[] | null {
     this.#bytes = bytes
-    this.#at = start
+    this.#offset = start
     this.#end = end
     const fields: HeaderField[] = []
     let left = this.#listBytesMax
-    while (this.#at < end) {
-      const first = bytes[this.#at] as number
+    while (this.#offset < end) {
+      const first = bytes[this.#offset] as number
       if ((first & 0xe0) === 0x20) {
         if (fields.length > 0) throw compressionError('a table size after the first field')
         this.#resize(this.#integer(0x1f))
@@ -153,7 +153,7 @@ export class HeaderDecoder {
       left -= fieldSize(field)
       if (left >= 0) fields.push(field)
     }
-    if (this.#at > end) throw compressionError('the last field is incomplete')
+    if (this.#offset > end) throw compressionError('the last field is incomplete')
     return left >= 0 ? fields : null
   }
 
@@ -169,8 +169,8 @@ export class HeaderDecoder {
   #field(index: number): HeaderField {
     if (index > 0 && index <= staticTable.length) return staticTable[index - 1] as HeaderField
     const age = index - staticTable.length
-    if (age <= 0 || age > this.#entries) throw compressionError(`there is no field ${index}`)
-    return this.#table[(this.#added - age) % tableSlots] as HeaderField
+    if (age <= 0 || age > this.#entryCount) throw compressionError(`there is no field ${index}`)
+    return this.#table[(this.#addedCount - age) % tableSlots] as HeaderField
   }
 
   #add(field: HeaderField): void {
@@ -178,9 +178,9 @@ export class HeaderDecoder {
     this.#evict(this.#tableBytesMax - size)
     // A field that is larger than the table only empties it.
     if (size > this.#tableBytesMax) return
-    this.#table[this.#added % tableSlots] = field
-    this.#added += 1
-    this.#entries += 1
+    this.#table[this.#addedCount % tableSlots] = field
+    this.#addedCount += 1
+    this.#entryCount += 1
     this.#tableBytes += size
   }
 
@@ -192,20 +192,20 @@ export class HeaderDecoder {
 
   /** Removes the oldest fields until the table has at most `bytesMax` bytes. */
   #evict(bytesMax: number): void {
-    this.#changes += 1
-    while (this.#entries > 0 && this.#tableBytes > bytesMax) {
-      const oldest = this.#table[(this.#added - this.#entries) % tableSlots] as HeaderField
+    this.#tableVersion += 1
+    while (this.#entryCount > 0 && this.#tableBytes > bytesMax) {
+      const oldest = this.#table[(this.#addedCount - this.#entryCount) % tableSlots] as HeaderField
       this.#tableBytes -= fieldSize(oldest)
-      this.#entries -= 1
+      this.#entryCount -= 1
     }
   }
 
   /** Reads an integer that begins in the bits of `mask`. It may read past the end of the block. */
   #integer(mask: number): number {
-    let value = (this.#bytes[this.#at++] as number) & mask
+    let value = (this.#bytes[this.#offset++] as number) & mask
     if (value < mask) return value
     for (let shift = 0; shift <= 21; shift += 7) {
-      const byte = this.#bytes[this.#at++] as number
+      const byte = this.#bytes[this.#offset++] as number
       value += (byte & 0x7f) << shift
       if (byte < 0x80) return value
     }
@@ -213,12 +213,12 @@ export class HeaderDecoder {
   }
 
   #string(): string {
-    const isCoded = ((this.#bytes[this.#at] as number) & 0x80) !== 0
+    const isCoded = ((this.#bytes[this.#offset] as number) & 0x80) !== 0
     const length = this.#integer(0x7f)
-    const start = this.#at
+    const start = this.#offset
     const end = start + length
     if (end > this.#end) throw compressionError('a text is longer than its block')
-    this.#at = end
+    this.#offset = end
     return isCoded
       ? decodeHuffman(this.#bytes, start, end)
       : this.#bytes.toString('latin1', start, end)
@@ -298,32 +298,33 @@ function fillTables(): void {
 }
 fillTables()
 
-let decoded = Buffer.allocUnsafeSlow(1024)
+let huffmanOutput = Buffer.allocUnsafeSlow(1024)
 
 function decodeHuffman(bytes: Buffer, start: number, end: number): string {
   // The shortest code has 5 bits, so the output is less than twice as long as the input.
-  if (decoded.length < (end - start) * 2) decoded = Buffer.allocUnsafeSlow((end - start) * 2)
+  if (huffmanOutput.length < (end - start) * 2)
+    huffmanOutput = Buffer.allocUnsafeSlow((end - start) * 2)
   let length = 0
   let node = 0
   for (let at = start; at < end; at++) {
     const byte = bytes[at] as number
     const high = huffmanSteps[(node << 4) | (byte >>> 4)] as number
-    if (high & hasSymbol) decoded[length++] = high >>> 8
+    if (high & hasSymbol) huffmanOutput[length++] = high >>> 8
     const low = huffmanSteps[((high & 0xff) << 4) | (byte & 0x0f)] as number
-    if (low & hasSymbol) decoded[length++] = low >>> 8
+    if (low & hasSymbol) huffmanOutput[length++] = low >>> 8
     if ((high | low) & isEndOfText) throw compressionError('a text contains its own end')
     node = low & 0xff
   }
   if (isValidEndNode[node] === 0) throw compressionError('the padding of a text')
-  return decoded.toString('latin1', 0, length)
+  return huffmanOutput.toString('latin1', 0, length)
 }
 
 /** Encodes a header field as a literal that the client does not add to its dynamic table. */
 export function literalField(name: string, value: string): Buffer {
-  return Buffer.from([0x00, ...text(name), ...text(value)])
+  return Buffer.from([0x00, ...encodeString(name), ...encodeString(value)])
 }
 
-function text(value: string): number[] {
+function encodeString(value: string): number[] {
   const bytes = Buffer.from(value, 'latin1')
   const length: number[] = []
   let rest = bytes.length
@@ -335,18 +336,18 @@ function text(value: string): number[] {
   return [...length, rest, ...bytes]
 }
 
-const added = 0x40
-const indexed = 0x80
-const status200 = indexed | 8
+const addToTableFlag = 0x40
+const indexedFlag = 0x80
+const status200 = indexedFlag | 8
 const newestIndex = staticTable.length + 1
 const contentType = literalField('content-type', 'application/grpc')
 const statusOk = literalField('grpc-status', '0')
-const addedContentType = Buffer.from([status200, added, ...contentType.subarray(1)])
-const addedStatusOk = Buffer.from([added, ...statusOk.subarray(1)])
+const addedContentType = Buffer.from([status200, addToTableFlag, ...contentType.subarray(1)])
+const addedStatusOk = Buffer.from([addToTableFlag, ...statusOk.subarray(1)])
 const plainOpening = Buffer.from([status200, ...contentType])
-const openingAtNewest = Buffer.from([status200, indexed | newestIndex])
-const openingAtSecond = Buffer.from([status200, indexed | (newestIndex + 1)])
-const statusOkAtNewest = Buffer.from([indexed | newestIndex])
+const openingAtNewest = Buffer.from([status200, indexedFlag | newestIndex])
+const openingAtSecond = Buffer.from([status200, indexedFlag | (newestIndex + 1)])
+const statusOkAtNewest = Buffer.from([indexedFlag | newestIndex])
 const emptyTable = Buffer.from([0x20])
 
 /**

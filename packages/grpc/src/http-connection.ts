@@ -13,7 +13,7 @@ export class HttpConnection {
   #openRequests = 0
   #isDraining = false
   /** The response to the last request, until it is sent. */
-  #last: ServerResponse | null = null
+  #lastResponse: ServerResponse | null = null
   #acceptedBytes = 0
   #stalledMs = 0
 
@@ -26,11 +26,11 @@ export class HttpConnection {
   /** Counts a request until its response is sent. Returns false if it must not be answered. */
   accepts(response: ServerResponse): boolean {
     if (++this.#openRequests > pipelinedMax) this.#socket.destroy()
-    this.#last = response
+    this.#lastResponse = response
     if (this.#isDraining) this.drain()
     response.on('finish', () => {
       if (--this.#openRequests > 0) return
-      this.#last = null
+      this.#lastResponse = null
       if (this.#isDraining) this.#socket.destroySoon()
     })
     // Node still reports the other requests that it has read from a destroyed socket.
@@ -40,7 +40,8 @@ export class HttpConnection {
   /** Closes the connection after its open responses. */
   drain(): void {
     this.#isDraining = true
-    if (this.#last?.headersSent === false) this.#last.setHeader('connection', 'close')
+    if (this.#lastResponse?.headersSent === false)
+      this.#lastResponse.setHeader('connection', 'close')
   }
 
   /** Runs every {@link tickMs}: closes the connection if the client does not read. */

@@ -118,14 +118,14 @@ class NodeGrpcServer implements GrpcServer, Service {
   readonly #httpConnections: Map<Socket, HttpConnection> = new Map()
   /** New sockets whose protocol, HTTP/1.1 or HTTP/2, is not known yet. */
   readonly #newSockets: Set<Socket> = new Set()
-  readonly #ticks: NodeJS.Timeout
+  readonly #tickTimer: NodeJS.Timeout
   readonly #timedCalls: Set<ServerCall> = new Set()
   /** The timer that checks deadlines. It runs only while some call has a deadline. */
   #deadlineTimer: NodeJS.Timeout | null = null
   /** HTTP/2 sockets that wait for `ready`, with their first bytes; null once it has resolved. */
   #awaitingReady: Map<Socket, Buffer> | null = null
   #heldBytes = 0
-  #isReleasing = false
+  #isReleasingMemory = false
 
   constructor(options: GrpcServerOptions) {
     const { methods, counts, http = notFound, tls, admits, limits, places, onError } = options
@@ -155,11 +155,11 @@ class NodeGrpcServer implements GrpcServer, Service {
     if (tls === undefined) this.#receiveSockets('connection')
     else this.#receiveSockets('secureConnection', admits)
     if (options.onTlsError) this.#server.prependListener('tlsClientError', options.onTlsError)
-    if (options.ready !== undefined) this.#connectWhen(options.ready)
+    if (options.ready !== undefined) this.#connectWhenReady(options.ready)
     this.#places = places
     if (places === undefined) this.#server.maxConnections = this.limits.connectionsMax
     else this.#server.on('connection', (socket) => places.add(socket))
-    this.#ticks = setInterval(() => {
+    this.#tickTimer = setInterval(() => {
       for (const connection of this.#connections) connection.tick()
       for (const connection of this.#httpConnections.values()) connection.tick()
     }, tickMs).unref()
@@ -172,7 +172,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   listen({ port, host, path }: GrpcServerOptions): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#server.once('error', (error) => {
-        clearInterval(this.#ticks)
+        clearInterval(this.#tickTimer)
         reject(error)
       })
       this.#server.listen(path === undefined ? { port, host } : { path }, () => {
@@ -197,16 +197,16 @@ class NodeGrpcServer implements GrpcServer, Service {
     }, graceMs)
     await closed
     clearTimeout(timer)
-    clearInterval(this.#ticks)
+    clearInterval(this.#tickTimer)
   }
 
   hold(bytes: number): void {
     this.#heldBytes += bytes
-    if (this.#heldBytes <= this.limits.waitingBytesMax || this.#isReleasing) return
-    this.#isReleasing = true
+    if (this.#heldBytes <= this.limits.waitingBytesMax || this.#isReleasingMemory) return
+    this.#isReleasingMemory = true
     // Free memory before the next connection is read, because that could allocate as much again.
     process.nextTick(() => {
-      this.#isReleasing = false
+      this.#isReleasingMemory = false
       this.#releaseMemory()
     })
   }
@@ -274,7 +274,7 @@ class NodeGrpcServer implements GrpcServer, Service {
     socket.setTimeout(firstBytesMs)
   }
 
-  #connectWhen(ready: Promise<void>): void {
+  #connectWhenReady(ready: Promise<void>): void {
     const early = new Map<Socket, Buffer>()
     this.#awaitingReady = early
     const connect = (): void => {
@@ -340,7 +340,7 @@ function encryptedServer(tls: TlsOptions | (() => TlsOptions), answer: RequestLi
   })
 }
 
-const kinds = ['unary', 'serverStreaming', 'bidirectional']
+const methodKinds = ['unary', 'serverStreaming', 'bidirectional']
 
 function checkedMethods(methods: GrpcServerOptions['methods']): ReadonlyMap<string, Method> {
   for (const [path, method] of Object.entries(methods)) {
@@ -349,14 +349,14 @@ function checkedMethods(methods: GrpcServerOptions['methods']): ReadonlyMap<stri
     }
     const handlers = Object.entries(method)
     if (handlers.length !== 1 || !handlers.every(([kind, run]) => isHandler(kind, run))) {
-      throw new TypeError(`the method '${path}' needs one handler: ${kinds.join(', ')}`)
+      throw new TypeError(`the method '${path}' needs one handler: ${methodKinds.join(', ')}`)
     }
   }
   return new Map(Object.entries(methods))
 }
 
 function isHandler(kind: string, handler: unknown): boolean {
-  return kinds.includes(kind) && typeof handler === 'function'
+  return methodKinds.includes(kind) && typeof handler === 'function'
 }
 
 const notFound: RequestListener = (_, response) => {

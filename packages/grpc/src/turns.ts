@@ -10,24 +10,24 @@ export type Step = () => boolean
 const turnMs = 3
 
 const steps = new Set<Step>()
-let leftMs = turnMs
+let turnLeftMs = turnMs
 let isRunning = false
 let isScheduled = false
 
 /** Repeats a step while it has work: now within this turn's time budget, then in later turns. */
 export function inTurns(step: Step): void {
   steps.add(step)
-  if (!isRunning) run()
+  if (!isRunning) runSteps()
 }
 
-function run(): void {
+function runSteps(): void {
   isRunning = true
-  const end = performance.now() + leftMs
+  const end = performance.now() + turnLeftMs
   for (const step of steps) {
-    if (leftMs <= 0) break
+    if (turnLeftMs <= 0) break
     steps.delete(step)
     if (step()) steps.add(step)
-    leftMs = end - performance.now()
+    turnLeftMs = end - performance.now()
   }
   isRunning = false
   if (!isScheduled) setImmediate(nextTurn)
@@ -36,6 +36,6 @@ function run(): void {
 
 function nextTurn(): void {
   isScheduled = false
-  leftMs = turnMs
-  if (steps.size > 0) run()
+  turnLeftMs = turnMs
+  if (steps.size > 0) runSteps()
 }

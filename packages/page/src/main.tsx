@@ -5,7 +5,7 @@ import './ui/shared/style.css'
 const page = document.getElementById('page') as HTMLElement
 const isConsole =
   hasConsole && location.search !== '?animation' && /^(#cluster|$)/.test(location.hash)
-const loaded = isConsole
+const loadApp = isConsole
   ? () => import('./ui/console/app.tsx')
   : () => import('./ui/lesson/app.tsx')
-void loaded().then(({ start }) => start(page))
+void loadApp().then(({ start }) => start(page))

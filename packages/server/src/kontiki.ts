@@ -106,7 +106,7 @@ export const serverCommands: CommandGroup = {
 const usageStatus = 2
 
 /** The root of the git clone or the installed package. Help texts name documents relative to it. */
-const home = fileURLToPath(new URL('../../../', import.meta.url))
+const packageRoot = fileURLToPath(new URL('../../../', import.meta.url))
 
 /** Runs the command in `args` and sets the exit status. `program` is its name in messages. */
 export async function main(
@@ -114,13 +114,13 @@ export async function main(
   groups: readonly CommandGroup[] = [serverCommands],
   program = 'kontiki',
 ): Promise<void> {
-  process.on('uncaughtException', (error) => process.exit(failed(error, args, program)))
+  process.on('uncaughtException', (error) => process.exit(reportFailure(error, args, program)))
   try {
     await (await programFor(args, withCompletion(groups, program), program)).parseAsync(args, {
       from: 'user',
     })
   } catch (error) {
-    process.exitCode = failed(error, args, program)
+    process.exitCode = reportFailure(error, args, program)
   }
 }
 
@@ -151,7 +151,7 @@ async function programFor(
     .helpOption('-h, --help', 'print this help')
     .helpCommand('help [command]', 'print the help of a command')
     .addHelpText('afterAll', ({ command }) => {
-      return /\.md\b/.test(command.helpInformation()) ? `\nThe documents are in ${home}` : ''
+      return /\.md\b/.test(command.helpInformation()) ? `\nThe documents are in ${packageRoot}` : ''
     })
     .exitOverride()
     .configureOutput({
@@ -220,7 +220,7 @@ function usageLines(
 }
 
 /** Prints the error, unless commander has already done so, and returns the exit status. */
-function failed(error: unknown, args: readonly string[], program: string): number {
+function reportFailure(error: unknown, args: readonly string[], program: string): number {
   if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : usageStatus
   if (error instanceof Interrupted) return error.status
   const name = `${program} ${args[0] ?? ''}`.trimEnd()

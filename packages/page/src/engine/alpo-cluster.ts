@@ -11,14 +11,14 @@ import {
 import { type AlpoCluster, openAlpoCluster } from '@kontiki/course/internal/alpo-sim/portable'
 import type { SetupCommand } from '@kontiki/testing/internal/sim/portable'
 import type { Entry } from 'kontiki/internal/raft'
-import { entryView, keptView, stoppedView } from './raft-cluster.ts'
+import { entryView, reuseViewIfEqual, stoppedView } from './raft-cluster.ts'
 import type { EntryView, PeerView, ServerView } from './recording.ts'
 import type { StoryMessage } from './story.ts'
-import type { Described, Subject } from './subject.ts'
+import type { MessageDescription, Subject } from './subject.ts'
 
 export class AlpoSubject implements Subject {
   readonly cluster: AlpoCluster
-  readonly #known = new Map<string, ServerView>()
+  readonly #lastViews = new Map<string, ServerView>()
 
   constructor(setup: readonly SetupCommand[]) {
     this.cluster = openAlpoCluster(setup)
@@ -26,18 +26,19 @@ export class AlpoSubject implements Subject {
 
   look(id: string, now: number, isRunning: boolean): ServerView {
     const { state, saved, clock } = this.cluster.server(id)
-    const known = this.#known.get(id) ?? null
+    const known = this.#lastViews.get(id) ?? null
     const entries = state?.log.slice(1, state.log.lastIndex + 1) ?? saved
-    const log = keptLog(known?.log ?? [], entries.map(entryView))
+    const log = reuseLogIfEqual(known?.log ?? [], entries.map(entryView))
     const disk = { id, baseIndex: 0, log, durableIndex: saved.length, leaderId: null }
     const left = Math.max(0, (state?.electionDeadline ?? 0) - clock.now())
-    const own = state === null ? stopped(id, saved) : running(state, { at: now, left, isRunning })
-    const view = keptView(known, { ...own, ...disk })
-    this.#known.set(id, view)
+    const own =
+      state === null ? stoppedState(id, saved) : runningState(state, { at: now, left, isRunning })
+    const view = reuseViewIfEqual(known, { ...own, ...disk })
+    this.#lastViews.set(id, view)
     return view
   }
 
-  describe(message: Message, request: Message | null): Described {
+  describe(message: Message, request: Message | null): MessageDescription {
     const term = message.senderTerm
     const asRaft = messageOfRaft(message, request)
     const isLoaded = message.kind === 'appendEntry'
@@ -60,7 +61,7 @@ export class AlpoSubject implements Subject {
 
 type OwnState = Omit<ServerView, 'id' | 'baseIndex' | 'log' | 'durableIndex' | 'leaderId'>
 
-function running(
+function runningState(
   { role, currentTerm, vote, fullyReplicated, clusterMap, serverId, options }: AlpoState,
   timer: { readonly at: number; readonly left: number; readonly isRunning: boolean },
 ): OwnState {
@@ -83,11 +84,14 @@ function running(
 }
 
 /** Describes a stopped server. ALPO stores only its log, so its term is that of its last entry. */
-function stopped(id: string, entries: readonly Entry[]): OwnState {
+function stoppedState(id: string, entries: readonly Entry[]): OwnState {
   return stoppedView(id, { currentTerm: entries.at(-1)?.term ?? 0, votedFor: null, entries })
 }
 
-function keptLog(known: readonly EntryView[], log: readonly EntryView[]): readonly EntryView[] {
+function reuseLogIfEqual(
+  known: readonly EntryView[],
+  log: readonly EntryView[],
+): readonly EntryView[] {
   return known.length === log.length && known.every((one, i) => one === log[i]) ? known : log
 }
 

@@ -24,13 +24,13 @@ export class ComparedRun extends RecordedRun {
   plan: Plan
   readonly #sides: readonly Side[]
   /** The line of the script that both clusters have reached. */
-  #line = 0
+  #scriptLine = 0
   /** The earliest time for an event of the current script line. */
-  #earliest = 0
+  #earliestTime = 0
   #chapter = ''
   /** Checks ALPO, which keeps running after a violation. Each broken guarantee is reported once. */
   readonly #guarantees = new Guarantees(false)
-  readonly #broken = new Set<string>()
+  readonly #brokenGuarantees = new Set<string>()
 
   constructor(plan: Plan) {
     super()
@@ -40,7 +40,7 @@ export class ComparedRun extends RecordedRun {
       return { protocol, session: new ClusterRun(script, protocol) }
     })
     const begin = { time: 0, what: 'The run begins', arrived: null, news: [], breach: null }
-    this.moments.push({ ...begin, ...this.#state() })
+    this.moments.push({ ...begin, ...this.#combinedState() })
   }
 
   /** The script's expectations that failed. */
@@ -51,7 +51,7 @@ export class ComparedRun extends RecordedRun {
   /** Runs the next event of either cluster. Returns false if there is none. */
   advance(): boolean {
     if (this.isOver) return false
-    const next = this.#next()
+    const next = this.#nextEvent()
     if (this.actsBefore(next)) return true
     if (next === null) return false
     next.side.session.advance(next.time)
@@ -78,20 +78,20 @@ export class ComparedRun extends RecordedRun {
   }
 
   /** Returns the next event of the current script line, from either cluster. */
-  #next(): { readonly side: Side; readonly time: number } | null {
+  #nextEvent(): { readonly side: Side; readonly time: number } | null {
     const events = this.#sides.flatMap((side) => {
       const event = side.session.peek()
       return event === null ? [] : [{ ...event, side }]
     })
     const line = Math.min(...events.map((event) => event.line))
-    if (line > this.#line) {
-      this.#line = line
-      this.#earliest = this.last.time + pauseMs
+    if (line > this.#scriptLine) {
+      this.#scriptLine = line
+      this.#earliestTime = this.last.time + pauseMs
     }
     if (line === Number.POSITIVE_INFINITY) this.scriptEnd ??= this.last.time
     const [first] = events
       .filter((event) => event.line === line)
-      .map(({ side, time }) => ({ side, time: Math.max(time, this.#earliest) }))
+      .map(({ side, time }) => ({ side, time: Math.max(time, this.#earliestTime) }))
       .sort((one, other) => one.time - other.time)
     return first ?? null
   }
@@ -100,10 +100,12 @@ export class ComparedRun extends RecordedRun {
   #record({ protocol, session }: Side): void {
     const { time, what, arrived, news, breach } = session.last
     const before = this.last.servers
-    const state = this.#state()
+    const state = this.#combinedState()
     const isAlpo = protocol === 'alpo'
     const side = isAlpo ? 0 : 1
-    const own = news.filter((one) => this.#isNew(one)).map((one) => labelled(one, protocol))
+    const own = news
+      .filter((one) => this.#isNew(one))
+      .map((one) => labelWithProtocol(one, protocol))
     this.moments.push({
       ...state,
       time: Math.max(time, Math.round((this.last.time + 0.001) * 1000) / 1000),
@@ -130,15 +132,15 @@ export class ComparedRun extends RecordedRun {
   ): News[] {
     const own = (servers: Moment['servers']) => servers.slice(0, servers.length / 2)
     const found = this.#guarantees.check(own(before), own(after))
-    const stuck = session.isStuck ? noWinner : null
+    const stuck = session.isStuck ? noWinnerBreach : null
     return [found, stuck].flatMap((breach) => {
-      if (breach === null || this.#broken.has(breach.guarantee)) return []
-      this.#broken.add(breach.guarantee)
+      if (breach === null || this.#brokenGuarantees.has(breach.guarantee)) return []
+      this.#brokenGuarantees.add(breach.guarantee)
       return [newsOf(breach)]
     })
   }
 
-  #state(): Pick<Moment, 'servers' | 'inFlight' | 'cut'> {
+  #combinedState(): Pick<Moment, 'servers' | 'inFlight' | 'cut'> {
     const all = this.#sides.map(({ protocol, session: { last } }, side) => ({
       servers: last.servers.map((server) => withProtocol(server, protocol)),
       inFlight: last.inFlight.map((id) => idOf(id, side)),
@@ -152,7 +154,7 @@ export class ComparedRun extends RecordedRun {
   }
 }
 
-const noWinner: Breach = {
+const noWinnerBreach: Breach = {
   guarantee: 'Progress',
   text: 'No server can win an election any more.',
   servers: [],
@@ -170,7 +172,7 @@ function idOf(id: number, side: number): number {
 }
 
 /** Labels a story line with its protocol. The rules of ALPO get the prefix `alpo-`. */
-function labelled(news: News, protocol: Protocol): News {
+function labelWithProtocol(news: News, protocol: Protocol): News {
   if (news.weight === 'chapter') return news
   const rule = protocol === 'alpo' && news.rule !== null ? `alpo-${news.rule}` : news.rule
   return { ...news, protocol, rule, servers: news.servers.map((id) => `${protocol}/${id}`) }

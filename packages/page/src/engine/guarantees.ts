@@ -36,13 +36,15 @@ export class Guarantees {
       const old = before[i]
       if (old === server || server.status === 'stopped') continue
       const breach =
-        this.#leader(old, server) ?? logMatching(server, after) ?? this.#applied(old, server)
+        this.#checkLeader(old, server) ??
+        logMatching(server, after) ??
+        this.#checkApplied(old, server)
       if (breach !== null) return breach
     }
-    return this.#progress(after)
+    return this.#checkProgress(after)
   }
 
-  #leader(old: ServerView | undefined, server: ServerView): Breach | null {
+  #checkLeader(old: ServerView | undefined, server: ServerView): Breach | null {
     const { id, role, currentTerm: term } = server
     if (role !== 'leader') return null
     const other = this.#leaders.get(term)
@@ -54,7 +56,7 @@ export class Guarantees {
     this.#leaders.set(term, id)
     this.#lastTermWithLeader = Math.max(this.#lastTermWithLeader, term)
     for (const [index, { entry, by }] of this.#committed) {
-      if (index <= server.baseIndex || isSame(entryAt(server, index), entry)) continue
+      if (index <= server.baseIndex || isSameEntry(entryAt(server, index), entry)) continue
       const text =
         `${nameOf(id)} leads term ${term}, but lacks entry ${index} of term ${entry.term}, ` +
         `which ${nameOf(by)} has committed.`
@@ -64,7 +66,7 @@ export class Guarantees {
   }
 
   /** Checks State Machine Safety for a server's newly applied entries, and records them. */
-  #applied(old: ServerView | undefined, server: ServerView): Breach | null {
+  #checkApplied(old: ServerView | undefined, server: ServerView): Breach | null {
     const { id, lastApplied, baseIndex } = server
     const from = old === undefined ? 0 : Math.min(old.lastApplied, lastApplied)
     for (let index = Math.max(from, baseIndex) + 1; index <= lastApplied; index++) {
@@ -72,7 +74,7 @@ export class Guarantees {
       const known = this.#committed.get(index)
       if (entry === undefined) continue
       if (known === undefined) this.#committed.set(index, { entry, by: id })
-      else if (!isSame(entry, known.entry)) {
+      else if (!isSameEntry(entry, known.entry)) {
         const text = `${namesOf([known.by, id])} have applied different entries at index ${index}.`
         return { guarantee: 'State Machine Safety', text, servers: [known.by, id], index }
       }
@@ -81,7 +83,7 @@ export class Guarantees {
   }
 
   /** Reports endless split votes, which random election timeouts should prevent. */
-  #progress(after: Servers): Breach | null {
+  #checkProgress(after: Servers): Breach | null {
     const term = Math.max(...after.map((server) => server.currentTerm))
     if (!this.#expectsProgress || term - this.#lastTermWithLeader < splitVotesMax) return null
     const candidates = after.filter(({ role }) => role === 'candidate').map(({ id }) => id)
@@ -95,7 +97,7 @@ export class Guarantees {
 function appendOnly(old: ServerView, server: ServerView): Breach | null {
   if (old.log === server.log) return null
   const lost = old.log.find(
-    (entry) => entry.index > server.baseIndex && !isSame(entryAt(server, entry.index), entry),
+    (entry) => entry.index > server.baseIndex && !isSameEntry(entryAt(server, entry.index), entry),
   )
   if (lost === undefined) return null
   const text = `${nameOf(server.id)} leads, and has changed entry ${lost.index} of its own log.`
@@ -110,7 +112,7 @@ function logMatching(server: ServerView, servers: Servers): Breach | null {
     let index = Math.min(server.baseIndex + server.log.length, other.baseIndex + other.log.length)
     while (index > from && entryAt(server, index)?.term !== entryAt(other, index)?.term) index -= 1
     for (; index > from; index--) {
-      if (isSame(entryAt(server, index), entryAt(other, index))) continue
+      if (isSameEntry(entryAt(server, index), entryAt(other, index))) continue
       const text =
         `${nameOf(server.id)} and ${nameOf(other.id)} agree on a later entry, but not on ` +
         `entry ${index}.`
@@ -124,6 +126,6 @@ function entryAt({ log, baseIndex }: ServerView, index: number): EntryView | und
   return log[index - 1 - baseIndex]
 }
 
-function isSame(a: EntryView | undefined, b: EntryView | undefined): boolean {
+function isSameEntry(a: EntryView | undefined, b: EntryView | undefined): boolean {
   return a?.term === b?.term && a?.text === b?.text
 }

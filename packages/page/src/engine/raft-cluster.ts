@@ -18,27 +18,29 @@ import {
   type RaftState,
 } from 'kontiki/internal/raft'
 import type { EntryView, PeerView, ServerView, TimerView } from './recording.ts'
-import type { Described, Subject } from './subject.ts'
+import type { MessageDescription, Subject } from './subject.ts'
 
 export class RaftSubject implements Subject {
   readonly cluster: ScenarioCluster
-  readonly #watches: ReadonlyMap<string, ServerWatch>
+  readonly #viewCaches: ReadonlyMap<string, ServerViewCache>
   /** Servers whose disk writes are delayed. It excludes disks that the script itself has paused. */
-  readonly #slow = new Set<string>()
+  readonly #slowDiskIds = new Set<string>()
 
   /** `isVerified` turns on the core's own checks, which end a run before any harm is visible. */
   constructor(setup: readonly SetupCommand[], isVerified: boolean) {
     const { options, ...given } = setupOf(setup, () => unobserved)
     this.cluster = new ScenarioCluster({ ...given, options: { verify: isVerified, ...options } })
     const { cluster } = this
-    this.#watches = new Map(cluster.ids.map((id) => [id, new ServerWatch(cluster.server(id))]))
+    this.#viewCaches = new Map(
+      cluster.ids.map((id) => [id, new ServerViewCache(cluster.server(id))]),
+    )
   }
 
   look(id: string, now: number, isRunning: boolean): ServerView {
-    return (this.#watches.get(id) as ServerWatch).look(now, isRunning)
+    return (this.#viewCaches.get(id) as ServerViewCache).look(now, isRunning)
   }
 
-  describe(message: Message): Described {
+  describe(message: Message): MessageDescription {
     const { kind, term } = message
     const isRequest = kind.endsWith('Request')
     return {
@@ -51,7 +53,7 @@ export class RaftSubject implements Subject {
   }
 
   isSaving(id: string): boolean {
-    return this.#slow.has(id) && this.cluster.server(id).disk.isBusy
+    return this.#slowDiskIds.has(id) && this.cluster.server(id).disk.isBusy
   }
 
   save(id: string): void {
@@ -63,21 +65,21 @@ export class RaftSubject implements Subject {
       const { disk } = this.cluster.server(id)
       if (disk.mode !== 'saves') continue
       disk.mode = 'holds'
-      this.#slow.add(id)
+      this.#slowDiskIds.add(id)
     }
   }
 
   endDiskDelays(): void {
-    for (const id of this.#slow) this.cluster.setDisk(id, 'saves')
-    this.#slow.clear()
+    for (const id of this.#slowDiskIds) this.cluster.setDisk(id, 'saves')
+    this.#slowDiskIds.clear()
   }
 }
 
 /** Caches the view of each entry, so that the same entry always gives the same object. */
-const described = new WeakMap<Entry, EntryView>()
+const entryViews = new WeakMap<Entry, EntryView>()
 
 export function entryView(entry: Entry): EntryView {
-  const known = described.get(entry)
+  const known = entryViews.get(entry)
   if (known !== undefined) return known
   const { index, term, kind } = entry
   const view: EntryView = {
@@ -86,7 +88,7 @@ export function entryView(entry: Entry): EntryView {
     kind: kind === 'noop' || kind === 'configuration' ? kind : 'command',
     text: textOf(entry),
   }
-  described.set(entry, view)
+  entryViews.set(entry, view)
   return view
 }
 
@@ -100,7 +102,7 @@ function textOf(entry: Entry): string {
 }
 
 /** Identifies the version of the log that a view shows, to detect changes. */
-interface Source {
+interface LogVersion {
   readonly state: RaftState
   readonly epoch: number
   readonly baseIndex: number
@@ -108,9 +110,9 @@ interface Source {
 }
 
 /** Describes one server after each event, and keeps the previous description if nothing changed. */
-class ServerWatch {
+class ServerViewCache {
   readonly #server: ScenarioServer
-  #source: Source | null = null
+  #logVersion: LogVersion | null = null
   #view: ServerView | null = null
 
   constructor(server: ScenarioServer) {
@@ -119,12 +121,12 @@ class ServerWatch {
 
   look(now: number, isRunning: boolean): ServerView {
     const { state } = this.#server
-    const view = state === null ? this.#stopped() : this.#running(state, now, isRunning)
-    this.#view = keptView(this.#view, view)
+    const view = state === null ? this.#stoppedView() : this.#runningView(state, now, isRunning)
+    this.#view = reuseViewIfEqual(this.#view, view)
     return this.#view
   }
 
-  #running(state: RaftState, now: number, isRunning: boolean): ServerView {
+  #runningView(state: RaftState, now: number, isRunning: boolean): ServerView {
     const { role } = state
     const { isSuspended, clock } = this.#server
     const length = state.options.electionTimeoutMaxMs
@@ -151,24 +153,24 @@ class ServerWatch {
   #logOf(state: RaftState): readonly EntryView[] {
     const { log } = state
     const { epoch, baseIndex, lastIndex } = log
-    const source = this.#source
+    const source = this.#logVersion
     const isKnown =
       source?.state === state &&
       source.epoch === epoch &&
       source.baseIndex === baseIndex &&
       source.lastIndex === lastIndex
     if (isKnown && this.#view !== null) return this.#view.log
-    this.#source = { state, epoch, baseIndex, lastIndex }
+    this.#logVersion = { state, epoch, baseIndex, lastIndex }
     return log.slice(log.firstIndex, lastIndex + 1).map(entryView)
   }
 
   /** Describes a stopped server from the contents of its disk. */
-  #stopped(): ServerView {
+  #stoppedView(): ServerView {
     if (this.#view?.status === 'stopped') {
       const isWiped = this.#view.log.length > 0 && this.#server.durable().entries.length === 0
       if (!isWiped) return this.#view
     }
-    this.#source = null
+    this.#logVersion = null
     return stoppedView(this.#server.id, this.#server.durable())
   }
 }
@@ -202,11 +204,11 @@ function peerView({ id, nextIndex, matchIndex }: PeerView): PeerView {
  * Returns the earlier description if it is still true, so that the page redraws only what has
  * changed. A timer that has only counted down is no change.
  */
-export function keptView(known: ServerView | null, view: ServerView): ServerView {
+export function reuseViewIfEqual(known: ServerView | null, view: ServerView): ServerView {
   if (known === null) return view
   const isOn = known.timer !== null && view.timer !== null && isSameTimer(known.timer, view.timer)
   const next = isOn ? { ...view, timer: known.timer } : view
-  return isSame(known, next) ? known : next
+  return isSameView(known, next) ? known : next
 }
 
 function isSameTimer(a: TimerView, b: TimerView): boolean {
@@ -216,7 +218,7 @@ function isSameTimer(a: TimerView, b: TimerView): boolean {
 }
 
 /** Whether two descriptions are equal. Their logs are equal only if they are the same object. */
-function isSame(a: ServerView, b: ServerView): boolean {
+function isSameView(a: ServerView, b: ServerView): boolean {
   if (a === b) return true
   const keys = Object.keys(a) as (keyof ServerView)[]
   return keys.every((key) => {

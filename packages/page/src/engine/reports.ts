@@ -29,7 +29,7 @@ const entriesMax = 60
 export class Reports {
   #servers: readonly ServerView[]
   /** Servers whose whole state was reported. */
-  readonly #known = new Set<string>()
+  readonly #fullyReported = new Set<string>()
   /** The servers that were seen running, to distinguish a restart from a first start. */
   readonly #seenRunning = new Set<string>()
   #startedAt: number | null = null
@@ -52,14 +52,14 @@ export class Reports {
   add(report: Report): Moment | null {
     const { server: id, at, changed, received, sent } = report
     if (report.isRemoved === true) return this.#remove(id, at)
-    const isKnown = this.#known.has(id)
+    const isKnown = this.#fullyReported.has(id)
     // A server that has joined the cluster later.
     const isNew = this.#servers.every((server) => server.id !== id)
     if (isNew) this.#servers = [...this.#servers, unknownServer(id)]
     const before = this.#servers
     const old = before.find((server) => server.id === id) as ServerView
     if (!isKnown && !report.isFirst && changed.status !== 'stopped') return null
-    this.#known.add(id)
+    this.#fullyReported.add(id)
     this.#advanceTo(at)
     const view = viewAfter(old, report, this.#time)
     this.#servers = before.map((server) => (server === old ? view : server))
@@ -69,12 +69,12 @@ export class Reports {
     const cause = causeOf(old, view, report)
     const sentMessages = sent.map(({ message }) => message)
     const event = { cause, before, after: this.#servers, sent: sentMessages }
-    const own = this.#isRemote ? tellContact(old, view) : this.#tellFirstStart(old, view)
+    const own = this.#isRemote ? tellReachability(old, view) : this.#tellFirstStart(old, view)
     const told = isKnown ? (own ?? tell(event)) : []
     if (view.status !== 'stopped') this.#seenRunning.add(id)
     return {
       time: this.#time,
-      what: cause.kind === 'commands' ? (told[0]?.text ?? '') : describe(cause, report),
+      what: cause.kind === 'commands' ? (told[0]?.text ?? '') : describeCause(cause, report),
       servers: this.#shownServers,
       arrived: arrived.at(-1) ?? null,
       inFlight: this.#inFlight.map((flight) => flight.id),
@@ -113,7 +113,7 @@ export class Reports {
 
   #remove(id: string, at: number): Moment {
     this.#advanceTo(at)
-    this.#known.delete(id)
+    this.#fullyReported.delete(id)
     this.#seenRunning.delete(id)
     this.#servers = this.#servers.filter((server) => server.id !== id)
     const what = `${nameOf(id)} is no longer a member of the cluster.`
@@ -130,19 +130,19 @@ export class Reports {
   }
 
   #recordSent(observed: ObservedMessage): void {
-    const known = this.#receivedEarly.find((flight) => isSame(flight, observed))
+    const known = this.#receivedEarly.find((flight) => isSameMessage(flight, observed))
     if (known !== undefined) {
       this.#receivedEarly = this.#receivedEarly.filter((flight) => flight !== known)
       return
     }
-    const flight = this.#flight(observed, this.#time)
+    const flight = this.#newFlight(observed, this.#time)
     this.#inFlight = [...this.#inFlight, flight]
     this.#changedFlights.push(flight)
   }
 
   #recordArrival(observed: ObservedMessage): number {
-    const known = this.#inFlight.find((flight) => isSame(flight, observed))
-    const flight = known ?? this.#flight(observed, Math.max(0, this.#time - 0.1))
+    const known = this.#inFlight.find((flight) => isSameMessage(flight, observed))
+    const flight = known ?? this.#newFlight(observed, Math.max(0, this.#time - 0.1))
     this.#inFlight = this.#inFlight.filter((one) => one !== known)
     const ended = { ...flight, endedAt: this.#time }
     if (known === undefined) this.#receivedEarly = [...this.#receivedEarly, ended]
@@ -161,7 +161,7 @@ export class Reports {
     )
   }
 
-  #flight({ message, text, isLoaded }: ObservedMessage, sentAt: number): Flight {
+  #newFlight({ message, text, isLoaded }: ObservedMessage, sentAt: number): Flight {
     const { from, to, term, kind } = message
     this.#lastFlight += 1
     return {
@@ -181,14 +181,14 @@ export class Reports {
 }
 
 /** Returns the story line for a server that becomes unreachable or reachable; otherwise null. */
-function tellContact(old: ServerView, { id, status }: ServerView): News[] | null {
+function tellReachability(old: ServerView, { id, status }: ServerView): News[] | null {
   if ((old.status === 'stopped') === (status === 'stopped')) return null
   if (status !== 'stopped') return [news(`${nameOf(id)} answers.`, { servers: [id] })]
   const label = `${nameOf(id)} unreachable`
   return [news(`${nameOf(id)} does not answer.`, { servers: [id], weight: 'headline', label })]
 }
 
-function isSame(flight: Flight, { message, text }: ObservedMessage): boolean {
+function isSameMessage(flight: Flight, { message, text }: ObservedMessage): boolean {
   return flight.text === text && flight.from === message.from && flight.to === message.to
 }
 
@@ -254,7 +254,7 @@ function causeOf(old: ServerView, view: ServerView, { received }: Report): Cause
   return message === undefined ? { kind: 'timer', id } : { kind: 'message', message }
 }
 
-function describe(cause: Cause, { server, sent }: Report): string {
+function describeCause(cause: Cause, { server, sent }: Report): string {
   const name = nameOf(server)
   const nameOfKind = (kind: string): string => kind.replace(/^./, (letter) => letter.toUpperCase())
   if (cause.kind === 'message') {

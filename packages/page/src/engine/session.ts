@@ -42,7 +42,7 @@ export interface Action {
 }
 
 /** An event that happens next, unless the user acts before it. */
-interface Planned {
+interface PlannedEvent {
   readonly time: number
   /** The script line that the event belongs to; Infinity once the script has ended. */
   readonly line: number
@@ -54,7 +54,7 @@ interface Planned {
 }
 
 /** Rounds a time to whole microseconds, so that a shared URL reproduces it exactly. */
-function round(time: number): number {
+function roundToMicroseconds(time: number): number {
   return Math.round(time * 1000) / 1000
 }
 
@@ -82,15 +82,15 @@ export class ClusterRun extends RecordedRun {
   #now = 0
   /** Whether clocks and messages advance on their own, instead of under the script's control. */
   #isFreeRunning = false
-  #events: Iterator<Planned, void>
-  #next: Planned | null = null
+  #events: Iterator<PlannedEvent, void>
+  #nextEvent: PlannedEvent | null = null
   #pauseMs = pauseMs
-  readonly #ids = new Map<SentMessage, number>()
+  readonly #flightIds = new Map<SentMessage, number>()
   /** The message that is being delivered. */
   #delivering: Carried | null = null
   readonly #savesDue = new Map<string, number>()
   #changedFlights = new Set<number>()
-  #cut: readonly string[] = []
+  #cutLinks: readonly string[] = []
 
   constructor(plan: Plan, protocol: Protocol = 'raft') {
     super()
@@ -109,7 +109,7 @@ export class ClusterRun extends RecordedRun {
     for (const command of script.beginning) if (!isSetup(command)) this.#cluster.act(command)
     this.#random = new Random(`${plan.seed}/page`)
     this.#guarantees = protocol === 'raft' ? new Guarantees(plan.mistake !== null) : null
-    this.#events = this.#play(script.parts)
+    this.#events = this.#playScript(script.parts)
     this.#record(0, 'The run begins', [], () => [])
   }
 
@@ -119,21 +119,21 @@ export class ClusterRun extends RecordedRun {
   }
 
   /** The next event, unless the user acts before it; null if there is none. */
-  peek(): Pick<Planned, 'time' | 'line'> | null {
+  peek(): Pick<PlannedEvent, 'time' | 'line'> | null {
     if (this.isOver) return null
     selectMistake(this.plan.mistake)
-    this.#next ??= this.#events.next().value ?? null
-    return this.#next
+    this.#nextEvent ??= this.#events.next().value ?? null
+    return this.#nextEvent
   }
 
   /** Runs the next event, at `earliest` or later. Returns false if there is none. */
   advance(earliest = 0): boolean {
     if (this.isOver) return false
     this.peek()
-    const event = this.#next
+    const event = this.#nextEvent
     if (this.actsBefore(event)) return true
     if (event === null) return false
-    this.#next = null
+    this.#nextEvent = null
     const chapter = event.chapter === null ? [] : [news(event.chapter, { weight: 'chapter' })]
     this.#record(Math.max(event.time, earliest), event.what, chapter, () => {
       event.run()
@@ -150,36 +150,36 @@ export class ClusterRun extends RecordedRun {
 
   interrupt({ time, text }: Action): void {
     const { ids } = this.#cluster
-    const at = this.#after(time)
+    const at = this.#afterLastEvent(time)
     if (this.#isFreeRunning) this.#passTime(at)
     this.#runFreely()
     // A user's action ends the script, and discards the script's next event.
     this.scriptEnd ??= this.#now
-    this.#next = null
+    this.#nextEvent = null
     this.#events = this.#unscriptedEvents()
     const commands = parseAction(text, ids)
-      .filter((step) => isFor(step, this.#protocol))
+      .filter((step) => appliesToProtocol(step, this.#protocol))
       .flatMap((step) => step.commands)
       .filter(isAction)
     this.#record(at, commands.length === 0 ? 'no change' : text, [], () => {
-      for (const command of commands) this.#carryOut(command)
+      for (const command of commands) this.#runCommand(command)
       return [{ kind: 'commands', commands }]
     })
   }
 
   /** Returns `time`, or just after the last event if that is later. */
-  #after(time: number): number {
-    return round(Math.max(time, this.#now + 0.001))
+  #afterLastEvent(time: number): number {
+    return roundToMicroseconds(Math.max(time, this.#now + 0.001))
   }
 
   // Playing the script.
 
-  *#play(parts: readonly ScriptStep[]): Generator<Planned, void> {
+  *#playScript(parts: readonly ScriptStep[]): Generator<PlannedEvent, void> {
     for (const { commands, chapter, isFirst, line } of parts) {
       // Reset the message counts, because expectations count only within their paragraph.
       if (isFirst) this.#cluster.network.countAnew()
       let comment = chapter
-      for (const event of this.#part(commands)) {
+      for (const event of this.#playStep(commands)) {
         yield { ...event, chapter: comment, line }
         comment = null
       }
@@ -189,22 +189,22 @@ export class ClusterRun extends RecordedRun {
     yield* this.#unscriptedEvents()
   }
 
-  *#part(commands: readonly ActionCommand[]): Generator<Planned, void> {
+  *#playStep(commands: readonly ActionCommand[]): Generator<PlannedEvent, void> {
     const [command] = commands
     if (command === undefined) return
-    if (commands.length > 1) yield this.#commands(commands)
+    if (commands.length > 1) yield this.#planCommands(commands)
     else if (command.kind === 'deliver') yield* this.#deliver(command)
     else if (command.kind === 'run') yield* this.#runFor(command.duration)
     else if (command.kind === 'expect') this.#expect(command)
-    else if (command.kind !== 'show') yield this.#commands(commands)
+    else if (command.kind !== 'show') yield this.#planCommands(commands)
   }
 
   /** Plans several commands as one event. */
-  #commands(commands: readonly ActionCommand[]): Planned {
-    const time = this.#after(this.#now + this.#pauseMs)
+  #planCommands(commands: readonly ActionCommand[]): PlannedEvent {
+    const time = this.#afterLastEvent(this.#now + this.#pauseMs)
     this.#pauseMs = pauseMs
     const all = (): void => {
-      for (const command of commands) this.#carryOut(command)
+      for (const command of commands) this.#runCommand(command)
     }
     return {
       time,
@@ -216,29 +216,32 @@ export class ClusterRun extends RecordedRun {
     }
   }
 
-  *#deliver({ which, rounds }: Extract<Command, { kind: 'deliver' }>): Generator<Planned, void> {
+  *#deliver({
+    which,
+    rounds,
+  }: Extract<Command, { kind: 'deliver' }>): Generator<PlannedEvent, void> {
     const { network } = this.#cluster
     // A script for a deliberate bug may name messages that the correct code never sends.
     if (network.matching(which).length === 0) return
     const deliveries = network.oneByOne(which, rounds)
     let next = deliveries.next()
     while (next.done !== true) {
-      const due = this.flights[this.#ids.get(next.value) ?? -1]?.dueAt ?? 0
-      yield this.#arrival(next.value, Math.max(due, this.#now + 1), () => {
+      const due = this.flights[this.#flightIds.get(next.value) ?? -1]?.dueAt ?? 0
+      yield this.#planArrival(next.value, Math.max(due, this.#now + 1), () => {
         next = deliveries.next()
       })
     }
   }
 
-  *#runFor(duration: number): Generator<Planned, void> {
+  *#runFor(duration: number): Generator<PlannedEvent, void> {
     const end = this.#now + duration
     this.#runFreely()
     for (const event of this.#unscriptedEvents()) {
       if (event.time > end) break
       yield event
     }
-    this.#passTime(round(end))
-    this.#now = round(end)
+    this.#passTime(roundToMicroseconds(end))
+    this.#now = roundToMicroseconds(end)
     this.#pauseMs = 0
     this.#isFreeRunning = false
     this.#subject.endDiskDelays()
@@ -261,26 +264,26 @@ export class ClusterRun extends RecordedRun {
     this.#subject.slowDisks()
   }
 
-  *#unscriptedEvents(): Generator<Planned, void> {
+  *#unscriptedEvents(): Generator<PlannedEvent, void> {
     for (let event = this.#earliestEvent(); event !== null; event = this.#earliestEvent())
       yield event
   }
 
   /** Returns the earliest pending event: a message's arrival, a disk write or a timer. */
-  #earliestEvent(): Planned | null {
+  #earliestEvent(): PlannedEvent | null {
     const { network, ids } = this.#cluster
     let time = Number.POSITIVE_INFINITY
-    let plan: ((at: number) => Planned) | null = null
+    let plan: ((at: number) => PlannedEvent) | null = null
     for (const datagram of network.datagrams) {
-      const due = this.flights[this.#ids.get(datagram) ?? -1]?.dueAt ?? this.#now
+      const due = this.flights[this.#flightIds.get(datagram) ?? -1]?.dueAt ?? this.#now
       if (due >= time || network.isHeld(datagram)) continue
       time = due
-      plan = (at) => this.#arrival(datagram, at, () => this.#receive(datagram))
+      plan = (at) => this.#planArrival(datagram, at, () => this.#receive(datagram))
     }
     for (const id of ids) {
       const { isDown, roleName, clock } = this.#cluster.server(id)
       if (isDown) continue
-      const saved = this.#subject.isSaving(id) ? this.#saveDue(id) : Number.POSITIVE_INFINITY
+      const saved = this.#subject.isSaving(id) ? this.#saveDueTime(id) : Number.POSITIVE_INFINITY
       if (saved < time) {
         time = saved
         plan = (at) => this.#save(id, at)
@@ -288,23 +291,23 @@ export class ClusterRun extends RecordedRun {
       const rings = this.#now + (clock.deadline ?? Number.POSITIVE_INFINITY) - clock.now()
       if (rings < time && roleName !== 'suspended') {
         time = rings
-        plan = (at) => this.#timer(id, at)
+        plan = (at) => this.#planTimeout(id, at)
       }
     }
-    return plan === null ? null : plan(this.#after(time))
+    return plan === null ? null : plan(this.#afterLastEvent(time))
   }
 
-  #saveDue(id: string): number {
+  #saveDueTime(id: string): number {
     const due = this.#savesDue.get(id) ?? this.#now + this.#random.between(diskMinMs, diskMaxMs)
     this.#savesDue.set(id, due)
     return due
   }
 
-  #arrival({ message }: SentMessage, time: number, run: () => void): Planned {
+  #planArrival({ message }: SentMessage, time: number, run: () => void): PlannedEvent {
     const kind = message.kind.replace(/^./, (letter) => letter.toUpperCase())
     const [to, from] = [nameOf(message.to), nameOf(message.from)]
     return {
-      time: this.#after(time),
+      time: this.#afterLastEvent(time),
       line: Number.POSITIVE_INFINITY,
       what: `${to} receives ${kind} from ${from}`,
       cause: { kind: 'message', message: this.#subject.describe(message, null).asRaft },
@@ -322,7 +325,7 @@ export class ClusterRun extends RecordedRun {
     else network.deliverOne(datagram)
   }
 
-  #save(id: string, time: number): Planned {
+  #save(id: string, time: number): PlannedEvent {
     const run = (): void => {
       this.#savesDue.delete(id)
       this.#subject.save(id)
@@ -331,7 +334,7 @@ export class ClusterRun extends RecordedRun {
     return this.#unscriptedEvent(time, what, { kind: 'disk', id }, run)
   }
 
-  #timer(id: string, time: number): Planned {
+  #planTimeout(id: string, time: number): PlannedEvent {
     const run = (): void => {
       const { clock } = this.#cluster.server(id)
       // Advance the clock to the deadline, because the rounded time may be slightly too early.
@@ -342,7 +345,7 @@ export class ClusterRun extends RecordedRun {
     return this.#unscriptedEvent(time, what, { kind: 'timer', id }, run)
   }
 
-  #unscriptedEvent(time: number, what: string, cause: Cause, run: () => void): Planned {
+  #unscriptedEvent(time: number, what: string, cause: Cause, run: () => void): PlannedEvent {
     return { time, line: Number.POSITIVE_INFINITY, what, cause, chapter: null, run }
   }
 
@@ -353,9 +356,9 @@ export class ClusterRun extends RecordedRun {
     }
   }
 
-  #carryOut(command: ActionCommand): void {
+  #runCommand(command: ActionCommand): void {
     this.#cluster.act(command)
-    this.#cut = this.#cutLinks()
+    this.#cutLinks = this.#findCutLinks()
     // Messages on a cut link are lost, unless the script has held them back.
     const { network } = this.#cluster
     for (const datagram of network.datagrams) {
@@ -379,8 +382,8 @@ export class ClusterRun extends RecordedRun {
     } catch (error) {
       breach = breachOf(error)
     }
-    const arrived = this.#deliveredIn(causes)
-    const sent = this.#track()
+    const arrived = this.#deliveredFlightId(causes)
+    const sent = this.#trackFlights()
     const servers = this.#cluster.ids.map((id) => this.#subject.look(id, time, this.#isFreeRunning))
     const news = causes.flatMap((cause) => tell({ cause, before, after: servers, sent }))
     this.moments.push({
@@ -389,8 +392,8 @@ export class ClusterRun extends RecordedRun {
       what: causes[0]?.kind === 'commands' ? (news[0]?.text ?? what) : what,
       servers,
       arrived,
-      inFlight: this.#cluster.network.datagrams.map((one) => this.#ids.get(one) as number),
-      cut: this.#cut,
+      inFlight: this.#cluster.network.datagrams.map((one) => this.#flightIds.get(one) as number),
+      cut: this.#cutLinks,
       news: [...chapter, ...news],
       breach: breach ?? this.#guarantees?.check(before, servers) ?? null,
     })
@@ -398,14 +401,14 @@ export class ClusterRun extends RecordedRun {
     this.#cluster.transcript.take()
   }
 
-  /** The id of the message that caused an event. Called before {@link #track} forgets it. */
-  #deliveredIn([cause]: readonly Cause[]): number | null {
+  /** The id of the message that caused an event. Called before {@link #trackFlights} forgets it. */
+  #deliveredFlightId([cause]: readonly Cause[]): number | null {
     if (cause?.kind !== 'message') return null
     const last = this.#cluster.network.delivered.at(-1)
-    return last === undefined ? null : (this.#ids.get(last) ?? null)
+    return last === undefined ? null : (this.#flightIds.get(last) ?? null)
   }
 
-  #cutLinks(): readonly string[] {
+  #findCutLinks(): readonly string[] {
     const { ids, network } = this.#cluster
     return ids.flatMap((from) =>
       ids.filter((to) => to !== from && network.isCut(from, to)).map((to) => `${from}→${to}`),
@@ -413,26 +416,26 @@ export class ClusterRun extends RecordedRun {
   }
 
   /** Updates the records of the messages in flight. Returns the newly sent messages. */
-  #track(): StoryMessage[] {
+  #trackFlights(): StoryMessage[] {
     const { network } = this.#cluster
     const present = new Set(network.datagrams)
-    const gone = [...this.#ids].filter(([datagram]) => !present.has(datagram))
+    const gone = [...this.#flightIds].filter(([datagram]) => !present.has(datagram))
     const sent: StoryMessage[] = []
     for (const datagram of network.datagrams) {
-      if (this.#ids.has(datagram)) continue
+      if (this.#flightIds.has(datagram)) continue
       // Holding or releasing a message creates a new datagram object, which keeps the old id.
       const at = gone.findIndex(([one]) => {
         return one.message === datagram.message && !network.delivered.includes(one)
       })
       const [known] = at < 0 ? [] : gone.splice(at, 1)
       if (known !== undefined) {
-        this.#ids.delete(known[0])
-        this.#ids.set(datagram, known[1])
+        this.#flightIds.delete(known[0])
+        this.#flightIds.set(datagram, known[1])
         continue
       }
       sent.push(this.#recordSent(datagram))
     }
-    for (const [datagram, id] of gone) this.#end(datagram, id)
+    for (const [datagram, id] of gone) this.#endFlight(datagram, id)
     return sent
   }
 
@@ -444,18 +447,22 @@ export class ClusterRun extends RecordedRun {
     const described = this.#subject.describe(message, this.#delivering)
     const { asRaft, text, term, isRequest, isLoaded } = described
     const kind = isRequest ? 'request' : 'answer'
-    const times = { sentAt: this.#now, dueAt: round(this.#now + delay), endedAt: null }
+    const times = {
+      sentAt: this.#now,
+      dueAt: roundToMicroseconds(this.#now + delay),
+      endedAt: null,
+    }
     this.flights.push({ id, from, to, kind, isLoaded, term, text, ...times, isLost: false })
     this.#changedFlights.add(id)
-    this.#ids.set(datagram, id)
+    this.#flightIds.set(datagram, id)
     return asRaft
   }
 
-  #end(datagram: SentMessage, id: number): void {
+  #endFlight(datagram: SentMessage, id: number): void {
     const { isDown, roleName } = this.#cluster.server(datagram.to)
     const isGone = isDown || roleName === 'suspended'
     const isLost = isGone || !this.#cluster.network.delivered.includes(datagram)
-    this.#ids.delete(datagram)
+    this.#flightIds.delete(datagram)
     this.flights[id] = { ...(this.flights[id] as Flight), endedAt: this.#now, isLost }
     this.#changedFlights.add(id)
   }
@@ -496,14 +503,16 @@ interface Script {
   readonly parts: readonly ScriptStep[]
 }
 
-function isFor({ only }: Step, protocol: Protocol): boolean {
+function appliesToProtocol({ only }: Step, protocol: Protocol): boolean {
   return only === null || only === protocol
 }
 
 function readScript(text: string, protocol: Protocol): Script {
   const lines = text.split('\n')
   const { blocks } = parseScenario(text)
-  const own = blocks.flatMap((block) => block.steps).filter((one) => isFor(one, protocol))
+  const own = blocks
+    .flatMap((block) => block.steps)
+    .filter((one) => appliesToProtocol(one, protocol))
   const firsts = new Set(blocks.map((block) => block.steps[0]))
   const first = own.findIndex(({ commands }) => !commands.every(isBeginning))
   const split = first < 0 ? own.length : first

@@ -36,9 +36,9 @@ export interface StoryEvent {
   readonly sent: readonly StoryMessage[]
 }
 
-type Details = Partial<Omit<News, 'text'>>
+type NewsDetails = Partial<Omit<News, 'text'>>
 
-export function news(text: string, details: Details): News {
+export function news(text: string, details: NewsDetails): News {
   return {
     text,
     ofMany: null,
@@ -84,7 +84,7 @@ function tellRole(old: ServerView, server: ServerView, change: StoryEvent): News
 
 function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change: StoryEvent): News {
   const name = nameOf(id)
-  const details: Details = { servers: [id], term: currentTerm, weight: 'headline' }
+  const details: NewsDetails = { servers: [id], term: currentTerm, weight: 'headline' }
   const { cause } = change
   if (cause.kind === 'message' && cause.message.kind === 'timeoutNowRequest') {
     const from = nameOf(cause.message.from)
@@ -130,7 +130,7 @@ function tellStepDown(old: ServerView, server: ServerView, { cause }: StoryEvent
   // A server of ALPO does not remember its leader.
   const leaderId = server.leaderId ?? (cause.kind === 'message' ? cause.message.from : null)
   const name = nameOf(id)
-  const details: Details = { servers: [id], term: currentTerm }
+  const details: NewsDetails = { servers: [id], term: currentTerm }
   const isNewTerm = currentTerm > old.currentTerm
   if (old.role !== 'leader') {
     const winner = leaderId === null ? null : nameOf(leaderId)
@@ -162,7 +162,8 @@ function tellVote(old: ServerView, server: ServerView, { cause }: StoryEvent): N
       rule: 'vote',
       why:
         `${name} had not voted for another candidate in term ${currentTerm}. Its own log ` +
-        `${endOf(...lastOf(server))}, that of ${candidate} ${endOf(lastLogIndex, lastLogTerm)}.`,
+        `${logEndText(...lastIndexAndTerm(server))}, ` +
+        `that of ${candidate} ${logEndText(lastLogIndex, lastLogTerm)}.`,
       servers: [id],
       term: currentTerm,
     }),
@@ -177,19 +178,19 @@ function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
   const server = after.find(({ id }) => id === message.to)
   if (answer === undefined || server === undefined) return []
   const [name, sender] = [nameOf(server.id), nameOf(message.from)]
-  const details: Details = { servers: [server.id, message.from], term: server.currentTerm }
+  const details: NewsDetails = { servers: [server.id, message.from], term: server.currentTerm }
   if (answer.kind === 'requestVoteResponse' && !answer.voteGranted) {
     if (message.kind !== 'requestVoteRequest') return []
     const { term, lastLogIndex, lastLogTerm } = message
-    const [lastIndex, lastTerm] = lastOf(server)
+    const [lastIndex, lastTerm] = lastIndexAndTerm(server)
     const isOld = lastLogTerm < lastTerm || (lastLogTerm === lastTerm && lastLogIndex < lastIndex)
     const isFree = server.votedFor === null || server.votedFor === message.from
     const rule = term < server.currentTerm ? 'terms' : isOld || isFree ? 'restriction' : 'vote'
     const [its, their] = {
       terms: [`it is in term ${server.currentTerm} already`, 'they are in a later term'],
       restriction: [
-        `its own log ${endOf(lastIndex, lastTerm)}, that of ${sender} ` +
-          `${endOf(lastLogIndex, lastLogTerm)}`,
+        `its own log ${logEndText(lastIndex, lastTerm)}, that of ${sender} ` +
+          `${logEndText(lastLogIndex, lastLogTerm)}`,
         'their own logs are newer',
       ],
       vote: [
@@ -219,7 +220,7 @@ function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
 function tellLog(old: ServerView, server: ServerView): News[] {
   if (old.log === server.log) return []
   const name = nameOf(server.id)
-  const details: Details = { servers: [server.id], term: server.currentTerm }
+  const details: NewsDetails = { servers: [server.id], term: server.currentTerm }
   const kept = lastCommonIndex(old, server)
   const removed = old.baseIndex + old.log.length - kept
   const added = server.log.filter(({ index }) => index > kept)
@@ -260,7 +261,7 @@ function tellCommit(old: ServerView, server: ServerView, { after }: StoryEvent):
   const entry = log[commitIndex - 1 - baseIndex]
   if (role !== 'leader') {
     const what = `that entry ${commitIndex} is committed, and`
-    const details: Details = { servers: [id], index: commitIndex, term: currentTerm }
+    const details: NewsDetails = { servers: [id], index: commitIndex, term: currentTerm }
     const ofMany = `learn ${what} apply it.`
     const text = `${name} learns ${what} applies it.`
     return [news(text, { ...details, ofMany, rule: 'learn', weight: 'minor' })]
@@ -292,11 +293,11 @@ function tellCommit(old: ServerView, server: ServerView, { after }: StoryEvent):
   ]
 }
 
-function lastOf({ log, baseIndex }: ServerView): [index: number, term: number] {
+function lastIndexAndTerm({ log, baseIndex }: ServerView): [index: number, term: number] {
   return [baseIndex + log.length, log.at(-1)?.term ?? 0]
 }
 
-function endOf(index: number, term: number): string {
+function logEndText(index: number, term: number): string {
   return index === 0 ? 'is empty' : `ends with entry ${index} of term ${term}`
 }
 
@@ -333,7 +334,7 @@ function tellProposal({ id, commands }: Proposal, { before, after }: StoryEvent)
 
 /** Returns the sentences for a script command; none if only the command's effects are described. */
 function tellCommand(command: ActionCommand): News[] {
-  const act = (text: string, details: Details): News[] => [
+  const act = (text: string, details: NewsDetails): News[] => [
     news(text, { weight: 'headline', ...details }),
   ]
   switch (command.kind) {
@@ -367,7 +368,7 @@ function tellCommand(command: ActionCommand): News[] {
 
 function tellNetwork(
   command: ActionCommand,
-  act: (text: string, details: Details) => News[],
+  act: (text: string, details: NewsDetails) => News[],
 ): News[] {
   switch (command.kind) {
     case 'cut':

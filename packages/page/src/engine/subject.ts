@@ -30,7 +30,7 @@ export interface Subject {
   /** Describes a server. If nothing has changed, the result is the same object as before. */
   look(id: string, now: number, isRunning: boolean): ServerView
   /** Describes a message. `request` is the message whose delivery caused it, if any. */
-  describe(message: Carried, request: Carried | null): Described
+  describe(message: Carried, request: Carried | null): MessageDescription
   /** Whether the server waits for its disk. */
   isSaving(id: string): boolean
   /** Completes the write that the server waits for. */
@@ -41,7 +41,7 @@ export interface Subject {
   endDiskDelays(): void
 }
 
-export interface Described {
+export interface MessageDescription {
   /** The message as the story needs it, in the words of Raft. */
   readonly asRaft: StoryMessage
   readonly text: string

@@ -34,29 +34,29 @@ const eventsPerResponseMax = 2000
 
 let session: RecordedRun | null = null
 
-function answer(request: Request): Progress {
+function handleRequest(request: Request): Progress {
   if (request.kind === 'open') {
     const run = openRun(request.plan)
     session = run
     run.runWhile(() => run.scriptEnd === null)
     run.runTo(request.until)
-    return progress(session, 0, request.kind)
+    return progressOf(session, 0, request.kind)
   }
   if (session === null) throw new Error('a session is opened first')
-  if (request.kind === 'act') return act(session, request.action)
+  if (request.kind === 'act') return applyAction(session, request.action)
   const from = session.moments.length
   for (let i = 0; i < eventsPerResponseMax && session.last.time < request.until; i++) {
     if (!session.advance()) break
   }
-  return progress(session, from, request.kind)
+  return progressOf(session, from, request.kind)
 }
 
-function act(current: RecordedRun, action: Action): Progress {
+function applyAction(current: RecordedRun, action: Action): Progress {
   const { plan, last, moments } = current
   if (action.time >= last.time) {
     const from = moments.length
     current.act(action)
-    return progress(current, from, 'act')
+    return progressOf(current, from, 'act')
   }
   const actions = plan.actions.filter(({ time }) => time <= action.time)
   const from = moments.findIndex(({ time }) => time > action.time)
@@ -65,10 +65,10 @@ function act(current: RecordedRun, action: Action): Progress {
   branch.runWhile(() => branch.moments.length < from)
   branch.act(action)
   session = branch
-  return progress(branch, from, 'act')
+  return progressOf(branch, from, 'act')
 }
 
-function progress(of: RecordedRun, from: number, to: Request['kind']): Progress {
+function progressOf(of: RecordedRun, from: number, to: Request['kind']): Progress {
   return {
     plan: of.plan,
     from,
@@ -89,7 +89,7 @@ interface Scope {
 const scope = globalThis as unknown as Scope
 scope.onmessage = ({ data }) => {
   try {
-    scope.postMessage(answer(data))
+    scope.postMessage(handleRequest(data))
   } catch (error) {
     // The plan comes from the page's URL, which a user may have edited.
     const problem = error instanceof Error ? error.message : String(error)

@@ -6,7 +6,7 @@ import type { Situation } from './situations.ts'
 
 const command = 'node bin/kontiki.js experiment alpo-vs-raft'
 
-const together: Situation = {
+const electionInBoth: Situation = {
   id: 'alpo-election',
   title: 'An election in both protocols',
   about: 'ALPO and Raft elect a leader, and commit a command. At first sight they do the same.',
@@ -122,4 +122,4 @@ const oldEntry: Situation = {
   script: oldEntryScript,
 }
 
-export const alpoSituations: readonly Situation[] = [together, twoVotes, oldEntry, noWinner]
+export const alpoSituations: readonly Situation[] = [electionInBoth, twoVotes, oldEntry, noWinner]

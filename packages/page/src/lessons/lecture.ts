@@ -5,12 +5,12 @@
 import { oldEntryScript } from './alpo.ts'
 import type { Situation } from './situations.ts'
 
-interface Answered extends Omit<Situation, 'about' | 'command'> {
+interface LectureSituation extends Omit<Situation, 'about' | 'command'> {
   /** The name of the experiment that measures or shows the same in the terminal. */
   readonly experiment: string
 }
 
-function lecture({ experiment, ...situation }: Answered): Situation {
+function lecture({ experiment, ...situation }: LectureSituation): Situation {
   return {
     ...situation,
     about: situation.question,

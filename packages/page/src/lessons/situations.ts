@@ -348,7 +348,7 @@ expect leader 3; expect logs equal; expect log 1,2,4,6
 `,
 }
 
-function empty(servers: number, name: string): Situation {
+function unscriptedSituation(servers: number, name: string): Situation {
   const ids = Array.from({ length: servers }, (_, i) => i + 1)
   return {
     id: `servers-${servers}`,
@@ -376,7 +376,12 @@ export const groups: readonly Group[] = [
   { title: 'ALPO, the predecessor, beside Raft', situations: alpoSituations },
   {
     title: 'Your own cluster',
-    situations: [empty(3, 'Three'), empty(5, 'Five'), empty(7, 'Seven'), empty(9, 'Nine')],
+    situations: [
+      unscriptedSituation(3, 'Three'),
+      unscriptedSituation(5, 'Five'),
+      unscriptedSituation(7, 'Seven'),
+      unscriptedSituation(9, 'Nine'),
+    ],
   },
 ]
 

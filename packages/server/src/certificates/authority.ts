@@ -45,9 +45,12 @@ export function writeCertificates(
     const { caFile, certFile, keyFile } = tlsFilesIn(folder)
     // A renewal changes one file, so a server never reads a certificate with the wrong key.
     const key = openKey(keyFile)
-    if (!existsSync(caFile)) replace(caFile, authority.certificate)
+    if (!existsSync(caFile)) writePrivateFile(caFile, authority.certificate)
     const [purposes, cluster] = [purposesOf(holder.host), clusterId ?? existingClusterId(certFile)]
-    replace(certFile, certificateOf(holder.name, key, until, purposes, authority.key, cluster))
+    writePrivateFile(
+      certFile,
+      certificateOf(holder.name, key, until, purposes, authority.key, cluster),
+    )
     const kind = holder.host === undefined ? 'client' : 'server'
     return `${folder}: for the ${kind} ${holder.name}, until ${until.toISOString().slice(0, 10)}`
   })
@@ -58,9 +61,9 @@ export function writeCertificates(
 export function writeTlsFolder({ rules }: TlsFiles, folder: string): void {
   const { caFile, certFile, keyFile } = tlsFilesIn(folder)
   if (existsSync(keyFile)) throw new Error(`${keyFile} exists; use a new directory`)
-  replace(caFile, String(rules?.options.ca))
-  replace(certFile, String(rules?.options.cert))
-  replace(keyFile, String(rules?.options.key))
+  writePrivateFile(caFile, String(rules?.options.ca))
+  writePrivateFile(certFile, String(rules?.options.cert))
+  writePrivateFile(keyFile, String(rules?.options.key))
 }
 
 /** Returns self-signed TLS with an in-memory key. It encrypts, but authenticates no peer. */
@@ -86,7 +89,9 @@ function requireOwnFolders(directory: string, holders: readonly CertificateHolde
   for (const { name, host } of holders) {
     const { certFile } = tlsFilesIn(join(directory, name))
     requireAuthorityOf(certFile)
-    const former = existsSync(certFile) ? load(certFile, (pem) => new X509Certificate(pem)) : null
+    const former = existsSync(certFile)
+      ? readPemFile(certFile, (pem) => new X509Certificate(pem))
+      : null
     const isOtherKind = former !== null && !former.subjectAltName !== (host === undefined)
     if (taken.has(name) || isOtherKind) throw new Error(`the name ${name} is taken; use another`)
     taken.add(name)
@@ -96,7 +101,7 @@ function requireOwnFolders(directory: string, holders: readonly CertificateHolde
 /** Returns the cluster id in an existing certificate, which a renewal keeps; '' if it has none. */
 function existingClusterId(certFile: string): string {
   if (!existsSync(certFile)) return ''
-  return clusterOf(load(certFile, (pem) => new X509Certificate(pem)).toLegacyObject())
+  return clusterOf(readPemFile(certFile, (pem) => new X509Certificate(pem)).toLegacyObject())
 }
 
 function openAuthority(folder: string): { key: KeyObject; certificate: string } {
@@ -104,9 +109,9 @@ function openAuthority(folder: string): { key: KeyObject; certificate: string } 
   const path = join(folder, 'ca.crt')
   if (!existsSync(path)) {
     const until = new Date(Date.now() + authorityDays * dayMs)
-    replace(path, certificateOf(authorityName(key), key, until, authorityPurposes(), key))
+    writePrivateFile(path, certificateOf(authorityName(key), key, until, authorityPurposes(), key))
   }
-  const certificate = load(path, (pem) => new X509Certificate(pem))
+  const certificate = readPemFile(path, (pem) => new X509Certificate(pem))
   if (certificate.subject !== `CN=${authorityName(key)}`) {
     throw new Error(`${folder} is not an authority of kontiki certs; use a new directory`)
   }
@@ -117,12 +122,12 @@ function openAuthority(folder: string): { key: KeyObject; certificate: string } 
 function openKey(path: string): KeyObject {
   if (!existsSync(path)) {
     const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
-    replace(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString())
+    writePrivateFile(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString())
   }
-  return load(path, createPrivateKey)
+  return readPemFile(path, createPrivateKey)
 }
 
-function load<Content>(path: string, parse: (pem: string) => Content): Content {
+function readPemFile<Content>(path: string, parse: (pem: string) => Content): Content {
   try {
     return parse(readTextFile(path))
   } catch (error) {
@@ -131,7 +136,7 @@ function load<Content>(path: string, parse: (pem: string) => Content): Content {
 }
 
 /** Writes a file atomically, and makes it readable only by this user. */
-function replace(path: string, text: string): void {
+function writePrivateFile(path: string, text: string): void {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
     writeFileSync(`${path}.new`, text, { mode: 0o600, flush: true })

@@ -113,7 +113,7 @@ export interface StoreServer {
   readonly address: string
 }
 
-const hint = 'give a file, or a list such as a=host:5001,b=host:5002,c=host:5003'
+const serversHint = 'give a file, or a list such as a=host:5001,b=host:5002,c=host:5003'
 
 /** Matches server names that are safe to use in a list, a file name and a table. */
 const namePattern = /^[A-Za-z0-9][\w.:[\]-]{0,99}$/
@@ -124,15 +124,15 @@ const namePattern = /^[A-Za-z0-9][\w.:[\]-]{0,99}$/
  * Throws {@link ServerListError} with the position and the problem.
  */
 export function readServers(given: string): readonly StoreServer[] {
-  if (given.trim() === '') throw new ServerListError(`--servers is empty; ${hint}`)
-  const file = isList(given) ? null : given
+  if (given.trim() === '') throw new ServerListError(`--servers is empty; ${serversHint}`)
+  const file = isServerList(given) ? null : given
   const text = file === null ? unquoted(given) : readFile(file)
   const lines = linesWithoutComments(text).map(addressesIn)
   const servers = listedServers(lines, { file, serversMax, nameProblem, addressProblem })
   return servers.map(({ id, address }) => ({ id: id ?? address, address }))
 }
 
-function isList(given: string): boolean {
+function isServerList(given: string): boolean {
   if (given.includes('://')) return true
   return !given.includes('/') && /=|:\d+\s*(,|$)/.test(unquoted(given))
 }
@@ -141,7 +141,7 @@ function readFile(file: string): string {
   try {
     return readTextFile(file)
   } catch (error) {
-    throw new ServerListError(`cannot read ${file}: ${systemReason(error)}; ${hint}`)
+    throw new ServerListError(`cannot read ${file}: ${systemReason(error)}; ${serversHint}`)
   }
 }
 
@@ -193,7 +193,7 @@ export function serversOption(): Option {
 
 /** Validates a list of servers. If the value is a file's path, the file is read later. */
 export function serverList(given: string): string {
-  if (isList(given)) withUsageError(() => readServers(given))
+  if (isServerList(given)) withUsageError(() => readServers(given))
   return given
 }
 

@@ -46,11 +46,11 @@ export function completionCommand(name: string, load: ProgramLoader): Command {
     .action(async (shell: Shell, words: readonly string[]) => {
       if (words.length === 0) return void process.stdout.write(scripts[shell](name))
       const found = candidates(await load(words.slice(0, -1)), words)
-      process.stdout.write(found.map((one) => `${lineFor(shell, one)}\n`).join(''))
+      process.stdout.write(found.map((one) => `${completionLine(shell, one)}\n`).join(''))
     })
 }
 
-function lineFor(shell: Shell, [word, description]: Candidate): string {
+function completionLine(shell: Shell, [word, description]: Candidate): string {
   if (shell === 'bash' || description === '') return word
   return `${word}${shell === 'zsh' ? ':' : '\t'}${description.replace(/\s+/g, ' ')}`
 }
@@ -68,18 +68,19 @@ export function candidates(program: Command, words: readonly string[]): Candidat
     if (open === undefined) command = command.commands.find(isCalled) ?? command
     open = optionsOf(command).find(({ long, required }) => required && long === word)
   }
-  const all = open === undefined ? wordsOf(command, last) : plain(open.argChoices)
+  const all =
+    open === undefined ? candidatesFor(command, last) : withoutDescriptions(open.argChoices)
   return all.filter(([word]) => word.startsWith(last))
 }
 
-function wordsOf(command: Command, last: string): Candidate[] {
+function candidatesFor(command: Command, last: string): Candidate[] {
   if (last.startsWith('-')) {
     return optionsOf(command).map(({ long = '', description }) => [long, description])
   }
   const commands = command.createHelp().visibleCommands(command)
   return [
     ...commands.map((one): Candidate => [one.name(), one.summary() || one.description()]),
-    ...command.registeredArguments.flatMap(({ argChoices }) => plain(argChoices)),
+    ...command.registeredArguments.flatMap(({ argChoices }) => withoutDescriptions(argChoices)),
   ]
 }
 
@@ -90,6 +91,6 @@ function optionsOf(command: Command): Option[] {
   return [...own, ...inherited.filter(({ hidden }) => !hidden)]
 }
 
-function plain(choices: readonly string[] = []): Candidate[] {
+function withoutDescriptions(choices: readonly string[] = []): Candidate[] {
   return choices.map((word) => [word, ''])
 }

@@ -30,7 +30,7 @@ export function applyConfigFile(command: Command, path: string): void {
     }
     try {
       const value = optionValue(option, node)
-      if (value === undefined || isSet(command, option)) continue
+      if (value === undefined || isOptionSet(command, option)) continue
       command.setOptionValueWithSource(option.attributeName(), value, place)
     } catch (error) {
       if (!(error instanceof InvalidArgumentError)) throw error
@@ -39,7 +39,7 @@ export function applyConfigFile(command: Command, path: string): void {
   }
 }
 
-function isSet(command: Command, option: Option): boolean {
+function isOptionSet(command: Command, option: Option): boolean {
   // The environment can also turn a switch off.
   if (option.isBoolean() && variableOf(option.name()) in process.env) return true
   return (command.getOptionValueSource(option.attributeName()) ?? 'default') !== 'default'
@@ -57,7 +57,7 @@ function hintFor(name: string, options: readonly Option[]): string {
 }
 
 /** Advice for common YAML errors, by error code. */
-const remedies: Readonly<Record<string, string>> = {
+const yamlErrorAdvice: Readonly<Record<string, string>> = {
   BAD_DQ_ESCAPE: 'put a path with backslashes in single quotes',
   BAD_SCALAR_START: 'variables are not expanded, and such a value needs quotes',
   MISSING_CHAR: 'check the quotes, and the space after each colon',
@@ -77,7 +77,7 @@ function entriesIn(path: string): ConfigEntry[] {
   const [problem] = [...document.errors, ...document.warnings]
   if (problem !== undefined) {
     const reason = problem.code === 'MULTIPLE_DOCS' ? 'use only one document' : problem.message
-    const remedy = remedies[problem.code]
+    const remedy = yamlErrorAdvice[problem.code]
     const advice = remedy === undefined ? '' : `; ${remedy}`
     throw new Error(`${placeOf(problem.pos[0])}: invalid YAML: ${reason}${advice}`)
   }

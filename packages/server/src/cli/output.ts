@@ -39,7 +39,7 @@ export function printLines(lines: readonly string[] | ((paint: Paint) => string[
   return stdout.write(`${shown.join('\n')}\n`)
 }
 
-const gap = '  '
+const columnGap = '  '
 
 /** Returns the lines of a table. A row may have fewer cells than there are columns. */
 export function tableLines(
@@ -54,7 +54,7 @@ export function tableLines(
   const line = (cells: readonly string[]): string =>
     columns
       .map((column, i) => padded(cells[i] ?? '', widths[i] ?? 0, column.align ?? 'left'))
-      .join(gap)
+      .join(columnGap)
       .trimEnd()
   return [paint('bold', line(titles)), ...rows.map(line)]
 }

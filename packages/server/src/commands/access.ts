@@ -20,7 +20,7 @@ type Flags = ClusterFlags & { readonly password?: boolean; readonly prefix?: tru
 
 const passwordVariable = 'KONTIKI_NEW_PASSWORD'
 const prefixHelp = 'all keys that begin with this one'
-const types = { read: 'read', write: 'write', readwrite: 'readWrite' } as const
+const permissionTypes = { read: 'read', write: 'write', readwrite: 'readWrite' } as const
 
 /** The first change activates access control, which takes a moment, so changes are retried. */
 const [attemptsMax, pauseMs] = [25, 200]
@@ -67,17 +67,19 @@ export function accessCommand(): Command {
     send(flags, { action: 'revokeRole', user, role }),
   )
   add('grant <role>', 'Gives a role the permission for a key.')
-    .addArgument(new Argument('<type>', 'what the role may do').choices(Object.keys(types)))
+    .addArgument(
+      new Argument('<type>', 'what the role may do').choices(Object.keys(permissionTypes)),
+    )
     .argument('<key>')
     .option('--prefix', prefixHelp)
-    .action((role, type: keyof typeof types, key, flags) => {
-      const keys = keysOf(key, flags)
-      return send(flags, { action: 'grantPermission', role, type: types[type], keys })
+    .action((role, type: keyof typeof permissionTypes, key, flags) => {
+      const keys = keyRangeOf(key, flags)
+      return send(flags, { action: 'grantPermission', role, type: permissionTypes[type], keys })
     })
   add('revoke <role> <key>', 'Takes the permission for a key from a role.')
     .option('--prefix', prefixHelp)
     .action((role, key, flags) => {
-      return send(flags, { action: 'revokePermission', role, keys: keysOf(key, flags) })
+      return send(flags, { action: 'revokePermission', role, keys: keyRangeOf(key, flags) })
     })
   add('enable', 'Makes clients log in. The user root must have the role root.').action((flags) =>
     send(flags, { action: 'enable', secret: newSecret() }),
@@ -88,7 +90,7 @@ export function accessCommand(): Command {
   return access
 }
 
-function keysOf(text: string, { prefix }: Flags): KeyRange {
+function keyRangeOf(text: string, { prefix }: Flags): KeyRange {
   const key = utf8Encode(text)
   return prefix ? keysWithPrefix(key) : { kind: 'key', key }
 }

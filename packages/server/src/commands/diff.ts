@@ -127,7 +127,7 @@ export type LogComparison =
     }
 
 export function compareLogs(one: ComparedLog, other: ComparedLog): LogComparison {
-  const from = Math.max(firstOf(one), firstOf(other))
+  const from = Math.max(firstIndexOf(one), firstIndexOf(other))
   const to = Math.min(one.lastIndex, other.lastIndex)
   if (from > to) return { kind: 'apart' }
   const common = one.entries.filter(({ index }) => index >= from && index <= to)
@@ -139,7 +139,7 @@ export function compareLogs(one: ComparedLog, other: ComparedLog): LogComparison
   return { kind: 'different', index, one: first, other: entryAt(other, index), breaksMatching }
 }
 
-function firstOf({ entries, lastIndex }: ComparedLog): LogIndex {
+function firstIndexOf({ entries, lastIndex }: ComparedLog): LogIndex {
   return entries[0]?.index ?? lastIndex + 1
 }
 

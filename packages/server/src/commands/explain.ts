@@ -27,7 +27,7 @@ export function explainCommand(): Command {
       if (found[0]?.weight === 'note' && storeStatsOf(view))
         found.push(...(await findQueueProblems(given)))
       if (given.json) printLines([JSON.stringify({ findings: found, servers: view.servers })])
-      else printLines((paint) => textOf(found, given.recent ? view : null, paint))
+      else printLines((paint) => findingLines(found, given.recent ? view : null, paint))
       process.exitCode = found.some(({ weight }) => weight === 'fault') ? 1 : 0
     })
 }
@@ -42,7 +42,11 @@ async function findQueueProblems(given: StatusFlags): Promise<Finding[]> {
 }
 
 /** Formats the findings. Faults are marked with `!`, which is easy to see and to grep. */
-function textOf(found: readonly Finding[], recent: ClusterView | null, paint: Paint): string[] {
+function findingLines(
+  found: readonly Finding[],
+  recent: ClusterView | null,
+  paint: Paint,
+): string[] {
   const lines = found.map(({ server, weight, text }) => {
     const mark = weight === 'fault' ? paint('red', '!') : ' '
     return `${mark} ${server === null ? '' : `${server} `}${text}`

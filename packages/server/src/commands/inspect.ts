@@ -25,7 +25,7 @@ import { wholeNumber } from '../cli/arguments.ts'
 import { complain, systemReason } from '../cli/errors.ts'
 import { printLines } from '../cli/output.ts'
 import { exitOnOutputError } from '../cli/signals.ts'
-import { checkFiles, problemsOfFiles, weights } from './recovery-files.ts'
+import { checkFiles, problemsOfFiles, problemWeights } from './recovery-files.ts'
 
 interface InspectFlags {
   readonly entries?: true
@@ -76,7 +76,7 @@ export function inspectCommand(): Command {
               [],
             )
       for (const { line } of fileProblems) complain('kontiki inspect', line)
-      const isDamaged = fileProblems.some(({ weight }) => weight >= weights.damaged)
+      const isDamaged = fileProblems.some(({ weight }) => weight >= problemWeights.damaged)
       process.exitCode = problems.length > 0 || isDamaged ? 1 : 0
     })
 }

@@ -63,16 +63,16 @@ export function transferCommand(): Command {
   return multiStepCommand('transfer', 'moves the leadership to another server, without an outage')
     .argument('[server]', 'the new leader (default: the most up-to-date voter)')
     .action((to: string | undefined, given: MemberFlags) => {
-      return run('transfer', given, (admin, settings) => {
+      return runAdminAction('transfer', given, (admin, settings) => {
         return admin.transferLeadership(to ?? null, settings)
       })
     })
 }
 
 function listCommand(): Command {
-  return command('list', 'shows the members, as reported by the leader').action(
+  return adminCommand('list', 'shows the members, as reported by the leader').action(
     (given: MemberFlags) => {
-      return run('member list', given, (admin) => {
+      return runAdminAction('member list', given, (admin) => {
         return admin.members(given.timeout === undefined ? {} : { timeoutMs: given.timeout })
       })
     },
@@ -85,7 +85,7 @@ function addCommand(): Command {
     .option('--learner', 'add it as a learner, without a vote (see promote)')
     .addOption(forceOption())
     .action(({ id, address }: NamedServer, given: MemberFlags) => {
-      return run('member add', given, async (admin, settings) => {
+      return runAdminAction('member add', given, async (admin, settings) => {
         if (await needsToken(admin, id, null, given, settings)) {
           return { joinToken: await admin.inviteServer(id, address, settings) }
         }
@@ -99,7 +99,9 @@ function promoteCommand(): Command {
     .argument('<server>', 'the name of the server')
     .addOption(forceOption())
     .action((id: string, given: MemberFlags) => {
-      return run('member promote', given, (admin, settings) => admin.promoteServer(id, settings))
+      return runAdminAction('member promote', given, (admin, settings) =>
+        admin.promoteServer(id, settings),
+      )
     })
 }
 
@@ -108,7 +110,7 @@ function removeCommand(): Command {
     .argument('<server>', 'the name of the server')
     .addOption(forceOption())
     .action((id: string, given: MemberFlags) => {
-      return run('member remove', given, (admin, settings) => {
+      return runAdminAction('member remove', given, (admin, settings) => {
         return admin.removeServer(id, { ...settings, known: true })
       })
     })
@@ -120,7 +122,7 @@ function updateCommand(): Command {
     .argument('<address>', 'its new address: host:port', addressText)
     .option('--force', 'also if the server does not answer at that address')
     .action((id: string, address: string, given: MemberFlags) => {
-      return run('member update', given, (admin, settings) => {
+      return runAdminAction('member update', given, (admin, settings) => {
         return admin.updateServer(id, address, settings)
       })
     })
@@ -132,7 +134,7 @@ function replaceCommand(): Command {
     .addArgument(newServer())
     .addOption(forceOption())
     .action((old: string, { id, address }: NamedServer, given: MemberFlags) => {
-      return run('member replace', given, async (admin, settings) => {
+      return runAdminAction('member replace', given, async (admin, settings) => {
         if (await needsToken(admin, id, old, given, settings)) {
           return { joinToken: await admin.inviteServer(id, address, settings) }
         }
@@ -141,7 +143,7 @@ function replaceCommand(): Command {
     })
 }
 
-function command(name: string, description: string): Command {
+function adminCommand(name: string, description: string): Command {
   return new Command(name)
     .description(`${(description[0] ?? '').toUpperCase()}${description.slice(1)}.`)
     .addOption(serversOption().makeOptionMandatory())
@@ -155,7 +157,7 @@ function command(name: string, description: string): Command {
 }
 
 function multiStepCommand(name: string, description: string): Command {
-  return command(name, description).addOption(
+  return adminCommand(name, description).addOption(
     new Option('--stall <time>', 'give up after this time without progress')
       .argParser(duration(1, timeoutMaxMs))
       .default(defaultStallMs, durationText(defaultStallMs)),
@@ -205,7 +207,7 @@ function readServersOf(text: string): readonly NamedServer[] {
   }
 }
 
-async function run(name: string, given: MemberFlags, act: AdminAction): Promise<void> {
+async function runAdminAction(name: string, given: MemberFlags, act: AdminAction): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
   const admin = openAdmin({ servers, ...accessSettings(given) })
@@ -244,7 +246,7 @@ const columns: readonly Column[] = [
 
 /** Returns the table, and a line for each change that is not complete. */
 export function memberLines(view: MembersAnswer, paint: Paint): string[] {
-  const rows = view.members.map((member) => row(member, view, paint))
+  const rows = view.members.map((member) => memberRow(member, view, paint))
   const lines = tableLines(columns, rows, paint)
   const moved = view.members.flatMap(({ id, address, movedTo }) => {
     if (movedTo === null) return []
@@ -257,7 +259,11 @@ export function memberLines(view: MembersAnswer, paint: Paint): string[] {
   return remarks.length === 0 ? lines : [...lines, '', ...remarks]
 }
 
-function row(member: Member, { leaderId, lastLogIndex }: MembersAnswer, paint: Paint): string[] {
+function memberRow(
+  member: Member,
+  { leaderId, lastLogIndex }: MembersAnswer,
+  paint: Paint,
+): string[] {
   const { id, address, movedTo, part, matchIndex } = member
   return [
     id,
@@ -265,11 +271,11 @@ function row(member: Member, { leaderId, lastLogIndex }: MembersAnswer, paint: P
     id === leaderId ? paint('green', `${part}, leads`) : part,
     String(matchIndex),
     String(lastLogIndex - matchIndex),
-    id === leaderId ? '' : answered(member),
+    id === leaderId ? '' : lastAnswerText(member),
   ]
 }
 
-function answered({ silentMs }: Member): string {
+function lastAnswerText({ silentMs }: Member): string {
   if (silentMs === null) return 'never'
   return silentMs < 1000 ? 'just now' : `${Math.floor(silentMs / 1000)} s ago`
 }

@@ -8,7 +8,7 @@ import type { SalvagedEntry, SalvagedLog } from 'kontiki/internal/storage'
 
 type Range = [from: LogIndex, through: LogIndex]
 
-interface Copy extends SalvagedEntry {
+interface EntryCopy extends SalvagedEntry {
   readonly path: string
 }
 
@@ -28,17 +28,17 @@ export function mergeLogs(
   logs: ReadonlyMap<string, Pick<SalvagedLog, 'entries' | 'commitIndex'>>,
   base: { readonly lastIndex: LogIndex; readonly lastTerm: Term },
 ): MergedLog {
-  const byIndex = new Map<LogIndex, Map<Term, Copy>>()
+  const byIndex = new Map<LogIndex, Map<Term, EntryCopy>>()
   for (const [path, { entries }] of logs) {
     for (const { entry, previousTerm } of entries) {
       if (entry.index <= base.lastIndex || entry.term < base.lastTerm) continue
-      const byTerm = byIndex.get(entry.index) ?? new Map<Term, Copy>()
+      const byTerm = byIndex.get(entry.index) ?? new Map<Term, EntryCopy>()
       const known = byTerm.get(entry.term) ?? { entry, previousTerm, path }
       byTerm.set(entry.term, { ...known, previousTerm: known.previousTerm ?? previousTerm })
       byIndex.set(entry.index, byTerm)
     }
   }
-  const chain = chainOf(byIndex)
+  const chain = latestEntryChain(byIndex)
   // The snapshot is committed, so an entry that does not follow its last entry is uncommitted.
   const [first] = chain
   const previousTerm = first?.entry.index === base.lastIndex + 1 ? first.previousTerm : null
@@ -62,8 +62,10 @@ export function mergeLogs(
 }
 
 /** Returns the latest entry and its predecessors, oldest first, with gaps for the lost ones. */
-function chainOf(byIndex: ReadonlyMap<LogIndex, ReadonlyMap<Term, Copy>>): Copy[] {
-  const before = ({ entry, previousTerm }: Copy): Copy | undefined => {
+function latestEntryChain(
+  byIndex: ReadonlyMap<LogIndex, ReadonlyMap<Term, EntryCopy>>,
+): EntryCopy[] {
+  const before = ({ entry, previousTerm }: EntryCopy): EntryCopy | undefined => {
     const copies = byIndex.get(entry.index - 1)
     // Each term begins with a no-op, so every other entry follows an entry of the same term.
     if (previousTerm !== null || entry.kind !== 'noop')
@@ -73,17 +75,18 @@ function chainOf(byIndex: ReadonlyMap<LogIndex, ReadonlyMap<Term, Copy>>): Copy[
   }
   const all = [...byIndex.values()].flatMap((copies) => [...copies.values()])
   all.sort(({ entry: one }, { entry: other }) => other.term - one.term || other.index - one.index)
-  const chain: Copy[] = []
+  const chain: EntryCopy[] = []
   for (const end of all) {
     const next = chain.at(-1)?.entry
     if (next !== undefined && (end.entry.index >= next.index - 1 || end.entry.term > next.term))
       continue
-    for (let copy: Copy | undefined = end; copy !== undefined; copy = before(copy)) chain.push(copy)
+    for (let copy: EntryCopy | undefined = end; copy !== undefined; copy = before(copy))
+      chain.push(copy)
   }
   return chain.reverse()
 }
 
-function sourcesOf(copies: readonly Copy[]): MergedLog['sources'] {
+function sourcesOf(copies: readonly EntryCopy[]): MergedLog['sources'] {
   const sources: { path: string; range: Range }[] = []
   for (const { path, entry } of copies) {
     const last = sources.at(-1)

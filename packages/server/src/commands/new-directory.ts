@@ -58,7 +58,7 @@ export async function createDirectory(
   try {
     writeFileSync(join(path, incompleteName), '', { mode: 0o600 })
     await syncPath(path)
-    await fill(disk, directory, write, wasIncomplete)
+    await fillDirectory(disk, directory, write, wasIncomplete)
   } catch (error) {
     disk.unmake()
     if (!isOutOfSpace(error)) throw error
@@ -67,7 +67,7 @@ export async function createDirectory(
   }
 }
 
-async function fill(
+async function fillDirectory(
   disk: NodeDisk,
   directory: NewDirectory,
   write: (log: SegmentedLog) => Promise<ClusterRecord>,
@@ -125,7 +125,7 @@ function listDataFiles(path: string): string[] {
 }
 
 /** The names that `restore` and `recover` write. A repeated command deletes no other file. */
-const writtenNames: readonly RegExp[] = [
+const ownFilePatterns: readonly RegExp[] = [
   /^(segment-\d+\.log|snapshot-\d+\.snap|identity\.json|cluster\.json)(\.tmp)?$/,
   /^(snapshot-received\.tmp|machines|former-members|store)$/,
 ]
@@ -137,7 +137,7 @@ function requireUsable(flag: string, path: string): void {
   } catch (error) {
     throw new Error(`cannot use ${flag} ${path}: ${systemReason(error)}`)
   }
-  const areWritten = names.every((name) => writtenNames.some((pattern) => pattern.test(name)))
+  const areWritten = names.every((name) => ownFilePatterns.some((pattern) => pattern.test(name)))
   if (names.length === 0 || (areWritten && isIncomplete(path))) return
   const isComplete = areWritten && names.includes(clusterRecordName)
   const why = isComplete ? ': an earlier restore or recovery has completed it' : ''

@@ -100,15 +100,15 @@ function decodeFileMark(head: readonly Uint8Array[]): FileMark | null {
 }
 
 /** The severity of each kind of problem. One problem outweighs many of the next lower kind. */
-export const weights = { unusable: 1e6, damaged: 1e4, different: 100, unchecked: 1 } as const
+export const problemWeights = { unusable: 1e6, damaged: 1e4, different: 100, unchecked: 1 } as const
 
 interface FileProblem {
   readonly line: string
   readonly weight: number
 }
 
-function fileProblem(kind: keyof typeof weights, problem: string): FileProblem {
-  return { line: `${kind.toUpperCase()}: ${problem}`, weight: weights[kind] }
+function fileProblem(kind: keyof typeof problemWeights, problem: string): FileProblem {
+  return { line: `${kind.toUpperCase()}: ${problem}`, weight: problemWeights[kind] }
 }
 
 /** Returns the problems that make the files of a directory unsuitable for a recovery. */

@@ -22,7 +22,12 @@ import {
 } from 'kontiki/internal/storage'
 import { isBeingRebuilt, problemsOf } from './inspect.ts'
 import { describeRange, type MergedLog, mergeLogs } from './merged-log.ts'
-import { problemsOfFiles, type StoredFiles, weightOfProblems, weights } from './recovery-files.ts'
+import {
+  problemsOfFiles,
+  problemWeights,
+  type StoredFiles,
+  weightOfProblems,
+} from './recovery-files.ts'
 
 /** A remaining data directory. */
 export interface Survivor {
@@ -84,7 +89,7 @@ export function planFromDirectories(directories: readonly Directory[]): Recovery
   const weightMin = Math.min(...byPath.values())
   const fileProblems = directories.flatMap((one) => problemsOfFiles(one, directories))
   const refusalFor = (all: typeof fileProblems): RecoveryError =>
-    new RecoveryError(`${linesOf(all).join('; ')}; ${lastResortAdvice}`)
+    new RecoveryError(`${distinctLines(all).join('; ')}; ${lastResortAdvice}`)
   let plan: RecoveryPlan | null = null
   try {
     if (!directories.some(hasDamagedLog)) {
@@ -94,7 +99,7 @@ export function planFromDirectories(directories: readonly Directory[]): Recovery
       plan = planFromMergedLogs(directories, weightOf)
   } catch (error) {
     // If every copy of a database is damaged, a majority of intact logs cannot repair it.
-    throw error instanceof NoRecoveryNeeded && weightMin >= weights.damaged
+    throw error instanceof NoRecoveryNeeded && weightMin >= problemWeights.damaged
       ? refusalFor(fileProblems)
       : error
   }
@@ -104,14 +109,15 @@ export function planFromDirectories(directories: readonly Directory[]): Recovery
   const ofResult = problemsOfFiles({ ...source, intactLog: best.log }, [])
   const weight = Math.max(weightOf(best), ...ofResult.map((one) => one.weight))
   const needsFiles = source.needed.size > 0
-  if (needsFiles && weight >= weights.unusable) throw refusalFor([...fileProblems, ...ofResult])
-  const replaysFiles = !needsFiles && weight >= weights.different
-  return { ...plan, fileProblems: linesOf([...fileProblems, ...ofResult]), replaysFiles }
+  if (needsFiles && weight >= problemWeights.unusable)
+    throw refusalFor([...fileProblems, ...ofResult])
+  const replaysFiles = !needsFiles && weight >= problemWeights.different
+  return { ...plan, fileProblems: distinctLines([...fileProblems, ...ofResult]), replaysFiles }
 }
 
 const lastResortAdvice = 'name another directory too, or restore a backup'
 
-function linesOf(fileProblems: readonly { readonly line: string }[]): string[] {
+function distinctLines(fileProblems: readonly { readonly line: string }[]): string[] {
   return [...new Set(fileProblems.map(({ line }) => line))]
 }
 
@@ -246,7 +252,7 @@ export function configurationIn({ snapshot, cluster, log }: Inspection): Configu
  */
 export function planRecovery(
   survivors: readonly Survivor[],
-  best: Survivor | undefined = [...survivors].sort(byLog)[0],
+  best: Survivor | undefined = [...survivors].sort(byNewestLog)[0],
 ): RecoveryPlan {
   requireOneCluster(survivors)
   if (best === undefined) throw new RecoveryError('name at least one data directory')
@@ -337,6 +343,6 @@ function removalAdvice(members: readonly string[]): string {
   return `, and remove the members whose address cannot be used: ${commands}`
 }
 
-function byLog({ log: one }: Survivor, { log: other }: Survivor): number {
+function byNewestLog({ log: one }: Survivor, { log: other }: Survivor): number {
   return other.lastTerm - one.lastTerm || other.lastIndex - one.lastIndex
 }

@@ -178,16 +178,20 @@ export function settingsFrom(command: Command): ServeSettings {
   })
   const given = Object.fromEntries(entries) as FlagSettings
   if (given.autoTls === true && given.tls !== undefined) {
-    refuse(command, ['autoTls', 'tls'], 'use --tls or --auto-tls, not both')
+    rejectOptions(command, ['autoTls', 'tls'], 'use --tls or --auto-tls, not both')
   }
   const { electionTimeoutMs, heartbeatMs = electionTimeoutMs / heartbeatsPerTimeout } = given
   if (heartbeatMs >= electionTimeoutMs) {
     const problem = '--heartbeat must be below --election-timeout'
-    refuse(command, ['heartbeatMs', 'electionTimeoutMs'], problem)
+    rejectOptions(command, ['heartbeatMs', 'electionTimeoutMs'], problem)
   }
   const ofSecret = tlsFromSecret(given.secretFile)
   if (ofSecret !== undefined && (given.autoTls === true || given.tls !== undefined)) {
-    refuse(command, ['secretFile', 'autoTls', 'tls'], 'use a secret without --tls and --auto-tls')
+    rejectOptions(
+      command,
+      ['secretFile', 'autoTls', 'tls'],
+      'use a secret without --tls and --auto-tls',
+    )
   }
   const tls = ofSecret ?? (given.autoTls === true ? automaticTls() : given.tls)
   const source = command.getOptionValueSource(attributeOf(serveFlags.electionTimeoutMs.flag))
@@ -206,7 +210,7 @@ function givenValue(command: Command, flags: readonly string[]): unknown {
 }
 
 /** Rejects options that contradict each other, with file and line if `--config` has set one. */
-function refuse(command: Command, names: readonly SettingName[], problem: string): never {
+function rejectOptions(command: Command, names: readonly SettingName[], problem: string): never {
   const [place] = names.flatMap((name) => placeInConfig(command, name) ?? [])
   if (place === undefined) command.error(`error: ${problem}`)
   throw new Error(`${place}: ${problem}`)

@@ -138,12 +138,13 @@ export class StatementSplitter {
   }
 }
 
-const gap = /[ \t\n\f\r\ufeff;]+|--[^\n]*|\/\*[\s\S]*?\*\//y
+const statementGapPattern = /[ \t\n\f\r\ufeff;]+|--[^\n]*|\/\*[\s\S]*?\*\//y
 
 /** Returns the position after the spaces, semicolons and comments between two statements. */
 function skipGap(text: string, from: number): number {
   let position = from
-  for (gap.lastIndex = from; gap.test(text); ) position = gap.lastIndex
+  for (statementGapPattern.lastIndex = from; statementGapPattern.test(text); )
+    position = statementGapPattern.lastIndex
   return position
 }
 

@@ -43,9 +43,9 @@ interface Shell {
 
 const statusTimeoutMs = 5000
 
-const uncommitted = 'the transaction has no COMMIT, so it is rolled back'
+const noCommitMessage = 'the transaction has no COMMIT, so it is rolled back'
 
-const queries = new Map([
+const dotCommandQueries = new Map([
   ['.tables', "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view')"],
   ['.schema', 'SELECT sql FROM sqlite_schema WHERE sql NOT NULL'],
 ])
@@ -127,7 +127,7 @@ async function runScript(shell: Shell, text: string | undefined): Promise<void> 
       await execute(shell, sql)
       place = ''
     }
-    if (session.inTransaction) throw new Error(uncommitted)
+    if (session.inTransaction) throw new Error(noCommitMessage)
   } catch (error) {
     complain('kontiki sql', place + problemOf(error, flags))
     process.exitCode = 1
@@ -172,7 +172,7 @@ async function runPrompt(shell: Shell): Promise<void> {
     prompt()
   }
   reader.close()
-  if (shell.session.inTransaction) complain('kontiki sql', uncommitted)
+  if (shell.session.inTransaction) complain('kontiki sql', noCommitMessage)
 }
 
 /** Rejects SQL with U+FFFD, which Node substitutes for invalid UTF-8 in typed text. */
@@ -195,7 +195,7 @@ async function execute(
     await db.get('SELECT 1', [], settings)
     return db.import(userPath(statement.slice('.import '.length).trim()), settings)
   }
-  const query = queries.get(statement)
+  const query = dotCommandQueries.get(statement)
   if (query === undefined && statement.startsWith('.')) throw new Error(commands)
   const sql = query ? `${query} ${userObjectsFilter}` : statement
   const { columns, rows, changes } = await session.execute(sql, [], settings)

@@ -27,11 +27,11 @@ import {
   type ClusterView,
   clustersIn,
   clustersLine,
-  following,
   highest,
   type ReportedServer,
   refusedLoginLine,
   viewOf,
+  votersFollowing,
 } from '../diagnosis/cluster-view.ts'
 import { deployLines } from '../diagnosis/deploys.ts'
 import { type MachineSummary, summarizeMachines } from '../diagnosis/machines.ts'
@@ -88,7 +88,7 @@ async function status(given: StatusFlags): Promise<void> {
     signal.throwIfAborted()
     const clusters = clustersIn(reports)
     const view = viewOf(reports)
-    show(view, clusters, given)
+    printStatus(view, clusters, given)
     if (given.watch === undefined) {
       process.exitCode = view.leader === null || clusters.length > 0 ? 1 : 0
       return
@@ -101,7 +101,7 @@ export function clientsFor(given: ClusterFlags): (servers: readonly string[]) =>
   return (servers) => openClient({ servers, ...accessSettings(given), codecs: bytesCodecs })
 }
 
-function show(
+function printStatus(
   view: ClusterView,
   clusters: readonly ClusterPart[],
   { json, watch }: StatusFlags,
@@ -145,10 +145,10 @@ export async function askAll(
   servers: readonly string[],
   timeoutMs: number,
 ): Promise<ServerReport[]> {
-  const reports = await ask(open, servers, timeoutMs)
+  const reports = await askServers(open, servers, timeoutMs)
   const further = unaskedMembers(reports)
   if (further.length === 0) return reports
-  return withoutDuplicates([...reports, ...(await ask(open, further, timeoutMs))])
+  return withoutDuplicates([...reports, ...(await askServers(open, further, timeoutMs))])
 }
 
 /**
@@ -163,7 +163,7 @@ function withoutDuplicates(reports: readonly ServerReport[]): ServerReport[] {
   })
 }
 
-async function ask(
+async function askServers(
   open: (servers: readonly string[]) => StatusClient,
   servers: readonly string[],
   timeoutMs: number,
@@ -211,7 +211,7 @@ const columns: readonly Column[] = [
 
 /** Returns the table, a line about the leader, and a line for each problem. */
 export function statusLines(view: ClusterView, paint: Paint): string[] {
-  const rows = view.servers.map((server) => row(server, view, paint))
+  const rows = view.servers.map((server) => serverRow(server, view, paint))
   const machines = summarizeMachines(view).flatMap(machineLines)
   const summary = [leaderLine(view), ...storeLines(view), ...machines, ...timeoutLines(view)]
   return [...tableLines(columns, rows, paint), '', ...summary, ...problemLines(view)]
@@ -223,7 +223,7 @@ export function clustersLines(clusters: readonly ClusterPart[], paint: Paint): s
   return [`${paint('red', '!')} ${clustersLine(clusters)}`, ...each]
 }
 
-function row(server: ReportedServer, view: ClusterView, paint: Paint): string[] {
+function serverRow(server: ReportedServer, view: ClusterView, paint: Paint): string[] {
   const { id, status, lag, error } = server
   const address = server.address === noAddress ? 'no port' : server.address
   if (status === null) {
@@ -261,7 +261,7 @@ export function leaderLine(view: ClusterView): string {
   if (leader === null) {
     return `no leader: no server leads in term ${term}; ${answeringText(view, voters)}`
   }
-  const followers = following(view, leader).length
+  const followers = votersFollowing(view, leader).length
   const size = leader.voters.length
   return `${leader.id} leads in term ${leader.term}, with ${followers} of ${counted(size, 'voter')}`
 }

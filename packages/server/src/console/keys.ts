@@ -40,7 +40,7 @@ export async function readRange(
   throw new StoreError(result.kind === 'error' ? result.code : 'malformed')
 }
 
-async function firstOf(
+async function firstEntryIn(
   reader: StoreReader,
   keys: KeyRange,
   revision = 0,
@@ -55,11 +55,11 @@ export async function listKeys(
   prefix: Uint8Array,
   from: Uint8Array,
 ): Promise<KeyPage> {
-  const end = endOf(prefix)
+  const end = prefixEnd(prefix)
   const rows: KeyPage['rows'][number][] = []
   let first: Uint8Array | null = compareBytes(from, prefix) > 0 ? from : prefix
   for (let bytes = 0; first !== null; ) {
-    const entry: KeyValue | undefined = await firstOf(reader, { kind: 'range', first, end })
+    const entry: KeyValue | undefined = await firstEntryIn(reader, { kind: 'range', first, end })
     if (entry === undefined) break
     if (rows.length === rowsMax || bytes > keyBytesMax) return { rows, next: base64(first) }
     const folder: Uint8Array = entry.key.subarray(0, entry.key.indexOf(slash, prefix.length) + 1)
@@ -67,13 +67,13 @@ export async function listKeys(
     const key = isFolder ? folder : entry.key
     rows.push({ key: base64(key), value: isFolder ? null : previewOf(entry.value) })
     bytes += key.length
-    first = isFolder ? endOf(folder) : concatBytes([key, Uint8Array.of(0)])
+    first = isFolder ? prefixEnd(folder) : concatBytes([key, Uint8Array.of(0)])
   }
   return { rows, next: null }
 }
 
 /** Returns the first key after all keys with a prefix; null if there is none. */
-function endOf(prefix: Uint8Array): Uint8Array | null {
+function prefixEnd(prefix: Uint8Array): Uint8Array | null {
   // Copy the prefix, because `slice` on a Buffer would share its memory.
   const keys = keysWithPrefix(new Uint8Array(prefix))
   return keys.kind === 'range' ? keys.end : null
@@ -86,7 +86,7 @@ export async function readKey(
   revision: number,
 ): Promise<KeyDetails> {
   const keys = { kind: 'key', key } as const
-  const found = await firstOf(reader, keys, revision)
+  const found = await firstEntryIn(reader, keys, revision)
   const entry = found && {
     value: base64(found.value),
     version: found.version,
@@ -101,10 +101,10 @@ export async function readKey(
     historyEnd,
   })
   try {
-    for (let one = await firstOf(reader, keys); one !== undefined; ) {
+    for (let one = await firstEntryIn(reader, keys); one !== undefined; ) {
       if (history.length === historyMax) return ended('limit')
       history.push({ ...previewOf(one.value), revision: one.modRevision, version: one.version })
-      one = one.version === 1 ? undefined : await firstOf(reader, keys, one.modRevision - 1)
+      one = one.version === 1 ? undefined : await firstEntryIn(reader, keys, one.modRevision - 1)
     }
     return ended('created')
   } catch (error) {

@@ -22,14 +22,17 @@ export async function listLeases(member: RunningStore, skip: number): Promise<Le
       .filter(({ length }) => length <= keyLengthMax)
       .map(btoa)
     const row = { id: leaseName(leaseId) ?? '', keyCount: attached?.size ?? 0, keys, ttlSeconds }
-    const asked = timesOf(member, leaseId)
+    const asked = leaseTimesOf(member, leaseId)
     rows.push(asked.then((times) => ({ ...row, remainingMs: times?.remainingMs ?? null })))
   }
   return { rows: await Promise.all(rows), next: null }
 }
 
 /** Asks the leader for a lease's times. Resolves with null if it ended or the query fails. */
-export async function timesOf(member: RunningStore, leaseId: bigint): Promise<LeaseTimes | null> {
+export async function leaseTimesOf(
+  member: RunningStore,
+  leaseId: bigint,
+): Promise<LeaseTimes | null> {
   const query = { kind: 'lease', leaseId, withoutKeys: true } as const
   const lease = await member.ask(query, { timeoutMs }).catch(() => null)
   if (lease?.kind !== 'lease') return null

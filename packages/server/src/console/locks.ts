@@ -15,7 +15,7 @@ import {
   tasksPrefix,
 } from 'kontiki/internal/store-api'
 import { base64, leaseName, previewOf, readRange } from './keys.ts'
-import { firstFew, timesOf } from './leases.ts'
+import { firstFew, leaseTimesOf } from './leases.ts'
 import type { Instance, LockCandidate, LockList, LockRow, ShownFinding } from './messages.ts'
 
 /** The limits of one search. */
@@ -36,8 +36,8 @@ const stuckAfterMs = 60_000
 export class LockSearch {
   list: LockList = { rows: [], isComplete: true }
   readonly #member: RunningStore
-  #running: Promise<void> | null = null
-  #nextAt = 0
+  #runningSearch: Promise<void> | null = null
+  #nextSearchAt = 0
 
   constructor(member: RunningStore) {
     this.#member = member
@@ -45,11 +45,11 @@ export class LockSearch {
 
   /** Searches again, unless the pause after the last search has not ended. */
   refresh(): Promise<void> {
-    if (performance.now() < this.#nextAt) return Promise.resolve()
-    this.#running ??= this.#search().finally(() => {
-      this.#running = null
+    if (performance.now() < this.#nextSearchAt) return Promise.resolve()
+    this.#runningSearch ??= this.#search().finally(() => {
+      this.#runningSearch = null
     })
-    return this.#running
+    return this.#runningSearch
   }
 
   async #search(): Promise<void> {
@@ -62,7 +62,7 @@ export class LockSearch {
       const [holder, ...waiters] = entries.slice(0, 1 + shownWaitersMax)
       if (holder !== undefined) rows.push(this.#rowOf(lock.name, holder, waiters, count - 1))
     }
-    this.#nextAt = performance.now() + pauseFactor * (performance.now() - began)
+    this.#nextSearchAt = performance.now() + pauseFactor * (performance.now() - began)
     this.list = {
       rows: await Promise.all(rows),
       isComplete: isComplete && found.length <= locksMax,
@@ -121,7 +121,7 @@ export class LockSearch {
       waiters,
       heldSince: before?.heldSince ?? Date.now(),
       contendedSince: waiterCount === 0 ? null : (before?.contendedSince ?? Date.now()),
-      times: waiterCount === 0 ? null : await timesOf(this.#member, first.leaseId),
+      times: waiterCount === 0 ? null : await leaseTimesOf(this.#member, first.leaseId),
     }
   }
 }

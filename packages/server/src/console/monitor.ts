@@ -42,8 +42,8 @@ export class Monitor {
   readonly #plots = new Plots()
   readonly #events = new Events()
   readonly #roundTrips = new Map<string, { readonly at: number; readonly ms: number }>()
-  #latest: Measurement | null = null
-  #next: Promise<Measurement> | null = null
+  #latestMeasurement: Measurement | null = null
+  #nextMeasurement: Promise<Measurement> | null = null
   #latencyMs: number | null = null
   #readingSince: number | null = null
   /** The commit indexes of the last two measurements. A member behind the older one lags. */
@@ -66,18 +66,18 @@ export class Monitor {
 
   /** Resolves with a recent measurement whose number differs from `number`. */
   after(number: number): Promise<Measurement> {
-    const latest = this.#latest
+    const latest = this.#latestMeasurement
     const ageMs = latest === null ? Infinity : Math.abs(Date.now() - latest.at)
     const waitMs = Math.max(0, watchedEveryMs - ageMs)
     if (latest !== null && latest.number !== number && waitMs > 0) return Promise.resolve(latest)
     const { member } = this.#parts
-    this.#next ??= member
+    this.#nextMeasurement ??= member
       .sleep(waitMs, member.closed)
       .then(() => this.#measure())
       .finally(() => {
-        this.#next = null
+        this.#nextMeasurement = null
       })
-    return this.#next
+    return this.#nextMeasurement
   }
 
   async #measure(): Promise<Measurement> {
@@ -89,7 +89,7 @@ export class Monitor {
     this.#measureLatency()
     // Do not wait for the lock search, which may hang. Its previous result is shown until it ends.
     this.locks.refresh().catch(() => {})
-    const reports = await Promise.all(all.map(([id, address]) => this.#ask(id, address, own)))
+    const reports = await Promise.all(all.map(([id, address]) => this.#askStatus(id, address, own)))
     const view = viewOf(reports)
     const members = view.servers.map((server) => {
       return this.#rowOf(view.leader === null ? { ...server, lag: null } : server, at)
@@ -100,11 +100,13 @@ export class Monitor {
     this.#commitIndexes = [...this.#commitIndexes, commitIndex].slice(-2)
     this.#plots.add(at, view, this.#latencyMs)
     const { revision, keys, leases, bytes, historyBytes, quotaBytes } = member.machine.describe()
-    this.#latest = {
-      number: (this.#latest?.number ?? 0) + 1,
+    this.#latestMeasurement = {
+      number: (this.#latestMeasurement?.number ?? 0) + 1,
       at,
       server: own.id,
-      currentAt: this.#isCurrent(own, view, members) ? at : (this.#latest?.currentAt ?? null),
+      currentAt: this.#isCurrent(own, view, members)
+        ? at
+        : (this.#latestMeasurement?.currentAt ?? null),
       problems: problemsOf(view, members, findings, alarms),
       findings,
       members,
@@ -113,10 +115,10 @@ export class Monitor {
       points: this.#plots.points,
       events: this.#events.list,
     }
-    return this.#latest
+    return this.#latestMeasurement
   }
 
-  async #ask(id: string, address: string, own: ServerStatus): Promise<ServerReport> {
+  async #askStatus(id: string, address: string, own: ServerStatus): Promise<ServerReport> {
     try {
       const status = id === own.id ? own : await this.#parts.client.status(address)
       if (status.id === id) return { id, address, status, error: null }
@@ -149,7 +151,7 @@ export class Monitor {
   /** Builds the table row of a member, and records the member's events. */
   #rowOf({ id, status, lag, ...server }: ReportedServer, at: number): MemberRow {
     const address = server.address === noAddress ? null : server.address
-    const before = this.#latest?.members.find((one) => one.id === id)
+    const before = this.#latestMeasurement?.members.find((one) => one.id === id)
     const since = before?.unreachableSince ?? null
     if (status === null) {
       if (since === null) this.#events.add(at, id, 'does not answer')
@@ -164,7 +166,8 @@ export class Monitor {
       at,
       role: part === 'voter' ? role.replace('preC', 'pre-c') : part,
       lag,
-      roundTripMs: ping !== undefined && ping.at >= (this.#latest?.at ?? 0) ? ping.ms : null,
+      roundTripMs:
+        ping !== undefined && ping.at >= (this.#latestMeasurement?.at ?? 0) ? ping.ms : null,
       version: versions.release,
       disk,
       uptimeMs,

@@ -4,7 +4,7 @@ import { type ClusterView, highest } from '../diagnosis/cluster-view.ts'
 import { storeStatsOf } from '../diagnosis/resources.ts'
 import type { ClusterEvent, PlotPoint } from './messages.ts'
 
-const plottedMs = 5 * 60_000
+const plotWindowMs = 5 * 60_000
 const pointEveryMs = 1900
 
 /** A write rate that no cluster reaches. A faster rise of the revision is not caused by writes. */
@@ -19,12 +19,12 @@ const jitterMs = 2000
 
 export class Plots {
   points: readonly PlotPoint[] = []
-  #before: { readonly at: number; readonly view: ClusterView } | null = null
+  #previousSample: { readonly at: number; readonly view: ClusterView } | null = null
 
   add(at: number, view: ClusterView, latencyMs: number | null): void {
-    const before = this.#before
+    const before = this.#previousSample
     if (before !== null && at - before.at < pointEveryMs) return
-    this.#before = { at, view }
+    this.#previousSample = { at, view }
     if (before === null) return
     const [stats, old] = [storeStatsOf(view), storeStatsOf(before.view)]
     const writes = stats === null || old === null ? -1 : stats.revision - old.revision
@@ -49,7 +49,7 @@ export class Plots {
       syncMs: highest(syncs),
       bytes: stats?.bytes ?? null,
     }
-    this.points = [...this.points.filter((one) => one.at > at - plottedMs), point]
+    this.points = [...this.points.filter((one) => one.at > at - plotWindowMs), point]
   }
 }
 

@@ -1,6 +1,6 @@
 /** The words of the health line: the problems of a cluster, the worst first. */
 import { majorityOf } from 'kontiki/internal/raft'
-import { answering, type ClusterView } from '../diagnosis/cluster-view.ts'
+import { answeringVoters, type ClusterView } from '../diagnosis/cluster-view.ts'
 import { type Finding, fault, leaderFindings } from '../diagnosis/findings.ts'
 import { storeStatsOf } from '../diagnosis/resources.ts'
 import type { HealthProblem, MemberRow } from './messages.ts'
@@ -16,7 +16,7 @@ export function outageOf(view: ClusterView): string | null {
     return contactMs !== null && contactMs <= contactMaxMs
   })
   const hasMajority = [voters, votersOld ?? voters].every((group) => {
-    const ids = [...answering(view, group), ...heard.map(({ id }) => id)]
+    const ids = [...answeringVoters(view, group), ...heard.map(({ id }) => id)]
     return group.filter((id) => ids.includes(id)).length >= majorityOf(group.length)
   })
   if (!hasMajority) return 'No majority'

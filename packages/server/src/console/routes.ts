@@ -20,24 +20,31 @@ type Calls = {
 }
 
 const calls: Calls = {
-  health: (session, given) => session.health(whole(given, 'after')),
-  keys: (session, given) => session.keys(bytes(given, 'prefix'), bytes(given, 'from')),
-  key: (session, given) => session.key(bytes(given, 'key'), whole(given, 'revision')),
-  leases: (session, given) => session.leases(whole(given, 'skip')),
+  health: (session, given) => session.health(wholeNumberField(given, 'after')),
+  keys: (session, given) => session.keys(bytesField(given, 'prefix'), bytesField(given, 'from')),
+  key: (session, given) =>
+    session.key(bytesField(given, 'key'), wholeNumberField(given, 'revision')),
+  leases: (session, given) => session.leases(wholeNumberField(given, 'skip')),
   locks: (session) => session.locks(),
   tasks: (session) => session.tasks(),
   queues: (session) => session.queues(),
-  failedJobs: (session, given) => session.failedJobs(text(given, 'queue')),
-  sql: (session, given) => session.sql(text(given, 'database'), text(given, 'sql')),
-  run: (session, given) => session.run(text(given, 'task')),
-  retry: (session, given) => session.retry(text(given, 'queue'), text(given, 'job')),
-  cancel: (session, given) => session.cancel(text(given, 'queue'), text(given, 'job')),
+  failedJobs: (session, given) => session.failedJobs(textField(given, 'queue')),
+  sql: (session, given) => session.sql(textField(given, 'database'), textField(given, 'sql')),
+  run: (session, given) => session.run(textField(given, 'task')),
+  retry: (session, given) => session.retry(textField(given, 'queue'), textField(given, 'job')),
+  cancel: (session, given) => session.cancel(textField(given, 'queue'), textField(given, 'job')),
   put: (session, given) => {
-    return session.put(bytes(given, 'key'), whole(given, 'modRevision'), bytes(given, 'value'))
+    return session.put(
+      bytesField(given, 'key'),
+      wholeNumberField(given, 'modRevision'),
+      bytesField(given, 'value'),
+    )
   },
-  delete: (session, given) => session.delete(bytes(given, 'key'), whole(given, 'modRevision')),
-  release: (session, given) => session.release(bytes(given, 'key'), whole(given, 'createRevision')),
-  transfer: (session, given) => session.transfer(text(given, 'to')),
+  delete: (session, given) =>
+    session.delete(bytesField(given, 'key'), wholeNumberField(given, 'modRevision')),
+  release: (session, given) =>
+    session.release(bytesField(given, 'key'), wholeNumberField(given, 'createRevision')),
+  transfer: (session, given) => session.transfer(textField(given, 'to')),
 }
 
 /** Answers a POST to `console/NAME`. A failure is answered with its reason, as text. */
@@ -98,19 +105,19 @@ async function fieldsOf(request: IncomingMessage): Promise<Fields> {
   return Object(JSON.parse(json))
 }
 
-function text(given: Fields, name: string): string {
+function textField(given: Fields, name: string): string {
   const value = given[name]
   if (typeof value === 'string') return value
   throw new Error(`${name} must be a string`)
 }
 
-function bytes(given: Fields, name: string): Uint8Array {
-  const decoded = Buffer.from(text(given, name), 'base64')
+function bytesField(given: Fields, name: string): Uint8Array {
+  const decoded = Buffer.from(textField(given, name), 'base64')
   if (decoded.toString('base64') === given[name]) return new Uint8Array(decoded)
   throw new Error(`${name} must be base64`)
 }
 
-function whole(given: Fields, name: string): number {
+function wholeNumberField(given: Fields, name: string): number {
   const value = given[name]
   if (Number.isSafeInteger(value) && Number(value) >= 0) return Number(value)
   throw new Error(`${name} must be a whole number`)

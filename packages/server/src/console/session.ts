@@ -75,7 +75,7 @@ export class ConsoleSession implements StoreReader {
 
   async health(after: number): Promise<messages.Health> {
     const measured = await this.#parts.monitor.after(after)
-    this.#require('user')
+    this.#requireAccess('user')
     const isCurrent = measured.currentAt === measured.at
     const [locks, tasks] = isCurrent ? [this.locks().rows, (await this.tasks()).rows] : [[], []]
     const ofLocks = summarizeFindings(
@@ -114,7 +114,7 @@ export class ConsoleSession implements StoreReader {
   }
 
   leases(skip: number): Promise<messages.LeasePage> {
-    this.#require('root')
+    this.#requireAccess('root')
     return listLeases(this.member, skip)
   }
 
@@ -162,7 +162,7 @@ export class ConsoleSession implements StoreReader {
   /** Deletes a failed job. A job that was retried since the page showed it is not deleted. */
   cancel(queue: string, job: string): Promise<null> {
     const key = new QueueKeys(queue).of('failed', job)
-    const deleted = this.#change(isPresent(key), deletionOf(key), jobHasChanged)
+    const deleted = this.#changeIf(isPresent(key), deletionOf(key), jobHasChanged)
     return this.#audited('cancel', auditedJob(queue, job), deleted)
   }
 
@@ -172,11 +172,11 @@ export class ConsoleSession implements StoreReader {
     const leaseId = randomLeaseId()
     const put = putOf(request, bytesOf('true'), leaseId)
     // Check the permission first, so that a refused request leaves no lease behind.
-    this.#require({ ...put, leaseId: 0n })
+    this.#requireAccess({ ...put, leaseId: 0n })
     const grant = { kind: 'grantLease', leaseId, ttlSeconds: requestTtlSeconds } as const
     await this.member.propose(grant, { timeoutMs })
     const problem = 'no instance of this release has had that task'
-    const requested = this.#change(isPresent(status), put, problem)
+    const requested = this.#changeIf(isPresent(status), put, problem)
     return this.#audited('run', { task: task.slice(0, auditedBytesMax) }, requested)
   }
 
@@ -197,19 +197,19 @@ export class ConsoleSession implements StoreReader {
     return this.#audited(
       'put',
       { key: auditedKey(key) },
-      this.#change(isUnchanged(key, modRevision), put, problem),
+      this.#changeIf(isUnchanged(key, modRevision), put, problem),
     )
   }
 
   delete(key: Uint8Array, modRevision: number): Promise<null> {
-    const deleted = this.#change(isUnchanged(key, modRevision), deletionOf(key), keyHasChanged)
+    const deleted = this.#changeIf(isUnchanged(key, modRevision), deletionOf(key), keyHasChanged)
     return this.#audited('delete', { key: auditedKey(key) }, deleted)
   }
 
   /** Releases a lock by deleting the holder's key. The lease stays: it can have other keys. */
   release(key: Uint8Array, revision: number): Promise<null> {
     const problem = 'the holder of the lock has changed in the meantime'
-    const released = this.#change(exists({ key, revision }), deletionOf(key), problem)
+    const released = this.#changeIf(exists({ key, revision }), deletionOf(key), problem)
     return this.#audited('release', { key: auditedKey(key) }, released)
   }
 
@@ -225,7 +225,7 @@ export class ConsoleSession implements StoreReader {
     try {
       let isFirst = true
       for await (const part of admin.backup()) {
-        this.#require('root')
+        this.#requireAccess('root')
         if (isFirst) await this.#audited('backup', {}, Promise.resolve())
         isFirst = false
         yield part
@@ -242,7 +242,7 @@ export class ConsoleSession implements StoreReader {
   }
 
   /** Applies the operation if the condition holds, and otherwise rejects with `problem`. */
-  async #change(condition: Condition, operation: Operation, problem: string): Promise<void> {
+  async #changeIf(condition: Condition, operation: Operation, problem: string): Promise<void> {
     const branches = { success: [operation], failure: [] }
     const command = { kind: 'transaction', conditions: [condition], ...branches } as const
     const result = await this.#store.propose(command, { timeoutMs })
@@ -265,7 +265,7 @@ export class ConsoleSession implements StoreReader {
   }
 
   #openAdmin(): Admin {
-    this.#require('root')
+    this.#requireAccess('root')
     const { tls, guard } = this.member
     const servers = Object.values(this.#parts.addresses())
     if (servers.includes(noAddress)) {
@@ -279,7 +279,7 @@ export class ConsoleSession implements StoreReader {
     return this.member.guard.access.refusalOf(this.user, query) === null
   }
 
-  #require(needed: 'user' | 'root' | Operation): void {
+  #requireAccess(needed: 'user' | 'root' | Operation): void {
     const refusal = this.member.guard.access.refusalOf(this.user, needed)
     if (refusal !== null) throw new StoreError(refusal)
   }

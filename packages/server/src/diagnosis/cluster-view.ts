@@ -61,18 +61,18 @@ export function highest(numbers: readonly number[]): number | null {
 }
 
 /** Returns the voters that answer. */
-export function answering({ servers }: ClusterView, voters: readonly string[]): string[] {
+export function answeringVoters({ servers }: ClusterView, voters: readonly string[]): string[] {
   return voters.filter((id) => servers.some(({ status }) => status?.id === id))
 }
 
 /** Describes how many of the voters answer. */
 export function answeringText(view: ClusterView, voters: readonly string[]): string {
   const verb = voters.length === 1 ? 'answers' : 'answer'
-  return `${answering(view, voters).length} of ${counted(voters.length, 'voter')} ${verb}`
+  return `${answeringVoters(view, voters).length} of ${counted(voters.length, 'voter')} ${verb}`
 }
 
 /** Returns the voters that report this leader, including the leader itself. */
-export function following(view: ClusterView, leader: ServerStatus): string[] {
+export function votersFollowing(view: ClusterView, leader: ServerStatus): string[] {
   return leader.voters.filter((id) =>
     view.servers.some(
       ({ status }) =>

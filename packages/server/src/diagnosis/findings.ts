@@ -9,14 +9,14 @@ import { counted } from 'kontiki/internal/base/counted.js'
 import { damagedPagesIn } from 'kontiki/internal/host'
 import { majorityOf } from 'kontiki/internal/raft'
 import {
-  answering,
   answeringText,
+  answeringVoters,
   type ClusterPart,
   type ClusterView,
   clustersLine,
-  following,
   type ReportedServer,
   refusedLoginLine,
+  votersFollowing,
 } from './cluster-view.ts'
 import { expiryLine, quotaLine } from './resources.ts'
 import { timeoutLines } from './timeouts.ts'
@@ -40,11 +40,11 @@ export function findings(view: ClusterView): Finding[] {
   return [
     ...leaderFindings(view),
     ...view.servers.flatMap((server) => serverFindings(server, view)),
-    ...resources(view),
-    ...divergence(view),
+    ...resourceFindings(view),
+    ...divergenceFindings(view),
     ...timeoutLines(view).map((line) => note(null, line, 'electionTimeout')),
-    ...refusals(view),
-    ...decisions(view),
+    ...voteRefusalFindings(view),
+    ...discoveryFindings(view),
   ]
 }
 
@@ -60,11 +60,11 @@ function serverFindings(
   }
   return [
     ...admissionFindings(status),
-    ...repairs(status),
-    ...damagedPages(status),
-    ...membership(status),
+    ...repairFindings(status),
+    ...damagedPageFindings(status),
+    ...membershipFindings(status),
     ...diskFindings(status, view),
-    ...snapshots(status),
+    ...snapshotFindings(status),
     ...slowDiskFindings(status),
     ...lagFindings(status, view),
     ...leaderContactFindings(status, view),
@@ -83,7 +83,7 @@ function admissionFindings({ id, cluster }: ServerStatus): Finding[] {
 }
 
 /** Reports repairs of a server's files, unless its `waiting` message already describes them. */
-function repairs({ id, cluster }: ServerStatus): Finding[] {
+function repairFindings({ id, cluster }: ServerStatus): Finding[] {
   const { count = 0, pending = null, latest = null } = cluster?.repairs ?? {}
   if (pending !== null) {
     return cluster?.waiting?.includes(pending)
@@ -97,12 +97,12 @@ function repairs({ id, cluster }: ServerStatus): Finding[] {
   ]
 }
 
-function damagedPages({ id, machine }: ServerStatus): Finding[] {
+function damagedPageFindings({ id, machine }: ServerStatus): Finding[] {
   const damage = damagedPagesIn(machine)
   return damage === null ? [] : [fault(id, damage)]
 }
 
-function membership({ id, part, cluster, voters }: ServerStatus): Finding[] {
+function membershipFindings({ id, part, cluster, voters }: ServerStatus): Finding[] {
   if (cluster !== null && cluster.waiting !== null) return []
   if (
     (cluster?.discovers ?? cluster?.size !== undefined) &&
@@ -128,7 +128,7 @@ function joinContactText(voters: readonly string[]): string {
   return `it is not a member of the cluster of ${voters.join(', ')}; run kontiki member add`
 }
 
-function snapshots({ id, snapshotFailure }: ServerStatus): Finding[] {
+function snapshotFindings({ id, snapshotFailure }: ServerStatus): Finding[] {
   return snapshotFailure === undefined
     ? []
     : [fault(id, `a snapshot has failed: ${snapshotFailure}`)]
@@ -191,7 +191,7 @@ function leaderContactFindings(status: ServerStatus, { leader }: ClusterView): F
   const isLate = leaderContactMs === null || leaderContactMs > electionTimeoutMs[1]
   if (hears && !isLate) return []
   const when =
-    leaderContactMs === null ? 'has never heard from a leader' : lastHeard(leaderContactMs)
+    leaderContactMs === null ? 'has never heard from a leader' : lastHeardText(leaderContactMs)
   const contact = leader.peers?.find((peer) => peer.id === id)?.contactMs ?? null
   const side =
     contact !== null && contact <= electionTimeoutMs[1]
@@ -200,11 +200,11 @@ function leaderContactFindings(status: ServerStatus, { leader }: ClusterView): F
   return [fault(id, `${when}; ${leader.id} leads, and ${side}`)]
 }
 
-function lastHeard(ms: number): string {
+function lastHeardText(ms: number): string {
   return `last heard from a leader ${seconds(ms)} ago`
 }
 
-function resources(view: ClusterView): Finding[] {
+function resourceFindings(view: ClusterView): Finding[] {
   const quota = quotaLine(view)
   const expiries = view.servers.flatMap(({ id, status }) => {
     const line = expiryLine(status?.certificateExpiresAt)
@@ -214,7 +214,7 @@ function resources(view: ClusterView): Finding[] {
 }
 
 /** Reports servers that have applied the same entries and have different digests. */
-function divergence({ servers }: ClusterView): Finding[] {
+function divergenceFindings({ servers }: ClusterView): Finding[] {
   const byIndex = new Map<number, ServerStatus[]>()
   for (const { status } of servers) {
     if (status === null || status.part === 'joining') continue
@@ -229,7 +229,7 @@ function divergence({ servers }: ClusterView): Finding[] {
   })
 }
 
-function refusals({ servers }: ClusterView): Finding[] {
+function voteRefusalFindings({ servers }: ClusterView): Finding[] {
   return servers.flatMap(({ id, status }) =>
     (status?.recent ?? [])
       .filter(({ kind, agoMs }) => kind === 'voteRefused' && agoMs <= refusalAgeMaxMs)
@@ -241,7 +241,7 @@ function refusals({ servers }: ClusterView): Finding[] {
 }
 
 /** Reports the decisions that servers with discovery have made about members, oldest first. */
-function decisions({ servers }: ClusterView): Finding[] {
+function discoveryFindings({ servers }: ClusterView): Finding[] {
   const all = servers.flatMap(({ id, status }) => {
     return (status?.cluster?.decisions ?? []).map((decision) => ({ id, ...decision }))
   })
@@ -272,11 +272,11 @@ export function leaderFindings(view: ClusterView): Finding[] {
   const missing = groups.flatMap((group) => missingMajorityFindings(view, group))
   if (missing.length > 0) return missing
   const intro = fault(null, `there is no leader in term ${view.term}, though a majority answers`)
-  return [intro, ...elections(view, statuses)]
+  return [intro, ...electionFindings(view, statuses)]
 }
 
 function leaderFinding(view: ClusterView, leader: ServerStatus): Finding {
-  const followers = following(view, leader)
+  const followers = votersFollowing(view, leader)
   const { id, term, voters, peers } = leader
   const size = voters.length
   const text = `${id} leads in term ${term}, with ${followers.length} of ${counted(size, 'voter')}`
@@ -296,7 +296,7 @@ function missingMajorityFindings(view: ClusterView, group: readonly string[]): F
   if (group.length === 0) {
     return [fault(null, 'there is no leader: no server that answers knows the voters')]
   }
-  const there = answering(view, group)
+  const there = answeringVoters(view, group)
   const needed = majorityOf(group.length)
   if (there.length >= needed) return []
   const gone = group.filter((id) => !there.includes(id))
@@ -309,11 +309,11 @@ function missingMajorityFindings(view: ClusterView, group: readonly string[]): F
  * Reports which voters can win the election, which are candidates, and which still wait for a
  * leader.
  */
-function elections(view: ClusterView, statuses: readonly ServerStatus[]): Finding[] {
+function electionFindings(view: ClusterView, statuses: readonly ServerStatus[]): Finding[] {
   const voters = statuses.filter(({ id }) => view.voters.includes(id))
-  const [best, ...rest] = [...voters].sort(byLog)
+  const [best, ...rest] = [...voters].sort(byNewestLog)
   if (best === undefined) return []
-  const equals = [best, ...rest.filter((other) => byLog(best, other) === 0)]
+  const equals = [best, ...rest.filter((other) => byNewestLog(best, other) === 0)]
   return [
     electableFinding(equals, voters),
     ...voters.flatMap((status) => candidateFindings(status, equals)),
@@ -321,7 +321,7 @@ function elections(view: ClusterView, statuses: readonly ServerStatus[]): Findin
 }
 
 /** Sorts the most up-to-date log first (§3.6.1). */
-function byLog(one: ServerStatus, other: ServerStatus): number {
+function byNewestLog(one: ServerStatus, other: ServerStatus): number {
   return other.lastLogTerm - one.lastLogTerm || other.lastLogIndex - one.lastLogIndex
 }
 

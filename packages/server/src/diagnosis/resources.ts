@@ -5,7 +5,7 @@ import type { StoreStats } from 'kontiki/internal/store'
 import type { ClusterView } from './cluster-view.ts'
 
 /** A store is nearly full at this fraction of the quota. */
-const nearlyFull = 0.9
+const nearlyFullFraction = 0.9
 
 const expiryWarningMs = 7 * 24 * 60 * 60_000
 
@@ -22,7 +22,7 @@ export function quotaLine(view: ClusterView): { isFull: boolean; text: string } 
   const stats = storeStatsOf(view)
   if (stats === null) return null
   const { isFull, bytes, historyBytes, quotaBytes } = stats
-  if (!isFull && bytes < nearlyFull * quotaBytes) return null
+  if (!isFull && bytes < nearlyFullFraction * quotaBytes) return null
   const state = isFull ? 'is full, and rejects writes' : 'is nearly full'
   const size = `${sizeText(bytes)} of ${sizeText(quotaBytes)} are used`
   const remedy = 'delete keys, or raise --quota-bytes on all servers'

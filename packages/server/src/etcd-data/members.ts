@@ -92,7 +92,7 @@ export function membersOf(
     const others = [...members.values()].filter((one) => one !== before)
     if (type === changeTypes.remove) members.delete(id)
     else if (type === changeTypes.update) {
-      const isValid = (knowsPast || !isApplied) && !isTaken(given, others)
+      const isValid = (knowsPast || !isApplied) && !isAddressTaken(given, others)
       if (before && isValid)
         members.set(id, { ...given, name: before.name, isLearner: before.isLearner })
     } else if (given.address === '') {
@@ -101,7 +101,7 @@ export function membersOf(
     } else if (before === undefined) {
       const isLearner = type === changeTypes.addLearner
       const hasRoom = !isLearner || others.filter((one) => one.isLearner).length < learnersMax
-      const isValid = accepted.has(id) || (!isApplied && hasRoom && !isTaken(given, others))
+      const isValid = accepted.has(id) || (!isApplied && hasRoom && !isAddressTaken(given, others))
       if (isValid)
         members.set(id, { ...(knowsPast ? given : (stored.get(id) ?? given)), isLearner })
     }
@@ -125,7 +125,7 @@ function withAddress(
   return { ...(member.address === '' ? described : member), name, isLearner: member.isLearner }
 }
 
-function isTaken(member: EtcdMember, others: readonly EtcdMember[]): boolean {
+function isAddressTaken(member: EtcdMember, others: readonly EtcdMember[]): boolean {
   const addressesOf = ({ address, otherAddresses = [] }: EtcdMember) => [address, ...otherAddresses]
   return others.flatMap(addressesOf).some((address) => addressesOf(member).includes(address))
 }

@@ -18,7 +18,7 @@ import { Fields } from './fields.ts'
 import type { WalEntry } from './wal.ts'
 
 /** The protobuf field numbers of a request, which has a header and one of the other fields. */
-const fieldOf = {
+const requestFields = {
   id: 1,
   version2: 2,
   put: 4,
@@ -55,7 +55,7 @@ const alarmActions = { activate: 1, deactivate: 2 } as const
 type Database = Pick<EtcdSnapshot, 'header' | 'content' | 'alarms'>
 
 /** A command with its sender, or a description of an entry that cannot be replayed. */
-type Step = { readonly command: StoreCommand; readonly by: Principal } | string
+type ReplayStep = { readonly command: StoreCommand; readonly by: Principal } | string
 
 /** Returns a snapshot with the entries applied, or a description of one that cannot be applied. */
 export function replay(
@@ -84,7 +84,7 @@ export function replay(
 }
 
 /** Whether etcd rejects a step during the alarm NOSPACE. etcd ignores nested transactions here. */
-function needsSpace(step: Step): boolean {
+function needsSpace(step: ReplayStep): boolean {
   if (typeof step === 'string') return false
   const { command } = step
   const parts =
@@ -93,7 +93,7 @@ function needsSpace(step: Step): boolean {
 }
 
 /** Applies an alarm request to `fullMembers`, the members that have the alarm NOSPACE. */
-function applyAlarm(bytes: Uint8Array, fullMembers: Set<bigint>): Step | null {
+function applyAlarm(bytes: Uint8Array, fullMembers: Set<bigint>): ReplayStep | null {
   const { action, alarm, memberID } = decode('AlarmRequest', bytes)
   const isRaised = action === alarmActions.activate
   if (alarm === alarmTypes.corrupt && isRaised) return 'the alarm CORRUPT'
@@ -108,23 +108,25 @@ function stepOf(
   { isMembershipChange, data }: WalEntry,
   { header: { access } }: Database,
   fullMembers: Set<bigint>,
-): Step | null {
+): ReplayStep | null {
   if (isMembershipChange) return null
   const request = new Fields(data)
-  const field = request.present.find((one) => one !== fieldOf.id && one !== fieldOf.header)
-  if (field === undefined || field === fieldOf.version2 || skippedFields.includes(field))
+  const field = request.present.find(
+    (one) => one !== requestFields.id && one !== requestFields.header,
+  )
+  if (field === undefined || field === requestFields.version2 || skippedFields.includes(field))
     return null
   const bytes = request.bytes(field)
   const isEnabled = access?.isEnabled === true
-  if (field === fieldOf.alarm) return applyAlarm(bytes, fullMembers)
+  if (field === requestFields.alarm) return applyAlarm(bytes, fullMembers)
   // Access control is already in the state that this request asks for.
-  if (field === (isEnabled ? fieldOf.enableAccess : fieldOf.disableAccess)) return null
-  if (field >= fieldOf.enableAccess) return 'a change of users or roles'
-  if (field === fieldOf.compaction) {
+  if (field === (isEnabled ? requestFields.enableAccess : requestFields.disableAccess)) return null
+  if (field >= requestFields.enableAccess) return 'a change of users or roles'
+  if (field === requestFields.compaction) {
     const { revision } = decode('CompactionRequest', bytes)
     return { command: { kind: 'compact', revision }, by: clusterMember }
   }
-  if (field === fieldOf.grant) {
+  if (field === requestFields.grant) {
     const { ID: leaseId, TTL } = decode('LeaseGrantRequest', bytes)
     const command = { kind: 'grantLease', leaseId, ttlSeconds: Math.max(TTL, 1) } as const
     return TTL > ttlSecondsMax ? null : { command, by: clusterMember }
@@ -132,7 +134,7 @@ function stepOf(
   const command = changeOf(field, bytes)
   if (command === null) return `an unknown request (${field})`
   // etcd rejects a sender that was authenticated before the last change of users or roles.
-  const sender = request.message(fieldOf.header)
+  const sender = request.message(requestFields.header)
   const name = Buffer.from(sender.bytes(2)).toString()
   const isCurrent = sender.number(3) > (access?.revision ?? 0)
   return { command, by: isCurrent ? { kind: 'user', name, passwordRevision: 0 } : anonymous }
@@ -145,15 +147,15 @@ function changeOf(field: number, bytes: Uint8Array): StoreCommand | null {
     return operationOf(Object.assign(Object.create(noOperation), one))
   }
   switch (field) {
-    case fieldOf.put:
+    case requestFields.put:
       return operation({ request_put: decode('PutRequest', bytes) })
-    case fieldOf.delete:
+    case requestFields.delete:
       return operation({ request_delete_range: decode('DeleteRangeRequest', bytes) })
-    case fieldOf.transaction: {
+    case requestFields.transaction: {
       const transaction = operation({ request_txn: decode('TxnRequest', bytes) })
       return transaction.kind === 'transaction' ? { ...transaction, isLax: true } : null
     }
-    case fieldOf.revoke:
+    case requestFields.revoke:
       return { kind: 'revokeLease', leaseId: decode('LeaseRevokeRequest', bytes).ID, term: null }
     default:
       return null

@@ -7,7 +7,10 @@ import type { GeneralFlag } from './flag-table.ts'
 type Flags = ReadonlyMap<string, string>
 
 /** Returns the value to use instead and the warning, or false if the value needs no change. */
-type Rule = (text: string, flags: Flags) => readonly [value: string, effect: string] | false
+type AdjustmentRule = (
+  text: string,
+  flags: Flags,
+) => readonly [value: string, effect: string] | false
 
 /** A larger request does not fit into a message between the servers. */
 const largestRequestBytes = 15 * 1024 * 1024
@@ -16,9 +19,9 @@ const largestRequestBytes = 15 * 1024 * 1024
 const intervalDaysMax = 24
 
 /** etcd's highest bcrypt cost, and the default that etcd uses if a cost is out of range. */
-const etcdCosts = { max: 31, usual: 10 } as const
+const etcdBcryptCosts = { max: 31, usual: 10 } as const
 
-const rules: Readonly<Partial<Record<GeneralFlag, Rule>>> = {
+const rules: Readonly<Partial<Record<GeneralFlag, AdjustmentRule>>> = {
   'max-request-bytes': (text) => {
     const isLarge = (parseSize(text) ?? 0) > largestRequestBytes
     return (
@@ -37,8 +40,8 @@ const rules: Readonly<Partial<Record<GeneralFlag, Rule>>> = {
   },
   'bcrypt-cost': (text) => {
     const cost = parseWholeNumber(text) ?? bcryptCosts.min
-    const isInvalid = cost < bcryptCosts.min || cost > etcdCosts.max
-    const used = isInvalid ? etcdCosts.usual : Math.min(cost, bcryptCosts.max)
+    const isInvalid = cost < bcryptCosts.min || cost > etcdBcryptCosts.max
+    const used = isInvalid ? etcdBcryptCosts.usual : Math.min(cost, bcryptCosts.max)
     return used !== cost && [`${used}`, `new passwords have the cost ${used}`]
   },
   // In the mode `revision`, etcd reads the nanoseconds of a duration as a number of revisions.

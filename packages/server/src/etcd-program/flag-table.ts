@@ -120,12 +120,12 @@ export const unsupported: Readonly<Record<string, string>> = {
 }
 
 /** Flags that find the other members. They are refused at a first start, and ignored later. */
-export const discoveryFlags: readonly string[] = words(`
+export const discoveryFlags: readonly string[] = splitWords(`
   discovery discovery-srv discovery-token discovery-endpoints
 `)
 
 /** Flags that are accepted but ignored, because they do not apply here or are always satisfied. */
-const withoutEffect = words(`
+const ignoredFlags = splitWords(`
   snapshot-count max-snapshots max-wals backend-bbolt-freelist-type
   backend-batch-interval backend-batch-limit grpc-keepalive-min-time grpc-keepalive-timeout
   raft-read-timeout raft-write-timeout initial-cluster-token discovery-fallback
@@ -143,7 +143,7 @@ const withoutEffect = words(`
 `)
 
 /** Further flags that need no value. As in all Go programs, they take a value only after `=`. */
-const otherSwitches = words(`
+const otherSwitches = splitWords(`
   help h socket-reuse-port socket-reuse-address
   pre-vote enable-v2 enable-pprof enable-log-rotation debug
   memory-mlock txn-mode-write-with-shared-buffer
@@ -165,22 +165,22 @@ export const switchOfGate: ReadonlyMap<string, string> = new Map([
   ['TxnModeWriteWithSharedBuffer', 'txn-mode-write-with-shared-buffer'],
 ])
 
-function words(text: string): string[] {
+function splitWords(text: string): string[] {
   return text.trim().split(/\s+/)
 }
 
-const withEffect: Readonly<Record<string, Row>> = {
+const effectiveFlags: Readonly<Record<string, Row>> = {
   ...generalFlags,
   ...clientTlsFlags,
   ...peerTlsFlags,
 }
-const rows = new Map(Object.entries({ ...withEffect, ...programFlags }))
+const rows = new Map(Object.entries({ ...effectiveFlags, ...programFlags }))
 
 export const knownFlags: ReadonlySet<string> = new Set([
   ...rows.keys(),
   ...Object.keys(unsupported),
   ...discoveryFlags,
-  ...withoutEffect,
+  ...ignoredFlags,
   ...otherSwitches,
 ])
 
@@ -189,7 +189,7 @@ export function isKnown(name: string): boolean {
 }
 
 export function hasEffect(name: string): boolean {
-  return Object.hasOwn(withEffect, name)
+  return Object.hasOwn(effectiveFlags, name)
 }
 
 export function isSwitch(name: string): boolean {

@@ -91,7 +91,7 @@ const foreignVariables = /^ETCD_(VERSION$|UNSUPPORTED_ARCH$|(\w+_)?(PORT|SERVICE
 
 /** Returns warnings about flags and variables that are ignored. The warnings show no values. */
 export function unusedInput(args: readonly string[], environment: NodeJS.ProcessEnv): string[] {
-  const [flags, known] = [parse(args), variables(environment)]
+  const [flags, known] = [parse(args), flagsInEnvironment(environment)]
   const all = Object.keys(environment).filter((variable) => {
     return variable.startsWith('ETCD_') && environment[variable] && !foreignVariables.test(variable)
   })
@@ -116,12 +116,14 @@ export function flagsFrom(
   args: readonly string[],
   environment: NodeJS.ProcessEnv,
 ): ReadonlyMap<string, string> {
-  const given = [...variables(environment), ...parse(args)]
-  return withGates(new Map(given.map(([name, value]) => [name, plainValue(name, value)])))
+  const given = [...flagsInEnvironment(environment), ...parse(args)]
+  return expandFeatureGates(
+    new Map(given.map(([name, value]) => [name, normalizeValue(name, value)])),
+  )
 }
 
 /** Expands `--feature-gates` into switches. An unknown gate is kept by name, for a warning. */
-function withGates<Flags extends Map<string, string>>(flags: Flags): Flags {
+function expandFeatureGates<Flags extends Map<string, string>>(flags: Flags): Flags {
   for (const gate of listOf(flags.get('feature-gates'))) {
     const [name = '', value = ''] = gate.split('=').map((part) => part.trim())
     if (parseSwitch(value) === null || value === '') {
@@ -133,7 +135,7 @@ function withGates<Flags extends Map<string, string>>(flags: Flags): Flags {
 }
 
 /** Normalizes the value of a flag: quotes, paths, integers and upper case. */
-function plainValue(name: string, given: string): string {
+function normalizeValue(name: string, given: string): string {
   if (/-(dir|file)$/.test(name)) return userPath(given)
   const value = unquoted(given)
   if (isInteger(name)) return goInteger(value) ?? value
@@ -185,7 +187,7 @@ function flagOfVariable(variable: string): string {
 }
 
 /** Returns the flags that `ETCD_` variables set. Unknown variables are skipped. */
-function variables(environment: NodeJS.ProcessEnv): Map<string, string> {
+function flagsInEnvironment(environment: NodeJS.ProcessEnv): Map<string, string> {
   const flags = new Map<string, string>()
   for (const [variable, value] of Object.entries(environment)) {
     if (!variable.startsWith('ETCD_') || value === undefined || value === '') continue
@@ -208,8 +210,8 @@ export async function flagsInFile(path: string): Promise<FlagsInFile> {
   for (const { name: written, value, place, isMap } of readEtcdFile(path)) {
     const name = currentName(written)
     if (isMap && name in generalFlags) throw new Error(`${place}: ${name} must be a single value`)
-    flags.set(name, plainValue(name, value))
+    flags.set(name, normalizeValue(name, value))
     flags.places.set(name, place)
   }
-  return withGates(flags)
+  return expandFeatureGates(flags)
 }

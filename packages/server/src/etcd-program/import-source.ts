@@ -17,15 +17,15 @@ const copyDurationMaxMs = 1000
 
 /** Records the source of an import in `directory`, which may be renamed afterwards. */
 export function recordSource(directory: string, dataDir: string, fingerprint: string): void {
-  write(directory, fingerprintFileName, fingerprint)
+  writeTextFile(directory, fingerprintFileName, fingerprint)
   recordIdentities(directory, dataDir)
 }
 
 /** Compares etcd's files in a data directory with those that were imported there. */
 export function compareWithSource(dataDir: string): 'same' | 'changed' | 'replaced' {
   const into = importDirectoryIn(dataDir)
-  if (read(into, fingerprintFileName) !== fingerprintOf(dataDir)) return 'changed'
-  const [own, database] = read(into, identitiesFileName)?.split('\n') ?? []
+  if (readFileIfPresent(into, fingerprintFileName) !== fingerprintOf(dataDir)) return 'changed'
+  const [own, database] = readFileIfPresent(into, identitiesFileName)?.split('\n') ?? []
   if (own === identityOf(join(into, fingerprintFileName))) {
     return database === identityOf(databaseIn(dataDir)) ? 'same' : 'replaced'
   }
@@ -46,7 +46,7 @@ function isNewerThanImport(dataDir: string): boolean {
 
 function recordIdentities(directory: string, dataDir: string): void {
   const files = [join(directory, fingerprintFileName), databaseIn(dataDir)]
-  write(directory, identitiesFileName, files.map(identityOf).join('\n'))
+  writeTextFile(directory, identitiesFileName, files.map(identityOf).join('\n'))
 }
 
 /** Identifies a file across renames and owner changes. Includes times, since inodes are reused. */
@@ -55,11 +55,11 @@ function identityOf(path: string): string {
   return `${ino} ${birthtimeNs} ${mtimeNs}`
 }
 
-function read(directory: string, name: string): string | null {
+function readFileIfPresent(directory: string, name: string): string | null {
   const path = join(directory, name)
   return existsSync(path) ? readTextFile(path) : null
 }
 
-function write(directory: string, name: string, text: string): void {
+function writeTextFile(directory: string, name: string, text: string): void {
   new NodeDisk(directory).create(name, Buffer.from(text), text.length)
 }

@@ -84,7 +84,7 @@ export async function importEtcd(settings: ImportSettings, log: ServerLog): Prom
     const source = fingerprintOf(dataDir)
     const etcd = await readDirectory(settings, progress)
     try {
-      await participate(etcd, source, settings, log)
+      await participateInImport(etcd, source, settings, log)
     } finally {
       etcd.close()
     }
@@ -128,7 +128,7 @@ async function readDirectory(settings: ImportSettings, progress: Progress): Prom
   }
 }
 
-async function participate(
+async function participateInImport(
   etcd: EtcdDirectory,
   source: string,
   settings: ImportSettings,
@@ -162,10 +162,10 @@ async function participate(
   let members: readonly Candidate[] | null = [own]
   if (!isForced && etcd.members.length > 1) {
     if (!isResumed) {
-      discard(into)
-      prepare(into, own, dataDir, source)
+      discardImport(into)
+      prepareDirectory(into, own, dataDir, source)
     }
-    members = await waitForOthers(own, etcd, settings, log)
+    members = await waitForOtherMembers(own, etcd, settings, log)
   }
   if (members === null) return
   await bootstrap(members, etcd, source, dataDir)
@@ -187,7 +187,7 @@ function checkAddresses(members: readonly EtcdMember[], log: ServerLog): void {
 }
 
 /** Returns all members if this member has the newest data, or null once it has joined another. */
-async function waitForOthers(
+async function waitForOtherMembers(
   own: Candidate,
   etcd: EtcdDirectory,
   { dataDir, listeners, probes, tls }: ImportSettings,
@@ -279,7 +279,7 @@ async function bootstrap(
   const into = importDirectoryIn(dataDir)
   const path = `${into}.new`
   const [own] = members as [Candidate]
-  discard(path)
+  discardImport(path)
   const dataBytes = folderBytes(join(dataDir, 'member', 'snap'))
   const directory = { flag: '--data-dir', path, serverId: own.serverId, dataBytes }
   await createDirectory(directory, async (log) => {
@@ -300,23 +300,28 @@ async function bootstrap(
       point,
       content,
     )
-    prepare(path, own, dataDir, source)
+    prepareDirectory(path, own, dataDir, source)
     return { clusterId: successorClusterId(etcd.clusterId), founders: null }
   })
   if (fingerprintOf(dataDir) !== source) throw new Error(`etcd still runs in ${dataDir}; stop it`)
-  discard(into)
+  discardImport(into)
   changeName(() => renameSync(path, into))
   await syncPath(dataDir)
 }
 
-function prepare(directory: string, own: Candidate, dataDir: string, source: string): void {
+function prepareDirectory(
+  directory: string,
+  own: Candidate,
+  dataDir: string,
+  source: string,
+): void {
   writeMemberIdentity(directory, { id: own.serverId, address: own.address })
   markStore(directory)
   recordSource(directory, dataDir, source)
 }
 
 /** Removes an unfinished import. The fingerprint goes first, so that no leftovers are reused. */
-function discard(directory: string): void {
+function discardImport(directory: string): void {
   rmSync(join(directory, fingerprintFileName), { force: true })
   rmSync(directory, { recursive: true, force: true })
 }

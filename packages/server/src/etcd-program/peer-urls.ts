@@ -37,7 +37,7 @@ export function dialable(listener: string): string {
 }
 
 /** Whether a connection to an address arrives at one of the listeners, without a proxy. */
-async function arrivesAt(address: string, listeners: readonly string[]): Promise<boolean> {
+async function reachesListener(address: string, listeners: readonly string[]): Promise<boolean> {
   const local = Object.values(networkInterfaces()).flatMap((all) => all ?? [])
   const hosts = local.map((one) => (one.family === 'IPv6' ? `[${one.address}]` : one.address))
   const places = listeners.flatMap((listener) => {
@@ -54,7 +54,7 @@ export async function isOutdatedAddress(
   listeners: readonly string[],
 ): Promise<boolean> {
   if (address === stored) return false
-  return (await arrivesAt(stored, listeners)) && !(await arrivesAt(address, listeners))
+  return (await reachesListener(stored, listeners)) && !(await reachesListener(address, listeners))
 }
 
 /** Returns the listener for the member with this address. By default that is the first one. */

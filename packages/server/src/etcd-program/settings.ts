@@ -184,10 +184,13 @@ function clientTlsFrom(
 ): EtcdOptions {
   const names = ['listen-client-urls', 'listen-client-http-urls', 'listen-metrics-urls'] as const
   const urls = names.flatMap((name) => listOf(given(name)))
-  const unencrypted = urls.filter((url) => !isEncrypted(url)).map((url) => placeOf(names[0], url))
+  const unencrypted = urls
+    .filter((url) => !isEncrypted(url))
+    .map((url) => listeningEndpointOf(names[0], url))
   const both = urls.find((url) => {
     return (
-      isEncrypted(url) && unencrypted.some((one) => isDeepStrictEqual(one, placeOf(names[0], url)))
+      isEncrypted(url) &&
+      unencrypted.some((one) => isDeepStrictEqual(one, listeningEndpointOf(names[0], url)))
     )
   })
   if (both !== undefined) throw new Error(`${both} is also listed without TLS; use two ports`)
@@ -261,7 +264,7 @@ function optionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
     clientUrls: [...new Set(listOf(given('advertise-client-urls') || given('listen-client-urls')))],
     sockets: endpointsOf('listen-client-urls', given).filter((one) => typeof one === 'string'),
     silentMs: intervalOf('grpc-keepalive-interval', given('grpc-keepalive-interval')) || Infinity,
-    ...historyOf(given('auto-compaction-mode'), given('auto-compaction-retention')),
+    ...historyRetentionOf(given('auto-compaction-mode'), given('auto-compaction-retention')),
     ...(['', '0'].includes(quota) ? {} : { quotaBytes: bytesOf('quota-backend-bytes', quota) }),
     progressMs: intervalOf(
       'watch-progress-notify-interval',
@@ -309,13 +312,13 @@ function endpointsOf(
   name: GeneralFlag,
   given: (name: GeneralFlag) => string,
 ): (HostAndPort | string)[] {
-  const places = listOf(given(name)).map((url) => placeOf(name, url))
+  const places = listOf(given(name)).map((url) => listeningEndpointOf(name, url))
   return places.filter(
     (place, at) => places.findIndex((one) => isDeepStrictEqual(one, place)) === at,
   )
 }
 
-function placeOf(flag: GeneralFlag, url: string): HostAndPort | string {
+function listeningEndpointOf(flag: GeneralFlag, url: string): HostAndPort | string {
   return socketOf(url) ?? splitHostAndPort(listeningAddress(addressOf(flag, url)))
 }
 
@@ -370,7 +373,7 @@ function bytesOf(flag: GeneralFlag, text: string): number {
 }
 
 /** Returns how much history is kept. A number counts hours or revisions, and 0 keeps all. */
-function historyOf(mode: string, text: string): EtcdOptions {
+function historyRetentionOf(mode: string, text: string): EtcdOptions {
   if (!['', 'periodic', 'revision'].includes(mode)) {
     throw new Error(`--auto-compaction-mode must be periodic or revision; it is '${mode}'`)
   }

@@ -78,7 +78,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
     await renameBlankLog(dataDir, name, known.id)
     writeMemberIdentity(dataDir, known)
   }
-  const place = known === null ? { id: name, address } : await moved(known, flags, log)
+  const place = known === null ? { id: name, address } : await withCurrentAddress(known, flags, log)
   if (!hasName(place, name)) checkOtherName(place, settings, flags, log)
   if (isForced && content === 'member')
     await forceNewCluster(dataDir, place.address, listeners, log)
@@ -147,7 +147,11 @@ async function identityInLog(dataDir: string, listed: string): Promise<MemberIde
  * Returns the identity with its current address. An advertised address replaces the stored one,
  * unless both are the same endpoint, or the flag is outdated (etcd ignores it once it has data).
  */
-async function moved(place: MemberIdentity, flags: Flags, log: ServerLog): Promise<MemberIdentity> {
+async function withCurrentAddress(
+  place: MemberIdentity,
+  flags: Flags,
+  log: ServerLog,
+): Promise<MemberIdentity> {
   const advertised = advertisedAddresses(flags)
   const [address] = advertised
   if (address === undefined || (await findEndpoint(advertised, [place.address]))) return place

@@ -18,9 +18,9 @@ export async function startGateway(
   log: Pick<ServerLog, 'write'> = new ServerLog('text', 'gateway', 'info'),
 ): Promise<Server> {
   const values = flagsIn(args)
-  const members = values.endpoints.flatMap(listOf).map((one) => placeOf('endpoints', one))
+  const members = values.endpoints.flatMap(listOf).map((one) => parseEndpoint('endpoints', one))
   if (members.length === 0) throw new Error('--endpoints needs at least one member')
-  const own = placeOf('listen-addr', values['listen-addr'])
+  const own = parseEndpoint('listen-addr', values['listen-addr'])
   if (members.some(({ host, port }) => host === own.host && port === own.port)) {
     throw new Error('--endpoints must not contain the address of the gateway itself')
   }
@@ -28,7 +28,7 @@ export async function startGateway(
   const server = createServer({ noDelay: true, allowHalfOpen: true }, async (client) => {
     client.on('error', () => {})
     const first = connections++ % members.length
-    const member = await firstThatAnswers([...members.slice(first), ...members.slice(0, first)])
+    const member = await connectToAnyMember([...members.slice(first), ...members.slice(0, first)])
     if (member !== null) {
       pipeline(client, member, client, () => {})
       return
@@ -63,13 +63,13 @@ function flagsIn(args: readonly string[]): { 'listen-addr': string; endpoints: s
   throw new Error(`${problem}usage: ${gatewayUsage}`)
 }
 
-function placeOf(flag: string, text: string): HostAndPort {
+function parseEndpoint(flag: string, text: string): HostAndPort {
   const place = hostAndPort(text.replace(/^https?:\/\/|\/$/g, ''))
   if (place === null) throw new Error(`--${flag} needs a host and a port; it has ${text}`)
   return place
 }
 
-async function firstThatAnswers(members: readonly HostAndPort[]): Promise<Socket | null> {
+async function connectToAnyMember(members: readonly HostAndPort[]): Promise<Socket | null> {
   for (const member of members) {
     const socket = connect({ ...member, noDelay: true, allowHalfOpen: true, keepAlive: true })
     try {

@@ -18,7 +18,7 @@ import { isPublic } from '../service/ports.ts'
 type Flags = ReadonlyMap<string, string>
 
 /** The names of the flags for the connections of clients, and for those between the servers. */
-const sides = {
+const flagNamesBySide = {
   client: {
     cert: 'cert-file',
     key: 'key-file',
@@ -41,9 +41,9 @@ const sides = {
   },
 } as const
 
-type Rules = Partial<NonNullable<TlsFiles['rules']>>
+type CertificateRules = Partial<NonNullable<TlsFiles['rules']>>
 
-type TlsSide = keyof typeof sides
+type TlsSide = keyof typeof flagNamesBySide
 
 export function isOn(flags: Flags, name: string): boolean {
   return !isOff(flags.get(name) ?? '')
@@ -66,7 +66,7 @@ export function isEncrypted(url: string): boolean {
 
 /** Returns warnings about listen URLs that are less protected than an operator may expect. */
 export function tlsWarnings(flags: Flags, side: TlsSide, urls: readonly string[]): string[] {
-  const flag = Object.values(sides[side]).find((name) => isOn(flags, name))
+  const flag = Object.values(flagNamesBySide[side]).find((name) => isOn(flags, name))
   if (flag === undefined) {
     const exposed = urls.filter(
       (url) => url.startsWith('http:') && isPublic(url.split('/')[2] ?? ''),
@@ -75,7 +75,7 @@ export function tlsWarnings(flags: Flags, side: TlsSide, urls: readonly string[]
   }
   return urls.flatMap((url) => {
     if (!isEncrypted(url)) return [`${url} is not encrypted, despite --${flag}`]
-    const { ca } = sides[side]
+    const { ca } = flagNamesBySide[side]
     return isOn(flags, ca) ? [] : [`${url} accepts connections without a certificate; see --${ca}`]
   })
 }
@@ -88,7 +88,7 @@ export function tlsFrom(
 ): TlsFiles | undefined {
   const url = urls.find(isEncrypted)
   if (url === undefined) return undefined
-  const { cert, key, ca, auto, needsCertificate, revoked, names, hosts } = sides[side]
+  const { cert, key, ca, auto, needsCertificate, revoked, names, hosts } = flagNamesBySide[side]
   const needs = (needed: string, ...needing: string[]): void => {
     const name = needing.find((one) => isOn(flags, one))
     if (name !== undefined && !isOn(flags, needed)) throw new Error(`--${name} needs --${needed}`)
@@ -107,7 +107,7 @@ export function tlsFrom(
     needs('peer-client-cert-file', 'peer-client-key-file')
   }
   const ofPeers = side === 'peer' ? peerRulesOf(flags) : {}
-  const rules = { options, checksServers: true, ...checksOf(flags, side), ...ofPeers }
+  const rules = { options, checksServers: true, ...certificateRulesOf(flags, side), ...ofPeers }
   const files = { caFile, certFile, keyFile, rules }
   // Load the files now, so that a bad file fails before the data directory is created.
   new Credentials(files, null)
@@ -142,28 +142,28 @@ function cipherOf(name: string): string {
 }
 
 /** Returns the further checks of a signed certificate: allowed names and hosts, and revocation. */
-function checksOf(flags: Flags, side: TlsSide): Rules {
-  const names = listOf(flags.get(sides[side].names))
-  const hosts = listOf(flags.get(sides[side].hosts))
-  const path = flags.get(sides[side].revoked) ?? ''
+function certificateRulesOf(flags: Flags, side: TlsSide): CertificateRules {
+  const names = listOf(flags.get(flagNamesBySide[side].names))
+  const hosts = listOf(flags.get(flagNamesBySide[side].hosts))
+  const path = flags.get(flagNamesBySide[side].revoked) ?? ''
   if (path !== '') revokedIn(path)
   else if (names.length + hosts.length === 0) return {}
   const problemOf = (certificate: DetailedPeerCertificate): string | null => {
     if (names.length > 0 && !names.includes(certificate.subject?.CN as string)) {
-      return `has no name of --${sides[side].names}`
+      return `has no name of --${flagNamesBySide[side].names}`
     }
     if (
       hosts.length > 0 &&
       !hosts.some((host) => matchesHost(host, new X509Certificate(certificate.raw)))
     ) {
-      return `has no host of --${sides[side].hosts}`
+      return `has no host of --${flagNamesBySide[side].hosts}`
     }
     return path === '' ? null : revocationOf(certificate, path)
   }
   return { problemOf, checksIssuers: path !== '' }
 }
 
-function peerRulesOf(flags: Flags): Rules {
+function peerRulesOf(flags: Flags): CertificateRules {
   const certFile = flags.get('peer-client-cert-file') ?? ''
   const keyFile = flags.get('peer-client-key-file') ?? ''
   const checksSource = !isOn(flags, 'peer-skip-client-san-verification')

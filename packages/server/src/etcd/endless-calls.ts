@@ -10,7 +10,7 @@ const endlessMethods = /\/(Watch|LeaseKeepAlive|Lock|Campaign|Observe)$/
 
 type Handler = (...parts: [Uint8Array, Call] | [Call]) => unknown
 
-const stopped = (): Error => etcdError(Status.UNAVAILABLE, 'server stopped')
+const serverStoppedError = (): Error => etcdError(Status.UNAVAILABLE, 'server stopped')
 
 export class EndlessCalls {
   readonly #running = new Set<(error: Error) => void>()
@@ -30,11 +30,11 @@ export class EndlessCalls {
   /** Ends the running calls, and refuses later ones. */
   end(): void {
     this.#hasEnded = true
-    for (const end of this.#running) end(stopped())
+    for (const end of this.#running) end(serverStoppedError())
   }
 
   #run(handle: () => unknown): Promise<unknown> {
-    if (this.#hasEnded) throw stopped()
+    if (this.#hasEnded) throw serverStoppedError()
     const result = Promise.resolve(handle())
     return new Promise((resolve, reject) => {
       this.#running.add(reject)

@@ -19,11 +19,11 @@ export class RemoteServer implements ShownServer {
   /** Returns the server's current address, which changes if the server is moved. */
   readonly #address: () => string
   #observer: ((observation: Observation) => void) | null = null
-  #isAsking = false
+  #isPolling = false
   /** The number of the last observation; 0 to begin with the whole state. */
-  #last = 0
+  #lastObservation = 0
   /** The offset of the server's clock. The precision is the measurement's round-trip time. */
-  #clock = { aheadMs: 0, precisionMs: Number.POSITIVE_INFINITY }
+  #clockOffset = { aheadMs: 0, precisionMs: Number.POSITIVE_INFINITY }
 
   constructor(client: ObservingClient, id: string, address: () => string) {
     this.#client = client
@@ -39,39 +39,39 @@ export class RemoteServer implements ShownServer {
 
   observe(observer: ((observation: Observation) => void) | null): void {
     this.#observer = observer
-    this.#last = 0
-    if (!this.#isAsking) void this.#poll()
+    this.#lastObservation = 0
+    if (!this.#isPolling) void this.#poll()
   }
 
   async #poll(): Promise<void> {
-    this.#isAsking = true
+    this.#isPolling = true
     while (this.#observer !== null) {
-      const after = this.#last
+      const after = this.#lastObservation
       const sentAt = performance.timeOrigin + performance.now()
       try {
         const answer = await this.#client.observe(this.#address(), after)
         this.#setClock(answer.now, sentAt)
         this.isRunning = true
-        if (this.#last === after) this.#last = answer.last
+        if (this.#lastObservation === after) this.#lastObservation = answer.last
         for (const text of answer.observations) this.#report(JSON.parse(text) as Observation)
       } catch {
         this.isRunning = false
-        this.#last = 0
+        this.#lastObservation = 0
       }
       await sleep(pollEveryMs)
     }
-    this.#isAsking = false
+    this.#isPolling = false
   }
 
   #setClock(time: number, sentAt: number): void {
     const tookMs = performance.timeOrigin + performance.now() - sentAt
-    if (tookMs > this.#clock.precisionMs) return
-    this.#clock = { aheadMs: time - sentAt - tookMs / 2, precisionMs: tookMs }
+    if (tookMs > this.#clockOffset.precisionMs) return
+    this.#clockOffset = { aheadMs: time - sentAt - tookMs / 2, precisionMs: tookMs }
   }
 
   /** Passes an observation on. If the clocks differ measurably, corrects its time first. */
   #report(observation: Observation): void {
-    const { aheadMs, precisionMs } = this.#clock
+    const { aheadMs, precisionMs } = this.#clockOffset
     const shift = Math.abs(aheadMs) > precisionMs ? aheadMs : 0
     this.#observer?.({ ...observation, at: observation.at - shift })
   }

@@ -26,7 +26,7 @@ import {
   certifiedNameOf,
   defaultTcpListenerOptions,
 } from 'kontiki/internal/transport'
-import { end, Site } from './site.ts'
+import { endResponse, Site } from './site.ts'
 
 /** The connection limit, so that unauthenticated peers cannot use up the file descriptors. */
 const connectionsMax = 128
@@ -105,9 +105,9 @@ export class ClusterPage {
   #hosts: readonly string[] | null = null
   #servers: readonly ShownServer[] = []
   #reports: Report[] = []
-  readonly #admitted = new Map<ServerResponse, () => boolean>()
+  readonly #viewerAccessChecks = new Map<ServerResponse, () => boolean>()
   /** The stopped servers whose stop has already been reported on the stream. */
-  readonly #ended = new Set<ShownServer>()
+  readonly #reportedAsStopped = new Set<ShownServer>()
   #timer: NodeJS.Timeout | null = null
   #lastViewerAt = 0
   #lastFullStateAt = 0
@@ -152,22 +152,23 @@ export class ClusterPage {
     response.setHeader('referrer-policy', 'no-referrer')
     response.setHeader('x-content-type-options', 'nosniff')
     if (!this.#isSameOrigin(request, path))
-      return end(response, 403, 'Open the address that was printed.')
+      return endResponse(response, 403, 'Open the address that was printed.')
     const isAdmitted = (await this.#parts.admit?.(request, path)) ?? (() => true)
     if (request.socket.destroyed) return
-    this.#admitted.set(response, isAdmitted)
-    response.on('close', () => this.#admitted.delete(response))
+    this.#viewerAccessChecks.set(response, isAdmitted)
+    response.on('close', () => this.#viewerAccessChecks.delete(response))
     if (!isAdmitted()) {
       response.setHeader('www-authenticate', 'Basic realm="Kontiki", charset="UTF-8"')
-      end(response, 401, 'Log in as a user with a role. The animation needs the role root.')
+      endResponse(response, 401, 'Log in as a user with a role. The animation needs the role root.')
     } else if (request.method === 'POST' && path.startsWith('/console/') && this.#parts.console) {
       const name = path.slice('/console/'.length)
       const token = tokenOf(request)
       if (!this.#isAllowed(token, response)) return
-      this.#parts.console(name, request, response, isSame(token, this.#token))
-    } else if (request.method === 'POST' && path === '/act') void this.#act(request, response)
-    else if (request.method !== 'GET') end(response, 405, 'This can only be read.')
-    else if (path === '/events') this.#show(request, response)
+      this.#parts.console(name, request, response, isSameToken(token, this.#token))
+    } else if (request.method === 'POST' && path === '/act')
+      void this.#handleAction(request, response)
+    else if (request.method !== 'GET') endResponse(response, 405, 'This can only be read.')
+    else if (path === '/events') this.#openEventStream(request, response)
     else void this.#site.answer(path, response)
   }
 
@@ -188,12 +189,13 @@ export class ClusterPage {
 
   /** Returns whether the token is valid. If not, responds with status 401. */
   #isAllowed(token: string, response: ServerResponse): boolean {
-    if (isSame(token, this.#token) || isSame(token, limitedToken(this.#token))) return true
-    end(response, 401, 'Open the whole address that was printed: it ends with a token.')
+    if (isSameToken(token, this.#token) || isSameToken(token, limitedToken(this.#token)))
+      return true
+    endResponse(response, 401, 'Open the whole address that was printed: it ends with a token.')
     return false
   }
 
-  async #act(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #handleAction(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const token = tokenOf(request)
     if (!this.#isAllowed(token, response)) return
     try {
@@ -202,17 +204,17 @@ export class ClusterPage {
         line = (line + text).slice(0, lineLengthMax)
       }
       await this.#parts.perform(line, request)
-      end(response, 200, '')
+      endResponse(response, 200, '')
     } catch (error) {
-      end(response, 400, error instanceof Error ? error.message : String(error))
+      endResponse(response, 400, error instanceof Error ? error.message : String(error))
     }
   }
 
-  #show(request: IncomingMessage, response: ServerResponse): void {
+  #openEventStream(request: IncomingMessage, response: ServerResponse): void {
     const token = tokenOf(request)
     if (!this.#isAllowed(token, response)) return
     if (this.#stream.viewers >= viewersMax) {
-      end(response, 503, `The page is open ${viewersMax} times. Close one of them.`)
+      endResponse(response, 503, `The page is open ${viewersMax} times. Close one of them.`)
       return
     }
     const isFirst = this.#timer === null
@@ -226,7 +228,7 @@ export class ClusterPage {
   /** Asks for the whole state of all servers, and for what they do from now on. */
   #observe(): void {
     this.#lastFullStateAt = now()
-    this.#ended.clear()
+    this.#reportedAsStopped.clear()
     for (const server of this.#servers) this.#observeOne(server)
   }
 
@@ -255,7 +257,8 @@ export class ClusterPage {
   }
 
   #send(): void {
-    for (const [response, isAdmitted] of this.#admitted) if (!isAdmitted()) response.destroy()
+    for (const [response, isAdmitted] of this.#viewerAccessChecks)
+      if (!isAdmitted()) response.destroy()
     const time = now()
     if (this.#stream.viewers > 0) this.#lastViewerAt = time
     if (time - this.#lastViewerAt > graceMs) {
@@ -270,9 +273,9 @@ export class ClusterPage {
       this.#addJoined(members)
     }
     for (const server of this.#servers) {
-      if (server.isRunning) this.#ended.delete(server)
-      else if (!this.#ended.has(server)) {
-        this.#ended.add(server)
+      if (server.isRunning) this.#reportedAsStopped.delete(server)
+      else if (!this.#reportedAsStopped.has(server)) {
+        this.#reportedAsStopped.add(server)
         this.#reports.push(stoppedReport(server, time))
       }
     }
@@ -307,7 +310,7 @@ function limitedToken(token: string): string {
   return createHash('sha256').update(token).digest('hex').slice(0, token.length)
 }
 
-function isSame(token: string, other: string): boolean {
+function isSameToken(token: string, other: string): boolean {
   const [given, needed] = [Buffer.from(token), Buffer.from(other)]
   return given.length === needed.length && timingSafeEqual(given, needed)
 }
@@ -374,10 +377,10 @@ const unreadBytesMax = 2 * recentLengthMax
 class EventStream {
   readonly #viewers = new Set<ServerResponse>()
   /** A random prefix of all event ids. A browser may reconnect with an id of an earlier run. */
-  readonly #name = randomBytes(4).toString('hex')
-  #recent: { readonly id: string; readonly text: string }[] = []
+  readonly #idPrefix = randomBytes(4).toString('hex')
+  #recentEvents: { readonly id: string; readonly text: string }[] = []
   #recentLength = 0
-  #count = 0
+  #eventCount = 0
 
   get viewers(): number {
     return this.#viewers.size
@@ -388,8 +391,8 @@ class EventStream {
    * event `start` with the given data and then all recent events, and returns false.
    */
   add(response: ServerResponse, lastId: unknown, start: string): boolean {
-    const last = this.#recent.findIndex(({ id }) => id === lastId)
-    const missed = this.#recent.slice(last + 1).map(({ text }) => text)
+    const last = this.#recentEvents.findIndex(({ id }) => id === lastId)
+    const missed = this.#recentEvents.slice(last + 1).map(({ text }) => text)
     response.writeHead(200, { 'content-type': 'text/event-stream' })
     response.write('retry: 1000\n\n')
     if (last === -1) response.write(`event: start\ndata: ${start}\n\n`)
@@ -401,18 +404,18 @@ class EventStream {
 
   /** Deletes the recent events. The next viewer begins with the state of that moment. */
   forget(): void {
-    this.#recent = []
+    this.#recentEvents = []
     this.#recentLength = 0
   }
 
   send(data: string): void {
-    this.#count += 1
-    const id = `${this.#name}-${this.#count}`
+    this.#eventCount += 1
+    const id = `${this.#idPrefix}-${this.#eventCount}`
     const text = `id: ${id}\ndata: ${data}\n\n`
-    this.#recent.push({ id, text })
+    this.#recentEvents.push({ id, text })
     this.#recentLength += text.length
     while (this.#recentLength > recentLengthMax) {
-      this.#recentLength -= this.#recent.shift()?.text.length ?? 0
+      this.#recentLength -= this.#recentEvents.shift()?.text.length ?? 0
     }
     for (const viewer of this.#viewers) {
       viewer.write(text)

@@ -15,7 +15,7 @@ const repository = fileURLToPath(new URL('../../../../', import.meta.url))
 const isClone = existsSync(join(repository, 'packages/page', 'vite.config.ts'))
 const sitePath = join(repository, 'packages/page', 'dist/site')
 
-const types: Readonly<Record<string, string>> = {
+const contentTypes: Readonly<Record<string, string>> = {
   '.html': 'text/html',
   '.js': 'text/javascript',
   '.css': 'text/css',
@@ -28,7 +28,7 @@ const waitingPage = `<!doctype html>
 <script>setTimeout(() => location.reload(), 500)</script>`
 
 /** Returns when a file was written, or 0 if it does not exist. */
-function timeOf(path: string): number {
+function modifiedAtMs(path: string): number {
   return statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0
 }
 
@@ -49,8 +49,8 @@ export class Site {
   #buildIfOutdated(): void {
     if (!isClone || this.#isChecked) return
     this.#isChecked = true
-    const codeBuiltAt = timeOf(join(repository, 'course/dist/.built'))
-    if (timeOf(join(sitePath, 'index.html')) <= codeBuiltAt) void this.#buildFiles()
+    const codeBuiltAt = modifiedAtMs(join(repository, 'course/dist/.built'))
+    if (modifiedAtMs(join(sitePath, 'index.html')) <= codeBuiltAt) void this.#buildFiles()
   }
 
   async #buildFiles(): Promise<void> {
@@ -82,19 +82,19 @@ export class Site {
 
   async answer(path: string, response: ServerResponse): Promise<void> {
     this.#buildIfOutdated()
-    if (this.#problem !== null) return end(response, 500, this.#problem)
-    if (this.#build !== null) return end(response, 200, waitingPage, 'text/html')
+    if (this.#problem !== null) return endResponse(response, 500, this.#problem)
+    if (this.#build !== null) return endResponse(response, 200, waitingPage, 'text/html')
     const name = path === '/' ? '/index.html' : path
-    const type = types[extname(name)]
+    const type = contentTypes[extname(name)]
     if (type === undefined || !/^(\/assets)?\/[\w-][\w.-]*$/.test(name)) {
-      return end(response, 404, 'There is no such file.')
+      return endResponse(response, 404, 'There is no such file.')
     }
     try {
       const text = await readFile(join(sitePath, name), 'utf8')
       const shown = text.replace('id="page"', `id="page" ${this.#attributes}`)
-      end(response, 200, name === '/index.html' ? shown : text, type)
+      endResponse(response, 200, name === '/index.html' ? shown : text, type)
     } catch {
-      end(response, 404, 'There is no such file.')
+      endResponse(response, 404, 'There is no such file.')
     }
   }
 
@@ -104,7 +104,7 @@ export class Site {
 }
 
 /** Ends a response with a text. */
-export function end(
+export function endResponse(
   response: ServerResponse,
   status: number,
   text: string,

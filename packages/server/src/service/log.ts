@@ -122,18 +122,18 @@ const repeatAfterMs = 10_000
 
 export class ElectionLines {
   /** Number of candidacies since a leader was last known. */
-  #count = 0
-  #firstAt = 0
+  #candidacies = 0
+  #firstCandidacyAt = 0
   #loggedAt = 0
 
   /** Resets the count: a leader is known, so the next election is logged in full. */
   leaderIsKnown(): void {
-    this.#count = 0
+    this.#candidacies = 0
   }
 
   /** True if several elections in a row have not produced a leader. */
   get isStuck(): boolean {
-    return this.#count > candidaciesLoggedInFull
+    return this.#candidacies > candidaciesLoggedInFull
   }
 
   /** Returns the log line for a change of role, or null if it would only repeat the last ones. */
@@ -141,15 +141,15 @@ export class ElectionLines {
     const line = `became ${role} in term ${term}: ${why}`
     if (role === 'leader') this.leaderIsKnown()
     if (role === 'leader' || role === 'follower') return line
-    this.#count += 1
-    if (this.#count === 1) this.#firstAt = nowMs
-    if (this.#count <= candidaciesLoggedInFull) {
+    this.#candidacies += 1
+    if (this.#candidacies === 1) this.#firstCandidacyAt = nowMs
+    if (this.#candidacies <= candidaciesLoggedInFull) {
       this.#loggedAt = nowMs
       return line
     }
     if (nowMs - this.#loggedAt < repeatAfterMs) return null
     this.#loggedAt = nowMs
-    const seconds = Math.round((nowMs - this.#firstAt) / 1000)
-    return `${line} (no leader for ${seconds} s, ${this.#count} elections started)`
+    const seconds = Math.round((nowMs - this.#firstCandidacyAt) / 1000)
+    return `${line} (no leader for ${seconds} s, ${this.#candidacies} elections started)`
   }
 }

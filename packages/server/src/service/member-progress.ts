@@ -4,13 +4,13 @@ import type { RaftState } from 'kontiki/internal/raft'
 import type { ServerLog } from './log.ts'
 import { Progress, type ProgressSettings } from './progress.ts'
 
-interface Work {
+interface StepProgress {
   readonly step: string
   readonly doneBytes: number
   readonly totalBytes: number
 }
 
-interface Running {
+interface RunningReplica {
   readonly state: RaftState
   readonly lastApplied: number
 }
@@ -35,7 +35,7 @@ export class MemberProgress {
     this.#settings = later
     this.#progress = new Progress(log, settings)
     subscribe('kontiki:start', (message) => {
-      const work = message as Work
+      const work = message as StepProgress
       if (work.step === 'checking the log') this.#logBytes = work.totalBytes
       this.#isReading = true
       this.#report(work)
@@ -43,19 +43,19 @@ export class MemberProgress {
   }
 
   /** Starts to poll the opened member for long work. */
-  follow(member: { readonly replica: Running | null }): void {
+  follow(member: { readonly replica: RunningReplica | null }): void {
     this.#end()
     setInterval(() => this.look(member.replica), pollIntervalMs).unref()
   }
 
-  look(replica: Running | null): void {
-    const work = replica && (this.#receiving(replica.state) ?? this.#workOf(replica))
+  look(replica: RunningReplica | null): void {
+    const work = replica && (this.#snapshotProgress(replica.state) ?? this.#workOf(replica))
     if (work !== null) this.#report(work)
     else if (!this.#isReading) this.#end()
     this.#isReading = false
   }
 
-  #receiving({ receiving }: RaftState): Work | null {
+  #snapshotProgress({ receiving }: RaftState): StepProgress | null {
     if (receiving === null) return null
     const { lastIndex, size: totalBytes } = receiving.snapshot
     if (lastIndex !== this.#receivedIndex) {
@@ -66,10 +66,10 @@ export class MemberProgress {
     return { step: 'receiving the snapshot', doneBytes: receiving.bytesStored, totalBytes }
   }
 
-  #workOf({ state, lastApplied }: Running): Work | null {
+  #workOf({ state, lastApplied }: RunningReplica): StepProgress | null {
     const { log, role, commitIndex, now, options } = state
     /** Estimates the progress through the log, assuming that all entries have the average size. */
-    const inLog = (step: string, index: number): Work => {
+    const inLog = (step: string, index: number): StepProgress => {
       const totalBytes = this.#logBytes + (log.stored?.bytes ?? 0)
       const share = (index - log.baseIndex) / (log.lastIndex - log.baseIndex)
       return { step, doneBytes: Math.floor(share * totalBytes), totalBytes }
@@ -92,7 +92,7 @@ export class MemberProgress {
     return null
   }
 
-  #report({ step, doneBytes, totalBytes }: Work): void {
+  #report({ step, doneBytes, totalBytes }: StepProgress): void {
     this.#progress ??= new Progress(this.#log, this.#settings)
     this.#progress.report(step, doneBytes, totalBytes)
   }

@@ -14,7 +14,7 @@ const reason = 'the server is loading its data'
 /** The code of gRPC for a call that the client may repeat at another member. */
 const unavailable = 14
 
-function answer({ url = '' }: IncomingMessage, response: ServerResponse): void {
+function answerProbe({ url = '' }: IncomingMessage, response: ServerResponse): void {
   const [path = '', query] = url.split('?')
   const send = (status: number, body: string | object): void => {
     const isText = typeof body === 'string'
@@ -32,7 +32,7 @@ function answer({ url = '' }: IncomingMessage, response: ServerResponse): void {
 }
 
 for (const { host, port, tls } of workerData as readonly ProbePort[]) {
-  const server = tls === undefined ? createServer(answer) : createTlsServer(tls, answer)
+  const server = tls === undefined ? createServer(answerProbe) : createTlsServer(tls, answerProbe)
   // If a port is taken, the server reports that when it opens its own ports.
   server.on('error', () => {}).listen(port, host)
 }

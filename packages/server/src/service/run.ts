@@ -97,7 +97,7 @@ function locationOf(settings: ServeSettings, log: ServerLog): Partial<StoreMembe
   if (discover !== undefined) {
     const refusal = encryptionProblem(settings, listen ?? 'its port')
     if (refusal !== null) throw new Error(refusal)
-    return { ...discovery, ...given('servers', settings.servers || undefined) }
+    return { ...discovery, ...fieldIfDefined('servers', settings.servers || undefined) }
   }
   const servers = (settings.etcd === undefined ? readServers : readMembers)(settings.servers)
   requireNames(servers)
@@ -137,23 +137,23 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
       ...locationOf(settings, log),
       dataDir,
       raft: raftOptionsOf(settings),
-      ...given('bootstrap', settings.bootstrap),
-      ...given('snapshots', snapshotBounds(settings.snapshotLogBytes)),
-      ...given('join', settings.join),
+      ...fieldIfDefined('bootstrap', settings.bootstrap),
+      ...fieldIfDefined('snapshots', snapshotBounds(settings.snapshotLogBytes)),
+      ...fieldIfDefined('join', settings.join),
       joinToken: settings.joinToken,
       rebuild: settings.refuseDamage !== true,
-      ...given('listen', settings.listen && bindable(settings.listen)),
+      ...fieldIfDefined('listen', settings.listen && bindable(settings.listen)),
       tls: settings.tls,
-      ...given('clusterId', settings.clusterId),
-      ...given('segmentBytes', settings.segmentBytes),
-      ...given('reserveBytes', settings.reserveBytes),
-      ...given('historyMs', settings.etcd?.historyMs),
-      ...given('historyRevisions', settings.etcd?.historyRevisions),
-      ...given('quotaBytes', settings.quotaBytes ?? settings.etcd?.quotaBytes),
-      ...given('requestBytesMax', settings.etcd?.requestBytesMax),
+      ...fieldIfDefined('clusterId', settings.clusterId),
+      ...fieldIfDefined('segmentBytes', settings.segmentBytes),
+      ...fieldIfDefined('reserveBytes', settings.reserveBytes),
+      ...fieldIfDefined('historyMs', settings.etcd?.historyMs),
+      ...fieldIfDefined('historyRevisions', settings.etcd?.historyRevisions),
+      ...fieldIfDefined('quotaBytes', settings.quotaBytes ?? settings.etcd?.quotaBytes),
+      ...fieldIfDefined('requestBytesMax', settings.etcd?.requestBytesMax),
       connections: {
-        ...given('clientsMax', settings.clientsMax),
-        ...given('clientsPerAddressMax', settings.clientsPerAddress),
+        ...fieldIfDefined('clientsMax', settings.clientsMax),
+        ...fieldIfDefined('clientsPerAddressMax', settings.clientsPerAddress),
       },
     },
     {
@@ -196,7 +196,10 @@ function trailingLogOptions(logBytesMax: number | undefined): { trailingBytesMax
   return { trailingBytesMax: Math.min(trailingBytesMax, Math.floor(logBytesMax / 4)) }
 }
 
-function given<Name extends string, T>(name: Name, value: T | undefined): { [N in Name]?: T } {
+function fieldIfDefined<Name extends string, T>(
+  name: Name,
+  value: T | undefined,
+): { [N in Name]?: T } {
   return (value === undefined ? {} : { [name]: value }) as { [N in Name]?: T }
 }
 

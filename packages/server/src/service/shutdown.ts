@@ -17,7 +17,7 @@ const stopTimeoutMs = 5000
 export class Shutdown {
   readonly #log: ServerLog
   readonly #settings: ServeSettings
-  readonly #drains: (() => Promise<void>)[] = []
+  readonly #beforeStopHooks: (() => Promise<void>)[] = []
   #server: ByteServer | null = null
   #isStopping = false
 
@@ -32,7 +32,7 @@ export class Shutdown {
 
   /** Registers a function to await before the server closes. It must limit its own time. */
   readonly beforeStop = (drain: () => Promise<void>): void => {
-    this.#drains.push(drain)
+    this.#beforeStopHooks.push(drain)
   }
 
   runs(server: ByteServer): void {
@@ -57,7 +57,7 @@ export class Shutdown {
     if (this.#isStopping) process.exit(0)
     this.#isStopping = true
     this.#log.write('info', 'stopping', `stopping after ${cause}`, fields)
-    if (this.#server !== null) await Promise.all(this.#drains.map((drain) => drain()))
+    if (this.#server !== null) await Promise.all(this.#beforeStopHooks.map((drain) => drain()))
     // A transfer may take the longest election timeout, which grows after pauses.
     const transferMs = this.#server?.status().electionTimeoutMs[1] ?? 0
     const { electionTimeoutMs, discover, handOverTimeoutMs } = this.#settings

@@ -11,14 +11,14 @@ import { DrizzleTransaction } from './drizzle-transactions.ts'
 import { checkDatabase, Session, transactionControl } from './session.ts'
 
 /** Loads a module of Drizzle on first use, so that importing the adapter needs no Drizzle. */
-export type Load = <Module>(name: string) => Module
+export type ModuleLoader = <Module>(name: string) => Module
 
 type Builder = Pick<BaseSQLiteDatabase<'async', unknown>, 'all' | 'get'>
-type Raw = Parameters<Builder['all']>[0]
+type RawQuery = Parameters<Builder['all']>[0]
 type Execute = (sql: string, params: unknown[]) => Promise<Table>
 
 export function openDrizzle<Schema extends Record<string, unknown>>(
-  load: Load,
+  load: ModuleLoader,
   db: Database,
   config: DrizzleConfig<Schema> = {},
   settings: AdapterSettings = {},
@@ -80,7 +80,8 @@ function withObjectRows<Orm extends Builder>(
   // A batch runs through the ORM's own proxy, which returns arrays, so convert those too.
   const mapFirst = ({ columns, rows: row }: DrizzleResult) =>
     row && rowObjects({ columns, rows: [row as SqlValue[]] })[0]
-  orm.all = <Row>(query: Raw) => Object.assign(raw().all<Row>(query), { mapResult: rowObjects })
-  orm.get = <Row>(query: Raw) => Object.assign(raw().get<Row>(query), { mapResult: mapFirst })
+  orm.all = <Row>(query: RawQuery) =>
+    Object.assign(raw().all<Row>(query), { mapResult: rowObjects })
+  orm.get = <Row>(query: RawQuery) => Object.assign(raw().get<Row>(query), { mapResult: mapFirst })
   return orm
 }

@@ -4,7 +4,7 @@ import type { Database } from '../client/database.ts'
 import { isLostCascade } from '../client/foreign-keys.ts'
 import { quotedName } from '../engine/driver.ts'
 import { statementsOf } from '../engine/sql-text.ts'
-import type { Load } from './drizzle-driver.ts'
+import type { ModuleLoader } from './drizzle-driver.ts'
 import {
   checkDatabase,
   foreignKeysOn,
@@ -14,7 +14,7 @@ import {
 } from './session.ts'
 
 export async function migrateDrizzle(
-  load: Load,
+  load: ModuleLoader,
   orm: { readonly $client: Database },
   config: MigrationConfig,
 ): Promise<void> {

@@ -7,20 +7,20 @@ import { parseForeignKeys } from '../client/foreign-keys.ts'
 import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
-import { alreadyOpen, noResult, transactionControl } from './session.ts'
+import { alreadyOpenError, noResult, transactionControl } from './session.ts'
 
 type TransactionHandle = Pick<OpenTransaction, 'table' | 'commit' | 'rollback'>
 
 /** The nested transaction whose callback is running. */
-const running = new AsyncLocalStorage<DrizzleTransaction>()
+const runningTransaction = new AsyncLocalStorage<DrizzleTransaction>()
 
 export class DrizzleTransaction {
   readonly #begin: () => Promise<TransactionHandle>
   readonly #outermost: DrizzleTransaction
   #handle: TransactionHandle | null = null
   /** Resolves when the nested transactions have ended. Savepoints cannot overlap. */
-  #nested: Promise<unknown> = Promise.resolve()
-  #savepoints = 0
+  #nestedEnded: Promise<unknown> = Promise.resolve()
+  #savepointCount = 0
   /** The outcome of a raw COMMIT statement, which Drizzle's own later commit reports too. */
   #commit: Promise<void> | null = null
   /** A `PRAGMA foreign_keys` between a raw COMMIT and the next BEGIN. */
@@ -35,13 +35,13 @@ export class DrizzleTransaction {
   async table(sql: string, params?: Params): Promise<Table> {
     const control = transactionControl(sql)
     if (control === 'begin') {
-      if (this.#handle !== null) throw alreadyOpen()
+      if (this.#handle !== null) throw alreadyOpenError()
       this.#handle = await this.#begin()
       return this.#pragma === null ? noResult : this.#handle.table(this.#pragma)
     }
     // Wait for nested transactions, so that the commit does not store half of one.
-    for (let awaited: unknown; control === 'commit' && awaited !== this.#nested; ) {
-      awaited = this.#nested
+    for (let awaited: unknown; control === 'commit' && awaited !== this.#nestedEnded; ) {
+      awaited = this.#nestedEnded
       await awaited
     }
     const held = this.#handle
@@ -66,17 +66,17 @@ export class DrizzleTransaction {
   /** Passes a nested transaction to `run`, when the earlier nested transactions have ended. */
   nest<Result>(run: (nested: DrizzleTransaction) => Promise<Result>): Promise<Result> {
     // Nest inside the running callback even if it uses the outer `tx`, or it would deadlock.
-    const caller = running.getStore() ?? this
+    const caller = runningTransaction.getStore() ?? this
     const isInside = caller.#outermost === this.#outermost && caller.#handle !== null
     const parent = isInside && this.#handle !== null ? caller : this
     const nested = new DrizzleTransaction(() => parent.#savepoint(), this.#outermost)
-    const result = parent.#nested.then(() => running.run(nested, run, nested))
-    parent.#nested = result.catch(() => {})
+    const result = parent.#nestedEnded.then(() => runningTransaction.run(nested, run, nested))
+    parent.#nestedEnded = result.catch(() => {})
     return result
   }
 
   async #savepoint(): Promise<TransactionHandle> {
-    const name = `kontiki_${++this.#outermost.#savepoints}`
+    const name = `kontiki_${++this.#outermost.#savepointCount}`
     const send = async (verb: string): Promise<void> => void (await this.table(`${verb} ${name}`))
     await send('SAVEPOINT')
     return {

@@ -158,7 +158,7 @@ function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
     if (status !== 1) return sent
     const committed = sent.then(async (response) => {
       await transaction.transactor.executionPromise
-      if (firstEnd === 2) throw rolledBack()
+      if (firstEnd === 2) throw rolledBackError()
       return response
     })
     // Avoid an unhandled rejection: a program may await only the whole transaction.
@@ -168,7 +168,7 @@ function withCommitErrors(transaction: KnexTransaction): KnexTransaction {
   return transaction
 }
 
-function rolledBack(): Error {
+function rolledBackError(): Error {
   return refusal('this call', 'its transaction was rolled back')
 }
 
@@ -251,7 +251,7 @@ class Connection extends HookConnection {
     const earlier = this.#rawOutcome
     const hasCommitted = earlier ?? this.#end(control)
     this.#rawOutcome = isRaw ? hasCommitted : null
-    if (control === 'commit' && !(await hasCommitted)) throw rolledBack()
+    if (control === 'commit' && !(await hasCommitted)) throw rolledBackError()
     if (earlier === null) await hasCommitted
     return noResult
   }

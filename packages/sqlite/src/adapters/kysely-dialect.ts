@@ -18,7 +18,7 @@ import {
 } from './kysely-counters.ts'
 import { MigrationRecord, precedesLock } from './kysely-migrator.ts'
 import {
-  alreadyOpen,
+  alreadyOpenError,
   checkDatabase,
   migrationSettings,
   migratorTimeout,
@@ -120,15 +120,15 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
 class Connection implements KyselyConnection {
   readonly #kysely: object
   readonly #nativeValues: boolean
-  readonly #shared: Session
+  readonly #sharedSession: Session
   readonly #session: Session
   #transaction: OpenTransaction | null = null
   /** The most recent transaction that has ended on this connection. */
-  #ended: OpenTransaction | null = null
+  #endedTransaction: OpenTransaction | null = null
   /** Null unless the Migrator holds its lock on this connection. */
-  #record: MigrationRecord | null = null
+  #migrationRecord: MigrationRecord | null = null
   /** Set if the cluster does not support transactions yet, so that the Migrator got no lock. */
-  #notActive: SqlError | null = null
+  #notActiveError: SqlError | null = null
 
   static {
     paceMethods(Connection.prototype, (self) => self.#session.clock)
@@ -137,16 +137,16 @@ class Connection implements KyselyConnection {
   constructor(kysely: object, shared: Session, nativeValues: boolean) {
     this.#kysely = kysely
     this.#nativeValues = nativeValues
-    this.#shared = shared
+    this.#sharedSession = shared
     this.#session = shared.acquire()
   }
 
   async executeQuery<Shape>(query: KyselyQuery) {
     const [sql, params] = bind(query.sql, query.parameters, this.#nativeValues)
-    if (this.#notActive !== null && !isRead(sql)) throw this.#notActive
-    const table = await (this.#record === null
+    if (this.#notActiveError !== null && !isRead(sql)) throw this.#notActiveError
+    const table = await (this.#migrationRecord === null
       ? this.#table(sql, params, precedesLock(sql, query.parameters) ? migratorTimeout : undefined)
-      : this.#migrate(this.#record, sql, params, query.query))
+      : this.#migrate(this.#migrationRecord, sql, params, query.query))
     if (this.#transaction === null) return plainResult(table) as KyselyResult<Shape>
     return deferredResult(table, this.#kysely, query.query) as KyselyResult<Shape>
   }
@@ -161,62 +161,62 @@ class Connection implements KyselyConnection {
   }
 
   async begin(): Promise<void> {
-    if (this.#record !== null) return this.exec('SAVEPOINT kontiki_inner')
-    if (this.#transaction !== null) throw alreadyOpen()
+    if (this.#migrationRecord !== null) return this.exec('SAVEPOINT kontiki_inner')
+    if (this.#transaction !== null) throw alreadyOpenError()
     this.#transaction = await this.#session.begin()
   }
 
   commit(): Promise<void> {
-    return this.#record === null ? this.#end('commit') : this.exec('RELEASE kontiki_inner')
+    return this.#migrationRecord === null ? this.#end('commit') : this.exec('RELEASE kontiki_inner')
   }
 
   async rollback(): Promise<void> {
-    if (this.#record === null) return this.#end('rollback')
+    if (this.#migrationRecord === null) return this.#end('rollback')
     await this.exec('ROLLBACK TO kontiki_inner')
     await this.exec('RELEASE kontiki_inner')
   }
 
   /** Releases the connection. Later statements go to the ended transaction, which refuses them. */
   release(): void {
-    this.#transaction ??= this.#ended
-    this.#shared.release(this.#session)
+    this.#transaction ??= this.#endedTransaction
+    this.#sharedSession.release(this.#session)
   }
 
   async lock(): Promise<void> {
-    if (this.#transaction !== null) throw alreadyOpen()
+    if (this.#transaction !== null) throw alreadyOpenError()
     try {
       this.#transaction = await this.#session.begin(migrationSettings)
-      this.#record = new MigrationRecord(this.#transaction)
+      this.#migrationRecord = new MigrationRecord(this.#transaction)
     } catch (error) {
       if (!(error instanceof SqlError) || error.code !== 'NOT_ACTIVE') throw error
       // Some members run an older release. An instance without new migrations must still start.
-      this.#notActive = error
+      this.#notActiveError = error
     }
   }
 
   /** Commits the recorded migrations. Anything after the last record is a failed migration. */
   async unlock(): Promise<void> {
-    this.#notActive = null
-    if (this.#record === null) return
+    this.#notActiveError = null
+    if (this.#migrationRecord === null) return
     try {
-      await this.#record.undoUnrecorded()
+      await this.#migrationRecord.undoUnrecorded()
       await this.#end('commit')
     } finally {
-      this.#record = null
+      this.#migrationRecord = null
       await this.#end('rollback')
     }
   }
 
   /** Commits or rolls back. After a failed commit, the transaction stays until its rollback. */
   async #end(how: 'commit' | 'rollback'): Promise<void> {
-    this.#ended = this.#transaction ?? this.#ended
-    await this.#ended?.[how]()
+    this.#endedTransaction = this.#transaction ?? this.#endedTransaction
+    await this.#endedTransaction?.[how]()
     this.#transaction = null
   }
 
   async #table(sql: string, params?: Params, limits?: OperationSettings): Promise<Table> {
     // Wait a turn, so that Kysely's pending release makes a late statement fail.
-    if (this.#transaction === null && this.#ended !== null) await nextTurn()
+    if (this.#transaction === null && this.#endedTransaction !== null) await nextTurn()
     return this.#transaction?.table(sql, params) ?? this.#session.table(sql, params, limits)
   }
 

@@ -37,7 +37,7 @@ export class MigrationRecord {
     // A schema or a plugin changes the text of a name, so the syntax trees are compared.
     const table = node?.into ?? node?.from?.froms[0]
     const isFirst = this.#query === undefined
-    if (isFirst && node?.kind !== 'SelectQueryNode') throw unrecognized()
+    if (isFirst && node?.kind !== 'SelectQueryNode') throw unrecognizedStatementError()
     this.#query ??= { sql, params, table }
     this.#hasUnrecorded = !isFirst
     const result = await this.#transaction.table(sql, params)
@@ -56,11 +56,11 @@ export class MigrationRecord {
     const before = await this.#transaction.table(sql, params)
     await this.#transaction.exec('ROLLBACK TO kontiki_recorded')
     const after = await this.#transaction.table(sql, params)
-    if (!isDeepStrictEqual(before.rows, after.rows)) throw unrecognized()
+    if (!isDeepStrictEqual(before.rows, after.rows)) throw unrecognizedStatementError()
   }
 }
 
-function unrecognized(): Error {
+function unrecognizedStatementError(): Error {
   const problem =
     'a statement on the table of migrations was not recognized, so nothing was changed'
   return refusal(

@@ -47,12 +47,12 @@ export interface PrismaAdapter extends PrismaInfo {
   >
 }
 
-const commitCodes: Record<string, string> = {
+const commitErrorCodes: Record<string, string> = {
   CONFLICT: 'P2034',
   SQLITE_CONSTRAINT_FOREIGNKEY: 'P2003',
 }
 
-const info: PrismaInfo = { provider: 'sqlite', adapterName: 'kontiki' }
+const adapterInfo: PrismaInfo = { provider: 'sqlite', adapterName: 'kontiki' }
 
 /**
  * Returns a driver adapter for a schema with the provider `sqlite`.
@@ -70,7 +70,8 @@ export function prismaAdapter(db: Database, settings: PrismaAdapterSettings = {}
     throw new OptionError('timestampFormat', "must be 'iso8601' or 'unixepoch-ms'")
   }
   const session = new Session(db, ofTransactions)
-  const startTransaction = async () => forPrisma(await session.begin().catch(throwForPrisma), all)
+  const startTransaction = async () =>
+    toPrismaTransaction(await session.begin().catch(throwForPrisma), all)
   const executeScript = async (script: string): Promise<void> => {
     await db.batch(statementsOf(script).map((sql) => ({ sql }))).catch(throwForPrisma)
   }
@@ -78,10 +79,10 @@ export function prismaAdapter(db: Database, settings: PrismaAdapterSettings = {}
     ...queryable(session, all),
     ...{ startTransaction, executeScript, dispose: async () => {} },
   })
-  return { ...info, connect }
+  return { ...adapterInfo, connect }
 }
 
-function forPrisma(
+function toPrismaTransaction(
   transaction: OpenTransaction,
   settings: PrismaAdapterSettings,
 ): PrismaTransaction {
@@ -129,7 +130,7 @@ function queryable(
   const run = (query: PrismaQuery) =>
     session.table(...bindForPrisma(query, settings)).catch(throwForPrisma)
   return {
-    ...info,
+    ...adapterInfo,
     executeRaw: async (query) => (await run(query)).changes,
     queryRaw: async (query) => rowsForPrisma(await run(query)),
   }
@@ -143,14 +144,18 @@ function throwForPrisma(error: unknown): never {
   // Put the outcome into `meta`: Prisma keeps only that, the code and the message.
   if (error instanceof KontikiError) Object.assign(error, { meta: { outcome: error.outcome } })
   if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
-  const cause = { originalCode: error.code, originalMessage: error.message, ...classify(error) }
+  const cause = {
+    originalCode: error.code,
+    originalMessage: error.message,
+    ...classifyError(error),
+  }
   // Set the code here, because Prisma derives none for the error of a commit.
-  const code = commitCodes[error.code]
+  const code = commitErrorCodes[error.code]
   const known = { ...(code && { code }), outcome: error.outcome }
   throw Object.assign(new Error(error.message, { cause }), { name: 'DriverAdapterError' }, known)
 }
 
-function classify({ code, message }: SqlError): object {
+function classifyError({ code, message }: SqlError): object {
   const after = (words: string): string | undefined => message.split(words)[1]
   const columns = after('constraint failed: ')?.split(', ') ?? []
   const constraint = { fields: columns.map((name) => name.slice(name.lastIndexOf('.') + 1)) }

@@ -35,7 +35,7 @@ export class Session {
   readonly clock: CallClock
   readonly #db: Database
   readonly #settings: TransactionSettings
-  #calls = 0
+  #callCount = 0
   #hasSetForeignKeys = false
 
   static {
@@ -57,12 +57,12 @@ export class Session {
 
   /** Ends a pooled session. If it only set `PRAGMA foreign_keys`, that applies to the whole ORM. */
   release(acquired: Session): void {
-    if (acquired.#calls === 1 && acquired.#hasSetForeignKeys)
+    if (acquired.#callCount === 1 && acquired.#hasSetForeignKeys)
       this.foreignKeys = acquired.foreignKeys
   }
 
   async begin(settings: TransactionSettings = {}): Promise<OpenTransaction> {
-    this.#calls += 1
+    this.#callCount += 1
     const hasKeysOff = this.foreignKeys === false
     const transaction = await this.#db.begin({ ...this.#settings, ...settings })
     try {
@@ -76,7 +76,7 @@ export class Session {
 
   /** Runs one statement. `PRAGMA foreign_keys` applies to later statements and transactions. */
   async table(sql: string, params?: Params, settings?: OperationSettings): Promise<Table> {
-    this.#calls += 1
+    this.#callCount += 1
     const { foreignKeys = true } = this
     if (readsForeignKeys.test(sql)) {
       return { ...noResult, columns: ['foreign_keys'], rows: [[Number(foreignKeys)]] }
@@ -106,7 +106,7 @@ export class Session {
   }
 }
 
-export function alreadyOpen(): SqlError {
+export function alreadyOpenError(): SqlError {
   return new SqlError('SQLITE_ERROR', 'a transaction is already open; nest one with SAVEPOINT')
 }
 

@@ -6,7 +6,7 @@ import type { OpenTransaction } from '../client/transaction.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { tokensOf } from '../engine/sql-text.ts'
 import type { Params, Table } from '../engine/values.ts'
-import { alreadyOpen, noResult, Session, transactionControl } from './session.ts'
+import { alreadyOpenError, noResult, Session, transactionControl } from './session.ts'
 
 /** Runs statements in its open transaction if it has one, and otherwise one by one. */
 export class ShellSession {
@@ -31,7 +31,7 @@ export class ShellSession {
     if (parseForeignKeys(sql) === 'on') this.#session.foreignKeys = true
     if (control === null) return (transaction ?? this.#session).table(sql, params, settings)
     if (control === 'begin') {
-      if (transaction !== null) throw alreadyOpen()
+      if (transaction !== null) throw alreadyOpenError()
       this.#transaction = await this.#session.begin()
     } else if (transaction !== null) {
       this.#transaction = null

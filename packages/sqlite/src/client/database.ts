@@ -107,7 +107,7 @@ export class Database extends Statements {
     this.#isMigrated =
       this.#countAppliedMigrations(route.copy?.migrated ?? []) === migrations.length
     preparations.set(this, {
-      finish: (deadline) => this.#prepare(deadline),
+      finish: (deadline) => this.#runOrTryMigrations(deadline),
       problem: () => (this.#migrating === null ? null : this.#failure),
     })
   }
@@ -321,7 +321,7 @@ export class Database extends Statements {
   }
 
   /** Runs the migrations. While other members lack the database, only tries them in memory. */
-  async #prepare(deadline: Deadline): Promise<void> {
+  async #runOrTryMigrations(deadline: Deadline): Promise<void> {
     while (!this.#isMigrated) {
       const timeoutMs = Math.min(activationMs, Math.ceil(deadline.settings.timeoutMs / 2))
       try {

@@ -27,15 +27,16 @@ export function schemaAfter(statements: readonly string[], before: Schema | null
   const schema = new Map(before)
   for (const [position, sql] of statements.entries()) {
     if (/^\s*(insert|replace|update|delete)\b/i.test(sql)) continue
-    apply(schema, tokensOf(statementsOf(sql)[0] ?? ''), before && position)
+    applyStatement(schema, tokensOf(statementsOf(sql)[0] ?? ''), before && position)
   }
   return schema
 }
 
-const head = /^(create|drop|alter) (unique )?(table|view|index|trigger) (if (?:not )?exists )?/
+const schemaStatementPattern =
+  /^(create|drop|alter) (unique )?(table|view|index|trigger) (if (?:not )?exists )?/
 
-function apply(schema: Schema, whole: readonly Token[], position: number | null): void {
-  const [words, verb, , type = ''] = head.exec(textOf(whole.slice(0, 7))) ?? []
+function applyStatement(schema: Schema, whole: readonly Token[], position: number | null): void {
+  const [words, verb, , type = ''] = schemaStatementPattern.exec(textOf(whole.slice(0, 7))) ?? []
   if (words === undefined) return
   const rest = whole.slice(words.split(' ').length - 1)
   if (rest[0]?.name === 'temp' && rest[1]?.text === '.') return
@@ -58,7 +59,7 @@ function partsOf(whole: Definition): Definition[] {
   }
   if (tokens[0]?.text !== '(') return []
   const options = tokens.filter(({ depth }) => depth === 0)
-  return [...listAt(tokens, 0), options].map((part) => ({ ...whole, tokens: part }))
+  return [...parenthesizedItems(tokens, 0), options].map((part) => ({ ...whole, tokens: part }))
 }
 
 /** Removes a table or view with its indexes and triggers, and returns their definitions. */
@@ -108,7 +109,7 @@ function splitName(tokens: readonly Token[]): [string, readonly Token[]] {
 }
 
 /** Returns the items between the parenthesis at `open` and the one that closes it. */
-export function listAt(tokens: readonly Token[], open: number): Token[][] {
+export function parenthesizedItems(tokens: readonly Token[], open: number): Token[][] {
   const depth = (tokens[open]?.depth ?? 0) + 1
   const items: Token[][] = [[]]
   for (let i = open + 1; (tokens[i]?.depth ?? -1) >= depth; i++) {

@@ -21,8 +21,8 @@ export interface ScriptStatement {
 /** The size limit for loading a dump as one batch: half of the default limit of a command. */
 const batchBytesMax = 512 * 1024
 
-const header = ['PRAGMA foreign_keys=OFF', 'BEGIN TRANSACTION']
-const statistics = /^(ANALYZE "?sqlite_\w+"?$|INSERT INTO "?sqlite_stat\d)/
+const dumpHeader = ['PRAGMA foreign_keys=OFF', 'BEGIN TRANSACTION']
+const statisticsPattern = /^(ANALYZE "?sqlite_\w+"?$|INSERT INTO "?sqlite_stat\d)/
 const otherDumpStatements = [
   /^CREATE (UNIQUE INDEX|INDEX|VIEW|TRIGGER|VIRTUAL TABLE)\s/,
   /^INSERT INTO (?:(?:"[^"]*")+|[^\s"(]+)(?:\([^)]*\))? ?VALUES\(/,
@@ -42,7 +42,7 @@ export async function* loadLeadingDump(
   while (bytes <= batchBytesMax && !isComplete) {
     const { done, value } = await script.next()
     if (done) return yield* head
-    const expected = header[head.length]
+    const expected = dumpHeader[head.length]
     isComplete = expected === undefined && value.sql === 'COMMIT'
     head.push(value)
     // Add the few bytes that a batch needs to frame each statement.
@@ -51,7 +51,7 @@ export async function* loadLeadingDump(
     yield* head
     return yield* script
   }
-  const body = head.slice(header.length)
+  const body = head.slice(dumpHeader.length)
   if (isComplete && bytes <= batchBytesMax) await loadSmallDump(db, body, script)
   else await importDump(db, body, script)
   yield* script
@@ -62,7 +62,7 @@ function isDumpStatement(sql: string): boolean {
   if (sql.includes('\0')) return false
   return (
     isTableDefinition(sql) ||
-    statistics.test(sql) ||
+    statisticsPattern.test(sql) ||
     otherDumpStatements.some((one) => one.test(sql))
   )
 }
@@ -82,7 +82,9 @@ async function loadSmallDump(
   const statements = [
     { sql: 'PRAGMA defer_foreign_keys = ON', line: 1 },
     ...body.filter(({ sql }) => isTableDefinition(sql)),
-    ...body.slice(0, -1).filter(({ sql }) => !isTableDefinition(sql) && !statistics.test(sql)),
+    ...body
+      .slice(0, -1)
+      .filter(({ sql }) => !isTableDefinition(sql) && !statisticsPattern.test(sql)),
   ]
   try {
     await db.batch(statements.map(({ sql }) => ({ sql })))
@@ -111,7 +113,7 @@ async function importDump(
     const path = join(folder, 'dump.sqlite')
     const file = openDriver(path)
     try {
-      await rebuild(file, head, script)
+      await runDumpInFile(file, head, script)
       const dumped = new Set(file.prepare(names).all().flat())
       const lost = existing.find((name) => !dumped.has(name))
       if (lost !== undefined) {
@@ -127,7 +129,7 @@ async function importDump(
 }
 
 /** Runs the statements of a dump in a file, up to its COMMIT. */
-async function rebuild(
+async function runDumpInFile(
   file: Driver,
   head: readonly ScriptStatement[],
   script: AsyncIterator<ScriptStatement>,
@@ -144,7 +146,7 @@ async function rebuild(
       if (sql !== 'COMMIT' && !isDumpStatement(sql)) {
         throw new Error('a complete dump has no such statement, so nothing was loaded')
       }
-      if (!statistics.test(sql)) file.exec(sql)
+      if (!statisticsPattern.test(sql)) file.exec(sql)
     } catch (error) {
       throw new SqlError(codeOf(error) ?? 'BAD_INPUT', `line ${line}: ${(error as Error).message}`)
     }

@@ -29,7 +29,7 @@ export class Estimator {
   /** The estimate of each recent statement, in milliseconds. */
   readonly #estimates = new Map<string, number>()
   /** The procedures whose recent trial run was fast, so that their next calls skip it. */
-  readonly #briefCalls = new Set<string>()
+  readonly #fastProcedures = new Set<string>()
   #cacheExpiresAt = 0
 
   constructor(route: Route) {
@@ -43,7 +43,7 @@ export class Estimator {
     settings: OperationSettings,
   ): Estimate | Promise<Estimate> {
     this.#expireCache()
-    if (command[0] === 'call') return { ms: this.isBrief(command) ? 0 : uncertainMs }
+    if (command[0] === 'call') return { ms: this.isFastProcedure(command) ? 0 : uncertainMs }
     const statements =
       command[0] === 'migrate'
         ? statementsOf(command[2])
@@ -51,15 +51,15 @@ export class Estimator {
     if (statements.length <= shortBatchMax && statements.every((sql) => this.#estimates.has(sql))) {
       return { ms: sumEstimates(statements, this.#estimates, bytes) }
     }
-    return this.#ask(statements, bytes, settings)
+    return this.#requestEstimate(statements, bytes, settings)
   }
 
-  isBrief([kind, name, version]: WriteCommand): boolean {
-    return kind === 'call' && this.#briefCalls.has(`${name}@${version}`)
+  isFastProcedure([kind, name, version]: WriteCommand): boolean {
+    return kind === 'call' && this.#fastProcedures.has(`${name}@${version}`)
   }
 
-  noteBrief([kind, name, version]: WriteCommand): void {
-    if (kind === 'call') this.#briefCalls.add(`${name}@${version}`)
+  markProcedureFast([kind, name, version]: WriteCommand): void {
+    if (kind === 'call') this.#fastProcedures.add(`${name}@${version}`)
   }
 
   #expireCache(): void {
@@ -67,10 +67,10 @@ export class Estimator {
     if (now < this.#cacheExpiresAt && this.#estimates.size < cachedEstimatesMax) return
     this.#cacheExpiresAt = now + cacheMs
     this.#estimates.clear()
-    this.#briefCalls.clear()
+    this.#fastProcedures.clear()
   }
 
-  async #ask(
+  async #requestEstimate(
     statements: readonly string[],
     bytes: number,
     settings: OperationSettings,

@@ -3,7 +3,7 @@ import { timePositions } from '../engine/functions.ts'
 import { rowidNames } from '../engine/rowids.ts'
 import type { Token } from '../engine/sql-text.ts'
 import { tablesIn } from '../engine/table-names.ts'
-import { type Definition, listAt, type Schema, textOf } from './definitions.ts'
+import { type Definition, parenthesizedItems, type Schema, textOf } from './definitions.ts'
 
 export interface Fault {
   readonly definition: Definition
@@ -15,7 +15,7 @@ export interface Fault {
 
 const timeZoneReason =
   "the servers can have different time zones; store UTC, and use 'localtime' in queries"
-const endless = 'it could be endless; write the WITH in the statement itself'
+const endlessRecursionReason = 'it could be endless; write the WITH in the statement itself'
 const noColumnReason = 'there is no such column; write strings in single quotes'
 const timeDependenceReason = 'an index, a CHECK or a generated column must not depend on the time'
 
@@ -62,7 +62,7 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
   const tables = type === 'trigger' ? [table, ...tablesIn(tokens)] : [table]
   // An insert computes all expressions of its table, and other writes only some of them.
   const isOnInsert = /^((before|after) )?insert /.test(textOf(tokens.slice(0, 3)))
-  const refusedIn = (used: readonly Token[]): Refused[] => [
+  const refusedIn = (used: readonly Token[]): RefusedExpression[] => [
     ...refusedInWrites(used),
     ...timeCalls(used).flatMap(({ name, usesNow, alias, branch }) => {
       if (!usesNow || !tables.some((one) => computed.has(`${name} ${one}`))) return []
@@ -88,11 +88,11 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
 
 const lastWriteFunctions = /^(changes|last_insert_rowid)$/
 
-type Refused = Pick<Fault, 'what' | 'reason'> & Partial<TimeCall>
+type RefusedExpression = Pick<Fault, 'what' | 'reason'> & Partial<TimeCall>
 
 /** Returns the expressions that no write may evaluate. */
-function refusedInWrites(tokens: readonly Token[]): Refused[] {
-  if (isRecursive(tokens)) return [{ what: 'a recursive WITH', reason: endless }]
+function refusedInWrites(tokens: readonly Token[]): RefusedExpression[] {
+  if (isRecursive(tokens)) return [{ what: 'a recursive WITH', reason: endlessRecursionReason }]
   return timeCalls(tokens).flatMap((one) =>
     one.zone ? { ...one, what: one.zone, reason: timeZoneReason } : [],
   )
@@ -105,7 +105,7 @@ function readsColumn(tokens: readonly Token[], column: string): boolean {
   return /(?<!exists \( )(select|,|\.) \*/.test(textOf(tokens))
 }
 
-const beforeValue = /^([(,=<>|+]|select|when|then|else|like|glob|is|not)$/
+const tokenBeforeValuePattern = /^([(,=<>|+]|select|when|then|else|like|glob|is|not)$/
 
 /**
  * Returns the double-quoted values of a trigger or view that name no column. SQLite cannot prepare
@@ -123,10 +123,12 @@ function quotedStrings({ type, tokens: all }: Definition, schema: Schema): Token
   for (const [i, token] of tokens.entries()) {
     const [before = '', after = ''] = [tokens[i - 1]?.text, tokens[i + 1]?.text]
     // Accept the columns that the trigger inserts, since a later statement can add them.
-    const columns = before === 'into' && after === '(' ? listAt(tokens, i + 1).flat() : []
+    const columns =
+      before === 'into' && after === '(' ? parenthesizedItems(tokens, i + 1).flat() : []
     for (const { name } of columns) names.add(name)
     if (after === '.' || after === '(' || /^(insert|update|delete)$/.test(token.text)) continue
-    if (token.text[0] === '"' && beforeValue.test(before) && after !== '=') values.push(token)
+    if (token.text[0] === '"' && tokenBeforeValuePattern.test(before) && after !== '=')
+      values.push(token)
     // Any other word can be an alias.
     else if (token.text[0] !== "'" || before === 'as') names.add(token.name)
   }
@@ -179,7 +181,7 @@ function timeCalls(tokens: readonly Token[]): TimeCall[] {
     // A table can have the name of a function.
     if (/^(into|on|view|with|recursive)$/.test(tokens[i - 1]?.text ?? '')) return []
     const positions = timePositions[name] ?? []
-    const values = listAt(tokens, i + 1).map((value) =>
+    const values = parenthesizedItems(tokens, i + 1).map((value) =>
       textOf(value.filter(({ text }) => text !== '(' && text !== ')')).toLowerCase(),
     )
     const modifiers = values.slice((positions.at(-1) ?? 0) + 1)

@@ -15,7 +15,7 @@ export const cascadingTables = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
 
 /** For each table: the text of its triggers, and the tables into which its deletions cascade. */
-const dependents = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE type = 'trigger'
+const dependentsQuery = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE type = 'trigger'
   UNION SELECT key."table", NULL, child.name
     FROM sqlite_schema child, pragma_foreign_key_list(child.name) key
     WHERE child.type = 'table' AND key.on_delete NOT IN ('NO ACTION', 'RESTRICT')
@@ -23,7 +23,7 @@ const dependents = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE type = '
 
 /** Returns the tables in which statements, or the triggers that they fire, can need a cascade. */
 export async function findChildren(statements: readonly string[], run: Run): Promise<string[]> {
-  const rows = await allRows(dependents, run)
+  const rows = await allRows(dependentsQuery, run)
   const reached = new Set(statements.flatMap((sql) => tablesIn(tokensOf(sql))))
   const children = new Set<string>()
   for (const table of reached) {
@@ -52,14 +52,15 @@ export async function countMissedActions(tables: readonly string[], run: Run): P
   return count
 }
 
-const advice = 'nothing was changed, so turn foreign keys off in a transaction of its own'
+const lostCascadeAdvice =
+  'nothing was changed, so turn foreign keys off in a transaction of its own'
 
 export function lostCascade(code: string, problem: string): SqlError {
-  return new SqlError(code, `${problem}; ${advice}`)
+  return new SqlError(code, `${problem}; ${lostCascadeAdvice}`)
 }
 
 export function isLostCascade(error: unknown): boolean {
-  return error instanceof SqlError && error.message.endsWith(advice)
+  return error instanceof SqlError && error.message.endsWith(lostCascadeAdvice)
 }
 
 /** Returns the value of `PRAGMA foreign_keys = …`; null for other statements. */

@@ -10,22 +10,22 @@ import { refusal } from '../engine/errors.ts'
 /** The results of a transaction callback's writes on `db`, by the hash of their command. */
 export type WriteResults = Map<string, Promise<unknown>[]>
 
-interface Run {
+interface CallbackRun {
   readonly written: WriteResults
   /** The writes of an earlier attempt that this attempt has not repeated; null without any. */
   readonly earlier: WriteResults | null
   /** The attempt of the enclosing transaction's callback, if any. */
-  readonly outer: Run | undefined
+  readonly outer: CallbackRun | undefined
   isOver: boolean
 }
 
 const advice = 'run the statement on tx, or after the transaction'
 
 export class OuterWrites {
-  readonly #current = new AsyncLocalStorage<Run>()
+  readonly #currentRun = new AsyncLocalStorage<CallbackRun>()
   /** The key for `warnOnce`, so that each database warns once. */
   readonly #warningKey = randomUUID()
-  #running = 0
+  #runningCallbacks = 0
 
   /** Runs the callback of a transaction. All runs of one callback share `written`. */
   async watch<Result>(
@@ -34,21 +34,21 @@ export class OuterWrites {
   ): Promise<Result> {
     const copies = [...written].map(([hash, results]) => [hash, results.toReversed()] as const)
     const earlier = written.size > 0 ? new Map(copies) : null
-    const outer = this.#current.getStore()
+    const outer = this.#currentRun.getStore()
     const run = { written, earlier, outer: outer?.isOver ? undefined : outer, isOver: false }
-    this.#running += 1
+    this.#runningCallbacks += 1
     try {
-      return await this.#current.run(run, callback)
+      return await this.#currentRun.run(run, callback)
     } finally {
       run.isOver = true
       // Before Node 24, an enabled AsyncLocalStorage slows down every promise of the process.
-      if (--this.#running === 0) this.#current.disable()
+      if (--this.#runningCallbacks === 0) this.#currentRun.disable()
     }
   }
 
   /** Sends a write. If an earlier attempt of the callback sent it, returns that result instead. */
   once(command: Uint8Array, send: () => Promise<unknown>): Promise<unknown> {
-    const run = this.#current.getStore()
+    const run = this.#currentRun.getStore()
     if (run?.isOver === false) {
       const problem = 'a write on db inside db.transaction is no part of it, and waits for it'
       warnOnce('KONTIKI_WRITE_OUTSIDE_TRANSACTION', `${problem}: ${advice}`, this.#warningKey)
@@ -58,7 +58,7 @@ export class OuterWrites {
 }
 
 function sendOnce(
-  run: Run | undefined,
+  run: CallbackRun | undefined,
   command: Uint8Array,
   send: () => Promise<unknown>,
 ): Promise<unknown> {

@@ -7,7 +7,7 @@ import type { Runtime } from '../engine/runtime.ts'
 import { decodeResponse, encode, errorCodeOf } from '../engine/values.ts'
 import { isUnknownToServer } from './route.ts'
 
-const notActive =
+const notActiveMessage =
   'larger writes are not active yet: all members must be up, and run a release that has them'
 
 export function withPieces(calls: DiskCalls, runtime: Runtime, timeoutMs: number): DiskCalls {
@@ -26,7 +26,11 @@ export function withPieces(calls: DiskCalls, runtime: Runtime, timeoutMs: number
       const deadline = Deadline.start(settings, runtime, timeoutMs)
       return send(calls, runtime.newId(), pieces, deadline).catch((error) => {
         if (!isUnknownToServer(error)) throw error
-        throw new KontikiError('TOO_LARGE', 'notApplied', `${tooLarge.message}; ${notActive}`)
+        throw new KontikiError(
+          'TOO_LARGE',
+          'notApplied',
+          `${tooLarge.message}; ${notActiveMessage}`,
+        )
       })
     })
   }

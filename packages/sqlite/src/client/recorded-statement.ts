@@ -15,7 +15,7 @@ export class RecordedStatement {
   readonly call: Call
   #digest: Uint8Array
   #values: Record<Counter, number | bigint>
-  readonly #isSeen: Record<Counter, boolean>
+  readonly #isCounterRead: Record<Counter, boolean>
 
   /** `table` is the result of a write; null for a statement that has no counters. */
   constructor(call: Call, digest: Uint8Array, table: PackedTable | null) {
@@ -23,7 +23,7 @@ export class RecordedStatement {
     this.call = call
     this.#digest = digest
     this.#values = { changes, lastInsertRowid }
-    this.#isSeen = { changes: table === null, lastInsertRowid: table === null }
+    this.#isCounterRead = { changes: table === null, lastInsertRowid: table === null }
   }
 
   get digest(): Uint8Array {
@@ -31,13 +31,13 @@ export class RecordedStatement {
   }
 
   toRecorded(): Recorded {
-    if (counters.every((name) => this.#isSeen[name])) return [this.call, this.#digest]
-    const unseen = (name: Counter) => (this.#isSeen[name] ? null : this.#values[name])
+    if (counters.every((name) => this.#isCounterRead[name])) return [this.call, this.#digest]
+    const unseen = (name: Counter) => (this.#isCounterRead[name] ? null : this.#values[name])
     return [this.call, this.#digest, [unseen('changes'), unseen('lastInsertRowid')]]
   }
 
   read(name: Counter): number | bigint {
-    this.#isSeen[name] = true
+    this.#isCounterRead[name] = true
     return this.#values[name]
   }
 
@@ -46,7 +46,9 @@ export class RecordedStatement {
     const earlier = this.#values
     this.#values = { changes, lastInsertRowid }
     this.#digest = digest
-    return counters.every((name) => !this.#isSeen[name] || earlier[name] === this.#values[name])
+    return counters.every(
+      (name) => !this.#isCounterRead[name] || earlier[name] === this.#values[name],
+    )
   }
 
   /** Turns the counters of a result into properties that notice when they are read. */

@@ -20,8 +20,8 @@ import {
   type Call,
   type Correction,
   type Recorded,
-  type Start,
   type Step,
+  type TransactionStart,
   withAllSeen,
 } from '../engine/commands.ts'
 import { quotedName } from '../engine/driver.ts'
@@ -106,28 +106,28 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   readonly #lock: WriteLock
   readonly #outerWrites: OuterWrites
   readonly #settings: OperationSettings
-  readonly #recorded: RecordedStatement[] = []
+  readonly #statements: RecordedStatement[] = []
   /** Maps the result of each write to its statement, to notice when a counter is read. */
-  readonly #writes = new WeakMap<PackedTable, RecordedStatement>()
+  readonly #statementsByResult = new WeakMap<PackedTable, RecordedStatement>()
   /** The SQL of this transaction's temporary objects, whose triggers the schema does not show. */
-  readonly #temporary: string[] = []
+  readonly #temporaryDefinitions: string[] = []
   readonly #stopListening: () => void
-  #start: Start
+  #start: TransactionStart
   #recordedBytes = 0
   #hasWritten = false
   /** Whether the program expects foreign keys to be on, by its last `PRAGMA foreign_keys`. */
   #expectsForeignKeys = true
   /** Whether `commit` was called. The program may read a later result during the commit. */
   #isCommitting = false
-  #place: Place = 'server'
+  #trialPlace: Place = 'server'
   /** Whether the open trial has run all recorded statements, as far as this client knows. */
   #isTrialCurrent = true
   /** The last call in the queue, and the number of calls that have not ended. */
-  #last: Promise<unknown> = Promise.resolve()
-  #calls = 0
+  #lastCall: Promise<unknown> = Promise.resolve()
+  #pendingCalls = 0
   #idleSince: number
   /** The error that has ended the transaction, if any; null while the transaction is open. */
-  #end: Error | 'ended' | null = null
+  #endReason: Error | 'ended' | null = null
 
   static {
     paceMethods(OpenTransaction.prototype, (self) => self.#route.runtime, [
@@ -151,7 +151,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     this.#settings = { timeoutMs: settings.timeoutMs, signal: settings.signal }
     this.#start = [lock.ticket, lock.dateMs, true]
     this.#idleSince = route.runtime.now()
-    lock.idleMs = () => (this.#calls > 0 ? 0 : route.runtime.now() - this.#idleSince)
+    lock.idleMs = () => (this.#pendingCalls > 0 ? 0 : route.runtime.now() - this.#idleSince)
     this.#stopListening = onAbort(settings.signal, () => {
       const aborted = new KontikiError('ABORTED', 'notApplied', 'the transaction was aborted')
       queueMicrotask(() => this.#finish(aborted))
@@ -160,7 +160,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   /** Whether a conflict has ended the transaction, so that it may succeed if it is run again. */
   get hasConflict(): boolean {
-    return this.#end instanceof SqlError && this.#end.code === 'CONFLICT'
+    return this.#endReason instanceof SqlError && this.#endReason.code === 'CONFLICT'
   }
 
   /** Runs a statement and ignores its result, which therefore cannot cause a conflict. */
@@ -177,7 +177,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       try {
         // A read-only transaction needs no commit: its last statement rechecked all results.
         if (!this.#hasWritten) return
-        if (this.#recorded.some(({ call: [sql] }) => needsSchemaCheck(sql)))
+        if (this.#statements.some(({ call: [sql] }) => needsSchemaCheck(sql)))
           await this.#checkSchema()
         await this.#outerWrites.once(Buffer.from(this.#lock.ticket), () => this.#commit())
       } catch (error) {
@@ -226,11 +226,11 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
           if (parseSavepoint(call.call[0])) throw refusal('a savepoint', 'it is inside a batch')
           const expectRows = steps[i]?.[2] ?? null
           const table = await this.#run(call, settings)
-          if (expectRows !== null) this.#writes.get(table)?.read('changes')
+          if (expectRows !== null) this.#statementsByResult.get(table)?.read('changes')
           tables.push(checkRows(table, i, expectRows))
         }
       } catch (error) {
-        if (this.#end !== null || !(error instanceof SqlError)) throw error
+        if (this.#endReason !== null || !(error instanceof SqlError)) throw error
         await control('ROLLBACK TO')
         await control('RELEASE')
         throw new SqlError(error.code, error.message, tables.length)
@@ -245,7 +245,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     table: PackedTable,
     unpack: (table: PackedTable) => Result,
   ): Result {
-    return this.#writes.get(table)?.watch(unpack(table)) ?? unpack(table)
+    return this.#statementsByResult.get(table)?.watch(unpack(table)) ?? unpack(table)
   }
 
   /**
@@ -255,7 +255,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
    */
   async #commit(): Promise<void> {
     for (let attempt = 1; ; attempt++) {
-      const statements = this.#recorded.map((one) => one.toRecorded())
+      const statements = this.#statements.map((one) => one.toRecorded())
       try {
         return await this.#send(withAllSeen(statements))
       } catch (error) {
@@ -265,7 +265,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
         if (unseen === undefined) throw error
         await this.#rerunTrial()
         if (attempt === 1) continue
-        return await this.#send(this.#recorded.map((one) => one.toRecorded())).catch((last) => {
+        return await this.#send(this.#statements.map((one) => one.toRecorded())).catch((last) => {
           throw needsEarlierForm(last) ? error : last
         })
       }
@@ -275,9 +275,9 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   /** Checks the schema changes of the transaction, with queries that the commit does not replay. */
   async #checkSchema(): Promise<void> {
     const before = await currentSchema(this.#route, startDeadline(this.#route, this.#settings))
-    const [count, bytes] = [this.#recorded.length, this.#recordedBytes]
+    const [count, bytes] = [this.#statements.length, this.#recordedBytes]
     checkSchema(before, await readSchema((sql) => this.#record(copyCall(sql, [], 'all'), {})))
-    this.#recorded.length = count
+    this.#statements.length = count
     this.#recordedBytes = bytes
   }
 
@@ -311,7 +311,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   /** Updates the counters. Returns the first statement whose old counters the program has read. */
   #applyCorrections(corrections: readonly Correction[] | null | undefined): number | undefined {
-    return corrections?.filter((one) => !this.#recorded[one[0]]?.correct(one))[0]?.[0]
+    return corrections?.filter((one) => !this.#statements[one[0]]?.correct(one))[0]?.[0]
   }
 
   #enqueue<Result>(work: () => Promise<Result>): Promise<Result> {
@@ -320,18 +320,18 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       return work()
     }
     const done = (): void => {
-      this.#calls -= 1
+      this.#pendingCalls -= 1
       this.#idleSince = this.#route.runtime.now()
     }
-    this.#calls += 1
-    const result = this.#last.then(run)
-    this.#last = result.then(done, done)
+    this.#pendingCalls += 1
+    const result = this.#lastCall.then(run)
+    this.#lastCall = result.then(done, done)
     return result
   }
 
   async #run(copied: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
     const [sql] = copied.call
-    if (isTemporaryDefinition(sql)) this.#temporary.push(sql)
+    if (isTemporaryDefinition(sql)) this.#temporaryDefinitions.push(sql)
     const keys = parseForeignKeys(sql)
     const hasKeys = this.#start[2]
     if (keys !== null) {
@@ -345,18 +345,18 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       return this.#record(copied, settings)
     // Check for missed cascades now: the commit would miss orphans whose parent's rowid is reused.
     const query = (check: string) => this.#record(copyCall(check, [], 'all'), settings)
-    const children = await findChildren([sql, ...this.#temporary], query)
+    const children = await findChildren([sql, ...this.#temporaryDefinitions], query)
     const missed = (): Promise<number> =>
       countMissedActions(children, query).catch(
         // The count fails if the orphans exceed one result, or a key fits no index of its parent.
-        (error) => (this.#end === null ? Infinity : Promise.reject(error)),
+        (error) => (this.#endReason === null ? Infinity : Promise.reject(error)),
       )
     const before = await missed()
     const table = await this.#record(copied, settings)
     if ((await missed()) <= before) return table
     const problem = 'the statement needs a cascade, but foreign keys stay off until the commit'
     this.#finish(lostCascade('SQLITE_CONSTRAINT_FOREIGNKEY', problem))
-    throw this.#end
+    throw this.#endReason
   }
 
   async #record({ call, bytes }: CopiedCall, settings: OperationSettings): Promise<PackedTable> {
@@ -376,8 +376,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     if (answer[0] === 'passed') throw new SqlError('BAD_INPUT', 'the answer is not for a statement')
     const hasCounters = answer[0] === 'result' && isWrite && rows !== 'none' && !this.#isCommitting
     const statement = new RecordedStatement(call, answer[1], hasCounters ? answer[2] : null)
-    this.#recorded.push(statement)
-    if (hasCounters) this.#writes.set(answer[2], statement)
+    this.#statements.push(statement)
+    if (hasCounters) this.#statementsByResult.set(answer[2], statement)
     if (answer[0] === 'failed') throw new SqlError(answer[2], answer[3])
     this.#hasWritten ||= isWrite
     return answer[2]
@@ -389,8 +389,8 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
    */
   async #turnForeignKeysOff(settings: OperationSettings): Promise<void> {
     const run = (sql: string) => this.#run(copyCall(sql, [], 'all'), settings)
-    const recordedBefore = this.#recorded.length
-    const hasDeleted = this.#recorded.some(({ call: [sql] }) => mayCascade.test(sql))
+    const recordedBefore = this.#statements.length
+    const hasDeleted = this.#statements.some(({ call: [sql] }) => mayCascade.test(sql))
     const [, children] = hasDeleted ? await run(cascadingTables) : [[], []]
     for (const [name] of children) await run(`SELECT count(*) FROM ${quotedName(String(name))}`)
     this.#start = [this.#start[0], this.#start[1], false]
@@ -401,23 +401,28 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       if (!this.hasConflict) throw error
       const problem =
         'an earlier statement has another effect without foreign keys, or its data has changed'
-      this.#end = lostCascade('CONFLICT', problem)
-      throw this.#end
+      this.#endReason = lostCascade('CONFLICT', problem)
+      throw this.#endReason
     }
     // Drop the recorded row counts, which would make the commit conflict with other writes.
-    this.#recorded.length = recordedBefore
+    this.#statements.length = recordedBefore
     this.#isTrialCurrent = false
   }
 
   async #runTrial(next: Call, deadline: Deadline): ReturnType<typeof runTrial> {
     checkWriteSize('a transaction', this.#recordedBytes)
     const answer = await runTrial(this.#route, deadline, (asked, timeoutMs): TrialRequest => {
-      const from = asked === null && this.#isTrialCurrent ? this.#recorded.length : 0
-      const replayed = this.#recorded.slice(from).map((one) => one.toRecorded())
-      this.#place = asked ?? this.#place
+      const from = asked === null && this.#isTrialCurrent ? this.#statements.length : 0
+      const replayed = this.#statements.slice(from).map((one) => one.toRecorded())
+      this.#trialPlace = asked ?? this.#trialPlace
       this.#isTrialCurrent = true
-      const trial = { ticket: this.#lock.ticket, place: this.#place, timeoutMs, start: this.#start }
-      const seen = this.#recorded.at(-1)?.digest ?? new Uint8Array(0)
+      const trial = {
+        ticket: this.#lock.ticket,
+        place: this.#trialPlace,
+        timeoutMs,
+        start: this.#start,
+      }
+      const seen = this.#statements.at(-1)?.digest ?? new Uint8Array(0)
       return { kind: 'step', ...trial, from, replayed, next, seen }
     })
     if (answer[0] === 'passed') return answer
@@ -427,12 +432,13 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   #checkOpen(): void {
-    if (this.#end !== null) throw this.#end === 'ended' ? ended() : this.#end
+    if (this.#endReason !== null)
+      throw this.#endReason === 'ended' ? transactionEndedError() : this.#endReason
   }
 
   #finish(end: Error | 'ended'): void {
-    if (this.#end !== null) return
-    this.#end = end
+    if (this.#endReason !== null) return
+    this.#endReason = end
     this.#stopListening()
     this.#lock.leave()
   }
@@ -457,6 +463,6 @@ function checkRows(table: PackedTable, position: number, expectRows: number | nu
   throw new SqlError('CONDITION_FAILED', problem)
 }
 
-function ended(): SqlError {
+function transactionEndedError(): SqlError {
   return refusal('this call', 'the transaction has ended; await each of its calls before its end')
 }

@@ -27,7 +27,7 @@ export class WriteLockClient {
   lastAttempt: Promise<unknown> | null = null
   readonly #route: Route
   readonly #name: string
-  #tickets = 0
+  #ticketCount = 0
   #earlyHold: Promise<EarlyHold | null> | null = null
   #writes: WaitingWrites | null = null
 
@@ -51,8 +51,8 @@ export class WriteLockClient {
   }
 
   /** The name of the exclusive transaction for which plain writes wait, if any. */
-  get behind(): string | null {
-    return this.#writes?.isWaiting ? this.#writes.behind : null
+  get blockerName(): string | null {
+    return this.#writes?.isWaiting ? this.#writes.blockerName : null
   }
 
   /** Lets the waiting writes go ahead of any transaction that is not exclusive. */
@@ -61,7 +61,7 @@ export class WriteLockClient {
   }
 
   newTicket(): Ticket {
-    return `${this.#name}/${++this.#tickets}`
+    return `${this.#name}/${++this.#ticketCount}`
   }
 
   /** Like `take`, but retries briefly while the cluster has not activated transactions yet. */
@@ -97,16 +97,20 @@ export class WriteLockClient {
         this.#earlyHold = null
       })
     }
-    const [index, dateMs] = await queue(route, request, deadline, onWait, this.#earlyHold).catch(
-      (error) => {
-        releaseWriteLock(route, ticket)
-        if (behind === null || error.code !== 'TIMEOUT') throw error
-        const problem = `the transaction got no write lock in time, and has waited for ${behind}`
-        throw deadline.error(`${problem}: keep transactions short, or raise timeoutMs`)
-      },
-    )
+    const [index, dateMs] = await waitForLock(
+      route,
+      request,
+      deadline,
+      onWait,
+      this.#earlyHold,
+    ).catch((error) => {
+      releaseWriteLock(route, ticket)
+      if (behind === null || error.code !== 'TIMEOUT') throw error
+      const problem = `the transaction got no write lock in time, and has waited for ${behind}`
+      throw deadline.error(`${problem}: keep transactions short, or raise timeoutMs`)
+    })
     const lock = new WriteLock(route, ticket, dateMs, settings, (time) =>
-      queue(route, request, time, onWait),
+      waitForLock(route, request, time, onWait),
     )
     try {
       await waitForIndex(route, index, deadline)
@@ -146,11 +150,16 @@ class WaitingWrites {
     this.#ticket = ticket
     const untilStopped = Deadline.start({ signal: this.#stop.signal }, route.runtime)
     const wait = () =>
-      queue(route, { kind: 'take', ticket, isWrite: true, claim: '' }, untilStopped, (name) => {
-        // Keep the last name: a new leader learns it only when the transaction renews its lock.
-        this.#exclusiveName = name || (this.#exclusiveName ?? '')
-        this.#goAheadIfOverdue()
-      })
+      waitForLock(
+        route,
+        { kind: 'take', ticket, isWrite: true, claim: '' },
+        untilStopped,
+        (name) => {
+          // Keep the last name: a new leader learns it only when the transaction renews its lock.
+          this.#exclusiveName = name || (this.#exclusiveName ?? '')
+          this.#goAheadIfOverdue()
+        },
+      )
     Promise.resolve(earlier)
       .then(wait, wait)
       .then(
@@ -159,7 +168,7 @@ class WaitingWrites {
       )
   }
 
-  get behind(): string | null {
+  get blockerName(): string | null {
     return this.#exclusiveName
   }
 
@@ -236,7 +245,7 @@ async function holdEarly(
 }
 
 /** Asks until the ticket has the write lock. `onWait` gets the name of an exclusive holder. */
-async function queue(
+async function waitForLock(
   route: Route,
   request: TakeRequest,
   deadline: Deadline,

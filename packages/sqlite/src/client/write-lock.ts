@@ -25,7 +25,7 @@ export class WriteLock {
   hasLapsed = false
   readonly #route: Route
   readonly #settings: WriteLockSettings
-  readonly #queue: (deadline: Deadline) => Promise<unknown>
+  readonly #waitForLock: (deadline: Deadline) => Promise<unknown>
   #stopRenewing = (): void => {}
   /** The lock's `settings.claim` while it is held; undefined after its release. */
   #claim: string | undefined
@@ -43,7 +43,7 @@ export class WriteLock {
     this.dateMs = dateMs
     this.#route = route
     this.#settings = settings
-    this.#queue = queue
+    this.#waitForLock = queue
     this.#keepRenewing()
   }
 
@@ -53,7 +53,7 @@ export class WriteLock {
    */
   async regain({ leftMs, signal }: Deadline): Promise<void> {
     const timeoutMs = Math.max(1, Math.min(leaseMs, leftMs / 2))
-    await this.#queue(startDeadline(this.#route, { timeoutMs, signal })).catch(() => {})
+    await this.#waitForLock(startDeadline(this.#route, { timeoutMs, signal })).catch(() => {})
     // The transaction can have ended during the wait.
     if (this.hasLapsed) this.#keepRenewing()
     else this.leave()

@@ -10,14 +10,14 @@ const overtakeAfterMs = 2000
 
 interface QueueEntry {
   state: 'kept' | 'mayBeOvertaken' | 'left'
-  readonly reach: () => void
+  readonly wake: () => void
 }
 
 export class WriteOrder {
   readonly #lockClient: WriteLockClient
   readonly #entries = new Fifo<QueueEntry>()
   /** The waiting writes that would now overtake an earlier write. */
-  readonly #overdue = new Set<QueueEntry>()
+  readonly #overdueWrites = new Set<QueueEntry>()
 
   constructor(lockClient: WriteLockClient) {
     this.#lockClient = lockClient
@@ -29,16 +29,16 @@ export class WriteOrder {
 
   /** Queues a write. `reached` resolves when it is first. Mark it `left` once it has been sent. */
   join(write: WaitingWrite): { reached: Promise<void>; mark(state: QueueEntry['state']): void } {
-    let reach = (): void => {}
+    let wake = (): void => {}
     const first = new Promise<void>((resolve) => {
-      reach = resolve
+      wake = resolve
     })
-    const place: QueueEntry = { state: 'kept', reach }
+    const place: QueueEntry = { state: 'kept', wake }
     const reached = this.isEmpty ? Promise.resolve() : this.#wait(write, place, first)
     this.#entries.push(place)
     const mark = (state: QueueEntry['state']): void => {
       place.state = state
-      if (state === 'left') reach()
+      if (state === 'left') wake()
       this.#advance()
     }
     return { reached, mark }
@@ -47,7 +47,7 @@ export class WriteOrder {
   async #wait(write: WaitingWrite, place: QueueEntry, first: Promise<void>): Promise<void> {
     const { deadline, patienceMs } = write
     const overtake = (): void => {
-      this.#overdue.add(place)
+      this.#overdueWrites.add(place)
       this.#advance()
     }
     const after = (ms: number, action: () => void) =>
@@ -63,18 +63,18 @@ export class WriteOrder {
     try {
       await deadline.within(first, '')
     } catch {
-      const what = this.#lockClient.behind || 'an earlier write of this program'
+      const what = this.#lockClient.blockerName || 'an earlier write of this program'
       throw deadline.error(`the write has waited for ${what}, and was not applied`)
     } finally {
       for (const cancel of timers) cancel?.()
-      this.#overdue.delete(place)
+      this.#overdueWrites.delete(place)
     }
   }
 
   #advance(): void {
     const isPassed = (place: QueueEntry | undefined): boolean =>
-      place?.state === 'left' || (place?.state === 'mayBeOvertaken' && this.#overdue.size > 0)
+      place?.state === 'left' || (place?.state === 'mayBeOvertaken' && this.#overdueWrites.size > 0)
     while (isPassed(this.#entries.first)) this.#entries.shift()
-    this.#entries.first?.reach()
+    this.#entries.first?.wake()
   }
 }

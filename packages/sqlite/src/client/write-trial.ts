@@ -25,9 +25,9 @@ import { releaseWriteLock } from './write-lock.ts'
 import type { WriteLockClient } from './write-lock-client.ts'
 
 /** The result of a write; null if it was not applied, for example because of the hold flag. */
-export type Applied = [unknown] | null
+export type ResultIfApplied = [unknown] | null
 
-type SendEarly = (triedAt: number) => Promise<Applied>
+type SendEarly = (triedAt: number) => Promise<ResultIfApplied>
 
 export class WriteTrial {
   /** Whether the procedure was so fast that its next calls need no trial run. */
@@ -36,7 +36,7 @@ export class WriteTrial {
   wasStale = false
   readonly #route: Route
   readonly #lockClient: WriteLockClient
-  readonly #isCall: boolean
+  readonly #isProcedureCall: boolean
   readonly #bytes: Uint8Array
   readonly #deadline: Deadline
   #ticket: Ticket
@@ -50,28 +50,28 @@ export class WriteTrial {
   ) {
     this.#route = route
     this.#lockClient = lockClient
-    this.#isCall = kind === 'call'
+    this.#isProcedureCall = kind === 'call'
     this.#bytes = bytes
     this.#deadline = deadline
     this.#ticket = lockClient.newTicket()
   }
 
   /** Resolves when the trial has passed. */
-  async run(sendEarly: SendEarly | null): Promise<Applied> {
+  async run(sendEarly: SendEarly | null): Promise<ResultIfApplied> {
     try {
       // Wait while the copy is being repaired, or has a failure that other members must confirm.
       if (sendEarly) await waitForIndex(this.#route, 0, this.#deadline)
       const own = this.#route.copy?.requests
       if (own && sendEarly) return await this.#runEarly(own, sendEarly)
       if (own) await catchUp(this.#route, this.#deadline.settings)
-      return await this.#runOnLatest()
+      return await this.#runOnCurrentCopy()
     } catch (error) {
       if (this.#deadline.signal?.aborted) releaseWriteLock(this.#route, this.#ticket)
       throw error
     }
   }
 
-  async #runEarly(own: OwnRequests, sendEarly: SendEarly): Promise<Applied> {
+  async #runEarly(own: OwnRequests, sendEarly: SendEarly): Promise<ResultIfApplied> {
     const { settings } = this.#deadline
     const triedAt = own.index()
     const latest = latestIndex(this.#route, settings)
@@ -106,10 +106,10 @@ export class WriteTrial {
       this.#ticket = this.#lockClient.newTicket()
     }
     await waitForIndex(this.#route, index, this.#deadline)
-    return this.#runOnLatest()
+    return this.#runOnCurrentCopy()
   }
 
-  async #runOnLatest(): Promise<null> {
+  async #runOnCurrentCopy(): Promise<null> {
     const route = this.#route
     // Send keep-alive requests, or the client would retry a long trial at the next server.
     const stopAsking = repeat(route.runtime, renewEveryMs, () => {
@@ -120,7 +120,7 @@ export class WriteTrial {
       this.isBrief = isBrief === true
     } catch (error) {
       // Servers of earlier releases have no trials of procedures, so skip the trial.
-      if (!this.#isCall || !isUnknownToServer(error)) throw error
+      if (!this.#isProcedureCall || !isUnknownToServer(error)) throw error
       this.isBrief = true
     } finally {
       stopAsking()
@@ -135,6 +135,8 @@ export class WriteTrial {
       timeoutMs,
       command: this.#bytes,
     }
-    return this.#isCall ? { kind: 'call', ...trial, passed: [] } : { kind: 'write', ...trial }
+    return this.#isProcedureCall
+      ? { kind: 'call', ...trial, passed: [] }
+      : { kind: 'write', ...trial }
   }
 }

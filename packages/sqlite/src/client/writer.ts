@@ -16,17 +16,17 @@ import { isUnknownToServer, type Route, startDeadline } from './route.ts'
 import { checkSchema, currentSchema, needsSchemaCheck } from './schema-check.ts'
 import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 import { WriteOrder } from './write-order.ts'
-import { type Applied, WriteTrial } from './write-trial.ts'
+import { type ResultIfApplied, WriteTrial } from './write-trial.ts'
 
 /** A write that is estimated below this needs no trial run, however short its timeout is. */
 const noTrialEstimateMs = 5000
 /** A migration that is estimated at up to this time needs no exclusive write lock. */
-const briefMigrationMs = 250
+const shortMigrationMsMax = 250
 
 interface Write extends WaitingWrite {
   readonly command: WriteCommand
   readonly bytes: Uint8Array
-  isTried?: boolean
+  hasPassedTrial?: boolean
 }
 
 export class Writer {
@@ -34,12 +34,12 @@ export class Writer {
   readonly #lockClient: WriteLockClient
   readonly #estimator: Estimator
   readonly #order: WriteOrder
-  #count = 0
+  #writeCount = 0
   /**
    * Until this time, writes are sent in the format of earlier releases, because some members lack
    * trials and the write lock.
    */
-  #inactiveUntil = -Infinity
+  #oldFormatUntil = -Infinity
   /** Until this time, no early writes are sent, because the local copy was recently stale. */
   #noEarlyWritesUntil = -Infinity
   #lastSent: Promise<unknown> | null = null
@@ -60,14 +60,14 @@ export class Writer {
     const deadline = startDeadline(this.#route, settings)
     checkWriteSize('a write', bytes.length)
     const isChecked = statementsOf(command).some(needsSchemaCheck)
-    const isKnownInactive = deadline.clock.now() < this.#inactiveUntil
+    const isKnownInactive = deadline.clock.now() < this.#oldFormatUntil
     if (!isKnownInactive) {
       try {
         const patienceMs = deadline.timeoutMs / 2
-        const write = { number: ++this.#count, command, bytes, deadline, patienceMs }
+        const write = { number: ++this.#writeCount, command, bytes, deadline, patienceMs }
         const estimate = this.#estimator.estimate(command, bytes.length, settings)
         const isSmall =
-          'ms' in estimate && estimate.ms <= briefMigrationMs && bytes.length <= pieceBytes
+          'ms' in estimate && estimate.ms <= shortMigrationMsMax && bytes.length <= pieceBytes
         if (isSmall && !isChecked && this.#order.isEmpty) return (await this.#send(write))?.[0]
         return (await this.#sendInOrder(write, estimate, isChecked, settings))?.[0]
       } catch (error) {
@@ -76,13 +76,13 @@ export class Writer {
     }
     if (isChecked) await this.#checkSchema(command, deadline)
     const result = decodeResponse(await this.#route.propose(bytes, settings))
-    if (!isKnownInactive) this.#inactiveUntil = deadline.clock.now() + cacheMs
+    if (!isKnownInactive) this.#oldFormatUntil = deadline.clock.now() + cacheMs
     return result
   }
 
   async #checkSchema(command: WriteCommand, deadline: Deadline): Promise<void> {
     // Wait for the previous write, which can add a column or a view that this one uses.
-    await after(this.#lastSent, deadline)
+    await waitForEarlierWrite(this.#lastSent, deadline)
     const before = await currentSchema(this.#route, deadline)
     checkSchema(before, schemaAfter(statementsOf(command), before))
   }
@@ -93,7 +93,7 @@ export class Writer {
     estimate: Estimate | Promise<Estimate>,
     isChecked: boolean,
     settings: OperationSettings,
-  ): Promise<Applied> {
+  ): Promise<ResultIfApplied> {
     const { command, deadline } = write
     const place = this.#order.join(write)
     try {
@@ -102,10 +102,10 @@ export class Writer {
       write.patienceMs = deadline.leftMs / 2
       if (ms === Infinity) place.mark('mayBeOvertaken')
       const isLong = ms >= Math.min(Math.max(deadline.timeoutMs, noTrialEstimateMs), uncertainMs)
-      const needsTrial = isLong && !this.#estimator.isBrief(command)
+      const needsTrial = isLong && !this.#estimator.isFastProcedure(command)
       const early = needsTrial ? await this.#runTrial(write, settings) : null
       if (early !== null) return early
-      const isExclusive = command[0] === 'migrate' && ms > briefMigrationMs
+      const isExclusive = command[0] === 'migrate' && ms > shortMigrationMsMax
       const sent = isExclusive ? this.#migrate(write) : this.#send(write, isHeld)
       // Keep a large write's place until it is sent, or a later write could get between its pieces.
       return write.bytes.length > pieceBytes ? await sent : sent
@@ -118,7 +118,7 @@ export class Writer {
    * Runs the trial, and resolves with the result if the write has been applied early. The trial has
    * a timeout of its own, separate from that of the write.
    */
-  async #runTrial(write: Write, settings: OperationSettings): Promise<Applied> {
+  async #runTrial(write: Write, settings: OperationSettings): Promise<ResultIfApplied> {
     const route = this.#route
     if (this.#lockClient.areWritesHeld !== false) {
       // Wait for the lock: this trial would end an open transaction's, or miss new tables.
@@ -130,27 +130,27 @@ export class Writer {
     const deadline = startDeadline(route, settings)
     const trial = new WriteTrial(route, this.#lockClient, command, bytes, deadline)
     // A procedure keeps its limits on work, because its trial may skip statements.
-    write.isTried = command[0] !== 'call'
+    write.hasPassedTrial = command[0] !== 'call'
     // Wait for the previous write, which may create a table that this one needs.
-    await after(this.#lastSent, deadline)
+    await waitForEarlierWrite(this.#lastSent, deadline)
     const mayBeEarly =
       command[0] !== 'migrate' &&
       bytes.length <= pieceBytes &&
       this.#lockClient.areWritesHeld === false &&
       route.runtime.now() >= this.#noEarlyWritesUntil
-    const sendEarly = (triedAt: number): Promise<Applied> => {
+    const sendEarly = (triedAt: number): Promise<ResultIfApplied> => {
       write.deadline = startDeadline(route, settings)
       return this.#propose(write, false, triedAt)
     }
     const applied = await trial.run(mayBeEarly ? sendEarly : null).finally(() => {
-      if (trial.isBrief) this.#estimator.noteBrief(command)
+      if (trial.isBrief) this.#estimator.markProcedureFast(command)
       if (trial.wasStale) this.#noEarlyWritesUntil = route.runtime.now() + cacheMs
     })
     write.deadline = startDeadline(route, settings)
     return applied
   }
 
-  async #send(write: Write, isHeld = false): Promise<Applied> {
+  async #send(write: Write, isHeld = false): Promise<ResultIfApplied> {
     const mustWait = this.#lockClient.areWritesHeld ?? isHeld
     const attempt = mustWait ? null : this.#propose(write, false)
     if (attempt !== null) this.#lockClient.lastAttempt = attempt
@@ -159,7 +159,7 @@ export class Writer {
   }
 
   /** Runs a long migration under the write lock, so that other writes wait outside of the log. */
-  async #migrate(write: Write): Promise<Applied> {
+  async #migrate(write: Write): Promise<ResultIfApplied> {
     const lock = await this.#lockClient.take(write.deadline, {
       claim: 'a migration',
       holdMs: Infinity,
@@ -168,18 +168,18 @@ export class Writer {
   }
 
   async #propose(
-    { bytes, isTried = false, deadline }: Write,
+    { bytes, hasPassedTrial = false, deadline }: Write,
     hasWaited: boolean,
     triedAt?: number,
-  ): Promise<Applied> {
+  ): Promise<ResultIfApplied> {
     const { timeoutMs, signal } = deadline.settings
     // Allow at least half the timeout: with milliseconds left, the outcome would be unknown.
     const limits = { timeoutMs: Math.max(timeoutMs, deadline.timeoutMs / 2), signal }
-    const plain = encodeCommand(['write', bytes, isTried, hasWaited])
+    const plain = encodeCommand(['write', bytes, hasPassedTrial, hasWaited])
     const entry = triedAt === undefined ? plain : encodeEarly(triedAt, plain)
     const sent = this.#route.propose(entry, limits)
     this.#lastSent = sent
-    return decodeResponse(await sent) as Applied
+    return decodeResponse(await sent) as ResultIfApplied
   }
 }
 
@@ -189,7 +189,10 @@ function statementsOf(command: WriteCommand): string[] {
 }
 
 /** Waits for a step of an earlier write, whether that step succeeds or not. */
-function after(earlier: Promise<unknown> | null, deadline: Deadline): Promise<unknown> | undefined {
+function waitForEarlierWrite(
+  earlier: Promise<unknown> | null,
+  deadline: Deadline,
+): Promise<unknown> | undefined {
   const ended = earlier?.catch(() => {})
   return ended && deadline.within(ended, 'the write has waited for an earlier write')
 }

@@ -12,28 +12,28 @@ import { type Token, tokensOf } from './sql-text.ts'
 import { tablesIn } from './table-names.ts'
 import { encode } from './values.ts'
 
-interface Trait {
+interface BuildTrait {
   /** Builds with the same answer to this SQL, or with an error each, share this trait. */
   readonly probe: string
   /** Returns the construct in a statement that depends on the trait; a falsy value if none. */
   readonly find: (tokens: readonly Token[]) => string | false | undefined
 }
 
-const word = (pattern: RegExp) => (tokens: readonly Token[]) =>
+const operationFinder = (pattern: RegExp) => (tokens: readonly Token[]) =>
   tokens.find(({ name }, i) => pattern.test(name) && isOperation(tokens, i))?.name
 
-const count = (tokens: readonly Token[], pattern: RegExp): number =>
+const countTokens = (tokens: readonly Token[], pattern: RegExp): number =>
   tokens.filter(({ text }) => pattern.test(text)).length
 
-const option = (name: string): string =>
+const compileOptionQuery = (name: string): string =>
   `SELECT * FROM pragma_compile_options WHERE compile_options GLOB '${name}*'`
 
 const mathFunctions = 'sin cos tan asin acos atan sinh cosh tanh asinh acosh atanh exp ln log log2'
 
 /** The known differences. Changing this list changes the results of entries: add a feature. */
-const traits: Readonly<Record<string, Trait>> = {
-  unicode: { probe: "SELECT upper('ä')", find: word(/^(upper|lower|like|icu)$/) },
-  likeOfBlobs: { probe: "SELECT x'61' LIKE 'a'", find: word(/^(like|glob)$/) },
+const traits: Readonly<Record<string, BuildTrait>> = {
+  unicode: { probe: "SELECT upper('ä')", find: operationFinder(/^(upper|lower|like|icu)$/) },
+  likeOfBlobs: { probe: "SELECT x'61' LIKE 'a'", find: operationFinder(/^(like|glob)$/) },
   limitedDelete: {
     probe: 'DELETE FROM t LIMIT 1',
     find: (tokens) => {
@@ -63,15 +63,18 @@ const traits: Readonly<Record<string, Trait>> = {
   math: {
     probe: `WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 200)
       SELECT pow(i, 0.37), ${mathFunctions.split(' ').map((name) => `${name}(i / 101.0)`)} FROM n`,
-    find: word(new RegExp(`^(pow|power|atan2|log10|${mathFunctions.replaceAll(' ', '|')})$`)),
+    find: operationFinder(
+      new RegExp(`^(pow|power|atan2|log10|${mathFunctions.replaceAll(' ', '|')})$`),
+    ),
   },
   parameters: {
-    probe: option('MAX_VARIABLE_NUMBER'),
-    find: (tokens) => count(tokens, /^(\?|[:@$#].)/) > 32_766 && 'more than 32766 parameters',
+    probe: compileOptionQuery('MAX_VARIABLE_NUMBER'),
+    find: (tokens) => countTokens(tokens, /^(\?|[:@$#].)/) > 32_766 && 'more than 32766 parameters',
   },
   depth: {
-    probe: option('MAX_EXPR_DEPTH'),
-    find: (tokens) => count(tokens, /^(or|and|[|+*])$/) >= 990 && 'about 1000 operators or more',
+    probe: compileOptionQuery('MAX_EXPR_DEPTH'),
+    find: (tokens) =>
+      countTokens(tokens, /^(or|and|[|+*])$/) >= 990 && 'about 1000 operators or more',
   },
 }
 
@@ -93,7 +96,7 @@ export function describeBuild(driverName: DriverName | undefined): string {
       UNION SELECT 'function ' || name FROM pragma_module_list WHERE name NOT GLOB 'pragma_*'`)
     const facts = names.all().flat()
     for (const [name, { probe }] of Object.entries(traits)) {
-      facts.push(`${name} ${answerOf(driver, probe)}`)
+      facts.push(`${name} ${runProbe(driver, probe)}`)
     }
     return facts.join('\n')
   } finally {
@@ -101,7 +104,7 @@ export function describeBuild(driverName: DriverName | undefined): string {
   }
 }
 
-function answerOf(driver: Driver, probe: string): string {
+function runProbe(driver: Driver, probe: string): string {
   try {
     const statement = driver.prepare(probe)
     const rows = statement.columns.length === 0 ? [] : statement.all()

@@ -5,7 +5,7 @@
 import type { Driver } from './driver.ts'
 
 /** A group of nested loops in a statement's bytecode. */
-export interface Nest {
+export interface NestedLoops {
   /** The tables that are read from their first row to their last. */
   readonly tables: readonly string[]
   /** The number of loops over intermediate results, whose size is unknown. */
@@ -31,7 +31,7 @@ export interface Effects {
   readonly recursions: number
   /** The number of recursions that call `kontiki_step`. */
   readonly countedRecursions: number
-  readonly nests: readonly Nest[]
+  readonly nests: readonly NestedLoops[]
   readonly writtenTables: readonly string[]
   /** Whether it writes a virtual table, whose shadow tables are not among `writtenTables`. */
   readonly writesVirtual: boolean
@@ -39,7 +39,7 @@ export interface Effects {
   readonly storedFunctions: readonly string[]
 }
 
-export interface Step {
+export interface Instruction {
   readonly at: number
   readonly opcode: string
   readonly p1: number
@@ -49,11 +49,11 @@ export interface Step {
   readonly table: string | undefined
 }
 
-const long = /^(VNext|VUpdate|Count|Clear|Destroy|ParseSchema|IntegrityCk|SqlExec)$/
+const slowOpcodes = /^(VNext|VUpdate|Count|Clear|Destroy|ParseSchema|IntegrityCk|SqlExec)$/
 /** Functions that cost the product of their arguments' lengths, or can return any length. */
-const costly =
+const costlyFunctions =
   /^(like|glob|instr|replace|printf|format|zeroblob|json\w*_patch)\(|^([lr]?trim|unhex)\(2/
-const repeats = /^(Next|Prev|SorterNext)$/
+const loopOpcodes = /^(Next|Prev|SorterNext)$/
 
 /**
  * Returns the program of a statement, followed by those of its triggers and foreign keys. `tables`
@@ -64,9 +64,9 @@ export function programsOf(
   sql: string,
   parameters: number,
   tables: Map<number, string>,
-): Step[][] {
+): Instruction[][] {
   const nulls = new Array<null>(parameters).fill(null)
-  const programs: Step[][] = []
+  const programs: Instruction[][] = []
   for (const [at, opcode, p1, p2, p3, p4] of driver.prepare(`EXPLAIN ${sql}`).all(...nulls)) {
     if (at === 0n) programs.push([])
     const table = /^(OpenRead|OpenWrite|ReopenIdx)$/.test(String(opcode))
@@ -78,9 +78,9 @@ export function programsOf(
   return programs
 }
 
-export function readEffects(programs: readonly Step[][]): Effects {
+export function readEffects(programs: readonly Instruction[][]): Effects {
   const steps = programs.flat()
-  const only = (opcode: string): Step[] => steps.filter((step) => step.opcode === opcode)
+  const only = (opcode: string): Instruction[] => steps.filter((step) => step.opcode === opcode)
   const recursions = steps.filter(({ opcode }, i) => {
     return opcode === 'Rewind' && steps[i + 1]?.opcode === 'NullRow' && dequeuesRow(steps, i + 2)
   }).length
@@ -89,7 +89,7 @@ export function readEffects(programs: readonly Step[][]): Effects {
   const calls = [...only('Function'), ...only('PureFunc')]
   const runs = countRuns(programs)
   const isShort = recursions + nests.length === 0 && steps.length < 20_000 && runs <= 1000
-  const isCostly = calls.some(({ p4 }) => costly.test(p4))
+  const isCostly = calls.some(({ p4 }) => costlyFunctions.test(p4))
   return {
     isQuick: isShort && programs.every(isQuick) && !isCostly,
     cost: isShort && !isCostly ? costOf(programs, runs) : null,
@@ -104,32 +104,39 @@ export function readEffects(programs: readonly Step[][]): Effects {
 }
 
 /** Estimates how many writes one row can cause, when triggers each fire several others. */
-function countRuns(programs: readonly Step[][]): number {
+function countRuns(programs: readonly Instruction[][]): number {
   const calls = programs.map((steps) => steps.filter(({ opcode }) => opcode === 'Program').length)
   return calls.reduce((product, count) => product * Math.max(1, count), 1)
 }
 
 /** Whether the steps at `at` take the next row from the queue of a recursive query. */
-function dequeuesRow(steps: readonly Step[], at: number): boolean {
+function dequeuesRow(steps: readonly Instruction[], at: number): boolean {
   return /^(RowData|Column)$/.test(steps[at]?.opcode ?? '') && steps[at + 1]?.opcode === 'Delete'
 }
 
 /** Returns the table that the cursor of a step reads; undefined for an intermediate result. */
-export function tableOf(program: readonly Step[], { at, p1 }: Step): string | undefined {
+export function tableOf(
+  program: readonly Instruction[],
+  { at, p1 }: Instruction,
+): string | undefined {
   return program.findLast((one) => one.at < at && one.p1 === p1 && /^(Re)?open/i.test(one.opcode))
     ?.table
 }
 
-function isQuick(program: readonly Step[]): boolean {
-  const loops = program.filter(({ opcode }) => repeats.test(opcode))
+function isQuick(program: readonly Instruction[]): boolean {
+  const loops = program.filter(({ opcode }) => loopOpcodes.test(opcode))
   // RETURNING and IN loop over a few values, and AUTOINCREMENT over one row for each table.
-  const isShort = (loop: Step): boolean =>
+  const isShort = (loop: Instruction): boolean =>
     (tableOf(program, loop) ?? 'sqlite_sequence') === 'sqlite_sequence'
-  return loops.length <= 3 && loops.every(isShort) && !program.some((one) => long.test(one.opcode))
+  return (
+    loops.length <= 3 &&
+    loops.every(isShort) &&
+    !program.some((one) => slowOpcodes.test(one.opcode))
+  )
 }
 
 /** Returns null if one loop can run once for each row of another loop, or if that is uncertain. */
-function costOf(programs: readonly Step[][], runs: number): Cost | null {
+function costOf(programs: readonly Instruction[][], runs: number): Cost | null {
   const loops = programs.flatMap((program, number) => {
     return program.flatMap((step) => {
       if (!/^(Next|Prev|VNext|Count)$/.test(step.opcode)) return []
@@ -151,13 +158,14 @@ function costOf(programs: readonly Step[][], runs: number): Cost | null {
   return { scans: true, runs, isUncertain: mayRepeat || mayGrow }
 }
 
-function nestsOf(program: readonly Step[]): Nest[] {
+function nestsOf(program: readonly Instruction[]): NestedLoops[] {
   // These opcodes jump to the end of their loop. Loops that begin with a search are not counted.
   const loops = program.filter(({ opcode, at, p2 }) => {
-    return /^(Rewind|Last|Yield)$/.test(opcode) && p2 > at && repeatsAt(program, at, p2)
+    return /^(Rewind|Last|Yield)$/.test(opcode) && p2 > at && jumpsBack(program, at, p2)
   })
   const once = program.filter(({ opcode }) => opcode === 'Once')
-  const contains = (outer: Step, { at }: Step): boolean => outer.at <= at && at < outer.p2
+  const contains = (outer: Instruction, { at }: Instruction): boolean =>
+    outer.at <= at && at < outer.p2
   return loops.flatMap((inner) => {
     const from = once.findLast((one) => contains(one, inner))?.at ?? 0
     const nest = loops.filter((loop) => loop.at >= from && contains(loop, inner))
@@ -167,8 +175,8 @@ function nestsOf(program: readonly Step[]): Nest[] {
 }
 
 /** Whether a step between `from` and `to` jumps back to the beginning. */
-function repeatsAt(program: readonly Step[], from: number, to: number): boolean {
+function jumpsBack(program: readonly Instruction[], from: number, to: number): boolean {
   return program.slice(from + 1, to).some(({ opcode, p2 }) => {
-    return (repeats.test(opcode) || opcode === 'Goto') && (p2 === from || p2 === from + 1)
+    return (loopOpcodes.test(opcode) || opcode === 'Goto') && (p2 === from || p2 === from + 1)
   })
 }

@@ -27,7 +27,7 @@ const nextTable = `SELECT name, wr FROM pragma_table_list
     AND (type = 'table' OR (type = 'shadow' AND name GLOB '*_content')) ORDER BY name`
 
 /** A column of the key by which a table is read. */
-interface Key {
+interface KeyColumn {
   /** The column, with the collation of the key. */
   readonly term: string
   readonly isDescending: boolean
@@ -47,7 +47,7 @@ export function checksumPart(connection: Connection, from: Position): Checksum {
     .map(([column]) => quotedName(column))
     .map((one) => `iif(typeof(${one}) = 'text', 't' || hex(${one}), ${one})`)
   const continues = name === start && after.length === keys.length
-  if (after.some((value) => typeof value === 'boolean' || !isValue(value))) throw malformed()
+  if (after.some((value) => typeof value === 'boolean' || !isSqlValue(value))) throw malformed()
   const rowsAfter = rowsFrom(connection, name, keys, values, continues ? after : [])
   const hash = createHash('sha256').update(name)
   let [rows, bytes] = [0, 0]
@@ -62,7 +62,7 @@ export function checksumPart(connection: Connection, from: Position): Checksum {
   return [hash.digest('hex'), [`${name}\x01`]]
 }
 
-function keysOf(connection: Connection, table: string, isWithoutRowid: boolean): Key[] {
+function keysOf(connection: Connection, table: string, isWithoutRowid: boolean): KeyColumn[] {
   if (!isWithoutRowid) return [{ term: connection.rowidOf(table), isDescending: false }]
   // Any other order than that of the table itself makes SQLite sort all rows for each part.
   const inOwnOrder = 'SELECT name, "desc", coll FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno'
@@ -78,7 +78,7 @@ function keysOf(connection: Connection, table: string, isWithoutRowid: boolean):
 function* rowsFrom(
   connection: Connection,
   table: string,
-  keys: readonly Key[],
+  keys: readonly KeyColumn[],
   values: readonly string[],
   after: readonly SqlValue[],
 ): Generator<SqlValue[]> {
@@ -96,7 +96,7 @@ function* rowsFrom(
   }
 }
 
-function isValue(value: unknown): boolean {
+function isSqlValue(value: unknown): boolean {
   if (typeof value === 'bigint') return BigInt.asIntN(64, value) === value
   return typeof value !== 'object' || value === null || isBytes(value)
 }

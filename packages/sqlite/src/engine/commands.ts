@@ -12,7 +12,7 @@ export type Step = readonly [sql: string, params: unknown, expectRows: number | 
 export type Call = readonly [sql: string, params: unknown, rows: 'all' | 'first' | 'none']
 
 /** A statement with the digest of the result or error that it had in its trial. */
-export type Recorded = readonly [call: Call, digest: Uint8Array, unseen?: Unseen]
+export type Recorded = readonly [call: Call, digest: Uint8Array, unseen?: UnreadCounters]
 
 type Counter = number | bigint
 
@@ -20,7 +20,7 @@ type Counter = number | bigint
  * The counters of a recorded result that the program has not read, and that may therefore change;
  * null for a counter that it has read. This field needs the feature `revision3`.
  */
-type Unseen = readonly [changes: Counter | null, rowid: Counter | null]
+type UnreadCounters = readonly [changes: Counter | null, rowid: Counter | null]
 
 /** The new counters of a replayed statement; in a trial, also the new digest of its result. */
 export type Correction = readonly [
@@ -36,7 +36,7 @@ export function withAllSeen(statements: readonly Recorded[]): Recorded[] {
 }
 
 /** The values that are fixed when an interactive transaction begins. */
-export type Start = readonly [seed: string, dateMs: number, hasForeignKeys: boolean]
+export type TransactionStart = readonly [seed: string, dateMs: number, hasForeignKeys: boolean]
 
 /** The commands that exist only under the feature `revision2`. */
 export type TransactionCommand =
@@ -45,7 +45,7 @@ export type TransactionCommand =
   /** Wraps a command `batch`, `call` or `migrate`. */
   | readonly ['write', command: Uint8Array, isTried: boolean, hasWaited: boolean]
   /** Runs the statements of a transaction, and fails unless each has its recorded result. */
-  | readonly ['commit', start: Start, statements: readonly Recorded[]]
+  | readonly ['commit', start: TransactionStart, statements: readonly Recorded[]]
 
 /** The commands that exist only under the feature `revision3`. */
 export type PieceCommand =
@@ -81,15 +81,15 @@ const isCountOrNull: Check = (value) => value === null || isCount(value)
 const isAny: Check = () => true
 export const isSwitch: Check = (value) => typeof value === 'boolean'
 export const isBytes: Check = (value) => value instanceof Uint8Array
-export const isStart: Check = (value) => fits(value, [isText, isCount, isSwitch])
-export const isCall: Check = (value) => fits(value, [isText, isAny, isText])
+export const isStart: Check = (value) => matchesShape(value, [isText, isCount, isSwitch])
+export const isCall: Check = (value) => matchesShape(value, [isText, isAny, isText])
 const isCounter: Check = (value) => value === null || /^(number|bigint)$/.test(typeof value)
-const isUnseen: Check = (value) => fits(value, [isCounter, isCounter])
+const isUnreadCounters: Check = (value) => matchesShape(value, [isCounter, isCounter])
 const isRecorded: Check = (value) =>
-  fits(value, [isCall, isBytes]) || fits(value, [isCall, isBytes, isUnseen])
+  matchesShape(value, [isCall, isBytes]) || matchesShape(value, [isCall, isBytes, isUnreadCounters])
 export const areRecorded: Check = (values) => Array.isArray(values) && values.every(isRecorded)
 
-const shapes = new Map<unknown, readonly Check[]>([
+const commandShapes = new Map<unknown, readonly Check[]>([
   ['call', [isText, isCountOrNull, (args) => Array.isArray(args) && args.length <= 1000]],
   ['migrate', [isCount, isText]],
   ['checksum', [(from) => Array.isArray(from) && isText(from[0]), isText]],
@@ -104,7 +104,7 @@ const shapes = new Map<unknown, readonly Check[]>([
   ['commit', [isStart, areRecorded]],
 ])
 
-export function fits(values: unknown, checks: readonly Check[] | undefined): boolean {
+export function matchesShape(values: unknown, checks: readonly Check[] | undefined): boolean {
   if (!Array.isArray(values) || values.length !== checks?.length) return false
   return checks.every((check, i) => check(values[i]))
 }
@@ -114,15 +114,15 @@ export function decodeCommand(bytes: Uint8Array): Command {
   const [kind, ...rest] = Array.isArray(command) ? command : []
   const isValid =
     kind === 'batch'
-      ? rest.every((step) => fits(step, [isText, isAny, isCountOrNull]))
-      : fits(rest, shapes.get(kind))
+      ? rest.every((step) => matchesShape(step, [isText, isAny, isCountOrNull]))
+      : matchesShape(rest, commandShapes.get(kind))
   if (!isValid) throw malformed()
   return command as Command
 }
 
 export function decodeQuery(bytes: Uint8Array): Query {
   const query = decode(bytes)
-  if (!fits(query, [isText, isAny, isAny, isCount])) throw malformed()
+  if (!matchesShape(query, [isText, isAny, isAny, isCount])) throw malformed()
   return query as Query
 }
 

@@ -1,7 +1,7 @@
 /** A connection to the database. It runs the statements of users, one at a time, within limits. */
 import { isBytes } from 'kontiki/internal/base/realms.js'
 import { checkWrite, type Definition } from './builds.ts'
-import { type Effects, programsOf, readEffects, type Step } from './bytecode.ts'
+import { type Effects, type Instruction, programsOf, readEffects } from './bytecode.ts'
 import {
   checkVersion,
   type Driver,
@@ -24,7 +24,7 @@ import {
 } from './rowids.ts'
 import { memoized, type Parsed, parse, typedResultMark, withCountedRecursion } from './sql-text.ts'
 import { checkTemporaryObjects, dropTemporaryObjects } from './temporary.ts'
-import { badValue, isPlain, type PackedTable, type SqlValue, tooLarge } from './values.ts'
+import { badValue, isPlainObject, type PackedTable, type SqlValue, tooLarge } from './values.ts'
 
 export interface Statement extends Parsed, Effects {
   readonly prepared: Prepared
@@ -43,13 +43,13 @@ const recursionRowsMax = 1_000_000
 const nestedRowsMax = 100_000_000
 
 const statisticsTables = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'sqlite_stat[1-4]'"
-const definitions = `SELECT type, lower(name), lower(tbl_name), sql FROM sqlite_schema
+const definitionsQuery = `SELECT type, lower(name), lower(tbl_name), sql FROM sqlite_schema
   WHERE sql NOT NULL`
-const temporaryDefinitions = definitions.replace('sqlite_schema', 'sqlite_temp_schema')
+const temporaryDefinitionsQuery = definitionsQuery.replace('sqlite_schema', 'sqlite_temp_schema')
 const rootPages = 'SELECT rootpage, tbl_name FROM sqlite_schema'
 const allRootPages = `${rootPages} UNION ALL SELECT -rootpage, tbl_name FROM sqlite_temp_schema`
 
-const changingVerbs = ['insert', 'replace', 'update', 'delete']
+const rowChangingVerbs = ['insert', 'replace', 'update', 'delete']
 
 /** The reason given when a query calls a function such as `last_insert_rowid()`. */
 const noLastWriteReason =
@@ -119,7 +119,7 @@ export class Connection {
   }
 
   /** Sets whether `revision2` applies to the next entries. Call it as their transaction begins. */
-  revise(isRevision2: boolean): void {
+  setRevision2(isRevision2: boolean): void {
     const differences = isRevision2 ? readMetadata(this, 'differences') : ''
     if (isRevision2 !== this.isRevision2 || differences !== this.differences) this.#writes.clear()
     this.isRevision2 = isRevision2
@@ -184,8 +184,8 @@ export class Connection {
     const parsed = parse(sql, this.isRevision2 ? 'entry' : 'oldEntry', this.isRevision3)
     if (parsed.nonDeterministicError !== null) throw parsed.nonDeterministicError
     if (this.differences !== '') {
-      const all = this.own(definitions).all()
-      if (this.hasTemporary) all.push(...this.own(temporaryDefinitions).all())
+      const all = this.own(definitionsQuery).all()
+      if (this.hasTemporary) all.push(...this.own(temporaryDefinitionsQuery).all())
       checkWrite(sql, all as unknown as Definition[], this.differences)
     }
     const statement = this.#prepare(parsed, true)
@@ -211,7 +211,7 @@ export class Connection {
     if (statement.isRead) {
       return [columnsOf(statement), rowsOf(statement, values, bytesMax, rowsMax), 0, 0]
     }
-    if (!changingVerbs.includes(verb)) {
+    if (!rowChangingVerbs.includes(verb)) {
       prepared.run(...values)
       this.hasChangedSchema ||= verb !== 'pragma'
       this.hasTemporary ||= statement.createsTemporary === true
@@ -219,16 +219,16 @@ export class Connection {
       if (this.hasTemporary) checkTemporaryObjects(this.driver)
       return [[], [], 0, 0]
     }
-    const change = (): PackedTable => this.#change(statement, values, bytesMax, rowsMax)
+    const change = (): PackedTable => this.#runChange(statement, values, bytesMax, rowsMax)
     const table = this.watchesRowids
-      ? this.#watchingCounters(statement, change)
+      ? this.#runWithRowidCheck(statement, change)
       : withRowidTriggers(this.driver, statement.rowidTriggerTables, change)
     if (statement.rowidChecks.every((check) => check.get() === undefined)) return table
     throw largestRowidRefused()
   }
 
   /** Throws if a statement of a write needs too much work, and limits its recursions. */
-  limit({ nests }: Statement): void {
+  limitWork({ nests }: Statement): void {
     let steps = recursionRowsMax
     for (const { tables, others } of nests) {
       const count = (table: string): number =>
@@ -256,7 +256,7 @@ export class Connection {
     return memoized(this.#queries, sql, () => this.#prepare(parsed, isBounded, checkQuery))
   }
 
-  #prepare(parsed: Parsed, isBounded: boolean, check?: (steps: Step[]) => void): Statement {
+  #prepare(parsed: Parsed, isBounded: boolean, check?: (steps: Instruction[]) => void): Statement {
     const { slots, verb } = parsed
     const positions = slots.reduce<number>((most, slot) => {
       return typeof slot === 'number' ? Math.max(most, slot + 1) : most
@@ -285,7 +285,7 @@ export class Connection {
       programs = programsOf(this.driver, sql, slots.length, this.#tables)
       effects = readEffects(programs)
     }
-    const changes = changingVerbs.includes(verb)
+    const changes = rowChangingVerbs.includes(verb)
     return {
       ...statement,
       ...effects,
@@ -312,7 +312,7 @@ export class Connection {
     })
   }
 
-  #change(
+  #runChange(
     statement: Statement,
     values: SqlValue[],
     bytesMax: number,
@@ -329,7 +329,7 @@ export class Connection {
   }
 
   /** Runs a statement, and throws a refusal if AUTOINCREMENT has no rowid left for it. */
-  #watchingCounters(statement: Statement, change: () => PackedTable): PackedTable {
+  #runWithRowidCheck(statement: Statement, change: () => PackedTable): PackedTable {
     const { rowidTriggerTables, writtenTables } = statement
     if (!writtenTables.includes('sqlite_sequence')) {
       return withRowidTriggers(this.driver, rowidTriggerTables, change)
@@ -349,7 +349,7 @@ export class Connection {
   }
 }
 
-function checkQuery(steps: readonly Step[]): void {
+function checkQuery(steps: readonly Instruction[]): void {
   for (const { opcode, p4 } of steps) {
     const name = opcode === 'Function' ? p4.replace(/\(.*/, '') : ''
     const reason = functionsRefusedInQueries.get(name)
@@ -359,14 +359,14 @@ function checkQuery(steps: readonly Step[]): void {
 
 function valuesOf({ slots, positions }: Statement, params: unknown): SqlValue[] {
   const isArray = Array.isArray(params)
-  if (isArray ? params.length !== positions : !isPlain(params)) {
+  if (isArray ? params.length !== positions : !isPlainObject(params)) {
     const names = 'or an object for parameters such as :name and $1'
     const problem = `the statement takes an array of ${positions} values, ${names}`
     throw new SqlError('BAD_INPUT', problem)
   }
   return slots.map((slot) => {
     if (isArray === (typeof slot === 'number') && Object.hasOwn(params as object, slot)) {
-      return bound((params as Record<string, unknown>)[slot])
+      return toBoundValue((params as Record<string, unknown>)[slot])
     }
     const name = typeof slot === 'number' ? slot + 1 : slot
     throw new SqlError('BAD_INPUT', `the parameter ${name} has no value`)
@@ -374,7 +374,7 @@ function valuesOf({ slots, positions }: Statement, params: unknown): SqlValue[] 
 }
 
 /** Converts a parameter. Integers become bigints, or a TEXT column would store 1 as '1.0'. */
-function bound(value: unknown): SqlValue {
+function toBoundValue(value: unknown): SqlValue {
   if (typeof value === 'string' || value === null || isBytes(value)) return value
   if (typeof value === 'boolean' || Number.isSafeInteger(value)) return BigInt(value as number)
   if (typeof value === 'number' && !Number.isNaN(value)) return value

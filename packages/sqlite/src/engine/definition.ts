@@ -2,7 +2,7 @@
 import { checkCount, OptionError } from 'kontiki/internal/base/options.js'
 import type { DriverName } from './driver.ts'
 import type { Procedures } from './procedures.ts'
-import { isPlain } from './values.ts'
+import { isPlainObject } from './values.ts'
 
 /** The schema and the procedures of a database. */
 export interface DatabaseDefinition {
@@ -49,9 +49,9 @@ export function checkDefinition(definition: DatabaseDefinition): void {
   const isVersion = ([version, run]: [string, unknown]): boolean =>
     /^[1-9]\d{0,8}$/.test(version) && typeof run === 'function'
   const hasVersions = (one: unknown): boolean =>
-    isPlain(one) && Object.entries(one).every(isVersion)
+    isPlainObject(one) && Object.entries(one).every(isVersion)
   if (procedures === undefined) return
-  if (!isPlain(procedures) || !Object.values(procedures).every(hasVersions)) {
+  if (!isPlainObject(procedures) || !Object.values(procedures).every(hasVersions)) {
     throw new OptionError('procedures', 'must be like { transfer: { 1: (tx, …) => … } }')
   }
 }

@@ -63,13 +63,13 @@ function load(name: string): ReturnType<NodeJS.Require> {
 }
 
 /** Returns the class of node:sqlite if it has the defensive mode, which is from Node 24.12. */
-function builtIn(): Binding | null {
+function builtInBinding(): Binding | null {
   if (Number.parseInt(process.versions.node, 10) < 24) return null
   const { DatabaseSync } = load('node:sqlite')
   return 'enableDefensive' in DatabaseSync.prototype ? DatabaseSync : null
 }
 
-function installed(name: DriverName | undefined): Binding {
+function installedBinding(name: DriverName | undefined): Binding {
   const [upgrade, install] = ['use Node.js 24.12 or later', 'run: npm install better-sqlite3@12']
   if (name === 'node:sqlite') throw noDriver(`the driver node:sqlite is missing: ${upgrade}`)
   try {
@@ -85,13 +85,13 @@ function noDriver(message: string, cause?: unknown): KontikiError<'NO_DRIVER'> {
 }
 
 /** The oldest supported SQLite. better-sqlite3 12 and Node.js 24.12 ship at least this version. */
-const leastVersion = '3.49.0'
+const sqliteVersionMin = '3.49.0'
 
 /** Throws if a version of SQLite is too old. */
 export function checkVersion(version: string): void {
-  if (version.localeCompare(leastVersion, 'en', { numeric: true }) >= 0) return
+  if (version.localeCompare(sqliteVersionMin, 'en', { numeric: true }) >= 0) return
   const advice = "run npm install better-sqlite3@12, and set driver: 'better-sqlite3'"
-  throw noDriver(`the driver has SQLite ${version}, and ${leastVersion} is needed: ${advice}`)
+  throw noDriver(`the driver has SQLite ${version}, and ${sqliteVersionMin} is needed: ${advice}`)
 }
 
 /** SQLite's limit for a path, without the eight bytes that the name of a journal adds. */
@@ -109,8 +109,8 @@ function openFile(Database: Binding, path: string): NativeDatabase {
 
 /** Opens a database file. Without `name`, uses node:sqlite if this version of Node has it. */
 export function openDriver(path: string, name?: DriverName): Driver {
-  const own = name === 'better-sqlite3' ? null : builtIn()
-  const db = openFile(own ?? installed(name), path)
+  const own = name === 'better-sqlite3' ? null : builtInBinding()
+  const db = openFile(own ?? installedBinding(name), path)
   return {
     prepare(sql) {
       const statement = db.prepare(sql)

@@ -3,7 +3,7 @@
  * index. If the leader's log has no later command, the leader unwraps and appends the write.
  * Otherwise the entry fails as malformed, in every release, and the member repeats the trial.
  */
-import { fits, isBytes, isCount, isText } from './commands.ts'
+import { isBytes, isCount, isText, matchesShape } from './commands.ts'
 import { decode, encode, encodeCommand } from './values.ts'
 
 const prefix = encode(['early', null, null]).subarray(0, -2)
@@ -17,7 +17,9 @@ export function decodeEarly(bytes: Uint8Array): { triedAt: number; write: Uint8A
   if (!prefix.every((byte, i) => bytes[i] === byte)) return null
   try {
     const early = decode(bytes) as ['early', number, Uint8Array]
-    return fits(early, [isText, isCount, isBytes]) ? { triedAt: early[1], write: early[2] } : null
+    return matchesShape(early, [isText, isCount, isBytes])
+      ? { triedAt: early[1], write: early[2] }
+      : null
   } catch {
     return null
   }

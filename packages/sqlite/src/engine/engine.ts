@@ -95,12 +95,13 @@ export class Engine {
   readonly connection: Connection
   readonly runtime: EngineRuntime
   readonly #settings: EngineSettings
-  /** Whether the running command is the first of its transaction. `#isLast`: none may follow. */
-  #isFirst = false
-  #isLast = false
-  #endsAt = 0
+  /** Whether the running command is the first of its transaction. */
+  #isFirstCommand = false
+  /** Whether no further command may follow in this transaction. */
+  #isLastCommand = false
+  #transactionEndsAt = 0
   /** Whether the running command has passed a trial run, so that no work estimate limits it. */
-  #isTried = false
+  #hasPassedTrial = false
   /** Whether the running command has run a statement that writes, other than in a migration. */
   #hasWritten = false
   /** Caches the stored value `onlySeeded`: all user rows so far were written by migrations. */
@@ -108,7 +109,7 @@ export class Engine {
   /** The cached metadata and `mayBeHeld` are valid while this index is the last; null if not. */
   #metadataValidAt: number | null = null
   /** The results of `applyHeld` that are not stored in the file yet. */
-  #unstored: StoredResult[] = []
+  #unstoredResults: StoredResult[] = []
 
   constructor(path: string, settings: EngineSettings) {
     this.connection = new Connection(path, settings.driver)
@@ -122,7 +123,7 @@ export class Engine {
     const rows = this.connection.own(sql).all(from)
     const all = rows
       .flatMap(([bytes]) => decode(bytes as Uint8Array) as StoredResult[])
-      .concat(this.#unstored)
+      .concat(this.#unstoredResults)
     const [index = 0, , lastSeed = new Uint8Array()] = all.at(-1) ?? []
     return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
   }
@@ -136,28 +137,28 @@ export class Engine {
   /** Applies the leading commands that change nothing, while a trial holds SQLite's write lock. */
   applyHeld({ commands }: Work): Uint8Array[] {
     const results = answerHeld(this.connection, commands, this.#settings.skipEntry)
-    this.#unstored.push(...storedResults(commands, results))
+    this.#unstoredResults.push(...storedResults(commands, results))
     return results
   }
 
   /** Stores the results of `applyHeld`. Must precede each other entry, sync and snapshot. */
   storeHeld(): void {
-    if (this.#unstored.length === 0) return
-    this.#store(this.#unstored)
-    this.#unstored = []
+    if (this.#unstoredResults.length === 0) return
+    this.#storeResults(this.#unstoredResults)
+    this.#unstoredResults = []
   }
 
   /** Applies the first few commands, and returns their results; none if the other role must. */
   apply({ commands, features }: Work): Uint8Array[] {
     this.storeHeld()
     const results: Uint8Array[] = []
-    this.#isFirst = true
-    this.#isLast = false
-    this.#endsAt = this.runtime.now() + transactionMs
+    this.#isFirstCommand = true
+    this.#isLastCommand = false
+    this.#transactionEndsAt = this.runtime.now() + transactionMs
     try {
       this.#begin(commands[0]?.index ?? 0, features)
       for (const entry of commands) {
-        this.#isFirst = results.length === 0
+        this.#isFirstCommand = results.length === 0
         const result = encode([this.#executeEntry(entry, features)])
         if (result.length > resultBytesMax) throw tooLarge(resultBytesMax)
         if (this.#isOnlySeeded && this.#hasWritten) {
@@ -165,11 +166,11 @@ export class Engine {
           this.#isOnlySeeded = false
         }
         results.push(result)
-        if (this.#isLast || this.connection.hasChangedSchema) break
-        if (this.runtime.now() > this.#endsAt) break
+        if (this.#isLastCommand || this.connection.hasChangedSchema) break
+        if (this.runtime.now() > this.#transactionEndsAt) break
       }
       this.commit(commands, results)
-      const mayHaveChanged = this.#isLast || this.connection.hasChangedSchema
+      const mayHaveChanged = this.#isLastCommand || this.connection.hasChangedSchema
       this.#metadataValidAt = mayHaveChanged ? null : (commands[results.length - 1]?.index ?? null)
       return results
     } catch (error) {
@@ -178,7 +179,7 @@ export class Engine {
       const failure = error === needsOtherContext ? null : deterministicError(error)
       if (error !== needsOtherContext && failure === null && !isFull) throw error
       // Apply the earlier commands again. A savepoint would not do: OR ROLLBACK undoes them too.
-      if (!this.#isFirst) {
+      if (!this.#isFirstCommand) {
         const count = Math.min(results.length, commands.length - 1)
         return this.apply({ commands: commands.slice(0, count), features })
       }
@@ -190,7 +191,7 @@ export class Engine {
       const { differences } = this.connection
       return this.commit(commands, [encodeError(withPortableText(result, differences))])
     } finally {
-      if (this.#isLast) this.connection.driver.exec('PRAGMA foreign_keys = ON')
+      if (this.#isLastCommand) this.connection.driver.exec('PRAGMA foreign_keys = ON')
     }
   }
 
@@ -201,10 +202,10 @@ export class Engine {
   attempt<Result>(work: (executor: Executor) => Result): Result | null {
     this.#metadataValidAt = null
     this.connection.isRevision3 = true
-    this.connection.revise(true)
+    this.connection.setRevision2(true)
     this.#dropStatistics()
-    this.#isFirst = true
-    this.#endsAt = this.runtime.now() + transactionMs
+    this.#isFirstCommand = true
+    this.#transactionEndsAt = this.runtime.now() + transactionMs
     try {
       return work(this.#executor([revision2, revision3]))
     } catch (error) {
@@ -215,11 +216,11 @@ export class Engine {
 
   /** Stores the results of the first entries, and commits the transaction if there is one. */
   commit(entries: readonly Entry[], results: Uint8Array[]): Uint8Array[] {
-    this.#store(storedResults(entries, results))
+    this.#storeResults(storedResults(entries, results))
     return results
   }
 
-  #store(stored: readonly StoredResult[]): void {
+  #storeResults(stored: readonly StoredResult[]): void {
     const insert = this.connection.own('INSERT INTO _kontiki_results VALUES (?, ?)')
     insert.run(BigInt(stored.at(-1)?.[0] ?? 0), encode(stored))
     if (this.connection.driver.inTransaction()) this.connection.own('COMMIT').run()
@@ -235,7 +236,7 @@ export class Engine {
       if (role === 'server' && !statement.isQuick) return null
       const seed = this.runtime.isSimulated ? this.runtime.newId() : undefined
       connection.functions.begin(null, this.runtime.wallClock(), seed)
-      if (this.runtime.isSimulated) connection.limit(statement)
+      if (this.runtime.isSimulated) connection.limitWork(statement)
       return connection.run(statement, params, bytesMax, isFirstOnly ? 1 : Infinity)
     } catch (error) {
       throw deterministicError(error) ?? error
@@ -252,7 +253,7 @@ export class Engine {
     const isRevision2 = features.includes(revision2)
     if (Number(last) === this.#metadataValidAt && isRevision2 === connection.isRevision2) return
     connection.mayBeHeld = true
-    connection.revise(isRevision2)
+    connection.setRevision2(isRevision2)
     this.#isOnlySeeded = readMetadata(connection, 'onlySeeded') !== ''
     if (!isRevision2) connection.hasChangedSchema = false
   }
@@ -264,7 +265,7 @@ export class Engine {
   #findExhaustedRowids({ commands, features }: Work): SqlError | null | typeof needsOtherContext {
     const [entry] = commands as [Work['commands'][number]]
     this.connection.watchesRowids = true
-    this.#endsAt = this.runtime.now() + transactionMs
+    this.#transactionEndsAt = this.runtime.now() + transactionMs
     try {
       this.#begin(entry.index, features)
       this.#executeEntry(entry, features)
@@ -288,20 +289,20 @@ export class Engine {
     return {
       connection,
       execute: (entry, command, isTried) => {
-        this.#isTried = isTried
+        this.#hasPassedTrial = isTried
         return this.#execute(entry, command, features)
       },
       run: (sql, params, rowsMax) => {
-        this.#isTried = true
+        this.#hasPassedTrial = true
         return this.#run(sql, params, false, rowsMax)
       },
       runAlone: () => this.#runAlone(),
-      turnKeysOff: () => this.#turnKeysOff('the transaction'),
+      turnForeignKeysOff: () => this.#turnForeignKeysOff('the transaction'),
     }
   }
 
   /** Restarts the transaction without foreign keys. Returns a function that checks them. */
-  #turnKeysOff(write: string): () => void {
+  #turnForeignKeysOff(write: string): () => void {
     const { connection } = this
     this.#deferIfRole('server')
     this.#runAlone()
@@ -323,8 +324,8 @@ export class Engine {
   }
 
   #runAlone(): void {
-    if (!this.#isFirst) throw needsOtherContext
-    this.#isLast = true
+    if (!this.#isFirstCommand) throw needsOtherContext
+    this.#isLastCommand = true
   }
 
   #deferIfRole(role: EngineSettings['role']): void {
@@ -332,7 +333,7 @@ export class Engine {
   }
 
   #executeEntry(entry: Work['commands'][number], features: readonly string[]): unknown {
-    this.#isTried = false
+    this.#hasPassedTrial = false
     this.#hasWritten = false
     this.#dropStatistics()
     const result = this.#execute(entry, decodeCommand(entry.command), features)
@@ -370,7 +371,7 @@ export class Engine {
         this.#deferIfRole('server')
         return checksumPart(connection, command[1])
       case 'report':
-        return this.#report(command[1], command[2], command[3], command[4])
+        return this.#storeReport(command[1], command[2], command[3], command[4])
       case 'version':
         return this.#compareVersion(command[1])
       case 'part':
@@ -392,14 +393,17 @@ export class Engine {
   #run(sql: string, params: unknown, mayBeLong: boolean, rowsMax = Infinity): PackedTable {
     if (!mayBeLong && sql.length > inlineSqlLengthMax) this.#deferIfRole('server')
     const statement = this.connection.write(sql)
-    if (!mayBeLong && (!statement.isQuick || this.runtime.now() > this.#endsAt + transactionMs)) {
+    if (
+      !mayBeLong &&
+      (!statement.isQuick || this.runtime.now() > this.#transactionEndsAt + transactionMs)
+    ) {
       this.#deferIfRole('server')
     }
     if (statement.actsAtCommit) this.#runAlone()
     this.#hasWritten ||= !statement.isRead
     // A simulation has no time limit, so it keeps the estimates.
-    const isEstimated = !this.#isTried || this.runtime.isSimulated
-    this.connection.limit(isEstimated ? statement : { ...statement, nests: [] })
+    const isEstimated = !this.#hasPassedTrial || this.runtime.isSimulated
+    this.connection.limitWork(isEstimated ? statement : { ...statement, nests: [] })
     return this.connection.run(statement, params, resultBytesMax, rowsMax)
   }
 
@@ -430,13 +434,17 @@ export class Engine {
     if (hashes[number - 1]?.[0] === hash) return null
     if (number !== hashes.length + 1) throw changedMigration(number)
     const statements = statementsOf(script)
-    const hasKeysOff = statements.some((sql) => turnsKeysOff.test(headOf(sql)))
+    const hasKeysOff = statements.some((sql) => turnsKeysOff.test(firstWordsOf(sql)))
     // Turning foreign keys off is SQLite's documented way to rebuild a table.
-    const checkKeys = hasKeysOff ? this.#turnKeysOff(`migration ${number}`) : () => {}
+    const checkKeys = hasKeysOff ? this.#turnForeignKeysOff(`migration ${number}`) : () => {}
     const isOnlySeeded = connection.isRevision2 && findUserRows(connection) === undefined
     connection.functions.begin(entry)
     this.#batch(
-      statements.map((sql) => [skippedInMigrations.test(headOf(sql)) ? 'SELECT 1' : sql, [], null]),
+      statements.map((sql) => [
+        skippedInMigrations.test(firstWordsOf(sql)) ? 'SELECT 1' : sql,
+        [],
+        null,
+      ]),
       connection.isRevision2 ? 0 : Infinity,
     )
     checkKeys()
@@ -446,11 +454,11 @@ export class Engine {
     return null
   }
 
-  #report(run: string, member: string, sum: string, members: string): null {
+  #storeReport(run: string, member: string, sum: string, members: string): null {
     const { connection } = this
     if (run === buildRun && connection.isRevision2) {
       // End this transaction, so that the next one reads the new differences between the builds.
-      this.#isLast = true
+      this.#isLastCommand = true
       recordBuild(connection, member, sum, members)
       return null
     }
@@ -507,7 +515,7 @@ const skippedInMigrations = /^(begin|commit|end|pragma foreign_keys|pragma forei
 const turnsKeysOff = /^pragma foreign_keys [=(] (off|0|false|no)( |$)/
 
 /** Returns the first words of a statement, in lower case and without quotes. */
-function headOf(sql: string): string {
+function firstWordsOf(sql: string): string {
   const tokens = tokensOf(sql).slice(0, 4)
   return tokens.map(({ name }) => name).join(' ')
 }

@@ -66,7 +66,7 @@ const localCodes = new Map([
   [26, 'SQLITE_NOTADB'],
 ])
 
-const codes = new Map([
+const codeNames = new Map([
   ...deterministicCodes,
   ...localCodes,
   [7, 'SQLITE_NOMEM'],
@@ -103,9 +103,9 @@ export function codeOf(error: unknown): string | undefined {
   const { errcode, code } = (error ?? {}) as { errcode?: number; code?: unknown }
   // better-sqlite3 has no name for a code that is newer than its own list.
   const number = errcode ?? Number(/^UNKNOWN_SQLITE_ERROR_(\d+)$/.exec(String(code))?.[1])
-  if (!Number.isNaN(number)) return codes.get(number) ?? codes.get(number & 0xff)
+  if (!Number.isNaN(number)) return codeNames.get(number) ?? codeNames.get(number & 0xff)
   const primary = String(code).split('_', 2).join('_')
-  const names = [...codes.values()]
+  const names = [...codeNames.values()]
   return names.find((name) => name === code) ?? names.find((name) => name === primary)
 }
 

@@ -8,13 +8,13 @@ import { isTemporaryDefinition, statementsOf, typedResultMark } from './sql-text
 import { decodeWrapped } from './transaction-commands.ts'
 
 /** A command without these words needs no feature, so most writes need not be decoded here. */
-const words = /call|commit|piece|join|temp/i
+const featureWords = /call|commit|piece|join|temp/i
 const searchedBytesMax = 64 * 1024
 
 export function featureUseOf(procedures: Procedures): FeatureUse {
   const additions = featuresOf(procedures)
   const usedBy: FeatureUse['usedBy'] = (bytes, kind) => {
-    if (kind !== 'command' || isPlain(bytes)) return []
+    if (kind !== 'command' || needsNoFeature(bytes)) return []
     try {
       const outer = decodeCommand(decodeEarly(bytes)?.write ?? bytes)
       const command = outer[0] === 'write' ? decodeWrapped(outer[1]) : outer
@@ -33,10 +33,10 @@ export function dependsOnRevision3(sql: string): boolean {
   return sql.endsWith(typedResultMark) || isTemporaryDefinition(sql)
 }
 
-function isPlain({ buffer, byteOffset, length }: Uint8Array): boolean {
+function needsNoFeature({ buffer, byteOffset, length }: Uint8Array): boolean {
   if (length > searchedBytesMax) return false
   const text = Buffer.from(buffer, byteOffset, length).toString('latin1')
-  return !words.test(text) && !text.includes(typedResultMark)
+  return !featureWords.test(text) && !text.includes(typedResultMark)
 }
 
 function needsRevision3(command: Command): boolean {

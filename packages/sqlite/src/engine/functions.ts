@@ -37,17 +37,17 @@ export class Functions {
   /** The functions that the running statement calls for an index, a CHECK or a generated column. */
   stored: readonly string[] = []
   /** A connection that still has the built-in functions. */
-  readonly #plain: Driver
-  readonly #calls = new Map<string, Prepared>()
+  readonly #plainConnection: Driver
+  readonly #builtInCalls = new Map<string, Prepared>()
   /** The log entry of the running write; null in a query. */
   #entry: Entry | null = null
   #dateMs: number | null = null
   /** The seed of the random functions; null if they use this server's own randomness. */
   #seed: Uint8Array | string | null = null
-  #draws = 0
+  #randomDraws = 0
 
   constructor(plain: Driver) {
-    this.#plain = plain
+    this.#plainConnection = plain
     this.version = versionOf(plain)
   }
 
@@ -76,11 +76,11 @@ export class Functions {
     this.#seed = entry?.seed ?? seed ?? null
     this.#entry = entry
     this.#dateMs = dateMs
-    this.#draws = 0
+    this.#randomDraws = 0
   }
 
   close(): void {
-    this.#plain.close()
+    this.#plainConnection.close()
   }
 
   #random(outputLength: number): Buffer {
@@ -88,7 +88,7 @@ export class Functions {
     const hash = createHash('shake256', { outputLength })
     return hash
       .update(this.#seed)
-      .update(`${this.#entry?.index} ${this.#draws++}`)
+      .update(`${this.#entry?.index} ${this.#randomDraws++}`)
       .digest()
   }
 
@@ -101,7 +101,7 @@ export class Functions {
     const positions = timePositions[name] as number[]
     if (name !== 'timediff' && values.length === positions[0]) values.push('now')
     for (const [i, value] of [...values.entries()]) {
-      const word = wordOf(value)
+      const word = argumentPrefix(value)
       if (positions.includes(i) && /^(now|subsec|subsecond)$/.test(word)) {
         if (this.#entry !== null && this.stored.includes(name)) {
           const reason = `an index, a CHECK or a generated column also uses ${name}()`
@@ -116,13 +116,13 @@ export class Functions {
       }
     }
     const sql = `SELECT ${name}(${values.map(() => '?').join()})`
-    const call = memoized(this.#calls, sql, () => this.#plain.prepare(sql))
+    const call = memoized(this.#builtInCalls, sql, () => this.#plainConnection.prepare(sql))
     return call.get(...values)?.[0] ?? null
   }
 }
 
 /** Returns the beginning of an argument as SQLite reads it: blobs are text, which ends at NUL. */
-function wordOf(value: SqlValue): string {
+function argumentPrefix(value: SqlValue): string {
   const text = isBytes(value) ? Buffer.from(value.subarray(0, 12)).toString() : value
   return typeof text === 'string' ? (text.slice(0, 12).toLowerCase().split('\0')[0] ?? '') : ''
 }

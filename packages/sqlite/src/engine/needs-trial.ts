@@ -27,18 +27,22 @@ const msPerCharacter = 0.001
 const usualStatementBytes = 500
 
 const schemaVerbs = ['create', 'drop', 'alter', 'reindex', 'pragma', 'begin', 'commit', 'end']
-const hasQuery = /\bselect\b/i
-const tableDefinition = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND lower(name) = ?"
+const selectPattern = /\bselect\b/i
+const tableDefinitionQuery =
+  "SELECT sql FROM sqlite_schema WHERE type = 'table' AND lower(name) = ?"
 
 /** Returns the estimate of statements whose text alone shows that they need a trial, or null. */
 export function estimateByText(statements: readonly string[]): number | null {
   if (statements.some(isSchemaStatement)) {
     // The work of other statements is unknown until the schema has changed.
     if (!statements.every(isSchemaStatement)) return Infinity
-    return uncertainUnless(statements.filter(computesRows), (sql) => hasQuery.test(sql))
+    return uncertainUnless(statements.filter(computesRows), (sql) => selectPattern.test(sql))
   }
   const long = statements.filter((sql) => sql.length > estimatedLengthMax)
-  return uncertainUnless(long, (sql) => !/^\s*(insert|replace)\b/i.test(sql) || hasQuery.test(sql))
+  return uncertainUnless(
+    long,
+    (sql) => !/^\s*(insert|replace)\b/i.test(sql) || selectPattern.test(sql),
+  )
 }
 
 function uncertainUnless(
@@ -82,7 +86,7 @@ export function sumEstimates(
   for (const sql of statements) {
     sumMs += growth * (estimates.get(sql) ?? Infinity)
     // INSERT … SELECT can double the table that the next statement scans.
-    if (statements.length > 1 && /\binto\b/i.test(sql) && hasQuery.test(sql)) growth *= 2
+    if (statements.length > 1 && /\binto\b/i.test(sql) && selectPattern.test(sql)) growth *= 2
   }
   return sumMs
 }
@@ -122,7 +126,7 @@ function estimateSchemaChange(connection: Connection, sql: string, scanMs: numbe
   if (verb === 'create' && object !== 'index') return 0
   const tokens = tokensOf(sql)
   const table = tokens.find((_, i) => tokens[i - 1]?.text === 'on')?.name ?? ''
-  const definition = String(connection.own(tableDefinition).get(table)?.[0])
+  const definition = String(connection.own(tableDefinitionQuery).get(table)?.[0])
   // An index on a generated column evaluates the expression of that column.
   return /\bas\b/i.test(definition) ? uncertainMs : scanMs
 }

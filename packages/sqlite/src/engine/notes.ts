@@ -9,7 +9,7 @@ import { malformed } from './values.ts'
 /** The `run` of the command `report` by which a member announces its build. */
 export const buildRun = 'build'
 
-const ids = {
+const metadataIds = {
   /** The build of each member, as pairs in JSON. */
   builds: 11,
   /** What `findDifferences` returns for these builds. */
@@ -22,7 +22,7 @@ interface Connection {
   own(sql: string): Prepared
 }
 
-type MetadataKey = keyof typeof ids
+type MetadataKey = keyof typeof metadataIds
 
 const [read, write, remove] = [
   'SELECT entry FROM _kontiki_start WHERE id = ?',
@@ -32,12 +32,12 @@ const [read, write, remove] = [
 
 /** Reads a metadata value. Returns '' if it is absent. */
 export function readMetadata(connection: Connection, note: MetadataKey): string {
-  return String(connection.own(read).get(ids[note])?.[0] ?? '')
+  return String(connection.own(read).get(metadataIds[note])?.[0] ?? '')
 }
 
 export function writeMetadata(connection: Connection, note: MetadataKey, text: string): void {
-  if (text === '') connection.own(remove).run(ids[note])
-  else connection.own(write).run(ids[note], text)
+  if (text === '') connection.own(remove).run(metadataIds[note])
+  else connection.own(write).run(metadataIds[note], text)
 }
 
 export function readBuilds(connection: Connection): Map<string, string> {

@@ -17,7 +17,7 @@ export type ProcedureEnd =
   /** The statements so far. The last one has no bound, and has not run. */
   | readonly ['unbounded', steps: readonly Step[]]
 
-const briefMs = 50
+const fastProcedureMsMax = 50
 
 /** Runs a procedure in the open SQLite transaction. */
 export function tryProcedure(
@@ -34,7 +34,7 @@ export function tryProcedure(
   let end: ProcedureEnd | undefined
   const execute = (sql: string, params: unknown): PackedTable => {
     const statement = connection.write(sql)
-    connection.limit(statement)
+    connection.limitWork(statement)
     steps.push([sql, params, null])
     const isBounded = estimateStatement(connection, sql, 0) < uncertainMs
     if (!isBounded && !request.passed.includes(sql)) end = ['unbounded', steps]
@@ -47,5 +47,5 @@ export function tryProcedure(
   } catch {
     // Only the time counts here. The entry reports a failure of the procedure.
   }
-  return end ?? ['passed', runtime.now() - startedAt < briefMs]
+  return end ?? ['passed', runtime.now() - startedAt < fastProcedureMsMax]
 }

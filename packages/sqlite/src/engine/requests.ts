@@ -14,7 +14,7 @@ import {
   isSwitch,
   isText,
   type Recorded,
-  type Start,
+  type TransactionStart,
   withAllSeen,
 } from './commands.ts'
 import { decode, encode, malformed, type PackedTable } from './values.ts'
@@ -48,7 +48,7 @@ export interface CallRequest extends TrialFields {
 /** Requests the trial run of a transaction's next statement. */
 export interface StepRequest extends TrialFields {
   readonly kind: 'step'
-  readonly start: Start
+  readonly start: TransactionStart
   /** The number of statements that the open trial must have run. With 0, the trial restarts. */
   readonly from: number
   readonly replayed: readonly Recorded[]
@@ -133,14 +133,16 @@ const ticket: Check = (value) => typeof value === 'string' && value.length <= na
 const claim: Check = (value) => value === undefined || ticket(value)
 const place: Check = (value) => value === 'server' || value === 'helper' || value === 'copy'
 const areTexts: Check = (all) => Array.isArray(all) && all.every(isText)
-const trial = { ticket, place, timeoutMs: isCount }
+const trialShape = { ticket, place, timeoutMs: isCount }
 
 /** The fields of each request, in the order in which they are sent. */
-const shapes: { [One in Request as One['kind']]: Record<Exclude<keyof One, 'kind'>, Check> } = {
-  write: { ...trial, command: isBytes },
-  call: { ...trial, command: isBytes, passed: areTexts },
+const requestShapes: {
+  [One in Request as One['kind']]: Record<Exclude<keyof One, 'kind'>, Check>
+} = {
+  write: { ...trialShape, command: isBytes },
+  call: { ...trialShape, command: isBytes, passed: areTexts },
   step: {
-    ...trial,
+    ...trialShape,
     start: isStart,
     from: isCount,
     replayed: areRecorded,
@@ -157,7 +159,7 @@ const shapes: { [One in Request as One['kind']]: Record<Exclude<keyof One, 'kind
 
 /** A request is `[null, [kind, …fields]]`, whereas a query of SQL begins with its text. */
 export function encodeRequest(request: Request): Uint8Array {
-  const values = Object.keys(shapes[request.kind]).map((name) => Reflect.get(request, name))
+  const values = Object.keys(requestShapes[request.kind]).map((name) => Reflect.get(request, name))
   return encode([null, [request.kind, ...values.filter((value) => value !== undefined)]])
 }
 
@@ -170,8 +172,8 @@ export function isRequest(bytes: Uint8Array): boolean {
 export function decodeRequest(bytes: Uint8Array): Request {
   const [, request] = decode(bytes) as [null, unknown]
   const [kind, ...values] = Array.isArray(request) ? request : []
-  if (!isText(kind) || !Object.hasOwn(shapes, kind)) throw malformed()
-  const fields = Object.entries(shapes[kind as Request['kind']])
+  if (!isText(kind) || !Object.hasOwn(requestShapes, kind)) throw malformed()
+  const fields = Object.entries(requestShapes[kind as Request['kind']])
   if (values.length > fields.length || fields.some(([, fits], i) => !fits(values[i])))
     throw malformed()
   return { kind, ...Object.fromEntries(fields.map(([name], i) => [name, values[i]])) } as Request

@@ -2,7 +2,7 @@
  * Keeps the largest rowid out of all tables. While a table has it, SQLite chooses new rowids at
  * random, and AUTOINCREMENT fails with the code of a full disk.
  */
-import { type Step, tableOf } from './bytecode.ts'
+import { type Instruction, tableOf } from './bytecode.ts'
 import { type Driver, quotedName } from './driver.ts'
 import { refusal, type SqlError } from './errors.ts'
 
@@ -33,16 +33,18 @@ export function rowidOf(driver: Pick<Driver, 'prepare'>, table: string): string 
  * Returns the tables in which a statement could insert the largest rowid, get a random one, and
  * delete the largest again. A check after the statement would find nothing there.
  */
-export function findRowidTriggerTables(programs: readonly (readonly Step[])[]): string[] {
-  const tablesOf = (some: typeof programs, isWanted: (step: Step) => boolean): string[] =>
+export function findRowidTriggerTables(programs: readonly (readonly Instruction[])[]): string[] {
+  const tablesOf = (some: typeof programs, isWanted: (step: Instruction) => boolean): string[] =>
     some.flatMap((steps) => steps.filter(isWanted).flatMap((step) => tableOf(steps, step) ?? []))
-  const isDelete = ({ opcode, p2 }: Step): boolean => opcode === 'Delete' && !(p2 & noOpDeleteFlag)
+  const isDelete = ({ opcode, p2 }: Instruction): boolean =>
+    opcode === 'Delete' && !(p2 & noOpDeleteFlag)
   const [main = [], ...triggers] = programs
   // The last step of each program jumps back to step 1, which is not a loop.
   const jumps = main.filter(
     ({ opcode, p2 }) => /^(Goto|Next|Prev|SorterNext)$/.test(opcode) && p2 > 1,
   )
-  const repeats = ({ at }: Step): boolean => jumps.some((jump) => jump.p2 <= at && at < jump.at)
+  const repeats = ({ at }: Instruction): boolean =>
+    jumps.some((jump) => jump.p2 <= at && at < jump.at)
   const severalTimes = [
     ...tablesOf([main], (step) => step.opcode === 'NewRowid' && repeats(step)),
     ...tablesOf(triggers, ({ opcode }) => opcode === 'Insert'),

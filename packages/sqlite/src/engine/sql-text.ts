@@ -17,7 +17,7 @@ export interface Token {
 }
 
 /** Matches a token (group 1) or a gap, as in https://sqlite.org/src/file/src/tokenize.c. */
-const pattern = new RegExp(
+const tokenPattern = new RegExp(
   `${/[ \t\n\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/.source}|(${[
     /(?:'[^']*')+|(?:"[^"]*")+|(?:`[^`]*`)+|\[[^\]]*\]|['"`[][\s\S]*/.source,
     /\?\d*|[:@#]?[\w$\x80-\uffff]+|[\s\S]/.source,
@@ -28,7 +28,7 @@ const pattern = new RegExp(
 export function tokensOf(sql: string): Token[] {
   const tokens: Token[] = []
   let depth = 0
-  for (const { 1: written, index: start } of sql.matchAll(pattern)) {
+  for (const { 1: written, index: start } of sql.matchAll(tokenPattern)) {
     if (written === undefined) continue
     const name = (/^['"`[]/.test(written) ? written.slice(1, -1) : written).toLowerCase()
     if (written === ')') depth -= 1
@@ -84,7 +84,7 @@ export interface Parsed {
 }
 
 /** Where a statement runs: as a query, or in a log entry before or after `revision2`. */
-export type Use = 'query' | 'oldEntry' | 'entry'
+export type StatementContext = 'query' | 'oldEntry' | 'entry'
 
 /**
  * At the end of a statement, this mark asks for the types of the result: each integer is a bigint,
@@ -111,19 +111,19 @@ const walOn = /^journal_mode [=(] wal( \))?$/
 /** Pragmas whose results are equal on all servers. */
 const schemaPragmas =
   /^((table|index)_x?info|(index|foreign_key)_list|user_version|application_id)$/
-const keyPragmas = /^(foreign_key_check|(defer_)?foreign_keys)$/
+const foreignKeyPragmas = /^(foreign_key_check|(defer_)?foreign_keys)$/
 
-const transactions =
+const transactionReason =
   'each call is one transaction; use db.transaction(async (tx) => …), ' +
   'or db.begin() and its commit()'
-const oldTransactions = 'each call is one transaction; use a batch or a procedure'
-const outside = 'it reaches outside the replicated database'
+const oldTransactionReason = 'each call is one transaction; use a batch or a procedure'
+const outsideReason = 'it reaches outside the replicated database'
 const refusedVerbs = new Map([
   ...['begin', 'commit', 'end', 'rollback', 'savepoint', 'release'].map(
-    (verb): [string, string] => [verb, transactions],
+    (verb): [string, string] => [verb, transactionReason],
   ),
-  ['attach', outside],
-  ['detach', outside],
+  ['attach', outsideReason],
+  ['detach', outsideReason],
   ['vacuum', 'it can change rowids, or write a file; `backup` writes a compact copy'],
   ['analyze', 'its statistics, and so the order of rows, can differ between servers'],
 ])
@@ -150,7 +150,11 @@ const pragmaTables = new RegExp(
 )
 
 /** Reads one statement. Throws if it must not reach SQLite. */
-export function parse(text: string, use: Use = 'query', allowsTemporary = false): Parsed {
+export function parse(
+  text: string,
+  use: StatementContext = 'query',
+  allowsTemporary = false,
+): Parsed {
   const [sql, second] = statementsOf(text)
   if (sql === undefined || second !== undefined || sql.includes('\0')) {
     const problem = 'the SQL must be one statement, without NUL characters; a batch runs several'
@@ -164,13 +168,13 @@ export function parse(text: string, use: Use = 'query', allowsTemporary = false)
   })
   const verb = (tokens[0]?.text === 'with' ? main : tokens[0])?.text ?? ''
   const reason = refusedVerbs.get(verb)
-  const isOld = reason === transactions && use === 'oldEntry'
-  if (reason !== undefined) throw refusal(verb.toUpperCase(), isOld ? oldTransactions : reason)
+  const isOld = reason === transactionReason && use === 'oldEntry'
+  if (reason !== undefined) throw refusal(verb.toUpperCase(), isOld ? oldTransactionReason : reason)
   const names = namesInUse(tokens, use)
   const refused = names.find(({ name }) => {
     return refusedNames.test(name) || (name === 'icu_load_collation' && use !== 'oldEntry')
   })
-  if (refused !== undefined) throw refusal(refused.name, outside)
+  if (refused !== undefined) throw refusal(refused.name, outsideReason)
   const createsTemporary = verb === 'create' && isTemporary(tokens)
   if (createsTemporary && !allowsTemporary) throw temporaryRefused()
   const replacement = verb === 'pragma' && !explains ? replacePragma(tokens, use) : null
@@ -211,7 +215,7 @@ interface Name {
 }
 
 /** Returns the names of tables and functions. Before `revision2`, every token counted as one. */
-function namesInUse(tokens: readonly Token[], use: Use): Name[] {
+function namesInUse(tokens: readonly Token[], use: StatementContext): Name[] {
   const tables = new Set(findTableNames(tokens.map(({ text }) => text)))
   return tokens.flatMap(({ name }, i) => {
     const isCalled = tokens[i + 1]?.text === '('
@@ -220,7 +224,7 @@ function namesInUse(tokens: readonly Token[], use: Use): Name[] {
   })
 }
 
-function isLocalName({ name, isCalled }: Name, use: Use): boolean {
+function isLocalName({ name, isCalled }: Name, use: StatementContext): boolean {
   if (isCalled && localFunctions.test(name)) return true
   if (use === 'oldEntry') return localTables.test(name)
   if (name.startsWith('pragma_')) return pragmaTables.test(name)
@@ -268,7 +272,7 @@ function pragmaWords(tokens: readonly Token[]): string[] {
 }
 
 /** Returns a query to run in place of a pragma; null if the pragma itself must run. */
-function replacePragma(tokens: readonly Token[], use: Use): string | null {
+function replacePragma(tokens: readonly Token[], use: StatementContext): string | null {
   const words = use === 'oldEntry' ? '' : pragmaWords(tokens).join(' ')
   if (foreignKeysOn.test(words)) return 'SELECT 1 AS foreign_keys WHERE 0'
   if (walOn.test(words)) return "SELECT 'wal' AS journal_mode"
@@ -278,10 +282,10 @@ function replacePragma(tokens: readonly Token[], use: Use): string | null {
 }
 
 /** Names a reading pragma if its result can differ between servers. */
-function localPragma(tokens: readonly Token[], use: Use): string | undefined {
+function localPragma(tokens: readonly Token[], use: StatementContext): string | undefined {
   if (use === 'oldEntry') return `PRAGMA ${tokens[1]?.name}`
   const [name = ''] = pragmaWords(tokens)
-  return schemaPragmas.test(name) || keyPragmas.test(name) ? undefined : `PRAGMA ${name}`
+  return schemaPragmas.test(name) || foreignKeyPragmas.test(name) ? undefined : `PRAGMA ${name}`
 }
 
 function readsPragma(tokens: readonly Token[]): boolean {

@@ -4,13 +4,13 @@
  * `VALUES ('dbstat')`.
  */
 
-const beforeTable = new Set([
+const wordsBeforeTable = new Set([
   ...['from', 'join', 'into', 'update', 'in', 'using', 'references', 'reindex'],
   ...['table', 'view', 'index', 'trigger', 'exists', 'to'],
 ])
 
 /** The words that end a list of tables. All are reserved, so none can be an alias in the list. */
-const afterTables = /^(select|values|where|group|having|order|limit|set|returning|;)$/
+const tableListEndPattern = /^(select|values|where|group|having|order|limit|set|returning|;)$/
 
 /** Returns the positions of the tokens that can name a table, a view, an index or a trigger. */
 export function findTableNames(texts: readonly string[]): number[] {
@@ -25,12 +25,12 @@ export function findTableNames(texts: readonly string[]): number[] {
     const startsList = text === 'join' || (text === 'from' && previous !== 'distinct')
     if (text === '(') inList.push(isTable && /^(from|join|,|\()$/.test(previous ?? ''))
     else if (text === ')') inList.pop()
-    else if (startsList || afterTables.test(text)) inList.splice(-1, 1, startsList)
+    else if (startsList || tableListEndPattern.test(text)) inList.splice(-1, 1, startsList)
     else if (isTable) positions.push(i)
     const isInList = inList.at(-1) === true
     expectsTable =
       startsList ||
-      (text !== 'from' && beforeTable.has(text)) ||
+      (text !== 'from' && wordsBeforeTable.has(text)) ||
       ((text === ',' || text === '(') && isInList) ||
       // The name before the dot was that of a schema.
       (text === '.' && positions.at(-1) === i - 1) ||

@@ -9,8 +9,8 @@ import {
   type Correction,
   decodeCommand,
   type Recorded,
-  type Start,
   type TransactionCommand,
+  type TransactionStart,
 } from './commands.ts'
 import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
@@ -29,7 +29,7 @@ export interface Executor {
   /** Makes the running command the only one of its SQLite transaction. */
   runAlone(): void
   /** Restarts the transaction without foreign keys. Returns a function that checks them. */
-  turnKeysOff(): () => void
+  turnForeignKeysOff(): () => void
 }
 
 /** The result of a statement, or the error that has undone the statement. */
@@ -83,8 +83,11 @@ export function isHeld(connection: Connection): boolean {
 }
 
 /** Prepares for the first statement. Returns the function to call after the last statement. */
-export function beginStatements(executor: Executor, [, , hasForeignKeys]: Start): () => void {
-  const checkKeys = hasForeignKeys ? () => {} : executor.turnKeysOff()
+export function beginStatements(
+  executor: Executor,
+  [, , hasForeignKeys]: TransactionStart,
+): () => void {
+  const checkKeys = hasForeignKeys ? () => {} : executor.turnForeignKeysOff()
   // This resets last_insert_rowid() and changes().
   executor.connection.own('REPLACE INTO _kontiki_start VALUES (0, 0)').run()
   return checkKeys
@@ -96,7 +99,7 @@ export function beginStatements(executor: Executor, [, , hasForeignKeys]: Start)
  */
 export function replay(
   executor: Executor,
-  start: Start,
+  start: TransactionStart,
   from: number,
   statements: readonly Recorded[],
 ): Correction[] {
@@ -121,7 +124,7 @@ export function conflict(position: number): SqlError {
 /** Runs a statement. If it fails, the transaction continues without the statement's changes. */
 export function runStatement(
   executor: Executor,
-  [seed, dateMs]: Start,
+  [seed, dateMs]: TransactionStart,
   position: number,
   [sql, params, rows]: Call,
 ): Outcome {

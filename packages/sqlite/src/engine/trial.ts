@@ -26,7 +26,7 @@ export class Trial {
   readonly #engine: Engine
   readonly #procedures: Procedures
   /** The transaction whose trial is open, and the number of its statements that have run. */
-  #open: { readonly ticket: Ticket; count: number; digest?: Uint8Array } | null = null
+  #openTransaction: { readonly ticket: Ticket; count: number; digest?: Uint8Array } | null = null
 
   constructor(engine: Engine, procedures: Procedures = {}) {
     this.#engine = engine
@@ -48,8 +48,8 @@ export class Trial {
   }
 
   end(): void {
-    if (this.#open === null) return
-    this.#open = null
+    if (this.#openTransaction === null) return
+    this.#openTransaction = null
     const { connection } = this.#engine
     if (connection.driver.inTransaction()) connection.own('ROLLBACK').run()
     // Set the pragma only if needed, because that makes SQLite prepare all statements again.
@@ -78,11 +78,11 @@ export class Trial {
     const from = kind === 'step' ? request.from : 0
     if (from === 0) {
       this.end()
-      this.#open = { ticket, count: 0 }
+      this.#openTransaction = { ticket, count: 0 }
       connection.own('BEGIN IMMEDIATE').run()
       connection.refresh()
     }
-    const open = this.#open
+    const open = this.#openTransaction
     if (open?.ticket !== ticket || open.count !== from) return ['again', place]
     // Restart if the client has seen another result, as after a retry at a second server.
     if (kind === 'step' && open.digest && Buffer.compare(open.digest, request.seen) !== 0) {

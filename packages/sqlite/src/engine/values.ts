@@ -70,9 +70,9 @@ const arrayTag = 8
 const objectTag = 9
 const depthMax = 100
 /** Up to this length, a loop converts a text faster than a call to Node. */
-const shortText = 12
-const float = new DataView(new ArrayBuffer(8))
-const floatBytes = new Uint8Array(float.buffer)
+const shortTextLengthMax = 12
+const floatView = new DataView(new ArrayBuffer(8))
+const floatBytes = new Uint8Array(floatView.buffer)
 
 /** Encodes the values of JSON, bigints and bytes. */
 export function encode(value: unknown): Uint8Array {
@@ -98,13 +98,13 @@ function write(writer: ByteWriter, value: unknown, depth: number): void {
   else if (typeof value === 'bigint') writer.byte(tags.bigint).text(String(value))
   else if (isBytes(value)) writer.byte(tags.bytes).bytes(value)
   else if (typeof value === 'number' && !Number.isNaN(value)) {
-    float.setFloat64(0, value)
+    floatView.setFloat64(0, value)
     if (Number.isSafeInteger(value) && value >= 0) writer.byte(tags.count).number(value)
     else writer.byte(tags.float).raw(floatBytes)
   } else if (Array.isArray(value)) {
     writer.byte(arrayTag).number(value.length)
     for (const item of value) write(writer, item, depth + 1)
-  } else if (isPlain(value)) {
+  } else if (isPlainObject(value)) {
     const entries = Object.entries(value).filter(([, item]) => item !== undefined)
     writer.byte(objectTag).number(entries.length)
     for (const [name, item] of entries) write(writer.text(name), item, depth + 1)
@@ -112,11 +112,11 @@ function write(writer: ByteWriter, value: unknown, depth: number): void {
 }
 
 function writeText(writer: ByteWriter, text: string): void {
-  if (text.length <= shortText) writer.text(text)
+  if (text.length <= shortTextLengthMax) writer.text(text)
   else writer.bytes(Buffer.from(text))
 }
 
-export function isPlain(value: unknown): value is Record<string, unknown> {
+export function isPlainObject(value: unknown): value is Record<string, unknown> {
   if (typeof value !== 'object' || value === null) return false
   const prototype: unknown = Object.getPrototypeOf(value)
   return prototype === null || Object.getPrototypeOf(prototype) === null
@@ -151,7 +151,7 @@ function read(reader: ByteReader, depth: number): unknown {
   if (tag === tags.bytes) return Buffer.from(reader.bytes())
   if (tag === tags.float) {
     floatBytes.set(reader.bytes(8))
-    return float.getFloat64(0)
+    return floatView.getFloat64(0)
   }
   if (tag === tags.bigint) {
     const digits = reader.text()
@@ -169,7 +169,7 @@ function read(reader: ByteReader, depth: number): unknown {
 
 /** Decodes UTF-8, with U+FFFD for invalid bytes. */
 function textOf(bytes: Uint8Array): string {
-  const text = bytes.length <= shortText ? utf8Decode(bytes) : null
+  const text = bytes.length <= shortTextLengthMax ? utf8Decode(bytes) : null
   return text ?? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
 }
 

@@ -25,8 +25,8 @@ export class WriteLockQueue {
   #holder: Ticket | null = null
   #expiresAt = 0
   /** When each waiting ticket was last asked for, in the order of arrival. */
-  readonly #writes = new Map<Ticket, number>()
-  readonly #transactions = new Map<Ticket, number>()
+  readonly #waitingWrites = new Map<Ticket, number>()
+  readonly #waitingTransactions = new Map<Ticket, number>()
   /** A clock that skips this server's pauses, during which no client could renew a lease. */
   #nowMs = 0
   #lastCallAt: number | null = null
@@ -42,7 +42,7 @@ export class WriteLockQueue {
     this.keep(ticket, atMs)
     if (this.#holder === ticket) return true
     if (this.#holder !== null && this.#nowMs >= this.#expiresAt) this.#dropClientOf(this.#holder)
-    const queue = isWrite ? this.#writes : this.#transactions
+    const queue = isWrite ? this.#waitingWrites : this.#waitingTransactions
     queue.set(ticket, this.#nowMs)
     if (this.#holder === null) this.#grantToNext()
     return this.#holder === ticket
@@ -50,24 +50,24 @@ export class WriteLockQueue {
 
   /** Whether an exclusive transaction has the write lock, and its lease has not ended. */
   isExclusive(atMs: number): boolean {
-    this.#advance(atMs)
+    this.#advanceClock(atMs)
     return this.claim !== '' && this.#nowMs < this.#expiresAt
   }
 
   isWaiting(ticket: Ticket): boolean {
-    return this.#writes.has(ticket) || this.#transactions.has(ticket)
+    return this.#waitingWrites.has(ticket) || this.#waitingTransactions.has(ticket)
   }
 
   keep(ticket: Ticket, atMs: number): void {
-    this.#advance(atMs)
+    this.#advanceClock(atMs)
     if (this.#holder === ticket) this.#expiresAt = this.#nowMs + leaseMs
   }
 
   /** Keeps the write lock free for a client that may have received it from an earlier leader. */
   reserve(atMs: number): void {
-    this.#writes.clear()
-    this.#transactions.clear()
-    this.#advance(atMs)
+    this.#waitingWrites.clear()
+    this.#waitingTransactions.clear()
+    this.#advanceClock(atMs)
     this.#grant(unknownHolder, reservationMs)
   }
 
@@ -77,22 +77,22 @@ export class WriteLockQueue {
 
   /** Returns the write lock to its former ticket, unless another ticket has received it since. */
   reclaim(ticket: Ticket, claim: string, atMs: number): void {
-    this.#advance(atMs)
+    this.#advanceClock(atMs)
     if (this.#holder === null || this.#holder === unknownHolder) this.#grant(ticket, leaseMs)
     if (this.#holder === ticket) this.claim = claim
   }
 
   leave(ticket: Ticket, atMs: number): void {
-    this.#advance(atMs)
-    this.#writes.delete(ticket)
-    this.#transactions.delete(ticket)
+    this.#advanceClock(atMs)
+    this.#waitingWrites.delete(ticket)
+    this.#waitingTransactions.delete(ticket)
     if (this.#holder === ticket) this.#grantToNext()
   }
 
-  #advance(atMs: number): void {
+  #advanceClock(atMs: number): void {
     const passedMs = Math.max(0, atMs - (this.#lastCallAt ?? atMs))
     // While clients wait, a longer gap between their requests means that this server was blocked.
-    const hasWaiters = this.#writes.size + this.#transactions.size > 0
+    const hasWaiters = this.#waitingWrites.size + this.#waitingTransactions.size > 0
     this.#nowMs += hasWaiters ? Math.min(passedMs, 2 * askEveryMs) : passedMs
     this.#lastCallAt = atMs
   }
@@ -100,7 +100,7 @@ export class WriteLockQueue {
   /** Drops all tickets of a silent client, since each could block the queue for another lease. */
   #dropClientOf(holder: Ticket): void {
     const client = holder.slice(0, holder.lastIndexOf('/') + 1)
-    for (const queue of [this.#writes, this.#transactions]) {
+    for (const queue of [this.#waitingWrites, this.#waitingTransactions]) {
       for (const ticket of queue.keys()) if (ticket.startsWith(client)) queue.delete(ticket)
     }
     this.#holder = null
@@ -114,7 +114,7 @@ export class WriteLockQueue {
 
   #grantToNext(): void {
     this.#grant(null, 0)
-    for (const queue of [this.#writes, this.#transactions]) {
+    for (const queue of [this.#waitingWrites, this.#waitingTransactions]) {
       for (const [ticket, askedAt] of queue) {
         queue.delete(ticket)
         if (this.#nowMs - askedAt >= leaseMs) continue

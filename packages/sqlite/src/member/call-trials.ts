@@ -5,13 +5,13 @@ import { encode } from '../engine/values.ts'
 import { defaultTrialTimeoutMs, type TrialHost, type Trials, tooMuchWork } from './trials.ts'
 
 /** How many unbounded statements are tried. The limit is low: each restarts the procedure. */
-const unboundedMax = 10
+const unboundedStatementsMax = 10
 
 export class CallTrials {
   readonly #host: TrialHost
   readonly #trials: Trials
   /** The running trials by ticket, so that a repeated request joins its trial. */
-  readonly #running = new Map<Ticket, Promise<TrialEnd>>()
+  readonly #runningTrials = new Map<Ticket, Promise<TrialEnd>>()
 
   constructor(host: TrialHost, trials: Trials) {
     this.#host = host
@@ -19,9 +19,11 @@ export class CallTrials {
   }
 
   async run(request: CallRequest): Promise<TrialEnd> {
-    const running = this.#running.get(request.ticket) ?? this.#run(request)
-    this.#running.set(request.ticket, running)
-    const end = await running.catch(() => null).finally(() => this.#running.delete(request.ticket))
+    const running = this.#runningTrials.get(request.ticket) ?? this.#run(request)
+    this.#runningTrials.set(request.ticket, running)
+    const end = await running
+      .catch(() => null)
+      .finally(() => this.#runningTrials.delete(request.ticket))
     // Only a timeout fails the trial. Any other failure is reported when the entry is applied.
     return end === null || (end[0] === 'fatal' && end[1] !== 'TOO_MUCH_WORK') ? ['passed'] : end
   }
@@ -33,7 +35,7 @@ export class CallTrials {
     const leftMs = (): number => Math.max(1, Math.ceil(endsAt - runtime.now()))
     const passed: string[] = []
     // A slow statement runs again on the event loop, so most of the timeout must be left for that.
-    while (passed.length < unboundedMax && leftMs() > request.timeoutMs * (2 / 3)) {
+    while (passed.length < unboundedStatementsMax && leftMs() > request.timeoutMs * (2 / 3)) {
       const timeoutMs = Math.min(limitMs, leftMs())
       const end = await this.#trials.run({ ...request, place: 'server', timeoutMs, passed })
       if (end[0] === 'late') {

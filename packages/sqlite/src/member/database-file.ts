@@ -93,31 +93,31 @@ export class DatabaseFile implements DiskState {
   readonly #settings: FileSettings
   #current: Generation
   /** The jobs that need SQLite's lock for writing. Commands wait for them. */
-  readonly #writes = new JobQueue()
-  readonly #syncs = new JobQueue()
+  readonly #writeJobs = new JobQueue()
+  readonly #syncJobs = new JobQueue()
   /** Failures that other members must confirm. Queries wait, since this copy may lack a write. */
   readonly #confirmations = new JobQueue()
   /** The indexes of the failures that are not confirmed yet, in log order. */
-  readonly #unconfirmed = new Set<number>()
-  readonly #queries: QueryGate
+  readonly #unconfirmedIndexes = new Set<number>()
+  readonly #queryGate: QueryGate
   /** True while a snapshot reads the file, so that no checkpoint may change it. */
   #isPinned = false
   #checkpointAtBytes = walBytesMax
   #diskFailure: unknown = null
-  #batches = 0
+  #batchCount = 0
   /** Cached for the status, which must also be available while the file cannot be read. */
   #migrationCount = 0
   #isClosed = false
   /** The log index of the last command that this copy has applied. */
-  #index = 0
-  /** Callbacks that wait for the next change of `#index`. */
-  readonly #waiting: (() => void)[] = []
+  #appliedIndex = 0
+  /** Callbacks that wait for the next change of `#appliedIndex`. */
+  readonly #indexWaiters: (() => void)[] = []
 
   constructor(directory: string, settings: FileSettings) {
     // Throws in a bundle, which has neither the driver nor the program of the helpers.
     this.#startHelper = settings.startHelper ?? helperProcesses(settings.driver)
     this.runtime = settings.runtime ?? realRuntime
-    this.#queries = new QueryGate(this.runtime)
+    this.#queryGate = new QueryGate(this.runtime)
     this.#directory = directory
     this.#settings = settings
     const names = readdirSync(directory)
@@ -138,10 +138,10 @@ export class DatabaseFile implements DiskState {
         this.#checkOpen()
         return this.#current
       },
-      index: () => this.#index,
-      lock: (job) => this.#writes.add(job),
+      index: () => this.#appliedIndex,
+      lock: (job) => this.#writeJobs.add(job),
     })
-    this.#writes.onWait = () => this.requests.trials.yieldLock()
+    this.#writeJobs.onWait = () => this.requests.trials.yieldLock()
   }
 
   get version(): string {
@@ -173,7 +173,7 @@ export class DatabaseFile implements DiskState {
   stored(): ReturnType<Engine['stored']> {
     try {
       const stored = this.#current.engine.stored()
-      this.#advance(stored.index)
+      this.#setAppliedIndex(stored.index)
       return stored
     } catch (error) {
       throw withSystemCode(error)
@@ -185,8 +185,8 @@ export class DatabaseFile implements DiskState {
     this.#checkOpen()
     const doubts = this.#confirmations.end
     if (doubts !== null) return doubts.then(() => this.reaching(index) ?? undefined)
-    if (index <= this.#index) return null
-    const changed = new Promise<void>((resolve) => this.#waiting.push(resolve))
+    if (index <= this.#appliedIndex) return null
+    const changed = new Promise<void>((resolve) => this.#indexWaiters.push(resolve))
     return changed.then(() => this.reaching(index) ?? undefined)
   }
 
@@ -194,27 +194,27 @@ export class DatabaseFile implements DiskState {
     try {
       this.#checkOpen()
       const firstIndex = batch.commands[0]?.index ?? 0
-      assert(firstIndex > this.#index, 'a copy of the database executes each command once')
-      const unlocked = this.#writes.end
+      assert(firstIndex > this.#appliedIndex, 'a copy of the database executes each command once')
+      const unlocked = this.#writeJobs.end
       const results = unlocked
         ? this.#current.engine.applyHeld(batch)
         : this.#applyOnEventLoop(batch)
       if (unlocked !== null && results.length === 0) {
-        this.#writes.onWait()
+        this.#writeJobs.onWait()
         return unlocked.then(() => this.apply(batch))
       }
       const applied = (all: Uint8Array[]): Uint8Array[] => {
         // Only the first result can be a failure, since a failure gets a transaction of its own.
         this.#confirmIfPossiblyLocal(firstIndex, all[0] as Uint8Array)
-        this.#advance(batch.commands[all.length - 1]?.index ?? this.#index)
+        this.#setAppliedIndex(batch.commands[all.length - 1]?.index ?? this.#appliedIndex)
         for (const entry of batch.commands.slice(0, all.length)) {
           this.onApplied(entry, this.#current.health)
         }
         return all
       }
       if (results.length === 0)
-        return this.#writes.add(() => this.#applyInHelper(batch)).then(applied)
-      if (unlocked === null && ++this.#batches % 16 === 0) this.#limitWal()
+        return this.#writeJobs.add(() => this.#applyInHelper(batch)).then(applied)
+      if (unlocked === null && ++this.#batchCount % 16 === 0) this.#limitWal()
       return applied(results)
     } catch (error) {
       throw withSystemCode(error)
@@ -223,7 +223,7 @@ export class DatabaseFile implements DiskState {
 
   query(bytes: Uint8Array): Uint8Array | Promise<Uint8Array> {
     // An empty query asks for this copy's index, which a member awaits before a local read.
-    if (bytes.length === 0) return encode(this.#index)
+    if (bytes.length === 0) return encode(this.#appliedIndex)
     if (isRequest(bytes)) {
       const answer = (): Promise<Uint8Array> => this.requests.answerBytes(bytes)
       return this.#confirmations.end?.then(answer) ?? answer()
@@ -260,7 +260,7 @@ export class DatabaseFile implements DiskState {
   #read(query: Query, bytesMax: number, signal?: AbortSignal): PackedTable | Promise<PackedTable> {
     this.#checkOpen()
     const { engine } = this.#current
-    if (this.#writes.end !== null) engine.connection.refresh()
+    if (this.#writeJobs.end !== null) engine.connection.refresh()
     const isInDoubt = this.#confirmations.end !== null
     const [sql, params, isFirstOnly] = query
     const table = isInDoubt ? null : engine.read(sql, params, isFirstOnly, bytesMax)
@@ -269,14 +269,14 @@ export class DatabaseFile implements DiskState {
   }
 
   sync(forgetThrough: number): Promise<void> {
-    return this.#syncs.add(async () => {
+    return this.#syncJobs.add(async () => {
       if (this.#diskFailure !== null) throw this.#diskFailure
       const { helpers, path } = this.#current
       // Checkpoint most pages while writes continue. An import may replace the file meanwhile.
       await helpers.run(['checkpoint', 'PASSIVE']).catch((error) => {
         if (helpers === this.#current.helpers) throw error
       })
-      await this.#writes.add(() => {
+      await this.#writeJobs.add(() => {
         this.#current.engine.storeHeld()
         return this.#current.helpers.run(['sync', forgetThrough])
       })
@@ -288,7 +288,7 @@ export class DatabaseFile implements DiskState {
   async snapshot(
     isForMember = false,
   ): Promise<{ chunks: AsyncIterable<Uint8Array>; bytes: number }> {
-    await this.#syncs.end
+    await this.#syncJobs.end
     const current = this.#current
     const checkpoint = async (): Promise<void> => {
       current.engine.storeHeld()
@@ -297,7 +297,9 @@ export class DatabaseFile implements DiskState {
       if (await current.helpers.run(['checkpoint', 'FULL'])) return
       throw new Error('a backup still reads an earlier state of the database')
     }
-    await this.#writes.add(checkpoint).catch((error) => Promise.reject(this.#keepFailure(error)))
+    await this.#writeJobs
+      .add(checkpoint)
+      .catch((error) => Promise.reject(this.#rememberIoError(error)))
     current.handle ??= withDescriptors(() => open(current.path))
     const handle = await current.handle
     const bytes = sizeOf(current.path)
@@ -307,7 +309,7 @@ export class DatabaseFile implements DiskState {
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    await this.#syncs.end
+    await this.#syncJobs.end
     const file = await withDescriptors(() => open(this.#nextPath, 'w', 0o600))
     try {
       let unsyncedBytes = 0
@@ -325,7 +327,7 @@ export class DatabaseFile implements DiskState {
     } finally {
       await file.close()
     }
-    await this.#replace()
+    await this.#replaceFile()
   }
 
   /** Writes a plain SQLite file, which gets its name when it is complete. */
@@ -364,7 +366,9 @@ export class DatabaseFile implements DiskState {
   }
 
   unconfirmedIndex(): number | null {
-    return this.#unconfirmed.size === 0 ? null : (this.#unconfirmed.values().next().value ?? null)
+    return this.#unconfirmedIndexes.size === 0
+      ? null
+      : (this.#unconfirmedIndexes.values().next().value ?? null)
   }
 
   /** Confirms the stored failures with the other members, in case a restart interrupted that. */
@@ -380,7 +384,7 @@ export class DatabaseFile implements DiskState {
   async close(): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true
-    this.#advance(this.#index)
+    this.#setAppliedIndex(this.#appliedIndex)
     await this.requests.reset()
     await closeGeneration(this.#current)
   }
@@ -389,18 +393,18 @@ export class DatabaseFile implements DiskState {
     return join(this.#directory, 'next.sqlite')
   }
 
-  #advance(index: number): void {
-    this.#index = index
-    for (const wake of this.#waiting.splice(0)) wake()
+  #setAppliedIndex(index: number): void {
+    this.#appliedIndex = index
+    for (const wake of this.#indexWaiters.splice(0)) wake()
   }
 
   #confirmIfPossiblyLocal(index: number, result: Uint8Array): void {
     const code = errorCodeOf(result)
     if (!mayBeLocalFailure(code)) return
     this.#current.health.noteFailure(code)
-    this.#unconfirmed.add(index)
+    this.#unconfirmedIndexes.add(index)
     const confirmed = this.confirmFailure(index, code).catch(() => {})
-    void confirmed.then(() => this.#unconfirmed.delete(index))
+    void confirmed.then(() => this.#unconfirmedIndexes.delete(index))
     void this.#confirmations.add(() => confirmed)
   }
 
@@ -426,7 +430,7 @@ export class DatabaseFile implements DiskState {
     return { number, path, inodes: inodesOf(path), health, engine, helpers }
   }
 
-  async #replace(): Promise<void> {
+  async #replaceFile(): Promise<void> {
     const old = this.#current
     this.#checkOpen()
     await renameDurably(this.#nextPath, join(this.#directory, `${old.number + 1}.sqlite`))
@@ -472,7 +476,7 @@ export class DatabaseFile implements DiskState {
         return [result]
       }
       const [result, succeeded] = await helpers.run(['import', first, this.#nextPath, features])
-      if (succeeded) await this.#replace()
+      if (succeeded) await this.#replaceFile()
       return [result]
     } catch (error) {
       if (!crashSignals.includes((error as SqlError).code)) throw error
@@ -510,7 +514,7 @@ export class DatabaseFile implements DiskState {
         await Promise.race([this.#confirmations.end, once(stop.signal, 'abort')])
       }
       const read = (): Promise<PackedTable> => current.helpers.read([query, bytesMax], stop.signal)
-      return await this.#queries.pass(read, timeoutMs / 2)
+      return await this.#queryGate.pass(read, timeoutMs / 2)
     } catch (error) {
       this.#checkOpen()
       if (current === this.#current || stop.signal.aborted) throw error
@@ -522,20 +526,20 @@ export class DatabaseFile implements DiskState {
   }
 
   #limitWal(): void {
-    if (this.#isPinned || this.#isClosed || this.#syncs.end !== null) return
-    if (this.#queries.isClosed) return
+    if (this.#isPinned || this.#isClosed || this.#syncJobs.end !== null) return
+    if (this.#queryGate.isClosed) return
     if (sizeOf(`${this.#current.path}-wal`) <= this.#checkpointAtBytes) return
     const sync = async (): Promise<void> => {
       if (!this.#isPinned && !this.#isClosed) await this.sync(0)
     }
     const wasPrevented = this.#checkpointAtBytes > walBytesMax
-    void (wasPrevented ? this.#queries.inGap(sync) : sync()).catch((error) =>
-      this.#keepFailure(error),
+    void (wasPrevented ? this.#queryGate.inGap(sync) : sync()).catch((error) =>
+      this.#rememberIoError(error),
     )
   }
 
   /** Remembers an I/O error for the next `sync`, whose own success could hide the lost data. */
-  #keepFailure(error: unknown): unknown {
+  #rememberIoError(error: unknown): unknown {
     if (codeOf(error) === 'SQLITE_IOERR') this.#diskFailure ??= error
     return error
   }

@@ -9,7 +9,7 @@ import { decode, encode, errorCodeOf } from '../engine/values.ts'
 import type { HelperPool } from './helper-pool.ts'
 
 /** The pause between two page checks. A wrong index could otherwise start one for each query. */
-const pauseMs = 60_000
+const checkPauseMs = 60_000
 
 export class FileHealth {
   /** The damage that a check of the pages has found; null if there is none. */
@@ -19,7 +19,7 @@ export class FileHealth {
   readonly #helpers: HelperPool
   readonly #now: () => number
   /** The positions up to which checksums have covered the file without a gap. */
-  readonly #reached = new Map<string, true>()
+  readonly #coveredPositions = new Map<string, true>()
   #nextCheckAt = Number.NEGATIVE_INFINITY
 
   constructor(helpers: HelperPool, now: () => number) {
@@ -33,24 +33,25 @@ export class FileHealth {
     if (!isSuspect || this.#now() < this.#nextCheckAt) return
     this.#nextCheckAt = Number.POSITIVE_INFINITY
     const pause = (): void => {
-      this.#nextCheckAt = this.#now() + pauseMs
+      this.#nextCheckAt = this.#now() + checkPauseMs
     }
     this.checkPages().then(pause, pause)
   }
 
   noteChecksum(index: number, from: Position, result: Uint8Array): void {
-    const continues = (from.length === 1 && from[0] === '') || this.#reached.has(keyOf(from))
+    const continues =
+      (from.length === 1 && from[0] === '') || this.#coveredPositions.has(positionKey(from))
     if (!continues || this.comparedIndex !== null || errorCodeOf(result) != null) return
     const [[, next]] = decode(result) as [Checksum]
     if (next === null) this.comparedIndex = index
-    else memoized(this.#reached, keyOf(next), () => true)
+    else memoized(this.#coveredPositions, positionKey(next), () => true)
   }
 
   /** Forwards the chunks of a snapshot. Throws before their end if the pages are damaged. */
   async *checkedCopy(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     // Start the comparison again: the copy includes any damage since the last checksums.
     this.comparedIndex = null
-    this.#reached.clear()
+    this.#coveredPositions.clear()
     const stop = new AbortController()
     const checked = this.checkPages(stop.signal)
     checked.catch(() => {})
@@ -71,6 +72,6 @@ export class FileHealth {
   }
 }
 
-function keyOf(position: Position): string {
+function positionKey(position: Position): string {
   return Buffer.from(encode(position)).toString('latin1')
 }

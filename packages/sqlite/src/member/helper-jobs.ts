@@ -10,23 +10,23 @@ export type Reply =
 
 export class HelperJobs {
   readonly #path: string
-  readonly #open: () => Engine
-  #owners: [Jobs, TrialJobs] | undefined
+  readonly #openEngine: () => Engine
+  #jobRunners: [Jobs, TrialJobs] | undefined
 
   /** The first job calls `open`, so that a failure becomes the reply to that job. */
   constructor(path: string, open: () => Engine) {
     this.#path = path
-    this.#open = open
+    this.#openEngine = open
   }
 
   run([name, ...args]: readonly unknown[]): Reply {
     try {
       requireFile(this.#path)
-      if (this.#owners === undefined) {
-        const engine = this.#open()
-        this.#owners = [new Jobs(engine), new TrialJobs(engine)]
+      if (this.#jobRunners === undefined) {
+        const engine = this.#openEngine()
+        this.#jobRunners = [new Jobs(engine), new TrialJobs(engine)]
       }
-      const owner = this.#owners[String(name) in this.#owners[0] ? 0 : 1]
+      const owner = this.#jobRunners[String(name) in this.#jobRunners[0] ? 0 : 1]
       return { value: Reflect.apply(Reflect.get(owner, String(name)), owner, args) }
     } catch (error) {
       const { code, message } = error as SqlError
@@ -37,6 +37,6 @@ export class HelperJobs {
 
   /** Closes the connections, for a simulated helper, which has no process to end. */
   close(): void {
-    this.#owners?.[1].close()
+    this.#jobRunners?.[1].close()
   }
 }

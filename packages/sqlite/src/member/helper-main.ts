@@ -18,26 +18,28 @@ export type HelperMessage =
   | { readonly kontiki: 'reply'; readonly number: number; readonly reply: Reply }
 
 const send = (message: HelperMessage): unknown => process.send?.(message)
-const die = (): unknown => process.kill(process.pid, 'SIGKILL')
+const killSelf = (): unknown => process.kill(process.pid, 'SIGKILL')
 
 const [path = '', server = '', driverName] = process.argv.slice(2)
 const driver = (driverName || undefined) as DriverName | undefined
 
 // A second thread watches for the server's exit, since a statement can block the main thread.
-const check = `process.ppid === ${Number(server)} || process.kill(process.pid, "SIGKILL")`
+const parentCheck = `process.ppid === ${Number(server)} || process.kill(process.pid, "SIGKILL")`
 try {
   // Without an environment, the thread starts no loaders.
-  new Worker(`setInterval(() => ${check}, 100)`, { eval: true, env: {} }).on('error', die).unref()
+  new Worker(`setInterval(() => ${parentCheck}, 100)`, { eval: true, env: {} })
+    .on('error', killSelf)
+    .unref()
 } catch (error) {
   // The system has no thread left. The server starts another helper.
-  if ((error as SqlError).code === 'ERR_WORKER_INIT_FAILED') die()
+  if ((error as SqlError).code === 'ERR_WORKER_INIT_FAILED') killSelf()
   throw error
 }
 
 // Ignore these signals: the server receives them too, and may need its helpers while it closes.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {})
 // Die without closing the connection, which could write after the next server has opened it.
-for (const end of ['disconnect', 'error']) process.on(end, die)
+for (const end of ['disconnect', 'error']) process.on(end, killSelf)
 
 const jobs = new HelperJobs(path, () => {
   const engine = new Engine(path, { role: 'helper', driver })

@@ -36,22 +36,22 @@ export function helperProcesses(driver?: DriverName): (path: string) => Helper {
 }
 
 export class HelperPool {
-  readonly #create: () => Helper
+  readonly #createHelper: () => Helper
   readonly #clock: CallClock
-  readonly #all = new Set<Helper>()
-  readonly #idle = new Map<Helper, () => void>()
-  readonly #reading = new Set<Helper>()
-  readonly #waiting = new Set<() => void>()
+  readonly #helpers = new Set<Helper>()
+  readonly #idleHelpers = new Map<Helper, () => void>()
+  readonly #readingHelpers = new Set<Helper>()
+  readonly #helperWaiters = new Set<() => void>()
   /**
    * The helper that applied the last entry. It is kept free of queries: otherwise the next entry
    * would wait for a new process, and a leader that applies entries late hands over its leadership.
    */
   #applier: Helper | null = null
-  #queries = 0
+  #queryCount = 0
   #isClosed = false
 
   constructor(create: () => Helper, clock: CallClock) {
-    this.#create = create
+    this.#createHelper = create
     this.#clock = clock
   }
 
@@ -86,48 +86,49 @@ export class HelperPool {
     signal: AbortSignal,
   ): Promise<ReturnType<Jobs['read']>> {
     signal.throwIfAborted()
-    if (this.#queries < queriesMax) this.#queries += 1
+    if (this.#queryCount < queriesMax) this.#queryCount += 1
     else await this.#waitForHelper(signal)
     try {
       return await this.run(['read', ...args], signal)
     } finally {
-      const [next] = this.#waiting
-      if (next === undefined) this.#queries -= 1
+      const [next] = this.#helperWaiters
+      if (next === undefined) this.#queryCount -= 1
       else next()
     }
   }
 
   /** Restarts the running queries, so that none keeps reading an earlier state. */
   restartQueries(): void {
-    for (const child of this.#reading) void child.kill()
-    this.#reading.clear()
+    for (const child of this.#readingHelpers) void child.kill()
+    this.#readingHelpers.clear()
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all([...this.#all].map((child) => child.kill()))
+    await Promise.all([...this.#helpers].map((child) => child.kill()))
   }
 
   async #attempt(job: unknown[], signal?: AbortSignal): Promise<Reply> {
     signal?.throwIfAborted()
     const child = this.#takeAny(job[0] === 'read' ? this.#applier : null)
     if (job[0] === 'apply') this.#applier = child
-    if (job[0] === 'read') this.#reading.add(child)
+    if (job[0] === 'read') this.#readingHelpers.add(child)
     const reply = await child.run(job, signal).catch((error) => {
       // A job that was aborted during the start of its helper leaves that helper usable.
       this.#makeIdle(child)
       // Retry a query that `restartQueries` has killed, which can happen any number of times.
-      if (job[0] === 'read' && !this.#reading.delete(child)) return this.#attempt(job, signal)
+      if (job[0] === 'read' && !this.#readingHelpers.delete(child))
+        return this.#attempt(job, signal)
       throw error
     })
-    this.#reading.delete(child)
+    this.#readingHelpers.delete(child)
     this.#makeIdle(child)
     return reply
   }
 
   #makeIdle(child: Helper): void {
     if (!child.isUsable) return
-    this.#idle.set(
+    this.#idleHelpers.set(
       child,
       this.#clock.after(idleMs, () => this.#take(child).kill(), true),
     )
@@ -135,33 +136,33 @@ export class HelperPool {
 
   #takeAny(except: Helper | null = null): Helper {
     if (this.#isClosed) throw new Error('the database is closed')
-    const idle = [...this.#idle.keys()].filter((one) => one !== except)
+    const idle = [...this.#idleHelpers.keys()].filter((one) => one !== except)
     return this.#take(idle.find((one) => one === this.#applier) ?? idle.at(-1) ?? this.#start())
   }
 
   #waitForHelper(signal: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
       const end = (): void => {
-        this.#waiting.delete(end)
+        this.#helperWaiters.delete(end)
         signal.removeEventListener('abort', end)
         if (signal.aborted) reject(signal.reason)
         else resolve()
       }
-      this.#waiting.add(end)
+      this.#helperWaiters.add(end)
       signal.addEventListener('abort', end)
     })
   }
 
   #take(child: Helper): Helper {
-    this.#idle.get(child)?.()
-    this.#idle.delete(child)
+    this.#idleHelpers.get(child)?.()
+    this.#idleHelpers.delete(child)
     return child
   }
 
   #start(): Helper {
-    const child = this.#create()
-    this.#all.add(child)
-    void child.ended.then(() => this.#all.delete(this.#take(child)))
+    const child = this.#createHelper()
+    this.#helpers.add(child)
+    void child.ended.then(() => this.#helpers.delete(this.#take(child)))
     return child
   }
 }

@@ -65,7 +65,7 @@ export class HelperProcess {
   /** Starts the process, and retries while resources are short. Jobs wait until it is ready. */
   async #startWithRetries(program: string, args: readonly string[]): Promise<void> {
     const { signal } = this.#killed
-    let failure = endedWith(null, 'SIGKILL')
+    let failure = helperEndedError(null, 'SIGKILL')
     for (let pauseMs = 50; !signal.aborted; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
       failure = await this.#spawn(program, args).catch((error: Error) => error)
       if (this.#isReady || !hasCode(failure, ...shortageCodes, ...shortageSignals)) break
@@ -99,7 +99,7 @@ export class HelperProcess {
       const timer = setTimeout(kill, startMsMax).unref()
       child.on('error', kill).on('exit', (status, signal) => {
         clearTimeout(timer)
-        ended(endedWith(status, signal))
+        ended(helperEndedError(status, signal))
       })
       // Ignore other messages: file watchers and other tools use the same IPC channel.
       child.on('message', (message: HelperMessage | null) => {
@@ -122,7 +122,7 @@ export class HelperProcess {
   }
 }
 
-function endedWith(status: number | null, code: string | null): Error {
+function helperEndedError(status: number | null, code: string | null): Error {
   const error = new Error(`a helper process of the database ended: ${status ?? code}`)
   return Object.assign(error, { code })
 }

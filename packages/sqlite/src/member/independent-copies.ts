@@ -51,13 +51,13 @@ export class IndependentCopies {
     if (!(yield* this.#run(rollCall, [noTable]))) return
     const independent = (): string[] => {
       const answers = this.#file.reports(rollCall)
-      return this.#reachable().filter((peer) => answers.has(peer))
+      return this.#reachablePeers().filter((peer) => answers.has(peer))
     }
-    if (!(yield* this.#wait(answerTimeoutMs, () => independent().length > 0))) return
+    if (!(yield* this.#pollUntil(answerTimeoutMs, () => independent().length > 0))) return
     const run = this.#file.runtime.newId()
     if (!(yield* this.#run(run, ['']))) return
     const hasReported = (member: string): boolean => this.#file.reports(run).has(member)
-    yield* this.#wait(stepMsMax, () => [id, ...independent()].every(hasReported))
+    yield* this.#pollUntil(stepMsMax, () => [id, ...independent()].every(hasReported))
     const groups = new Map<string, string[]>()
     for (const [member, sum] of this.#file.reports(run)) {
       groups.set(sum, [...(groups.get(sum) ?? []), member].sort())
@@ -69,7 +69,7 @@ export class IndependentCopies {
   async *#run(run: string, from: Position): Steps<boolean> {
     for (let at: Position | null = from; at !== null; yield) {
       // Wait for a migration, whose trial run a checksum entry would restart.
-      yield* this.#wait(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveLock)
+      yield* this.#pollUntil(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveLock)
       if (!this.#mayHaveIndependentCopy()) return false
       const part: Promise<Position | null | false> = this.#propose(at, run)
       if (!(yield* this.#waitFor(part))) return false
@@ -97,7 +97,7 @@ export class IndependentCopies {
   }
 
   /** Waits for `isDone`. Returns false after `ms`, or if no member is left to compare with. */
-  async *#wait(ms: number, isDone: () => boolean): Steps<boolean> {
+  async *#pollUntil(ms: number, isDone: () => boolean): Steps<boolean> {
     const { runtime } = this.#file
     for (const deadline = runtime.now() + ms; !isDone(); yield await sleep(runtime, pollEveryMs)) {
       if (runtime.now() >= deadline || !this.#mayHaveIndependentCopy()) return false
@@ -106,11 +106,11 @@ export class IndependentCopies {
   }
 
   #mayHaveIndependentCopy(): boolean {
-    return !this.#file.isClosed && this.#reachable().length > 0
+    return !this.#file.isClosed && this.#reachablePeers().length > 0
   }
 
   /** The peers that answer, and receive the log. */
-  #reachable(): string[] {
+  #reachablePeers(): string[] {
     const { peers, firstLogIndex } = this.#server.status()
     // A single peer is the receiver of the copy, so there is no other member to compare with.
     if (peers === null || peers.length < 2) return []

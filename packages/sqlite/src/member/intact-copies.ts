@@ -9,8 +9,8 @@ import { decodeCommand } from '../engine/commands.ts'
 import { encode } from '../engine/values.ts'
 import type { DatabaseFile } from './database-file.ts'
 
-const run = 'pages'
-const prefix = encode(['report', run, null, null, null]).subarray(0, -3)
+const pageCheckRun = 'pages'
+const reportPrefix = encode(['report', pageCheckRun, null, null, null]).subarray(0, -3)
 const askEveryMs = 5000
 
 export function findIntactCopies(
@@ -19,7 +19,7 @@ export function findIntactCopies(
   file: DatabaseFile,
 ): void {
   const report = (sum: string): Promise<unknown> =>
-    propose(calls, ['report', run, server.id, sum, '[]'], { timeoutMs: askEveryMs })
+    propose(calls, ['report', pageCheckRun, server.id, sum, '[]'], { timeoutMs: askEveryMs })
   let askAt = Number.NEGATIVE_INFINITY
   /** The index of the first request since the damage was found. Earlier answers may be outdated. */
   let askedIndex = Number.POSITIVE_INFINITY
@@ -56,7 +56,7 @@ export function findIntactCopies(
 
 function reportIn(command: Uint8Array): ReturnType<typeof decodeCommand> | null {
   try {
-    return prefix.every((byte, i) => command[i] === byte) ? decodeCommand(command) : null
+    return reportPrefix.every((byte, i) => command[i] === byte) ? decodeCommand(command) : null
   } catch {
     // Ignore a malformed command: any client can propose any bytes.
     return null

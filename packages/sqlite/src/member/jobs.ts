@@ -145,7 +145,7 @@ export class Jobs {
   backup(path: string): void {
     writeFileSync(path, '', { mode: 0o600 })
     this.#engine.connection.driver.prepare('VACUUM INTO ?').run(path)
-    this.#finish(path, (copy) => copy.exec(dropInternalTables))
+    this.#changeAndSync(path, (copy) => copy.exec(dropInternalTables))
   }
 
   /** Executes the command `import`. If it succeeds, the file at `path` is the new database. */
@@ -160,10 +160,10 @@ export class Jobs {
     const result = encode([null])
     try {
       connection.refresh()
-      connection.revise(features.includes(revision2))
+      connection.setRevision2(features.includes(revision2))
       checkEmpty(connection)
-      this.#assemble(entry.command, path)
-      this.#finish(path, (next) => {
+      this.#assembleImport(entry.command, path)
+      this.#changeAndSync(path, (next) => {
         checkFile(next, connection)
         // Only some builds of SQLite use these statistics.
         next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropInternalTables} ${ownTables}`)
@@ -191,7 +191,7 @@ export class Jobs {
     return new Map(this.#engine.stored(index).results).get(index)
   }
 
-  #assemble(command: Uint8Array, path: string): void {
+  #assembleImport(command: Uint8Array, path: string): void {
     const [, id, size] = decodeCommand(command) as ['import', string, number]
     const parts = 'SELECT offset, bytes FROM _kontiki_import WHERE id = ? ORDER BY offset'
     // SQLite would apply the journal of an interrupted import to the new file.
@@ -207,7 +207,7 @@ export class Jobs {
   }
 
   /** Changes a new file, and makes it durable. */
-  #finish(path: string, change: (file: Driver) => void): void {
+  #changeAndSync(path: string, change: (file: Driver) => void): void {
     const file = openDriver(path, this.#engine.connection.driverName)
     try {
       change(file)

@@ -68,7 +68,7 @@ export async function openDatabase(settings: DatabaseSettings): Promise<Database
     const db = new Database(route, settings.migrations ?? [])
     // Start the migrations now. The next statement reports a failure.
     db.ready().catch(() => {})
-    return Object.assign(closing(db, server), { server })
+    return Object.assign(withClose(db, server), { server })
   } catch (error) {
     await server.close()
     throw error
@@ -89,7 +89,7 @@ export function connectDatabase(settings: DatabaseClientSettings): DatabaseClien
   const { migrations = [], ...others } = settings ?? {}
   const client = openClient({ ...others, machine: machineOf({ migrations }, (raw) => raw) })
   const route = routeOf(client, {}, parseValues(others).timeoutMs)
-  return closing(new Database(route, migrations), client)
+  return withClose(new Database(route, migrations), client)
 }
 
 /**
@@ -106,7 +106,7 @@ export function defineDatabase(definition: DatabaseDefinition = {}): DiskMachine
   return databaseOf(definition)
 }
 
-function closing(db: Database, owner: { close(): Promise<void> }): DatabaseClient {
+function withClose(db: Database, owner: { close(): Promise<void> }): DatabaseClient {
   const close = (): Promise<void> => owner.close()
   return Object.assign(db, { close, [Symbol.asyncDispose]: close })
 }

@@ -10,11 +10,11 @@ const gapWaitMsMin = 250
 
 export class QueryGate {
   readonly #clock: CallClock
-  #running = 0
+  #runningQueries = 0
   /** The duration of the longest query since the last gap. */
-  #longestMs = 0
+  #longestQueryMs = 0
   /** Resolves when queries may begin again; null if they may. */
-  #closed: Promise<void> | null = null
+  #reopened: Promise<void> | null = null
   #onIdle: () => void = () => {}
 
   constructor(clock: CallClock) {
@@ -22,19 +22,19 @@ export class QueryGate {
   }
 
   get isClosed(): boolean {
-    return this.#closed !== null
+    return this.#reopened !== null
   }
 
   /** Runs a query when the gate is open, or after `waitMsMax`. */
   async pass<Result>(query: () => Promise<Result>, waitMsMax: number): Promise<Result> {
-    if (this.#closed !== null) await waitAtMost(this.#clock, waitMsMax, this.#closed)
+    if (this.#reopened !== null) await waitAtMost(this.#clock, waitMsMax, this.#reopened)
     const startMs = this.#clock.now()
-    this.#running += 1
+    this.#runningQueries += 1
     try {
       return await query()
     } finally {
-      this.#longestMs = Math.max(this.#longestMs, this.#clock.now() - startMs)
-      if (--this.#running === 0) this.#onIdle()
+      this.#longestQueryMs = Math.max(this.#longestQueryMs, this.#clock.now() - startMs)
+      if (--this.#runningQueries === 0) this.#onIdle()
     }
   }
 
@@ -43,20 +43,20 @@ export class QueryGate {
    * awaited, because all new queries would wait for it too.
    */
   inGap(job: () => Promise<void>): Promise<void> {
-    assert(this.#closed === null, 'one job at a time waits for a gap between the queries')
+    assert(this.#reopened === null, 'one job at a time waits for a gap between the queries')
     const idle = new Promise<void>((resolve) => {
       this.#onIdle = resolve
-      if (this.#running === 0) resolve()
+      if (this.#runningQueries === 0) resolve()
     })
-    const patienceMs = Math.max(gapWaitMsMin, 2 * this.#longestMs)
+    const patienceMs = Math.max(gapWaitMsMin, 2 * this.#longestQueryMs)
     const ended = waitAtMost(this.#clock, patienceMs, idle).then(() => {
-      if (this.#running === 0) this.#longestMs = 0
+      if (this.#runningQueries === 0) this.#longestQueryMs = 0
       return job()
     })
     const open = (): void => {
-      this.#closed = null
+      this.#reopened = null
     }
-    this.#closed = ended.then(open, open)
+    this.#reopened = ended.then(open, open)
     return ended
   }
 }

@@ -10,8 +10,8 @@ export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
   #file: DatabaseFile
   #isClosed = false
   /** The highest index that a read has waited for, which a repaired file must reach again. */
-  #index = 0
-  readonly #waiting: (() => void)[] = []
+  #highestAwaitedIndex = 0
+  readonly #waiters: (() => void)[] = []
 
   constructor(file: DatabaseFile) {
     this.#file = file
@@ -19,7 +19,7 @@ export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
 
   use(file: DatabaseFile): void {
     this.#file = file
-    for (const wake of this.#waiting.splice(0)) wake()
+    for (const wake of this.#waiters.splice(0)) wake()
   }
 
   /** Must be called when the server has closed. The reads then fail. */
@@ -29,11 +29,11 @@ export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
   }
 
   readonly reaching: OwnCopy['reaching'] = (index) => {
-    this.#index = Math.max(this.#index, index)
+    this.#highestAwaitedIndex = Math.max(this.#highestAwaitedIndex, index)
     const file = this.#file
     const again = async (): Promise<void> => void (await this.reaching(index))
     if (this.#isReplaced(file)) {
-      return new Promise<void>((wake) => this.#waiting.push(wake)).then(again)
+      return new Promise<void>((wake) => this.#waiters.push(wake)).then(again)
     }
     const failed = (error: unknown) => (this.#isReplaced(file) ? again() : Promise.reject(error))
     return file.reaching(index)?.catch(failed) ?? null
@@ -44,7 +44,7 @@ export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
     const again = async () => {
       const [, , , timeoutMs] = query
       const deadline = Deadline.start({ timeoutMs, signal }, file.runtime)
-      const reached = Promise.resolve(this.reaching(Math.max(1, this.#index)))
+      const reached = Promise.resolve(this.reaching(Math.max(1, this.#highestAwaitedIndex)))
       await deadline.within(reached, 'this server is repairing its database')
       return this.read(query, signal)
     }

@@ -6,7 +6,7 @@ import { malformed } from '../engine/values.ts'
 
 const requestsMax = 4
 /** How long pieces are kept, even when complete: a client repeats the last during a long trial. */
-const keptMs = 60_000
+const retentionMs = 60_000
 
 export class RequestPieces {
   readonly #requests = new Map<string, Uint8Array[]>()
@@ -28,6 +28,6 @@ export class RequestPieces {
     const [oldest = ''] = this.#requests.keys()
     if (this.#requests.size === requestsMax) this.#requests.delete(oldest)
     this.#requests.set(id, [])
-    runtime.after(keptMs, () => this.#requests.delete(id), true)
+    runtime.after(retentionMs, () => this.#requests.delete(id), true)
   }
 }

@@ -31,18 +31,18 @@ export class RequestServer {
   /** Caches that this server leads, to save calls of `status`. Cleared when its role changes. */
   isKnownToLead = false
   readonly #host: RequestHost
-  readonly #calls: CallTrials
+  readonly #callTrials: CallTrials
   readonly #pieces = new RequestPieces()
   readonly #lockQueue = new WriteLockQueue()
   /** For each waiting `take` request, by ticket: the function that wakes it. */
-  readonly #waiting = new Map<Ticket, () => void>()
+  readonly #lockWaiters = new Map<Ticket, () => void>()
   /** The cached result of `isHeld`, and the log index at which it was read. */
-  #held = { index: -1, isHeld: false }
+  #cachedHoldFlag = { index: -1, isHeld: false }
 
   constructor(host: RequestHost) {
     this.#host = host
     this.trials = new Trials(host)
-    this.#calls = new CallTrials(host, this.trials)
+    this.#callTrials = new CallTrials(host, this.trials)
   }
 
   /** Answers a request from the network. */
@@ -81,7 +81,7 @@ export class RequestServer {
         return estimates !== true && this.isHeld() ? [...estimates, 'held'] : estimates
       }
       case 'call':
-        return answerOrThrow(await this.#calls.run(request))
+        return answerOrThrow(await this.#callTrials.run(request))
       default:
         return answerOrThrow(await this.trials.run(request))
     }
@@ -104,10 +104,10 @@ export class RequestServer {
   /** Whether this copy has the hold flag, which makes plain writes wait for the write lock. */
   isHeld(): boolean {
     const index = this.#host.index()
-    if (index !== this.#held.index) {
-      this.#held = { index, isHeld: this.#host.current().engine.isHeldAt(index) }
+    if (index !== this.#cachedHoldFlag.index) {
+      this.#cachedHoldFlag = { index, isHeld: this.#host.current().engine.isHeldAt(index) }
     }
-    return this.#held.isHeld
+    return this.#cachedHoldFlag.isHeld
   }
 
   get hasExclusiveLock(): boolean {
@@ -117,12 +117,12 @@ export class RequestServer {
   /** Must be called when the role of this server changes, unless it is the only voter. */
   changeRole(): void {
     this.#lockQueue.reserve(this.#now())
-    for (const wake of this.#waiting.values()) wake()
+    for (const wake of this.#lockWaiters.values()) wake()
   }
 
   /** Ends all waits and trials. Must be called before the file is closed or replaced. */
   reset(): Promise<void> {
-    for (const wake of this.#waiting.values()) wake()
+    for (const wake of this.#lockWaiters.values()) wake()
     return this.trials.reset()
   }
 
@@ -145,7 +145,7 @@ export class RequestServer {
     if (!lockQueue.take(ticket, isWrite, this.#now())) {
       this.#wakeHolder()
       // A write with a short timeout must learn at once whether it may go ahead.
-      if (!isNew || (!isWrite && lockQueue.claim === '')) await this.#wait(ticket)
+      if (!isNew || (!isWrite && lockQueue.claim === '')) await this.#waitForLock(ticket)
       const isNamed = lockQueue.claim !== '' && claim !== undefined
       if (lockQueue.holder !== ticket) return isNamed ? { behind: lockQueue.claim } : 'wait'
     }
@@ -160,21 +160,21 @@ export class RequestServer {
     return this.#lockQueue.holder === ticket && !this.isHeld() ? 'notHeld' : null
   }
 
-  #wait(ticket: Ticket): Promise<void> {
-    this.#waiting.get(ticket)?.()
+  #waitForLock(ticket: Ticket): Promise<void> {
+    this.#lockWaiters.get(ticket)?.()
     return new Promise((resolve) => {
       const wake = (): void => {
         cancelTimer()
-        this.#waiting.delete(ticket)
+        this.#lockWaiters.delete(ticket)
         resolve()
       }
       const cancelTimer = this.#host.runtime.after(askEveryMs, wake)
-      this.#waiting.set(ticket, wake)
+      this.#lockWaiters.set(ticket, wake)
     })
   }
 
   #wakeHolder(): void {
     const { holder } = this.#lockQueue
-    if (holder !== null) this.#waiting.get(holder)?.()
+    if (holder !== null) this.#lockWaiters.get(holder)?.()
   }
 }

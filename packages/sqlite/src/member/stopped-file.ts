@@ -45,7 +45,7 @@ export function checkStoppedFile(folder: string): DatabaseCheck | null {
     damage = 'damaged'
     const problem = new Jobs(engine).checkPages()
     if (problem !== null) return { kind: 'damaged', problem: problem.split(temporary).join(folder) }
-    engine.connection.revise(true)
+    engine.connection.setRevision2(true)
     return { kind: 'intact', index, seed, sum: checksumOf(engine.connection).toString('hex') }
   } catch (error) {
     if (isOutOfSpace(error)) {

@@ -80,16 +80,16 @@ class Session {
 export class Trials {
   readonly #host: TrialHost
   readonly #sessions = new Map<Ticket, Session>()
-  readonly #closing = new Set<Promise<void>>()
+  readonly #closingSessions = new Set<Promise<void>>()
   /** A separate connection for trials on the event loop, so queries never see their changes. */
-  #own: { readonly engine: Engine; readonly trial: Trial } | null = null
-  #holder: Session | null = null
+  #ownConnection: { readonly engine: Engine; readonly trial: Trial } | null = null
+  #lockHolder: Session | null = null
   /** Resolves when all sessions that have asked for the lock have returned it. */
   #queueEnd: Promise<void> = Promise.resolve()
-  #queued = 0
-  #copies = 0
+  #queuedSessions = 0
+  #copyCount = 0
   /** The last ticket whose helper was killed from outside, so that it is retried only once. */
-  #killed: Ticket | null = null
+  #lastKilledTicket: Ticket | null = null
 
   constructor(host: TrialHost) {
     this.#host = host
@@ -110,14 +110,14 @@ export class Trials {
       session = new Session(ticket, place)
       this.#sessions.set(ticket, session)
     }
-    const end = this.#answer(session, request)
+    const end = this.#runWithTimeout(session, request)
     session.request = { key, end }
     return end
   }
 
   /** Makes the trial that holds SQLite's write lock release it soon. */
   yieldLock(): void {
-    const session = this.#holder
+    const session = this.#lockHolder
     if (session === null || session.isBlockingOthers || session.isClosed) return
     session.isBlockingOthers = true
     if (session.isRunning) this.#startGrace(session)
@@ -131,23 +131,27 @@ export class Trials {
 
   /** Ends all trials. Must be called before the file is closed or replaced. */
   async reset(): Promise<void> {
-    const own = this.#own
-    this.#own = null
+    const own = this.#ownConnection
+    this.#ownConnection = null
     for (const session of this.#sessions.values()) this.#close(session)
-    await Promise.all(this.#closing)
+    await Promise.all(this.#closingSessions)
     own?.engine.connection.close()
   }
 
-  async #answer(session: Session, request: TrialRequest): Promise<TrialEnd> {
+  async #runWithTimeout(session: Session, request: TrialRequest): Promise<TrialEnd> {
     const timeoutMs = Math.min(request.timeoutMs, 2 ** 31 - 1)
     const { runtime } = this.#host
-    const tooLate = (): void => this.#close(session, timeoutEnd(session, timeoutMs))
+    const tooLate = (): void => this.#close(session, timeoutOutcome(session, timeoutMs))
     const cancelTimer = session.runsSynchronously ? null : runtime.after(timeoutMs, tooLate)
     session.cancelTimer()
-    const work = this.#work(session, request).catch((error): TrialEnd => {
+    const work = this.#runInSession(session, request).catch((error): TrialEnd => {
       // A helper that was killed from outside is replaced once.
-      if (error.code === 'SIGKILL' && this.#killed !== session.ticket && !session.isClosed) {
-        this.#killed = session.ticket
+      if (
+        error.code === 'SIGKILL' &&
+        this.#lastKilledTicket !== session.ticket &&
+        !session.isClosed
+      ) {
+        this.#lastKilledTicket = session.ticket
         return ['again', session.place]
       }
       const code = /^(SQLITE_|CLOSED)/.test(error.code) ? error.code : 'TRIAL_FAILED'
@@ -163,7 +167,7 @@ export class Trials {
     return end
   }
 
-  async #work(session: Session, request: TrialRequest): Promise<TrialEnd> {
+  async #runInSession(session: Session, request: TrialRequest): Promise<TrialEnd> {
     if (session.run === null) {
       await (session.place === 'copy' ? this.#openCopy(session) : this.#openInFile(session))
     }
@@ -197,20 +201,20 @@ export class Trials {
   /** Resolves when the session has SQLite's write lock, or is closed. Sessions get it in order. */
   #openInFile(session: Session): Promise<void> {
     this.yieldLock()
-    this.#queued += 1
+    this.#queuedSessions += 1
     return new Promise((opened, failed) => {
       const hold = async (): Promise<void> => {
-        this.#queued -= 1
+        this.#queuedSessions -= 1
         if (session.isClosed) return opened()
         const unlocked = new Promise<void>((unlock) => session.cleanUps.push(unlock))
         // Start the helper before taking the lock, because its start takes long.
         if (session.place === 'helper') await this.#lendHelper(session).run(['endTrial'])
         else this.#useOwnConnection(session)
         const returned = this.#host.lock(() => Promise.resolve(opened()).then(() => unlocked))
-        this.#holder = session
-        session.isBlockingOthers = this.#queued > 0
+        this.#lockHolder = session
+        session.isBlockingOthers = this.#queuedSessions > 0
         await returned
-        this.#holder = null
+        this.#lockHolder = null
         // Waiting entries are applied before the next trial takes the lock.
         await new Promise<void>((resolve) => this.#host.runtime.soon(resolve))
       }
@@ -220,26 +224,26 @@ export class Trials {
 
   async #openCopy(session: Session): Promise<void> {
     const { runtime } = this.#host
-    while (this.#copies >= copiesMax && !session.isClosed) await sleep(runtime, graceMsMin)
+    while (this.#copyCount >= copiesMax && !session.isClosed) await sleep(runtime, graceMsMin)
     if (session.isClosed) return
     const path = join(this.#host.directory, `${copyPrefix}${runtime.newId()}`)
-    this.#copies += 1
+    this.#copyCount += 1
     session.cleanUps.push(async () => {
-      this.#copies -= 1
+      this.#copyCount -= 1
       for (const ending of ['', '-journal']) await removePath(path + ending)
     })
     await this.#lendHelper(session).run(['moveToCopy', path])
   }
 
   #useOwnConnection(session: Session): void {
-    if (this.#own === null) {
+    if (this.#ownConnection === null) {
       requireFile(this.#host.current().path)
       const { driver, runtime } = this.#host
       const engine = new Engine(this.#host.current().path, { role: 'server', driver, runtime })
       engine.connection.driver.exec('PRAGMA cache_size = -4000')
-      this.#own = { engine, trial: new Trial(engine, this.#host.procedures) }
+      this.#ownConnection = { engine, trial: new Trial(engine, this.#host.procedures) }
     }
-    const { trial } = this.#own
+    const { trial } = this.#ownConnection
     session.run = (request) => trial.run(request)
     session.cleanUps.push(() => trial.end())
   }
@@ -263,10 +267,10 @@ export class Trials {
     const cleanUp = async (): Promise<void> => {
       // The lock must be returned even if an earlier step fails.
       for (const undo of session.cleanUps.reverse()) await (async () => undo())().catch(() => {})
-      this.#closing.delete(closing)
+      this.#closingSessions.delete(closing)
     }
     const closing = Promise.resolve().then(cleanUp)
-    this.#closing.add(closing)
+    this.#closingSessions.add(closing)
   }
 }
 
@@ -276,7 +280,7 @@ export function tooMuchWork(setting: string, limitMs: number): TrialEnd {
   return ['fatal', 'TOO_MUCH_WORK', `${problem}: ${advice}`, null]
 }
 
-function timeoutEnd({ isRunning }: Session, timeoutMs: number): TrialEnd {
+function timeoutOutcome({ isRunning }: Session, timeoutMs: number): TrialEnd {
   if (isRunning) return tooMuchWork('timeoutMs', timeoutMs)
   const reason = 'it waited for other writes, or for a copy of the database; raise timeoutMs'
   return ['fatal', 'TIMEOUT', `the trial did not begin in time: ${reason}`, null]

@@ -6,7 +6,7 @@ import type { ComponentChildren, JSX } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import { Dialog } from '../shared/dialog.tsx'
 import { base64Of, bytesOf, isJson } from './bytes.ts'
-import { actions, call, isCurrent, post } from './connection.ts'
+import { actionCount, call, isCurrent, post } from './connection.ts'
 import { sentence, size } from './format.ts'
 import { Name, Text } from './parts.tsx'
 
@@ -22,9 +22,9 @@ interface Action {
 }
 
 const pendingAction: Signal<Action | null> = signal(null)
-const report: Signal<string> = signal('')
-const reportMs = 6000
-let reportTimer: ReturnType<typeof setTimeout> | undefined
+const statusMessage: Signal<string> = signal('')
+const statusMessageMs = 6000
+let statusMessageTimer: ReturnType<typeof setTimeout> | undefined
 
 interface ButtonProps {
   /** Creates the action at the click, so that it uses the revision that is shown at that time. */
@@ -51,7 +51,7 @@ export function Confirmations(): JSX.Element {
     <>
       {pendingAction.value !== null && <Confirmation action={pendingAction.value} />}
       <p class="report" role="status">
-        {report.value}
+        {statusMessage.value}
       </p>
     </>
   )
@@ -65,14 +65,14 @@ function Confirmation({ action }: { readonly action: Action }): JSX.Element {
     if (state === 'running') return
     setState('running')
     try {
-      show(await action.run())
+      showStatusMessage(await action.run())
       close()
     } catch (error) {
       // Show the error in the dialog, or in the status line if the dialog was closed meanwhile.
       if (pendingAction.value === action) setState(error as Error)
-      else show(`${action.title} has failed: ${(error as Error).message}.`)
+      else showStatusMessage(`${action.title} has failed: ${(error as Error).message}.`)
     }
-    actions.value += 1
+    actionCount.value += 1
   }
   const onClose = (): void => {
     pendingAction.value = null
@@ -99,22 +99,22 @@ function Confirmation({ action }: { readonly action: Action }): JSX.Element {
   )
 }
 
-function show(text: string): void {
-  report.value = text
-  clearTimeout(reportTimer)
-  reportTimer = setTimeout(() => {
-    report.value = ''
-  }, reportMs)
+function showStatusMessage(text: string): void {
+  statusMessage.value = text
+  clearTimeout(statusMessageTimer)
+  statusMessageTimer = setTimeout(() => {
+    statusMessage.value = ''
+  }, statusMessageMs)
 }
 
-const notJson =
+const notJsonWarning =
   'A program that reads this key as JSON, which is the default, will get an error. ' +
   'In JSON, a text needs double quotes: "dark".'
 
-export function adding(key: string, value: Uint8Array, done: () => void): Action {
+export function addKeyAction(key: string, value: Uint8Array, done: () => void): Action {
   return {
     title: 'Add the key',
-    warning: !isJson(value) && `The value is not JSON. ${notJson}`,
+    warning: !isJson(value) && `The value is not JSON. ${notJsonWarning}`,
     effect: (
       <>
         <Name of={key} /> is created with a value of {size(value.length)}, unless it exists already.
@@ -130,7 +130,7 @@ export function adding(key: string, value: Uint8Array, done: () => void): Action
   }
 }
 
-export function changing(
+export function changeKeyAction(
   key: string,
   old: ShownEntry,
   value: Uint8Array,
@@ -140,7 +140,7 @@ export function changing(
   const endsJson = isJson(bytesOf(old.value)) && !isJson(value)
   return {
     title: endsJson ? 'Save a value that is not JSON' : 'Change the key',
-    warning: endsJson && `The current value is JSON, and the new one is not. ${notJson}`,
+    warning: endsJson && `The current value is JSON, and the new one is not. ${notJsonWarning}`,
     effect: (
       <>
         <Name of={key} /> gets a new value of {size(value.length)}, unless it has changed since
@@ -157,7 +157,7 @@ export function changing(
   }
 }
 
-export function deleting(key: string, { modRevision }: ShownEntry): Action {
+export function deleteKeyAction(key: string, { modRevision }: ShownEntry): Action {
   return {
     title: 'Delete the key',
     effect: (
@@ -171,7 +171,7 @@ export function deleting(key: string, { modRevision }: ShownEntry): Action {
   }
 }
 
-export function releasing({ name, kind, holder, waiterCount }: LockRow): Action {
+export function releaseLockAction({ name, kind, holder, waiterCount }: LockRow): Action {
   const { key, createRevision, instance } = holder
   const client =
     instance === null ? (
@@ -197,7 +197,7 @@ export function releasing({ name, kind, holder, waiterCount }: LockRow): Action 
   }
 }
 
-export function running(task: string): Action {
+export function runTaskAction(task: string): Action {
   return {
     title: 'Run the task now',
     effect: (
@@ -211,7 +211,7 @@ export function running(task: string): Action {
   }
 }
 
-export function retrying(queue: string, job: string): Action {
+export function retryJobAction(queue: string, job: string): Action {
   return {
     title: 'Retry the job',
     effect: (
@@ -224,7 +224,7 @@ export function retrying(queue: string, job: string): Action {
   }
 }
 
-export function cancelling(queue: string, job: string): Action {
+export function cancelJobAction(queue: string, job: string): Action {
   return {
     title: 'Delete the job',
     effect: (
@@ -238,7 +238,7 @@ export function cancelling(queue: string, job: string): Action {
   }
 }
 
-export function transferring(to: string): Action {
+export function transferAction(to: string): Action {
   return {
     title: 'Transfer the leadership',
     effect:
@@ -249,7 +249,7 @@ export function transferring(to: string): Action {
   }
 }
 
-export function backingUp(bytes: number): Action {
+export function backupAction(bytes: number): Action {
   return {
     title: 'Download a backup',
     effect:

@@ -68,7 +68,7 @@ export function indentedJson(text: string): string | null {
 }
 
 /** Matches invisible and reordering characters, except the joiners that scripts and emoji need. */
-const hidden = /((?:(?![ \u200c\u200d])[\p{Cc}\p{Cf}\p{Z}])+)/u
+const invisibleCharacters = /((?:(?![ \u200c\u200d])[\p{Cc}\p{Cf}\p{Z}])+)/u
 
 /**
  * Splits bytes into alternating parts: plain text, then escapes. Input that is not UTF-8 is shown
@@ -76,7 +76,8 @@ const hidden = /((?:(?![ \u200c\u200d])[\p{Cc}\p{Cf}\p{Z}])+)/u
  */
 export function partsOf(given: Uint8Array | string, hasLines: boolean): string[] {
   const text = typeof given === 'string' ? given : textOf(given)
-  const parts = text?.split(hidden) ?? atob(base64Of(given as Uint8Array)).split(/([^ -~]+)/)
+  const parts =
+    text?.split(invisibleCharacters) ?? atob(base64Of(given as Uint8Array)).split(/([^ -~]+)/)
   const escaped = (character: string): string => {
     if (hasLines && text !== null && /[\n\t]/.test(character)) return character
     const code = character.codePointAt(0) ?? 0

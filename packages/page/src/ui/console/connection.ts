@@ -28,12 +28,12 @@ export const hasPort: ReadonlySignal<boolean> = computed(() => {
 })
 
 /** Counts the user's actions. Each increment makes the page reload its data. */
-export const actions: Signal<number> = signal(0)
+export const actionCount: Signal<number> = signal(0)
 
 /** The timeout of a health request. The server can need 1.5 s if a member does not answer. */
 const healthTimeoutMs = 2500
 
-const noAnswer = 'the server of this console does not answer'
+const noAnswerMessage = 'the server of this console does not answer'
 
 const refreshMs = 1000
 
@@ -44,7 +44,7 @@ const pauseFactor = 5
 export async function post(name: string, request: object, signal?: AbortSignal): Promise<Response> {
   const settings = { method: 'POST', body: JSON.stringify(request), signal: signal ?? null }
   const response = await fetch(`console/${name}?token=${token()}`, settings).catch(() => {
-    throw new Error(noAnswer)
+    throw new Error(noAnswerMessage)
   })
   if (response.ok) return response
   const reason = await response.text()
@@ -65,7 +65,7 @@ function sleep(ms: number): Promise<void> {
 }
 
 /** Resolves when the tab is visible, so that a background tab sends no requests. */
-async function visible(): Promise<void> {
+async function untilTabIsVisible(): Promise<void> {
   while (document.hidden) {
     await new Promise((resolve) => {
       document.addEventListener('visibilitychange', resolve, { once: true })
@@ -88,7 +88,7 @@ export async function followHealth(): Promise<void> {
       lostSince.value ??= askedAt
       await sleep(refreshMs)
     }
-    await visible()
+    await untilTabIsVisible()
   }
 }
 
@@ -117,17 +117,17 @@ export function useLive<Name extends CallName>(
         if (ended.signal.aborted) return
         setLast((before) => {
           // While the server does not answer, the page keeps the last data and marks it as stale.
-          const isKept = live.problem === noAnswer && before?.asked === asked
+          const isKept = live.problem === noAnswerMessage && before?.asked === asked
           return isKept ? before : { ...live, asked }
         })
         await sleep(
           Math.max(refreshMs, Math.min(pauseFactor * (performance.now() - began), 10_000)),
         )
-        await visible()
+        await untilTabIsVisible()
       }
     }
     void repeat()
     return () => ended.abort()
-  }, [name, asked, actions.value])
+  }, [name, asked, actionCount.value])
   return last?.asked === asked ? last : { answer: null, problem: null }
 }

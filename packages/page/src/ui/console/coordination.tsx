@@ -2,7 +2,7 @@
 import type { LockCandidate, LockRow } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { ActionButton, releasing } from './actions.tsx'
+import { ActionButton, releaseLockAction } from './actions.tsx'
 import { health, useLive } from './connection.ts'
 import { count, duration } from './format.ts'
 import { InstanceName, Missing, Name, Table, ValueStart } from './parts.tsx'
@@ -29,7 +29,7 @@ export function Locks(): JSX.Element {
           items={lock.waiters.map((one) => <Candidate key={one.key} of={one} />)}
         />
       ),
-      '': <ActionButton action={() => releasing(lock)}>Release…</ActionButton>,
+      '': <ActionButton action={() => releaseLockAction(lock)}>Release…</ActionButton>,
     },
   }))
   return (

@@ -1,7 +1,7 @@
 /** The health line, with the findings and their remedies below it. */
 import type { Health, ShownFinding } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
-import { ActionButton, releasing } from './actions.tsx'
+import { ActionButton, releaseLockAction } from './actions.tsx'
 import { health, lostSince, refusal } from './connection.ts'
 import { time } from './format.ts'
 import { linkTo, place } from './place.ts'
@@ -30,7 +30,7 @@ export function verdict(): Verdict {
   return { level, line: problems.map(({ text }) => text).join(' · '), detail }
 }
 
-const marks = { good: '✓', warning: '!', bad: '✕', unknown: '?' } as const
+const levelSymbols = { good: '✓', warning: '!', bad: '✕', unknown: '?' } as const
 
 export function HealthLine(): JSX.Element {
   const { level, line, detail } = verdict()
@@ -38,7 +38,7 @@ export function HealthLine(): JSX.Element {
   return (
     <section class={`health ${level}`} aria-label="Health">
       <span class="sign" aria-hidden="true">
-        {marks[level]}
+        {levelSymbols[level]}
       </span>
       <div class="line">
         <h2 aria-live="polite">{line}</h2>
@@ -60,18 +60,18 @@ function Findings({ of: { findings } }: { readonly of: Health }): JSX.Element {
   const folded = notes.filter(isRoutine)
   return (
     <div class="findings">
-      <ul>{[...faults, ...notes.filter((one) => !isRoutine(one))].map(itemOf)}</ul>
+      <ul>{[...faults, ...notes.filter((one) => !isRoutine(one))].map(findingItem)}</ul>
       {folded.length > 0 && (
         <details>
           <summary>More</summary>
-          <ul>{folded.map(itemOf)}</ul>
+          <ul>{folded.map(findingItem)}</ul>
         </details>
       )}
     </div>
   )
 }
 
-function itemOf(finding: ShownFinding, at: number): JSX.Element {
+function findingItem(finding: ShownFinding, at: number): JSX.Element {
   const { server, weight, text, lock, task, queue } = finding
   const view = task !== undefined ? 'tasks' : queue !== undefined ? 'queues' : null
   return (
@@ -81,7 +81,7 @@ function itemOf(finding: ShownFinding, at: number): JSX.Element {
         {text}
       </span>
       {lock !== undefined && !health.value?.isLimited && (
-        <ActionButton action={() => releasing(lock)}>Release…</ActionButton>
+        <ActionButton action={() => releaseLockAction(lock)}>Release…</ActionButton>
       )}
       {view !== null && place.value.view !== view && <a href={linkTo({ view })}>Show the {view}</a>}
     </li>

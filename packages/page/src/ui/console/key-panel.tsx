@@ -2,11 +2,11 @@
 import type { KeyDetails, ShownEntry } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
-import { ActionButton, changing, deleting } from './actions.tsx'
+import { ActionButton, changeKeyAction, deleteKeyAction } from './actions.tsx'
 import { bytesOf, bytesOfHex, hexOf, indentedJson, isJson, textOf } from './bytes.ts'
 import { isCurrent, useLive } from './connection.ts'
 import { size } from './format.ts'
-import { Missing, Name, startOf, Text, ValueStart } from './parts.tsx'
+import { Missing, Name, Text, truncateUtf8, ValueStart } from './parts.tsx'
 import { linkTo, place } from './place.ts'
 
 /** A value longer than this is truncated for display, except in the editor. */
@@ -52,7 +52,7 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
               >
                 Edit
               </button>
-              <ActionButton action={() => deleting(name, entry)}>Delete…</ActionButton>
+              <ActionButton action={() => deleteKeyAction(name, entry)}>Delete…</ActionButton>
             </>
           ) : (
             <span class="flag">An earlier value</span>
@@ -64,14 +64,14 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
   )
 }
 
-const forms = ['Text', 'JSON', 'Bytes'] as const
+const valueFormats = ['Text', 'JSON', 'Bytes'] as const
 
 function Value(props: { readonly entry: ShownEntry; readonly children: JSX.Element }): JSX.Element {
   const { value, version, createRevision, modRevision, lease } = props.entry
-  const [chosen, setChosen] = useState<(typeof forms)[number] | null>(null)
+  const [chosen, setChosen] = useState<(typeof valueFormats)[number] | null>(null)
   const { length, shown } = useMemo(() => {
     const all = bytesOf(value)
-    const start = startOf(all, shownBytesMax)
+    const start = truncateUtf8(all, shownBytesMax)
     const text = textOf(start)
     const json = text === null || start.length < all.length ? null : indentedJson(text)
     return { length: all.length, shown: { Text: text, JSON: json, Bytes: hexOf(start) } }
@@ -86,7 +86,7 @@ function Value(props: { readonly entry: ShownEntry; readonly children: JSX.Eleme
       </p>
       <div class="tools">
         <div class="switch" role="group" aria-label="Form of the value">
-          {forms.map((one) => (
+          {valueFormats.map((one) => (
             <button
               key={one}
               type="button"
@@ -151,7 +151,7 @@ function Editor({ name, old, now, onEnd }: EditorProps): JSX.Element {
           {hints.filter(Boolean).join(' ')}
         </span>
         <ActionButton
-          action={() => changing(name, old, value as Uint8Array, onEnd)}
+          action={() => changeKeyAction(name, old, value as Uint8Array, onEnd)}
           isPossible={value !== null && isCurrent.value}
         >
           Save…
@@ -164,7 +164,7 @@ function Editor({ name, old, now, onEnd }: EditorProps): JSX.Element {
   )
 }
 
-const historyEnds = {
+const historyEndTexts = {
   created: '',
   compacted: 'Earlier values are compacted.',
   limit: 'Only the last 20 values are listed.',
@@ -197,7 +197,7 @@ function History({ of, revision, onSelect }: HistoryProps): JSX.Element | null {
           )
         })}
       </ol>
-      {of.historyEnd !== 'created' && <p class="soft">{historyEnds[of.historyEnd]}</p>}
+      {of.historyEnd !== 'created' && <p class="soft">{historyEndTexts[of.historyEnd]}</p>}
     </>
   )
 }

@@ -1,7 +1,7 @@
 /** The form for a new key. */
 import type { JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { ActionButton, adding } from './actions.tsx'
+import { ActionButton, addKeyAction } from './actions.tsx'
 import { base64Of, bytesOf, isJson, textOf } from './bytes.ts'
 import { isCurrent } from './connection.ts'
 import { linkToKey, place } from './place.ts'
@@ -45,7 +45,7 @@ export function NewKey({ onEnd }: { readonly onEnd: () => void }): JSX.Element {
           {text !== '' && !isJson(value) && 'The value is not JSON.'}
         </span>
         <ActionButton
-          action={() => adding(key, value, added)}
+          action={() => addKeyAction(key, value, added)}
           isPossible={name !== '' && isCurrent.value}
         >
           Save…

@@ -1,7 +1,7 @@
 /** The first view: the members, the plots of the last minutes, and the events. */
 import type { Health, MemberRow } from '@kontiki/server/internal/console/messages.js'
 import type { ComponentChildren, JSX } from 'preact'
-import { ActionButton, backingUp, transferring } from './actions.tsx'
+import { ActionButton, backupAction, transferAction } from './actions.tsx'
 import { hasPort } from './connection.ts'
 import { count, date, duration, milliseconds, size, time } from './format.ts'
 import { Table } from './parts.tsx'
@@ -23,7 +23,7 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
       <div class="heading">
         <h2>Members</h2>
         {health.isRoot && !health.isLimited && hasPort.value && (
-          <ActionButton action={() => backingUp(store.bytes)}>Backup…</ActionButton>
+          <ActionButton action={() => backupAction(store.bytes)}>Backup…</ActionButton>
         )}
       </div>
       <Table name="Members" rows={rows} />
@@ -68,7 +68,7 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
 const diskTexts = { well: 'ok', full: 'full', silent: 'hangs' } as const
 
 /** Formats a certificate's expiry. The year 9999 means that it never expires. */
-function validity(expiresAt: number): string {
+function expiryText(expiresAt: number): string {
   return new Date(expiresAt).getUTCFullYear() === 9999 ? 'no expiry' : `until ${date(expiresAt)}`
 }
 
@@ -101,10 +101,14 @@ function cellsOf(member: MemberRow, health: Health): Record<string, ComponentChi
     Uptime: known(duration(figures?.uptimeMs ?? 0)),
     Version: known(figures?.version),
     Certificate: known(
-      expiresAt === null ? <span class="absent">no TLS</span> : marked(isSoon, validity(expiresAt)),
+      expiresAt === null ? (
+        <span class="absent">no TLS</span>
+      ) : (
+        marked(isSoon, expiryText(expiresAt))
+      ),
     ),
     '': canLead && (
-      <ActionButton action={() => transferring(id)} label={`Make leader: ${id}`}>
+      <ActionButton action={() => transferAction(id)} label={`Make leader: ${id}`}>
         Make leader…
       </ActionButton>
     ),

@@ -25,7 +25,7 @@ export function Text({ of, hasLines = false }: TextProps): JSX.Element {
 /** Shows a key, which is passed in base64. */
 export function Name({ of }: { readonly of: string }): JSX.Element {
   const bytes = bytesOf(of)
-  const start = startOf(bytes, nameBytesMax)
+  const start = truncateUtf8(bytes, nameBytesMax)
   return (
     <>
       <Text of={start} />
@@ -35,7 +35,7 @@ export function Name({ of }: { readonly of: string }): JSX.Element {
 }
 
 /** Truncates bytes to at most `length`, without splitting a UTF-8 character. */
-export function startOf(bytes: Uint8Array, length: number): Uint8Array {
+export function truncateUtf8(bytes: Uint8Array, length: number): Uint8Array {
   let end = length
   while (end > length - 3 && (bytes[end] ?? 0) >> 6 === 2) end -= 1
   return bytes.subarray(0, end)

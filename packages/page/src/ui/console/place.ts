@@ -10,7 +10,7 @@ export interface Place {
   readonly key: string
 }
 
-function read(): Place {
+function placeFromUrl(): Place {
   const fields = new URLSearchParams(location.hash.slice(1))
   const bytes = (name: string): string => {
     const text = fields.get(name) ?? ''
@@ -20,10 +20,10 @@ function read(): Place {
   return { view, prefix: bytes('prefix'), from: bytes('from'), key: bytes('key') }
 }
 
-export const place: Signal<Place> = signal(read())
+export const place: Signal<Place> = signal(placeFromUrl())
 
 addEventListener('hashchange', () => {
-  place.value = read()
+  place.value = placeFromUrl()
 })
 
 export function linkTo(target: Partial<Place>): string {

@@ -2,7 +2,7 @@
 import type { QueueRow } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { ActionButton, cancelling, retrying } from './actions.tsx'
+import { ActionButton, cancelJobAction, retryJobAction } from './actions.tsx'
 import { useLive } from './connection.ts'
 import { count, duration, time } from './format.ts'
 import { Missing, Table, Text, ValueStart } from './parts.tsx'
@@ -79,8 +79,8 @@ function FailedJobs({ of: { name, failed } }: { readonly of: QueueRow }): JSX.El
       'Failed at': failedAt && time(failedAt),
       '': (
         <>
-          <ActionButton action={() => retrying(name, id)}>Retry…</ActionButton>{' '}
-          <ActionButton action={() => cancelling(name, id)}>Cancel…</ActionButton>
+          <ActionButton action={() => retryJobAction(name, id)}>Retry…</ActionButton>{' '}
+          <ActionButton action={() => cancelJobAction(name, id)}>Cancel…</ActionButton>
         </>
       ),
     },

@@ -1,7 +1,7 @@
 /** The view of scheduled tasks: when each runs, and how its last run has ended. */
 import type { TaskRow } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
-import { ActionButton, running } from './actions.tsx'
+import { ActionButton, runTaskAction } from './actions.tsx'
 import { health, isCurrent, useLive } from './connection.ts'
 import { count, duration, time } from './format.ts'
 import { InstanceName, Missing, Table, Text } from './parts.tsx'
@@ -25,7 +25,7 @@ export function Tasks(): JSX.Element {
       Result: task.last && <Result of={task} />,
       '': (
         <ActionButton
-          action={() => running(task.name)}
+          action={() => runTaskAction(task.name)}
           label={`Run now: ${task.name}`}
           isPossible={
             isCurrent.value && task.schedule !== null && !task.running && !task.isRequested

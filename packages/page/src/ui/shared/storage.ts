@@ -1,22 +1,22 @@
 /** Values that survive a reload. If the browser blocks site data, they last until the reload. */
 
-type Area = 'localStorage' | 'sessionStorage'
+type StorageArea = 'localStorage' | 'sessionStorage'
 
-const unsaved: Map<string, string> = new Map()
+const unsavedValues: Map<string, string> = new Map()
 
-export function load(area: Area, key: string): string | null {
+export function load(area: StorageArea, key: string): string | null {
   try {
-    return unsaved.get(key) ?? window[area].getItem(key)
+    return unsavedValues.get(key) ?? window[area].getItem(key)
   } catch {
     return null
   }
 }
 
-export function save(area: Area, key: string, value: string): void {
+export function save(area: StorageArea, key: string, value: string): void {
   try {
     window[area].setItem(key, value)
-    unsaved.delete(key)
+    unsavedValues.delete(key)
   } catch {
-    unsaved.set(key, value)
+    unsavedValues.set(key, value)
   }
 }

@@ -21,7 +21,7 @@ import {
   type WatchOptions,
   watch,
 } from './operations.ts'
-import { base, type KvReply, type KvSettings, run, say } from './run.ts'
+import { type KvReply, type KvSettings, kvSubcommand, printNotice, run } from './run.ts'
 import { parseTransaction, transact } from './transaction.ts'
 import { readValue } from './values.ts'
 
@@ -61,11 +61,15 @@ function readCommands(): Command[] {
       .action((prefix, given: KvSettings & ListOptions & { keysOnly?: true }) =>
         run(given, 'list', prefix, false, async (context) => {
           const reply = await list(context, prefix, { ...given, keysOnly: given.keysOnly ?? false })
-          if (!given.json) hint(reply)
+          if (!given.json) printNextPageHint(reply)
           return reply
         }),
       ),
-    base('watch', 'Prints each change of a key, one per line, until it is interrupted.', false)
+    kvSubcommand(
+      'watch',
+      'Prints each change of a key, one per line, until it is interrupted.',
+      false,
+    )
       .argument('<key>')
       .option('--prefix', 'watch all keys that begin with this one')
       .option('--from-revision <number>', 'begin with an earlier change', nonNegativeInteger)
@@ -78,7 +82,7 @@ function readCommands(): Command[] {
 
 function changeCommands(): Command[] {
   return [
-    withExpectOptions(base('put', 'Sets the value of a key.'))
+    withExpectOptions(kvSubcommand('put', 'Sets the value of a key.'))
       .argument('<key>')
       .argument('<value>', valueArgument)
       .addOption(
@@ -89,7 +93,7 @@ function changeCommands(): Command[] {
           return put(context, key, await readValue(value, given.encoding, process.stdin), given)
         }),
       ),
-    base('cas', 'Sets a value if the key still has the old one.')
+    kvSubcommand('cas', 'Sets a value if the key still has the old one.')
       .argument('<key>')
       .argument('<old>', 'the value that the key must have')
       .argument('<value>', valueArgument)
@@ -103,13 +107,13 @@ function changeCommands(): Command[] {
         })
       }),
     deleteCommand(),
-    base('incr', 'Adds to the number in a key, and prints the sum.')
+    kvSubcommand('incr', 'Adds to the number in a key, and prints the sum.')
       .argument('<key>')
-      .argument('[by]', 'the number to add', integer, 1)
+      .argument('[by]', 'the number to add', parseInteger, 1)
       .action((key, by, given: KvSettings) =>
         run(given, 'incr', key, true, (context) => increment(context, key, by)),
       ),
-    base('append', 'Appends to the value of a key.')
+    kvSubcommand('append', 'Appends to the value of a key.')
       .argument('<key>')
       .argument('<value>', valueArgument)
       .action((key, value, given: KvSettings) =>
@@ -122,7 +126,7 @@ function changeCommands(): Command[] {
 
 function deleteCommand(): Command {
   type Flags = KvSettings & KeyExpectation & { prefix?: true; allowEmpty?: true }
-  return withExpectOptions(base('delete', 'Removes a key, or all keys with a prefix.'))
+  return withExpectOptions(kvSubcommand('delete', 'Removes a key, or all keys with a prefix.'))
     .alias('del')
     .argument('<key>')
     .addOption(
@@ -144,7 +148,7 @@ function deleteCommand(): Command {
 
 /** Creates `kv txn`, which takes the argument of `store.transaction` as JSON. */
 function transactionCommand(): Command {
-  return base('txn', 'Carries out several operations at once, if all conditions hold.')
+  return kvSubcommand('txn', 'Carries out several operations at once, if all conditions hold.')
     .argument('<transaction>', 'JSON as in the example, or - to read it from standard input')
     .addHelpText(
       'after',
@@ -165,14 +169,14 @@ conditions do not hold, the exit status is 3.`,
     )
 }
 
-function hint({ json }: KvReply): void {
+function printNextPageHint({ json }: KvReply): void {
   const { next } = json as { readonly next: string | null }
   if (next === null) return
-  say(`there are more keys; continue with --after ${JSON.stringify(next)}`)
+  printNotice(`there are more keys; continue with --after ${JSON.stringify(next)}`)
 }
 
 function readCommand(name: string, what: string): Command {
-  return base(name, what).addOption(
+  return kvSubcommand(name, what).addOption(
     new Option('--consistency <kind>', 'stale: read from any server, perhaps an old value')
       .choices(['linearizable', 'lease', 'stale'])
       .default('linearizable'),
@@ -202,7 +206,7 @@ function deprecatedOption(flags: string): Option {
   return new Option(flags).argParser(nonNegativeInteger).hideHelp()
 }
 
-function integer(text: string): number {
+function parseInteger(text: string): number {
   const value = /^[+-]?\d{1,16}$/.test(text) ? Number(text) : Number.NaN
   if (Number.isSafeInteger(value)) return value
   throw new InvalidArgumentError('It must be a whole number of at most 2^53 - 1.')

@@ -4,12 +4,12 @@
  */
 import { StoreError } from 'kontiki'
 import { jsonCodec } from 'kontiki/internal/state-machine'
-import { type OperationContext, say } from './run.ts'
+import { type OperationContext, printNotice } from './run.ts'
 
 const json = jsonCodec()
 
 /** Whether a program's JSON codec can decode the value. An empty value decodes as `undefined`. */
-function isReadable(value: Uint8Array): boolean {
+function decodesAsJson(value: Uint8Array): boolean {
   try {
     json.decode(value)
     return true
@@ -20,10 +20,10 @@ function isReadable(value: Uint8Array): boolean {
 
 /** Warns if a JSON value is replaced by one that is not JSON. Returns whether it warned. */
 export function warnOfLostJson(key: string, before: Uint8Array | null, after: Uint8Array): boolean {
-  if (before === null || before.length === 0 || isReadable(after) || !isReadable(before)) {
+  if (before === null || before.length === 0 || decodesAsJson(after) || !decodesAsJson(before)) {
     return false
   }
-  say(
+  printNotice(
     `warning: ${key} holds JSON, but the new value is not JSON, so programs that expect JSON ` +
       `cannot read it. A JSON string needs double quotes, as in '"dark"'.`,
   )
@@ -36,7 +36,7 @@ export async function warnBeforePut(
   key: string,
   value: Uint8Array,
 ): Promise<void> {
-  if (isReadable(value)) return
+  if (decodesAsJson(value)) return
   try {
     warnOfLostJson(key, (await store.get(key, settings()))?.value ?? null, value)
   } catch (error) {

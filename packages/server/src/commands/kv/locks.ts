@@ -15,13 +15,13 @@ import { duration } from '../../cli/arguments.ts'
 import { printLines } from '../../cli/output.ts'
 import { Interrupted, sleep } from '../../cli/signals.ts'
 import {
-  base,
-  done,
   type KvReply,
   type KvSettings,
-  missing,
+  kvSubcommand,
+  missingReply,
   type OperationContext,
   run,
+  successReply,
 } from './run.ts'
 
 const hourMs = 60 * 60_000
@@ -47,12 +47,12 @@ export function leaseCommand(): Command {
   const command = new Command('lease').description(
     'Grants, renews and ends leases. When a lease ends, its keys are deleted (put --lease).',
   )
-  const grant = base('grant', 'Grants a lease, and prints its id.')
+  const grant = kvSubcommand('grant', 'Grants a lease, and prints its id.')
     .argument('<ttl>', 'how long it lasts if it is not renewed, such as 60s', ttlSeconds)
     .action((ttl: number, given: KvSettings) =>
       run(given, 'lease grant', `${ttl}s`, true, (context) => grantLease(context, ttl)),
     )
-  const keepAlive = base('keep-alive', 'Renews a lease until it is interrupted.', false)
+  const keepAlive = kvSubcommand('keep-alive', 'Renews a lease until it is interrupted.', false)
     .argument('<id>', 'the id of the lease', leaseId)
     .option('--once', 'renew it once')
     .action((id: bigint, given: KvSettings & { once?: true }) =>
@@ -60,12 +60,12 @@ export function leaseCommand(): Command {
         return renewLease(context, id, given.once === true)
       }),
     )
-  const revoke = base('revoke', 'Ends a lease, and deletes its keys.')
+  const revoke = kvSubcommand('revoke', 'Ends a lease, and deletes its keys.')
     .argument('<id>', 'the id of the lease', leaseId)
     .action((id: bigint, given: KvSettings) =>
       run(given, 'lease revoke', idText(id), true, (context) => revokeLease(context, id)),
     )
-  const list = base('list', 'Prints the ids of all leases.').action((given: KvSettings) =>
+  const list = kvSubcommand('list', 'Prints the ids of all leases.').action((given: KvSettings) =>
     run(given, 'lease list', '', false, listLeases),
   )
   for (const one of [grant, keepAlive, revoke, list]) command.addCommand(one)
@@ -78,7 +78,7 @@ async function grantLease(
 ): Promise<KvReply> {
   const id = randomLeaseId()
   await connection.propose({ kind: 'grantLease', leaseId: id, ttlSeconds: ttl }, settings())
-  return done(`${idText(id)}\n`, { kind: 'granted', lease: idText(id), ttlSeconds: ttl })
+  return successReply(`${idText(id)}\n`, { kind: 'granted', lease: idText(id), ttlSeconds: ttl })
 }
 
 async function renewLease(
@@ -91,7 +91,7 @@ async function renewLease(
       const lease = await connection.ask({ kind: 'renewLease', leaseId: id }, settings())
       if (lease.kind !== 'lease') return unexpected(lease)
       const { ttlSeconds } = lease
-      if (isOnce) return done('', { kind: 'renewed', lease: idText(id), ttlSeconds })
+      if (isOnce) return successReply('', { kind: 'renewed', lease: idText(id), ttlSeconds })
       await sleep((ttlSeconds * 1000) / 3, signal)
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
@@ -109,7 +109,7 @@ async function revokeLease(
 ): Promise<KvReply> {
   try {
     await connection.propose({ kind: 'revokeLease', leaseId: id, term: null }, settings())
-    return done('revoked\n', { kind: 'revoked', lease: idText(id) })
+    return successReply('revoked\n', { kind: 'revoked', lease: idText(id) })
   } catch (error) {
     if (error instanceof StoreError && error.code === 'leaseNotFound') return noLease(id)
     throw error
@@ -118,11 +118,11 @@ async function revokeLease(
 
 async function listLeases({ connection, settings }: OperationContext): Promise<KvReply> {
   const leases = (await connection.leaseIds(settings())).leaseIds.map(idText)
-  return done(leases.map((id) => `${id}\n`).join(''), { kind: 'leases', leases })
+  return successReply(leases.map((id) => `${id}\n`).join(''), { kind: 'leases', leases })
 }
 
 function noLease(id: bigint): KvReply {
-  return missing(`lease ${idText(id)}`, { kind: 'absent', lease: idText(id) })
+  return missingReply(`lease ${idText(id)}`, { kind: 'absent', lease: idText(id) })
 }
 
 /* Locks and elections. */
@@ -132,7 +132,7 @@ interface LockSettings extends KvSettings {
 }
 
 function lockingCommand(name: string, what: string): Command {
-  return base(name, what, false)
+  return kvSubcommand(name, what, false)
     .argument('<name>')
     .argument('[command...]', 'after --: a program with its arguments')
     .addOption(
@@ -169,7 +169,7 @@ async function lock(
   let isHeld = false
   const action = (lock: HeldLock): Promise<KvReply> => {
     isHeld = true
-    return hold(context, what, lock, command)
+    return runWhileHeld(context, what, lock, command)
   }
   try {
     return await withFirstOf([ended, limit], (signal) => {
@@ -197,7 +197,7 @@ export function electCommand(): Command {
         const { ttl, candidate } = given
         return context.store
           .election(name)
-          .run((leadership) => hold(context, `the election ${name}`, leadership, command), {
+          .run((leadership) => runWhileHeld(context, `the election ${name}`, leadership, command), {
             ...{ ttl, signal: context.signal },
             ...(candidate === undefined ? {} : { candidate }),
           })
@@ -220,7 +220,7 @@ async function observe({ store, isJson, signal }: OperationContext, name: string
 }
 
 /** Runs a program while a lock or leadership is held. Without a program, waits for a signal. */
-async function hold(
+async function runWhileHeld(
   { isJson, signal }: OperationContext,
   what: string,
   { fencingToken, signal: lost }: HeldLock,

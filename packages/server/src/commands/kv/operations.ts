@@ -17,7 +17,13 @@ import {
 import { bytesOf, putOf, textOf, unexpected } from 'kontiki/internal/store-api'
 import { printLines } from '../../cli/output.ts'
 import { warnBeforePut, warnOfLostJson } from './json-warning.ts'
-import { done, type KvReply, missing, NumberError, type OperationContext } from './run.ts'
+import {
+  type KvReply,
+  missingReply,
+  NumberError,
+  type OperationContext,
+  successReply,
+} from './run.ts'
 import { type Encoding, encodeValue, jsonValue, onOneLine } from './values.ts'
 
 export const defaultLimit = 1000
@@ -47,9 +53,12 @@ export async function get(
   options: { readonly consistency: Consistency; readonly raw: boolean },
 ): Promise<KvReply> {
   const entry = await store.get(key, { ...settings(), consistency: options.consistency })
-  if (entry === null) return absent(key)
+  if (entry === null) return absentKeyReply(key)
   const value = encodeValue(entry.value, encoding)
-  return done(options.raw ? value : Buffer.concat([value, newline]), entryJson(entry, encoding))
+  return successReply(
+    options.raw ? value : Buffer.concat([value, newline]),
+    entryJson(entry, encoding),
+  )
 }
 
 const newline = Buffer.from('\n')
@@ -77,7 +86,7 @@ export async function list(
   }
   const lines = entries.map((entry) => listLine(entry, encoding, keysOnly))
   const shown = entries.map((entry) => (keysOnly ? keyJson(entry) : entryJson(entry, encoding)))
-  return done(lines.join(''), { kind: 'page', entries: shown, next })
+  return successReply(lines.join(''), { kind: 'page', entries: shown, next })
 }
 
 /** Returns the range of the keys that have the prefix and sort after `after`. */
@@ -134,7 +143,7 @@ export async function put(
 ): Promise<KvReply> {
   await warnBeforePut(context, key, value)
   const change = putOf(bytesOf(key), value, lease)
-  return changed(key, await changeIf(context, key, conditionsOf(key, expected), change))
+  return changeReply(key, await changeIf(context, key, conditionsOf(key, expected), change))
 }
 
 export async function compareAndSet(
@@ -147,7 +156,7 @@ export async function compareAndSet(
   const keys = keyRange(key)
   const isExpected = { keys, comparison: 'equal', target: 'value', operand: expected } as const
   const change = putOf(bytesOf(key), value, 0n)
-  return changed(key, await changeIf(context, key, [isExpected], change))
+  return changeReply(key, await changeIf(context, key, [isExpected], change))
 }
 
 export async function append(
@@ -161,7 +170,7 @@ export async function append(
     if (!hasWarned) hasWarned = warnOfLostJson(key, before, after)
     return after
   })
-  return changed(key, { succeeded: true, entry })
+  return changeReply(key, { succeeded: true, entry })
 }
 
 export async function increment(
@@ -171,14 +180,14 @@ export async function increment(
 ): Promise<KvReply> {
   let sum = 0
   const entry = await update(context, key, (before) => {
-    sum = sumOf(before, by)
+    sum = incrementedValue(before, by)
     return Buffer.from(String(sum))
   })
-  return done(`${sum}\n`, { kind: 'incremented', key, value: sum, ...revisionsOf(entry) })
+  return successReply(`${sum}\n`, { kind: 'incremented', key, value: sum, ...revisionsOf(entry) })
 }
 
 /** Adds `by` to a value that holds a decimal integer. A missing value counts as 0. */
-function sumOf(value: Uint8Array | null, by: number): number {
+function incrementedValue(value: Uint8Array | null, by: number): number {
   const text = value === null ? '0' : Buffer.from(value).toString('latin1')
   const before = Number(text)
   if (String(before) !== text) {
@@ -196,8 +205,10 @@ export async function remove(
 ): Promise<KvReply> {
   const change = { kind: 'delete', keys: keyRange(key), withPrevious: false } as const
   const result = await changeIf(context, key, conditionsOf(key, expected), change)
-  if (!result.succeeded) return conflict(key, result.entry)
-  return result.entry === null ? absent(key) : done('deleted\n', { kind: 'deleted', key })
+  if (!result.succeeded) return conflictReply(key, result.entry)
+  return result.entry === null
+    ? absentKeyReply(key)
+    : successReply('deleted\n', { kind: 'deleted', key })
 }
 
 /** Deletes all keys with a prefix in one revision. It succeeds if there are none. */
@@ -206,7 +217,7 @@ export async function removePrefix(
   prefix: string,
 ): Promise<KvReply> {
   const { deleted, revision } = await store.delete({ prefix }, settings())
-  return done(`deleted ${counted(deleted, 'key')}\n`, {
+  return successReply(`deleted ${counted(deleted, 'key')}\n`, {
     kind: 'deleted',
     prefix,
     deleted,
@@ -277,9 +288,9 @@ function entryOf({ key, ...entry }: KeyValue): StoreEntry<Uint8Array> {
   return { ...entry, key: textOf(key) }
 }
 
-function changed(key: string, { succeeded, entry }: ChangeResult): KvReply {
-  if (!succeeded || entry === null) return conflict(key, entry)
-  return done(`${revisionText(entry, process.stdout)}\n`, {
+function changeReply(key: string, { succeeded, entry }: ChangeResult): KvReply {
+  if (!succeeded || entry === null) return conflictReply(key, entry)
+  return successReply(`${revisionText(entry, process.stdout)}\n`, {
     kind: 'changed',
     key,
     ...revisionsOf(entry),
@@ -293,15 +304,15 @@ function revisionText(
   return `version ${version} ${output.isTTY ? 'revision' : 'index'} ${modRevision}`
 }
 
-function conflict(key: string, entry: StoreEntry<Uint8Array> | null): KvReply {
+function conflictReply(key: string, entry: StoreEntry<Uint8Array> | null): KvReply {
   const found = entry === null ? 'does not exist' : `has ${revisionText(entry, process.stderr)}`
   const complaint = `conflict: ${key} ${found}; nothing was changed`
   const current = entry === null ? null : revisionsOf(entry)
   return { output: '', json: { kind: 'conflict', key, current }, complaint }
 }
 
-function absent(key: string): KvReply {
-  return missing(key, { kind: 'absent', key })
+function absentKeyReply(key: string): KvReply {
+  return missingReply(key, { kind: 'absent', key })
 }
 
 function revisionsOf({ version, createRevision, modRevision }: StoreEntry<Uint8Array>): object {

@@ -27,7 +27,7 @@ const defaultTimeoutMs = 5000
 const timeoutMaxMs = 60 * 60_000
 
 /** Creates a `kv` subcommand with the shared options. `hasTimeout` adds `--timeout`. */
-export function base(name: string, what: string, hasTimeout = true): Command {
+export function kvSubcommand(name: string, what: string, hasTimeout = true): Command {
   const command = new Command(name)
     .description(what)
     .addOption(serversOption().makeOptionMandatory())
@@ -79,7 +79,7 @@ export async function run(
   const connection = new StoreClient({
     servers,
     ...accessSettings(settings),
-    ...(settings.verbose ? { trace: (event) => say(describeClientEvent(event)) } : {}),
+    ...(settings.verbose ? { trace: (event) => printNotice(describeClientEvent(event)) } : {}),
   })
   const deadline = performance.now() + (settings.timeout ?? Number.POSITIVE_INFINITY)
   const context: OperationContext = {
@@ -91,18 +91,21 @@ export async function run(
     settings: () => ({ timeoutMs: Math.max(1, deadline - performance.now()), signal }),
   }
   try {
-    answer(settings, await operation(context))
+    printReply(settings, await operation(context))
   } catch (error) {
-    process.exitCode = failed(settings, { name, key, isChange }, error)
+    process.exitCode = reportFailure(settings, { name, key, isChange }, error)
   } finally {
     await connection.close()
   }
 }
 
-function answer({ json }: KvSettings, { output, json: object, complaint, status }: KvReply): void {
+function printReply(
+  { json }: KvSettings,
+  { output, json: object, complaint, status }: KvReply,
+): void {
   if (json && object !== null) printLines([JSON.stringify(object)])
   else if (!json) process.stdout.write(process.stdout.isTTY ? forTerminal(output) : output)
-  if (complaint !== null) say(complaint)
+  if (complaint !== null) printNotice(complaint)
   process.exitCode = status ?? (complaint === null ? 0 : notAsExpectedStatus)
 }
 
@@ -110,12 +113,12 @@ function answer({ json }: KvSettings, { output, json: object, complaint, status 
  * Reports a failure of the cluster or the store, and returns the exit status. Rethrows other
  * errors.
  */
-function failed({ json }: KvSettings, naming: OperationLabel, error: unknown): number {
+function reportFailure({ json }: KvSettings, naming: OperationLabel, error: unknown): number {
   const isKnown = error instanceof KontikiError || error instanceof NumberError
   if (!isKnown) throw error
   const { code, outcome } = error
   const message = withoutCallPrefix(reasonFor(error), naming.key)
-  say(`${naming.name} ${naming.key} failed${effect(naming, outcome)}: ${message}`)
+  printNotice(`${naming.name} ${naming.key} failed${outcomeText(naming, outcome)}: ${message}`)
   if (json) printLines([JSON.stringify({ error: { code, outcome, message } })])
   return error.cause instanceof Interrupted ? error.cause.status : 1
 }
@@ -126,7 +129,7 @@ function withoutCallPrefix(message: string, key: string): string {
   return message.startsWith(subject) ? message.slice(subject.length) : message
 }
 
-function effect({ isChange }: OperationLabel, outcome: KontikiError['outcome']): string {
+function outcomeText({ isChange }: OperationLabel, outcome: KontikiError['outcome']): string {
   if (!isChange) return ''
   if (outcome === 'applied') return ' after it was applied'
   return outcome === 'notApplied'
@@ -134,7 +137,7 @@ function effect({ isChange }: OperationLabel, outcome: KontikiError['outcome']):
     : ', and it is unknown whether it was or will be applied'
 }
 
-export function say(line: string): void {
+export function printNotice(line: string): void {
   complain('kontiki kv', line)
 }
 
@@ -174,10 +177,10 @@ export class NumberError extends Error {
 }
 
 /** Returns the reply for a key or lease that does not exist. */
-export function missing(what: string, json: object): KvReply {
+export function missingReply(what: string, json: object): KvReply {
   return { output: '', json, complaint: `${what} does not exist` }
 }
 
-export function done(output: Uint8Array | string, json: object): KvReply {
+export function successReply(output: Uint8Array | string, json: object): KvReply {
   return { output, json, complaint: null }
 }

@@ -62,14 +62,17 @@ export function jsonValue(
   return { value: Buffer.from(value).toString(shown), encoding: shown }
 }
 
-const named: Readonly<Record<string, string>> = { '\\': '\\\\', '\t': '\\t', '\n': '\\n' }
+const namedEscapes: Readonly<Record<string, string>> = { '\\': '\\\\', '\t': '\\t', '\n': '\\n' }
 
 /** Escapes tabs, line feeds and other control characters in a value. `printf %b` restores it. */
 export function onOneLine(value: Uint8Array, encoding: Encoding): string {
   if (encoding !== 'text') return Buffer.from(value).toString(encoding)
   const text = utf8Decode(value)
   const escapedAs = (bytes: 'utf8' | 'latin1') => (character: string) => {
-    return named[character] ?? Buffer.from(character, bytes).toString('hex').replace(/../g, '\\x$&')
+    return (
+      namedEscapes[character] ??
+      Buffer.from(character, bytes).toString('hex').replace(/../g, '\\x$&')
+    )
   }
   if (text !== null) return printable(text.replaceAll('\\', '\\\\'), escapedAs('utf8'))
   const characters = Buffer.from(value).toString('latin1')

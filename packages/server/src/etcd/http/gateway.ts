@@ -24,7 +24,7 @@ import type { Methods } from '../services/backend.ts'
 /* Paths. */
 
 /** Clients of etcd 3.3 to 3.5 may use `/v3beta/`. */
-const prefix = /^\/v3(beta)?\//
+const pathPrefixPattern = /^\/v3(beta)?\//
 
 /** The methods whose paths do not follow from their names. */
 const irregularPaths: Readonly<Record<string, readonly string[]>> = {
@@ -102,11 +102,11 @@ export class Gateway {
   }
 
   serves(path: string): boolean {
-    return prefix.test(path)
+    return pathPrefixPattern.test(path)
   }
 
   async answer(path: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const route = this.#routes.get(path.replace(prefix, ''))
+    const route = this.#routes.get(path.replace(pathPrefixPattern, ''))
     // Browsers add `Origin` to every POST. Reject it, or any web page could change the store.
     if (request.headers.origin !== undefined) {
       const problem = 'web pages cannot use this API: send the request without the header Origin'
@@ -136,23 +136,23 @@ export class Gateway {
 
 /** Limits the concurrent calls. As in etcd, the whole gateway has the limit of one connection. */
 class CallQueue {
-  readonly #waiting = new Set<() => void>()
-  #free: number
+  readonly #waitingCalls = new Set<() => void>()
+  #freeSlots: number
 
   constructor(callsMax: number) {
-    this.#free = callsMax
+    this.#freeSlots = callsMax
   }
 
   async handle(call: JsonCall): Promise<void> {
-    if (this.#free > 0) this.#free -= 1
+    if (this.#freeSlots > 0) this.#freeSlots -= 1
     else await this.#wait(call.signal)
     try {
       await call.handle()
     } finally {
-      const [next] = this.#waiting
-      if (next === undefined) this.#free += 1
+      const [next] = this.#waitingCalls
+      if (next === undefined) this.#freeSlots += 1
       else {
-        this.#waiting.delete(next)
+        this.#waitingCalls.delete(next)
         next()
       }
     }
@@ -161,15 +161,18 @@ class CallQueue {
   #wait(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     return new Promise((resolve, reject) => {
-      this.#waiting.add(resolve)
-      signal.addEventListener('abort', () => this.#waiting.delete(resolve) && reject(callEnded))
+      this.#waitingCalls.add(resolve)
+      signal.addEventListener(
+        'abort',
+        () => this.#waitingCalls.delete(resolve) && reject(callEnded),
+      )
     })
   }
 }
 
 /** Tracks the memory of calls. Above the limit, the calls that hold the most are disconnected. */
 class CallMemory {
-  readonly #held = new Map<JsonCall, number>()
+  readonly #heldBytesByCall = new Map<JsonCall, number>()
   #freeBytes: number
 
   constructor(bytesMax: number) {
@@ -178,17 +181,17 @@ class CallMemory {
 
   hold(call: JsonCall, bytes: number): void {
     if (!call.isOpen) return
-    this.#held.set(call, (this.#held.get(call) ?? 0) + bytes)
+    this.#heldBytesByCall.set(call, (this.#heldBytesByCall.get(call) ?? 0) + bytes)
     this.#freeBytes -= bytes
     while (this.#freeBytes < 0) {
-      const [largest] = [...this.#held].reduce((a, b) => (b[1] > a[1] ? b : a))
+      const [largest] = [...this.#heldBytesByCall].reduce((a, b) => (b[1] > a[1] ? b : a))
       largest.disconnect()
     }
   }
 
   release(call: JsonCall): void {
-    this.#freeBytes += this.#held.get(call) ?? 0
-    this.#held.delete(call)
+    this.#freeBytes += this.#heldBytesByCall.get(call) ?? 0
+    this.#heldBytesByCall.delete(call)
   }
 }
 
@@ -229,7 +232,7 @@ class JsonCall implements BidirectionalCall {
   #isEnding = false
   #waitingBytes = 0
   /** Resolves when the socket has taken all responses, or the call has ended. */
-  #sent: Promise<void> = Promise.resolve()
+  #allSent: Promise<void> = Promise.resolve()
 
   constructor(
     route: Route,
@@ -310,22 +313,22 @@ class JsonCall implements BidirectionalCall {
     if (!this.isOpen || this.#isEnding) return false
     const message = isLarge(answer) ? answer.message : (answer as Uint8Array)
     const heldBytes = isLarge(answer) ? answer.heldBytes : answer.length
-    this.#hold(heldBytes)
-    this.#sent = this.#sent
+    this.#holdBytes(heldBytes)
+    this.#allSent = this.#allSent
       .then(() => this.#send(message, heldBytes))
       .catch(() => this.disconnect())
     return this.#waitingBytes < waitingBytesMax
   }
 
   async drained(): Promise<void> {
-    await this.#sent
+    await this.#allSent
     this.signal.throwIfAborted()
   }
 
   /** Sends the queued messages, and then ends the response. */
   async end(error: GrpcError | null): Promise<void> {
     this.#isEnding = true
-    await this.#sent
+    await this.#allSent
     if (!this.isOpen) return
     if (error === null) this.#response.end()
     else if (this.#isStreaming) sendStreamError(this.#response, error)
@@ -365,7 +368,7 @@ class JsonCall implements BidirectionalCall {
     return body.toString('utf8', 0, length)
   }
 
-  #hold(bytes: number): void {
+  #holdBytes(bytes: number): void {
     this.#waitingBytes += bytes
     this.#memory.hold(this, bytes)
   }
@@ -379,10 +382,10 @@ class JsonCall implements BidirectionalCall {
       if (!this.isOpen) return
       text += piece
       heldBytes += piece.length
-      this.#hold(piece.length)
+      this.#holdBytes(piece.length)
       if (heldBytes >= bytesMax) {
         await this.#sendChunk(text)
-        this.#hold(-heldBytes)
+        this.#holdBytes(-heldBytes)
         text = ''
         heldBytes = 0
       }
@@ -394,7 +397,7 @@ class JsonCall implements BidirectionalCall {
       this.#response.setHeader('content-length', Buffer.byteLength(text))
     }
     await this.#sendChunk(text)
-    this.#hold(-heldBytes - messageBytes)
+    this.#holdBytes(-heldBytes - messageBytes)
   }
 
   async #sendChunk(text: string): Promise<void> {

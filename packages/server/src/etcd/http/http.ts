@@ -19,11 +19,11 @@ interface Page {
   readonly text: string
 }
 
-function json(status: number, body: Readonly<Record<string, string>>): Page {
+function jsonPage(status: number, body: Readonly<Record<string, string>>): Page {
   return { status, type: 'application/json', text: JSON.stringify(body) }
 }
 
-function plain(status: number, text: string): Page {
+function textPage(status: number, text: string): Page {
   return { status, type: 'text/plain; charset=utf-8', text }
 }
 
@@ -38,7 +38,7 @@ export function httpListener(
     if (gateway?.serves(path)) return gateway.answer(path, request, response)
     const { status, type, text } =
       path === '/metrics'
-        ? plain(200, await metrics.text())
+        ? textPage(200, await metrics.text())
         : await pageAt(member, path, new URLSearchParams(query))
     response.writeHead(status, { ...sharedHeaders, 'content-type': type }).end(text)
   }
@@ -52,7 +52,7 @@ async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams)
   }
   switch (path) {
     case '/version':
-      return json(200, {
+      return jsonPage(200, {
         etcdserver: version,
         etcdcluster: minorVersion,
         storage: minorVersion,
@@ -69,10 +69,10 @@ async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams)
           : isLocal
             ? ''
             : await linearizableReadProblem(member)
-      return json(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
+      return jsonPage(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
     }
     default:
-      return plain(404, 'there is nothing at this path\n')
+      return textPage(404, 'there is nothing at this path\n')
   }
 }
 
@@ -107,8 +107,8 @@ async function probe(
     if (problem !== '') hasFailed = true
     lines.push(problem === '' ? `[+]${name} ok\n` : `[-]${name} failed: ${problem}\n`)
   }
-  if (hasFailed) return plain(503, lines.join(''))
-  return plain(200, query.has('verbose') ? `${lines.join('')}ok\n` : 'ok\n')
+  if (hasFailed) return textPage(503, lines.join(''))
+  return textPage(200, query.has('verbose') ? `${lines.join('')}ok\n` : 'ok\n')
 }
 
 /** Returns why a check fails, or ''. `serializable_read` always passes on a running server. */

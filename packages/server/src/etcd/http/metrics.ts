@@ -16,7 +16,7 @@ import { minorVersion, version } from '../services/status.ts'
 type Sample = readonly [suffix: string, value: number]
 
 /** The description and the values of metrics, by their names. */
-type Table = Readonly<Record<string, readonly [string, number | boolean | readonly Sample[]]>>
+type MetricTable = Readonly<Record<string, readonly [string, number | boolean | readonly Sample[]]>>
 
 /** Counts durations in buckets. The upper bound of each is twice that of the one before. */
 class Histogram {
@@ -55,7 +55,7 @@ export class Metrics {
   readonly #credentials: Credentials | null
   readonly #calls: CountedCalls
   /** The durations of log writes, with etcd's buckets from 1 ms to 8 s. */
-  readonly #saves = new Histogram(0.001, 14)
+  readonly #saveDurations = new Histogram(0.001, 14)
   /** The round-trip times to the other servers, by server id. */
   readonly #roundTrips = new Map<string, Histogram>()
 
@@ -63,7 +63,7 @@ export class Metrics {
     this.#member = member
     this.#credentials = credentials
     this.#calls = calls
-    member.server.on('saved', ({ durationMs }) => this.#saves.add(durationMs))
+    member.server.on('saved', ({ durationMs }) => this.#saveDurations.add(durationMs))
   }
 
   /** Returns the metrics, and measures the round trips for the next call. */
@@ -76,14 +76,14 @@ export class Metrics {
     const status = member.server.status()
     const gauges = { ...raftGauges(status), ...storeGauges(member), ...processGauges(status) }
     return (
-      textOf('gauge', { ...gauges, ...queueTable(queues), ...this.#certificate() }) +
-      textOf('counter', counters(member, status)) +
-      textOf('counter', { ...peerCounters(member), ...callCounters(this.#calls) }) +
-      textOf('histogram', this.#histograms())
+      formatMetrics('gauge', { ...gauges, ...queueTable(queues), ...this.#certificate() }) +
+      formatMetrics('counter', counters(member, status)) +
+      formatMetrics('counter', { ...peerCounters(member), ...callCounters(this.#calls) }) +
+      formatMetrics('histogram', this.#histograms())
     )
   }
 
-  #certificate(): Table {
+  #certificate(): MetricTable {
     if (this.#credentials === null) return {}
     const { validTo } = new X509Certificate(this.#credentials.serverOptions.cert as string)
     const help = 'When the certificate of this member expires.'
@@ -99,12 +99,12 @@ export class Metrics {
     })
   }
 
-  #histograms(): Table {
+  #histograms(): MetricTable {
     const peers = this.#member.peers.status
     const trips = peers.flatMap(({ id }) => {
       return this.#roundTrips.get(id)?.samples(`To="${idOf(id).toString(16)}"`) ?? []
     })
-    const saves = this.#saves.samples()
+    const saves = this.#saveDurations.samples()
     // Leave out methods that were never called, since each would add fourteen lines.
     const calls = [...this.#calls].flatMap(([path, counts]) => {
       return counts.started === 0 ? [] : samplesOf(counts.durations, labelsOf(path, counts))
@@ -117,7 +117,7 @@ export class Metrics {
   }
 }
 
-function raftGauges(status: ServerStatus): Table {
+function raftGauges(status: ServerStatus): MetricTable {
   const peers = (status.peers ?? []).map((peer) => {
     return { ...peer, label: labelText({ peer: peer.id }) }
   })
@@ -155,7 +155,7 @@ function raftGauges(status: ServerStatus): Table {
   }
 }
 
-function storeGauges({ machine }: EtcdBackend): Table {
+function storeGauges({ machine }: EtcdBackend): MetricTable {
   const stats = machine.describe()
   return {
     etcd_server_quota_backend_bytes: ['Maximum size of the store.', stats.quotaBytes],
@@ -171,7 +171,7 @@ function storeGauges({ machine }: EtcdBackend): Table {
   }
 }
 
-function queueTable(survey: QueueSurvey | null): Table {
+function queueTable(survey: QueueSurvey | null): MetricTable {
   if (survey === null) return {}
   const gauges = Object.entries(queueGauges).map(([name, { description, samples }]) => {
     const values = samples(survey).map(([labels, value]) => [labelText(labels), value])
@@ -186,7 +186,7 @@ function labelText(labels: Readonly<Record<string, string>>): string {
   return pairs.length === 0 ? '' : `{${pairs}}`
 }
 
-function processGauges({ eventLoop }: ServerStatus): Table {
+function processGauges({ eventLoop }: ServerStatus): MetricTable {
   const delay = (eventLoop?.longestDelayMs ?? 0) / 1000
   return {
     process_resident_memory_bytes: ['Memory of the process.', process.memoryUsage.rss()],
@@ -195,7 +195,7 @@ function processGauges({ eventLoop }: ServerStatus): Table {
   }
 }
 
-function counters(member: EtcdBackend, { eventLoop }: ServerStatus): Table {
+function counters(member: EtcdBackend, { eventLoop }: ServerStatus): MetricTable {
   const { leaderChanges, failedProposals } = member
   const { puts, deletions } = member.machine.executed
   const { repairs } = member.server.status().cluster ?? {}
@@ -211,7 +211,7 @@ function counters(member: EtcdBackend, { eventLoop }: ServerStatus): Table {
   }
 }
 
-function peerCounters({ peers }: EtcdBackend): Table {
+function peerCounters({ peers }: EtcdBackend): MetricTable {
   const { counters } = peers
   const dropped = counters.sendDroppedNotConnected + counters.sendDroppedQueueFull
   return {
@@ -234,7 +234,7 @@ function labelsOf(path: string, { kind }: CallCounts): string {
   return `grpc_method="${method}",grpc_service="${service}",grpc_type="${kindNames[kind]}"`
 }
 
-function callCounters(calls: CountedCalls): Table {
+function callCounters(calls: CountedCalls): MetricTable {
   const started: Sample[] = []
   const ended: Sample[] = []
   let [received, sent] = [0, 0]
@@ -256,7 +256,7 @@ function callCounters(calls: CountedCalls): Table {
   }
 }
 
-function textOf(type: 'gauge' | 'counter' | 'histogram', table: Table): string {
+function formatMetrics(type: 'gauge' | 'counter' | 'histogram', table: MetricTable): string {
   let text = ''
   for (const [name, [help, values]] of Object.entries(table)) {
     const samples = typeof values === 'object' ? values : [['', Number(values)]]

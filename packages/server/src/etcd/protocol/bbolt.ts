@@ -16,13 +16,13 @@ export type Buckets = Readonly<Record<string, Iterable<BoltItem>>>
 
 const magic = 0xed0cdaed
 const formatVersion = 2
-const kinds = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const
+const pageKinds = { branch: 1, leaf: 2, meta: 4, freeList: 16 } as const
 
 /* The byte offsets of fields. The field `key` holds the distance from an element to its key. */
-const headerAt = { page: 0, kind: 8, count: 10, morePages: 12 } as const
-const leafAt = { isBucket: 0, key: 4, keyLength: 8, valueLength: 12 } as const
-const branchAt = { key: 0, keyLength: 4, page: 8 } as const
-const metaAt = {
+const headerOffsets = { page: 0, kind: 8, count: 10, morePages: 12 } as const
+const leafOffsets = { isBucket: 0, key: 4, keyLength: 8, valueLength: 12 } as const
+const branchOffsets = { key: 0, keyLength: 4, page: 8 } as const
+const metaOffsets = {
   magic: 16,
   version: 20,
   pageBytes: 24,
@@ -42,7 +42,7 @@ const bucketBytes = 16
 /** Returns the checksum of a meta page: 64-bit FNV-1a. */
 function checksumOf(meta: Buffer): bigint {
   let hash = 0xcbf29ce484222325n
-  for (const byte of meta.subarray(metaAt.magic, metaAt.checksum)) {
+  for (const byte of meta.subarray(metaOffsets.magic, metaOffsets.checksum)) {
     hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n)
   }
   return hash
@@ -81,7 +81,7 @@ function* layOutTree(
 ): Generator<BoltNode, Uint8Array> {
   const keys: Buffer[] = []
   const places: number[] = []
-  for (const items of groupsOf(all)) {
+  for (const items of groupIntoNodes(all)) {
     const pages = pagesFor(items.reduce((sum, item) => sum + sizeOf(item), 0))
     yield { kind, page: next.page, pages, items }
     keys.push(items[0]?.key ?? Buffer.alloc(0))
@@ -110,7 +110,7 @@ function pagesFor(itemBytes: number): number {
 }
 
 /** Divides items among nodes. bbolt requires at least two items in every node except a root. */
-function* groupsOf(items: Iterable<BoltItem>): Generator<BoltItem[]> {
+function* groupIntoNodes(items: Iterable<BoltItem>): Generator<BoltItem[]> {
   let full: BoltItem[] = []
   let group: BoltItem[] = []
   let bytes = 0
@@ -132,36 +132,36 @@ function* groupsOf(items: Iterable<BoltItem>): Generator<BoltItem[]> {
 export function* writeBolt(buckets: Buckets, root: BoltNode): Generator<Buffer> {
   yield encodeMeta(0, root)
   yield encodeMeta(1, root)
-  yield emptyPages(freeListPage, kinds.freeList, 1)
+  yield emptyPages(freeListPage, pageKinds.freeList, 1)
   for (const node of layOut(buckets)) yield encodeNode(node)
 }
 
 function emptyPages(page: number, kind: number, pages: number): Buffer {
   const bytes = Buffer.alloc(pages * pageBytes)
-  bytes.set(pointerTo(page), headerAt.page)
-  bytes.writeUInt16LE(kind, headerAt.kind)
-  bytes.writeUInt32LE(pages - 1, headerAt.morePages)
+  bytes.set(pointerTo(page), headerOffsets.page)
+  bytes.writeUInt16LE(kind, headerOffsets.kind)
+  bytes.writeUInt32LE(pages - 1, headerOffsets.morePages)
   return bytes
 }
 
 function encodeMeta(page: number, root: BoltNode): Buffer {
-  const bytes = emptyPages(page, kinds.meta, 1)
-  bytes.writeUInt32LE(magic, metaAt.magic)
-  bytes.writeUInt32LE(formatVersion, metaAt.version)
-  bytes.writeUInt32LE(pageBytes, metaAt.pageBytes)
-  bytes.set(pointerTo(root.page), metaAt.root)
-  bytes.set(pointerTo(freeListPage), metaAt.freeList)
-  bytes.set(pointerTo(root.page + root.pages), metaAt.pages)
-  bytes.writeBigUInt64LE(BigInt(page), metaAt.transaction)
-  bytes.writeBigUInt64LE(checksumOf(bytes), metaAt.checksum)
+  const bytes = emptyPages(page, pageKinds.meta, 1)
+  bytes.writeUInt32LE(magic, metaOffsets.magic)
+  bytes.writeUInt32LE(formatVersion, metaOffsets.version)
+  bytes.writeUInt32LE(pageBytes, metaOffsets.pageBytes)
+  bytes.set(pointerTo(root.page), metaOffsets.root)
+  bytes.set(pointerTo(freeListPage), metaOffsets.freeList)
+  bytes.set(pointerTo(root.page + root.pages), metaOffsets.pages)
+  bytes.writeBigUInt64LE(BigInt(page), metaOffsets.transaction)
+  bytes.writeBigUInt64LE(checksumOf(bytes), metaOffsets.checksum)
   return bytes
 }
 
 function encodeNode({ kind, page, pages, items }: BoltNode): Buffer {
   const isBranch = kind === 'branch'
-  const fieldAt = isBranch ? branchAt : leafAt
-  const bytes = emptyPages(page, isBranch ? kinds.branch : kinds.leaf, pages)
-  bytes.writeUInt16LE(items.length, headerAt.count)
+  const fieldAt = isBranch ? branchOffsets : leafOffsets
+  const bytes = emptyPages(page, isBranch ? pageKinds.branch : pageKinds.leaf, pages)
+  bytes.writeUInt16LE(items.length, headerOffsets.count)
   let end = headerBytes + items.length * elementBytes
   for (const [at, { key, value }] of items.entries()) {
     const element = headerBytes + at * elementBytes
@@ -169,10 +169,10 @@ function encodeNode({ kind, page, pages, items }: BoltNode): Buffer {
     bytes.writeUInt32LE(key.length, element + fieldAt.keyLength)
     bytes.set(key, end)
     end += key.length
-    if (isBranch) bytes.set(value, element + branchAt.page)
+    if (isBranch) bytes.set(value, element + branchOffsets.page)
     else {
-      bytes.writeUInt32LE(Number(kind === 'buckets'), element + leafAt.isBucket)
-      bytes.writeUInt32LE(value.length, element + leafAt.valueLength)
+      bytes.writeUInt32LE(Number(kind === 'buckets'), element + leafOffsets.isBucket)
+      bytes.writeUInt32LE(value.length, element + leafOffsets.valueLength)
       bytes.set(value, end)
       end += value.length
     }
@@ -183,7 +183,7 @@ function encodeNode({ kind, page, pages, items }: BoltNode): Buffer {
 /* Reading. */
 
 export function isBolt(file: ReadableFile): boolean {
-  return file.size >= metaBytes && file.read(metaAt.magic, 4).readUInt32LE() === magic
+  return file.size >= metaBytes && file.read(metaOffsets.magic, 4).readUInt32LE() === magic
 }
 
 /** The depth limit, which no valid tree reaches, since every branch has at least two children. */
@@ -198,11 +198,12 @@ export class BoltReader {
   constructor(file: ReadableFile) {
     this.#file = file
     const first = this.#meta(0)
-    this.#pageBytes = first.readUInt32LE(metaAt.pageBytes)
+    this.#pageBytes = first.readUInt32LE(metaOffsets.pageBytes)
     const second = this.#meta(this.#pageBytes)
-    const isNewer = numberAt(second, metaAt.transaction) > numberAt(first, metaAt.transaction)
+    const isNewer =
+      numberAt(second, metaOffsets.transaction) > numberAt(first, metaOffsets.transaction)
     const visited = new Set<number>()
-    const root = this.#node(numberAt(isNewer ? second : first, metaAt.root), visited)
+    const root = this.#node(numberAt(isNewer ? second : first, metaOffsets.root), visited)
     for (const { key, value } of this.#itemsBelow(root, visited, 0)) {
       if (value.length < bucketBytes) throw damaged(file, 'a bucket is not valid')
       this.#buckets.set(key.toString(), Buffer.from(value))
@@ -229,20 +230,24 @@ export class BoltReader {
   }
 
   *#itemsBelow(node: Buffer, visited: Set<number>, depth: number): Generator<BoltItem> {
-    const kind = this.#part(node, 0, headerBytes).readUInt16LE(headerAt.kind)
-    if ((kind !== kinds.branch && kind !== kinds.leaf) || depth > depthMax) {
+    const kind = this.#sliceOfNode(node, 0, headerBytes).readUInt16LE(headerOffsets.kind)
+    if ((kind !== pageKinds.branch && kind !== pageKinds.leaf) || depth > depthMax) {
       throw damaged(this.#file, 'a page is not part of a tree')
     }
-    for (let at = 0; at < node.readUInt16LE(headerAt.count); at++) {
+    for (let at = 0; at < node.readUInt16LE(headerOffsets.count); at++) {
       const position = headerBytes + at * elementBytes
-      const element = this.#part(node, position, elementBytes)
-      if (kind === kinds.branch) {
-        const child = this.#node(numberAt(element, branchAt.page), visited)
+      const element = this.#sliceOfNode(node, position, elementBytes)
+      if (kind === pageKinds.branch) {
+        const child = this.#node(numberAt(element, branchOffsets.page), visited)
         yield* this.#itemsBelow(child, visited, depth + 1)
       } else {
-        const start = position + element.readUInt32LE(leafAt.key)
-        const key = this.#part(node, start, element.readUInt32LE(leafAt.keyLength))
-        const value = this.#part(node, start + key.length, element.readUInt32LE(leafAt.valueLength))
+        const start = position + element.readUInt32LE(leafOffsets.key)
+        const key = this.#sliceOfNode(node, start, element.readUInt32LE(leafOffsets.keyLength))
+        const value = this.#sliceOfNode(
+          node,
+          start + key.length,
+          element.readUInt32LE(leafOffsets.valueLength),
+        )
         yield { key, value }
       }
     }
@@ -250,19 +255,22 @@ export class BoltReader {
 
   #meta(position: number): Buffer {
     const meta = this.#read(position, metaBytes)
-    const isIntact = meta.readBigUInt64LE(metaAt.checksum) === checksumOf(meta)
-    if (isIntact && meta.readUInt32LE(metaAt.version) === formatVersion) return meta
+    const isIntact = meta.readBigUInt64LE(metaOffsets.checksum) === checksumOf(meta)
+    if (isIntact && meta.readUInt32LE(metaOffsets.version) === formatVersion) return meta
     throw damaged(this.#file, 'its first pages are not valid')
   }
 
   #node(page: number, visited: Set<number>): Buffer {
     const position = page * this.#pageBytes
     const header = this.#read(position, headerBytes)
-    if (visited.has(page) || numberAt(header, headerAt.page) !== page) {
+    if (visited.has(page) || numberAt(header, headerOffsets.page) !== page) {
       throw damaged(this.#file, `page ${page} is in the wrong place`)
     }
     visited.add(page)
-    return this.#read(position, (1 + header.readUInt32LE(headerAt.morePages)) * this.#pageBytes)
+    return this.#read(
+      position,
+      (1 + header.readUInt32LE(headerOffsets.morePages)) * this.#pageBytes,
+    )
   }
 
   #read(position: number, length: number): Buffer {
@@ -270,7 +278,7 @@ export class BoltReader {
     return this.#file.read(position, length)
   }
 
-  #part(node: Buffer, start: number, length: number): Buffer {
+  #sliceOfNode(node: Buffer, start: number, length: number): Buffer {
     if (start + length > node.length) throw damaged(this.#file, 'a key is outside its page')
     return node.subarray(start, start + length)
   }

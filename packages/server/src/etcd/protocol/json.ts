@@ -36,7 +36,7 @@ export const enums: Readonly<Record<string, Readonly<Record<string, readonly str
 }
 
 /** Wraps an integer to its field's 64-bit range. Only member and cluster ids are unsigned. */
-function inRange(message: MessageName, { name, type }: Field, value: bigint): bigint {
+function wrapTo64Bits(message: MessageName, { name, type }: Field, value: bigint): bigint {
   const hasSign = type !== 'id' || name === 'lease' || message.startsWith('Lease')
   return hasSign ? BigInt.asIntN(64, value) : BigInt.asUintN(64, value)
 }
@@ -49,7 +49,7 @@ const requestsMax = 1000
 /** An integer with more characters than this may not fit exactly into a JavaScript number. */
 const exactDigitsMax = 15
 
-function invalid(problem: string): GrpcError {
+function invalidArgument(problem: string): GrpcError {
   return new GrpcError(Status.INVALID_ARGUMENT, problem)
 }
 
@@ -62,7 +62,7 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch (error) {
-    throw invalid(`the request is not valid JSON: ${(error as Error).message}`)
+    throw invalidArgument(`the request is not valid JSON: ${(error as Error).message}`)
   }
 }
 
@@ -82,7 +82,8 @@ function objectTexts(text: string): string[] {
       copied = tokens.lastIndex
     } else if (token === '}' && --depth === 0) {
       texts.push(current + text.slice(copied, tokens.lastIndex))
-      if (texts.length > requestsMax) throw invalid(`send at most ${requestsMax} requests at once`)
+      if (texts.length > requestsMax)
+        throw invalidArgument(`send at most ${requestsMax} requests at once`)
       current = ''
       copied = tokens.lastIndex
     }
@@ -100,9 +101,9 @@ function endOfString(text: string, start: number): number {
 
 /** Converts JSON to a message. Ignores unknown fields, and accepts `prevKv` for `prev_kv`. */
 function messageOf(name: MessageName, json: unknown, depthLeft: number): Record<string, unknown> {
-  if (depthLeft === 0) throw invalid('the request is nested too deeply')
+  if (depthLeft === 0) throw invalidArgument('the request is nested too deeply')
   if (typeof json !== 'object' || json === null || Array.isArray(json)) {
-    throw invalid(`a ${name} must be an object`)
+    throw invalidArgument(`a ${name} must be an object`)
   }
   const message: Record<string, unknown> = {}
   for (const [key, value] of Object.entries(json)) {
@@ -114,7 +115,7 @@ function messageOf(name: MessageName, json: unknown, depthLeft: number): Record<
       if (isMessageName(type)) return messageOf(type, item, depthLeft - 1)
       return scalarOf(name, field, item)
     }
-    if (isRepeated && !Array.isArray(value)) throw invalid(`${key} must be an array`)
+    if (isRepeated && !Array.isArray(value)) throw invalidArgument(`${key} must be an array`)
     message[field.name] = isRepeated ? value.map(convert) : convert(value)
   }
   return message
@@ -124,13 +125,13 @@ function scalarOf(message: MessageName, field: Field, json: unknown): unknown {
   switch (field.type) {
     case 'bytes':
       if (typeof json === 'string' && isBase64(json)) return Buffer.from(json, 'base64')
-      throw invalid(`${field.name} must be a string in base64`)
+      throw invalidArgument(`${field.name} must be a string in base64`)
     case 'text':
       if (typeof json === 'string' && !/\p{Surrogate}/u.test(json)) return json
-      throw invalid(`${field.name} must be a string`)
+      throw invalidArgument(`${field.name} must be a string`)
     case 'flag':
       if (typeof json === 'boolean') return json
-      throw invalid(`${field.name} must be true or false`)
+      throw invalidArgument(`${field.name} must be true or false`)
     case 'id':
       return integerOf(message, field, json)
     default: {
@@ -151,9 +152,9 @@ function integerOf(message: MessageName, field: Field, json: unknown): bigint {
   const text = typeof json === 'string' || typeof json === 'number' ? String(json) : ''
   if (names?.includes(text)) return BigInt(names.indexOf(text))
   const value = /^-?\d{1,20}$/.test(text) ? BigInt(text) : null
-  if (value !== null && value === inRange(message, field, value)) return value
+  if (value !== null && value === wrapTo64Bits(message, field, value)) return value
   const wanted = names === undefined ? 'an integer of 64 bits' : `one of ${names.join(', ')}`
-  throw invalid(`${field.name} must be ${wanted}`)
+  throw invalidArgument(`${field.name} must be ${wanted}`)
 }
 
 /* Responses. */
@@ -190,7 +191,7 @@ function scalarAsJson(message: MessageName, field: Field, value: unknown): strin
   if (value instanceof Uint8Array) {
     return `"${Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64')}"`
   }
-  if (typeof value === 'bigint') return `"${inRange(message, field, value)}"`
+  if (typeof value === 'bigint') return `"${wrapTo64Bits(message, field, value)}"`
   // 64-bit numbers are JSON strings. `hash` is the only 32-bit field, so it stays a number.
   if (typeof value !== 'number' || field.name === 'hash') return JSON.stringify(value)
   return `"${enums[message]?.[field.name]?.[value] ?? value}"`

@@ -418,9 +418,9 @@ export const messages = {
   },
 } as const
 
-type Table = typeof messages
+type MessageTable = typeof messages
 
-export type MessageName = keyof Table
+export type MessageName = keyof MessageTable
 
 type ValueOf<Type> = Type extends keyof Scalars
   ? Scalars[Type]
@@ -438,7 +438,7 @@ type FieldOf<Field> = Field extends readonly [number, infer Type, 'repeated']
 
 /** A received message. A missing field is 0, empty or false, or null if it is a message. */
 export type Message<Name extends MessageName> = {
-  readonly [Field in keyof Table[Name]]: FieldOf<Table[Name][Field]>
+  readonly [Field in keyof MessageTable[Name]]: FieldOf<MessageTable[Name][Field]>
 }
 
 type GivenValue<Type> = Type extends keyof Scalars
@@ -455,7 +455,7 @@ type GivenField<Field> = Field extends readonly [number, infer Type, 'repeated']
 
 /** A message to send. A nested message can also be passed already encoded. */
 export type Given<Name extends MessageName> = {
-  readonly [Field in keyof Table[Name]]?: GivenField<Table[Name][Field]>
+  readonly [Field in keyof MessageTable[Name]]?: GivenField<MessageTable[Name][Field]>
 }
 
 export type Fields = Record<string, unknown>
@@ -482,7 +482,13 @@ interface MessageSchema {
 /** The wire types of protobuf, which are the lowest three bits of a tag. */
 const encodings = { varint: 0, eightBytes: 1, withLength: 2, fourBytes: 5 } as const
 
-const nothing: Readonly<Fields> = { bytes: noBytes, text: '', flag: false, number: 0, id: 0n }
+const scalarDefaults: Readonly<Fields> = {
+  bytes: noBytes,
+  text: '',
+  flag: false,
+  number: 0,
+  id: 0n,
+}
 
 /** The shared default of repeated fields. The decoder replaces it when it reads the first item. */
 const noItems: readonly unknown[] = []
@@ -501,7 +507,7 @@ function schemaOf(
     const hasLength = type !== 'number' && type !== 'id' && type !== 'flag'
     const tag = 8 * number + (hasLength ? encodings.withLength : encodings.varint)
     const isRepeated = repeated !== undefined
-    const missing = isRepeated ? noItems : (nothing[type] ?? null)
+    const missing = isRepeated ? noItems : (scalarDefaults[type] ?? null)
     return { name, type, tag, hasLength, isRepeated, missing }
   })
   const byTag = new Map(fields.map((field) => [field.tag, field]))
@@ -581,7 +587,7 @@ function decodeFields(name: string, bytes: Uint8Array, depthLeft: number): Field
   while (reader.remaining > 0) {
     const tag = reader.number()
     const field = plan.byTag.get(tag)
-    if (field === undefined) skip(reader, tag % 8)
+    if (field === undefined) skipUnknownField(reader, tag % 8)
     else if (!field.isRepeated) message[field.name] = readField(reader, field, depthLeft)
     else {
       const items = message[field.name] as unknown[]
@@ -662,7 +668,7 @@ export function* fieldsIn(name: MessageName, bytes: Uint8Array): Iterable<[Field
 }
 
 /** Skips a field of a newer version of the API. */
-function skip(reader: ByteReader, encoding: number): void {
+function skipUnknownField(reader: ByteReader, encoding: number): void {
   if (encoding === encodings.varint) readInteger(reader)
   else if (encoding === encodings.eightBytes) reader.bytes(8)
   else if (encoding === encodings.withLength) reader.bytes()

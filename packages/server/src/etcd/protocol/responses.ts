@@ -77,10 +77,10 @@ export function listed<Item, Converted>(
   end: number = items.length,
 ): Iterable<Converted> {
   if (end - start <= 1) return end > start ? [convert(items.at(start) as Item)] : []
-  return { [Symbol.iterator]: () => converted(items, convert, start, end) }
+  return { [Symbol.iterator]: () => convertItems(items, convert, start, end) }
 }
 
-function* converted<Item, Converted>(
+function* convertItems<Item, Converted>(
   items: List<Item>,
   convert: (item: Item) => Converted,
   start: number,

@@ -19,14 +19,14 @@ import type { Requester } from './requester.ts'
 export type Alarm = Message<'AlarmMember'>
 
 /* The enums of etcd. */
-const actions = { get: 0, activate: 1, deactivate: 2 } as const
-const kinds = { any: 0, noSpace: 1, corrupt: 2 } as const
+const alarmActions = { get: 0, activate: 1, deactivate: 2 } as const
+const alarmKinds = { any: 0, noSpace: 1, corrupt: 2 } as const
 
 /** The prefix of an alarm's name, which continues with the alarm's kind and the member's id. */
-const prefix = 'alarm '
+const alarmNamePrefix = 'alarm '
 
 /** The maximum number of alarm names. A name stays in the store after its alarm is cleared. */
-const namesMax = 1000
+const alarmNamesMax = 1000
 
 /** Returns the alarms that this member has applied. `isFull`: the store has reached its quota. */
 export function alarmsOf(
@@ -35,7 +35,7 @@ export function alarmsOf(
 ): Alarm[] {
   const raised = raisedAlarms(machine)
   // Alarms of etcd belong to members, so the quota's alarm is attributed to the leader.
-  const ofQuota = { memberID: idOf(leaderId ?? server.id), alarm: kinds.noSpace }
+  const ofQuota = { memberID: idOf(leaderId ?? server.id), alarm: alarmKinds.noSpace }
   const isListed = raised.some((one) => nameOf(one) === nameOf(ofQuota))
   return isFull && !isListed ? [ofQuota, ...raised] : raised
 }
@@ -50,12 +50,13 @@ export function checkAlarms({ machine, ownQuotaBytes }: EtcdBackend, command: St
   if (ownQuotaBytes < Infinity) {
     // Only a smaller local quota is checked here. The store itself enforces the leader's quota.
     const { bytes, quotaBytes } = machine.describe()
-    const needed = ownQuotaBytes < quotaBytes ? spaceFor(command) : 0
+    const needed = ownQuotaBytes < quotaBytes ? bytesAddedBy(command) : 0
     if (needed > 0 && bytes + needed > ownQuotaBytes) throwEtcdError(new StoreError('noSpace'))
   }
   for (const { alarm } of raisedAlarms(machine)) {
-    if (alarm === kinds.noSpace && spaceFor(command) > 0) throwEtcdError(new StoreError('noSpace'))
-    if (alarm === kinds.corrupt && changesData.has(command.kind)) {
+    if (alarm === alarmKinds.noSpace && bytesAddedBy(command) > 0)
+      throwEtcdError(new StoreError('noSpace'))
+    if (alarm === alarmKinds.corrupt && changesData.has(command.kind)) {
       throw etcdError(Status.DATA_LOSS, 'corrupt cluster')
     }
   }
@@ -67,40 +68,40 @@ export async function handleAlarm(
   by: Requester,
   { action, memberID, alarm }: Message<'AlarmRequest'>,
 ): Promise<Alarm[]> {
-  if (action !== actions.get) by.require('root')
+  if (action !== alarmActions.get) by.require('root')
   const { isFull } = await by.ask({ kind: 'stats' }, 'stats')
   const all = alarmsOf(member, isFull)
-  const present = all.filter((one) => alarm === kinds.any || one.alarm === alarm)
-  if (action === actions.get) return present
-  if (alarm !== kinds.noSpace && alarm !== kinds.corrupt) return []
+  const present = all.filter((one) => alarm === alarmKinds.any || one.alarm === alarm)
+  if (action === alarmActions.get) return present
+  if (alarm !== alarmKinds.noSpace && alarm !== alarmKinds.corrupt) return []
   const name = nameOf({ memberID, alarm })
   const names = member.machine.clientUrls
-  if (action === actions.activate) {
-    if (names.size >= namesMax && !names.has(name)) {
+  if (action === alarmActions.activate) {
+    if (names.size >= alarmNamesMax && !names.has(name)) {
       throw etcdError(Status.RESOURCE_EXHAUSTED, 'too many different alarms')
     }
     await member.publishList(name, ['raised'])
     return [{ memberID, alarm }]
   }
-  if (action !== actions.deactivate) return []
+  if (action !== alarmActions.deactivate) return []
   if (names.has(name)) await member.publishList(name, [])
-  if (alarm === kinds.noSpace) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
+  if (alarm === alarmKinds.noSpace) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
   const left = new Set(alarmsOf(member, false).map(nameOf))
   return present.filter((one) => !left.has(nameOf(one)))
 }
 
 export function raiseCorrupt(member: EtcdBackend, memberID: bigint): Promise<void> {
-  return member.publishList(nameOf({ memberID, alarm: kinds.corrupt }), ['raised'])
+  return member.publishList(nameOf({ memberID, alarm: alarmKinds.corrupt }), ['raised'])
 }
 
 function nameOf({ alarm, memberID }: Alarm): string {
-  return `${prefix}${alarm} ${BigInt.asUintN(64, memberID)}`
+  return `${alarmNamePrefix}${alarm} ${BigInt.asUintN(64, memberID)}`
 }
 
 export function raisedAlarms({ clientUrls }: StoreMachine): Alarm[] {
   const raised: Alarm[] = []
   for (const [name, list] of clientUrls) {
-    if (list.length === 0 || !name.startsWith(prefix)) continue
+    if (list.length === 0 || !name.startsWith(alarmNamePrefix)) continue
     const [, alarm, memberID] = /^alarm (\d) (\d+)$/.exec(name) ?? []
     if (memberID !== undefined) raised.push({ alarm: Number(alarm), memberID: BigInt(memberID) })
   }
@@ -117,9 +118,9 @@ const changesData: ReadonlySet<StoreCommand['kind']> = new Set([
 ])
 
 /** Estimates how many bytes a command can add; 0 only if it adds none. */
-function spaceFor(command: StoreCommand | Operation): number {
+function bytesAddedBy(command: StoreCommand | Operation): number {
   if (command.kind === 'put') return 1 + command.key.length + (command.value?.length ?? 0)
   if (command.kind !== 'transaction') return command.kind === 'grantLease' ? 1 : 0
-  const ofAll = (all: readonly Operation[]) => all.reduce((sum, one) => sum + spaceFor(one), 0)
+  const ofAll = (all: readonly Operation[]) => all.reduce((sum, one) => sum + bytesAddedBy(one), 0)
   return Math.max(ofAll(command.success), ofAll(command.failure))
 }

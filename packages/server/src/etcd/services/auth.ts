@@ -66,13 +66,13 @@ function queryMethods(member: EtcdBackend): Methods {
       by.require(access.users.get(by.name)?.roles.includes(role) ? 'user' : 'root')
       const permissions = access.roles.get(role)
       if (permissions === undefined) throw new StoreError('roleNotFound')
-      const perm = (role === root ? [everything] : permissions).map(permissionMessage)
+      const perm = (role === root ? [fullPermission] : permissions).map(permissionMessage)
       return encode('AuthRoleGetResponse', { header, perm })
     }),
   }
 }
 
-const everything: Permission = { type: 'readWrite', keys: everyKey }
+const fullPermission: Permission = { type: 'readWrite', keys: everyKey }
 
 function changeMethods(member: EtcdBackend): Methods {
   const change = <Name extends MessageName>(

@@ -41,13 +41,13 @@ const userMethods =
   /\.(KV|Lease|Lock|Election)\/|\/(Status|Alarm|MemberList|AuthStatus|UserGet|RoleGet)$/
 
 /** The methods whose handlers decide whether they need a user. */
-const openMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
+const optionalUserMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
 
 /** The maximum size of the cache of requesters. A full cache is cleared. */
 const requestersMax = 10_000
 
-function neededFor({ path }: Call): 'user' | 'root' {
-  return userMethods.test(path) || openMethods.test(path) ? 'user' : 'root'
+function accessNeededFor({ path }: Call): 'user' | 'root' {
+  return userMethods.test(path) || optionalUserMethods.test(path) ? 'user' : 'root'
 }
 
 function tokenOf(call: Call): string {
@@ -108,9 +108,9 @@ export class EtcdBackend {
   /** The encoded header fields that rarely change; null if they must be encoded again. */
   #headerStart: Uint8Array | null = null
   /** The read-index request that new reads share; null once it has been sent. */
-  #confirmation: Promise<void> | null = null
+  #sharedReadIndex: Promise<void> | null = null
   /** The `catchUp` promise that the writes of one event-loop turn share; null once it has begun. */
-  #catchingUp: Promise<void> | null = null
+  #sharedCatchUp: Promise<void> | null = null
   /** The last log index when this member started; 0 once that entry is applied. */
   #replayIndex: number
 
@@ -278,7 +278,7 @@ export class EtcdBackend {
       unary: (bytes, call) => {
         if (bytes.length > bytesMax) throw etcdError(...tooLarge)
         this.#admit(call)
-        return this.machine.access.isEnabled || tokenOf(call) !== '' || this.#mustWait(call)
+        return this.machine.access.isEnabled || tokenOf(call) !== '' || this.#mustWaitForUsers(call)
           ? this.#authorize(call).then((by) => handle(bytes, call, by), throwEtcdError)
           : handle(bytes, call, this.#anonymous)
       },
@@ -338,11 +338,11 @@ export class EtcdBackend {
 
   /** Rejects if the client may not call the method at all. */
   async #authorize(call: Call): Promise<Requester> {
-    if (this.#mustWait(call)) await this.#waitForUsers(call)
+    if (this.#mustWaitForUsers(call)) await this.#waitForUsers(call)
     if (this.guard.tokens.isAhead(tokenOf(call))) await this.confirm()
-    if (openMethods.test(call.path)) return this.#anonymous
+    if (optionalUserMethods.test(call.path)) return this.#anonymous
     const by = this.requesterOf(call)
-    const needed = neededFor(call)
+    const needed = accessNeededFor(call)
     const isDenied = this.machine.access.refusalOf(by.principal, needed) === 'permissionDenied'
     // This member may not have applied a new user or role yet.
     if (isDenied && this.#leaderId !== null) await this.confirm()
@@ -351,13 +351,13 @@ export class EtcdBackend {
   }
 
   /** Whether a call must wait until this member's users are up to date. `Status` never waits. */
-  #mustWait(call: Call): boolean {
-    return this.guard.mustWait(neededFor(call)) && !call.path.endsWith('/Status')
+  #mustWaitForUsers(call: Call): boolean {
+    return this.guard.mustWait(accessNeededFor(call)) && !call.path.endsWith('/Status')
   }
 
   async #waitForUsers(call: Call): Promise<void> {
     const deadline = performance.now() + this.timeoutMs
-    while (this.#mustWait(call)) {
+    while (this.#mustWaitForUsers(call)) {
       if (call.signal.aborted || performance.now() > deadline) throw noLeader()
       await delay(20)
     }
@@ -388,23 +388,23 @@ export class EtcdBackend {
    */
   confirm(): Promise<void> {
     // All reads that arrive together wait for one read index.
-    this.#confirmation ??= new Promise((resolve, reject) => {
+    this.#sharedReadIndex ??= new Promise((resolve, reject) => {
       const deadline = performance.now() + this.timeoutMs
       const timer = setTimeout(() => reject(etcdError(...timedOut)), this.timeoutMs)
       queueMicrotask(() => {
-        this.#confirmation = null
+        this.#sharedReadIndex = null
         this.store.whenCurrent((isCurrent) => {
           clearTimeout(timer)
           if (isCurrent) resolve()
-          else this.#askLeader(deadline - performance.now()).then(resolve, reject)
+          else this.#confirmThroughClient(deadline - performance.now()).then(resolve, reject)
         })
       })
     })
-    return this.#confirmation
+    return this.#sharedReadIndex
   }
 
   /** Like `confirm`, through the member's client, which searches for the leader. */
-  async #askLeader(timeoutMs: number): Promise<void> {
+  async #confirmThroughClient(timeoutMs: number): Promise<void> {
     const stats = await this.itself.ask({ kind: 'stats' }, 'stats', Math.max(1, timeoutMs))
     const { compactRevision, accessRevision = 0 } = stats
     await this.catchUp()
@@ -415,12 +415,12 @@ export class EtcdBackend {
 
   /** Resolves when this member has applied every change that its clients have seen. */
   catchUp(): Promise<void> {
-    this.#catchingUp ??= Promise.resolve().then(async () => {
-      this.#catchingUp = null
+    this.#sharedCatchUp ??= Promise.resolve().then(async () => {
+      this.#sharedCatchUp = null
       const { revision } = this
       if (!this.hasApplied(revision)) await this.#whenApplied(revision)
     })
-    return this.#catchingUp
+    return this.#sharedCatchUp
   }
 
   hasApplied(revision: number): boolean {

@@ -19,20 +19,20 @@ export function isBcrypt(hash: string): boolean {
 export function bcryptHashes(cost?: number): OtherHashes {
   return {
     accepts: isBcrypt,
-    repeat: (password, hash) => compute(password, hash.slice(0, saltLength)),
-    create: cost === undefined ? undefined : (password) => compute(password, cost),
+    repeat: (password, hash) => hashInWorker(password, hash.slice(0, saltLength)),
+    create: cost === undefined ? undefined : (password) => hashInWorker(password, cost),
   }
 }
 
-const program = `
+const workerSource = `
   const { parentPort, workerData: { library, password, salt } } = require('node:worker_threads')
   parentPort.postMessage({ bcryptHash: require(library).hashSync(password, salt) })`
 
 /** Hashes in a worker thread, since bcryptjs blocks. A numeric `salt` is the cost of a new salt. */
-async function compute(password: string, salt: string | number): Promise<string> {
+async function hashInWorker(password: string, salt: string | number): Promise<string> {
   const library = createRequire(import.meta.url).resolve('bcryptjs')
   const workerData = { library, password, salt }
-  const worker = new Worker(program, { eval: true, execArgv: [], workerData })
+  const worker = new Worker(workerSource, { eval: true, execArgv: [], workerData })
   for await (const [message] of on(worker, 'message')) {
     // Under `node --watch`, Node sends messages of its own.
     if (typeof message?.bcryptHash === 'string') return message.bcryptHash

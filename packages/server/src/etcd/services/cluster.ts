@@ -53,10 +53,10 @@ export function clusterMethods(
 ): Methods {
   member.guard.allow((question) => isNewServerRequest(member, question))
   const changed = async (id: bigint, next: NextStep, call: Call, by: Requester) => {
-    const members = await change(member, await by.admin('root'), next, call.signal)
+    const members = await changeMembership(member, await by.admin('root'), next, call.signal)
     const details = { address: call.remoteAddress, member: BigInt.asUintN(64, id).toString(16) }
     member.guard.onMembers(call.path.replace(/.*\//, ''), by.principal, details)
-    return listOf(member, members)
+    return memberListResponse(member, members)
   }
   const answer = (list: Given<'MemberListResponse'>) => encode('MemberListResponse', list)
   return {
@@ -64,11 +64,14 @@ export function clusterMethods(
       'MemberListRequest',
       async (request, call, by) => {
         await waitForUrls(member)
-        if (!request.linearizable) return answer(listOf(member, knownMembers(member)))
+        if (!request.linearizable) return answer(memberListResponse(member, knownMembers(member)))
         await member.confirm()
         const done: NextStep = () => ({ kind: 'done' })
         return answer(
-          listOf(member, await change(member, await by.admin('user'), done, call.signal)),
+          memberListResponse(
+            member,
+            await changeMembership(member, await by.admin('user'), done, call.signal),
+          ),
         )
       },
     ),
@@ -82,22 +85,22 @@ export function clusterMethods(
         const id = tagOf(randomBytes(8).toString('hex'), !request.isLearner)
         const addresses = addressesOf(request.peerURLs)
         const added = { id, address: addresses[0], part: 'learner' } as const
-        const list = await changed(idOf(id), addition(added, addresses, rules), call, by)
+        const list = await changed(idOf(id), planAddition(added, addresses, rules), call, by)
         warnIfUrlsDiffer(member, request.peerURLs, warn)
-        return encode('MemberAddResponse', { ...list, member: describe(member, added) })
+        return encode('MemberAddResponse', { ...list, member: memberMessage(member, added) })
       },
     ),
     '/etcdserverpb.Cluster/MemberRemove': member.unary(
       'MemberRemoveRequest',
       ({ ID }, call, by) => {
-        return changed(ID, removal(ID, rules), call, by).then(answer)
+        return changed(ID, planRemoval(ID, rules), call, by).then(answer)
       },
     ),
     '/etcdserverpb.Cluster/MemberUpdate': member.unary(
       'MemberUpdateRequest',
       async (request, call, by) => {
         const addresses = addressesOf(request.peerURLs)
-        const list = await changed(request.ID, update(request.ID, addresses), call, by)
+        const list = await changed(request.ID, planAddressChange(request.ID, addresses), call, by)
         warnIfUrlsDiffer(member, request.peerURLs, warn)
         return answer(list)
       },
@@ -105,7 +108,7 @@ export function clusterMethods(
     '/etcdserverpb.Cluster/MemberPromote': member.unary(
       'MemberPromoteRequest',
       ({ ID }, call, by) => {
-        return changed(ID, promotion(ID, rules), call, by).then(answer)
+        return changed(ID, planPromotion(ID, rules), call, by).then(answer)
       },
     ),
   }
@@ -183,11 +186,14 @@ async function waitForUrls({ server, machine }: EtcdBackend): Promise<void> {
   await waitBriefly(() => server.status().lastApplied >= lastLogIndex)
 }
 
-function listOf(member: EtcdBackend, listed: readonly ListedMember[]): Given<'MemberListResponse'> {
-  return { header: member.header(0), members: listed.map((one) => describe(member, one)) }
+function memberListResponse(
+  member: EtcdBackend,
+  listed: readonly ListedMember[],
+): Given<'MemberListResponse'> {
+  return { header: member.header(0), members: listed.map((one) => memberMessage(member, one)) }
 }
 
-function describe(member: EtcdBackend, listed: ListedMember): Given<'Member'> {
+function memberMessage(member: EtcdBackend, listed: ListedMember): Given<'Member'> {
   return {
     ID: idOf(listed.id),
     name: nameOf(listed.id),
@@ -214,7 +220,7 @@ function addressesOf(urls: readonly string[]): Addresses {
 }
 
 /** Performs a membership change, and returns the resulting members. */
-async function change(
+async function changeMembership(
   { server, ownAddress, timeoutMs }: EtcdBackend,
   admin: AdminSettings,
   next: NextStep,
@@ -240,10 +246,10 @@ async function change(
  * still those for which it was planned. So the checks also hold for concurrent requests.
  */
 
-function addition(added: ListedMember, addresses: Addresses, rules: MembershipRules): NextStep {
+function planAddition(added: ListedMember, addresses: Addresses, rules: MembershipRules): NextStep {
   const { id, address } = added
   return (view): MembershipStep => {
-    const known = find(view, idOf(id))
+    const known = findMember(view, idOf(id))
     // The member was added. Its server may already have started and prepended its name to the id.
     if (known !== undefined && view.isSettled) return { kind: 'done' }
     if (view.isSettled) {
@@ -279,10 +285,10 @@ function requireUnusedAddresses(
   if (isTaken) throw refusal('urlExists')
 }
 
-function removal(memberId: bigint, rules: MembershipRules): NextStep {
+function planRemoval(memberId: bigint, rules: MembershipRules): NextStep {
   let id: string | undefined
   return (view) => {
-    const leaving = find(view, memberId)
+    const leaving = findMember(view, memberId)
     id = leaving?.id ?? id
     if (id === undefined) throw refusal('notFound')
     if (leaving?.part === 'voter' && view.isSettled) checkRemoval(view, leaving, rules)
@@ -305,7 +311,7 @@ function checkRemoval(view: MembersAnswer, leaving: Member, rules: MembershipRul
 }
 
 /** Plans an address change. The new address need not answer yet: the server is moved afterwards. */
-function update(memberId: bigint, addresses: Addresses): NextStep {
+function planAddressChange(memberId: bigint, addresses: Addresses): NextStep {
   return (view) => {
     const { id, address: current } = requireMember(view, memberId)
     requireUnusedAddresses(view, id, addresses)
@@ -315,7 +321,7 @@ function update(memberId: bigint, addresses: Addresses): NextStep {
   }
 }
 
-function promotion(memberId: bigint, rules: MembershipRules): NextStep {
+function planPromotion(memberId: bigint, rules: MembershipRules): NextStep {
   let wasLearner = false
   return (view) => {
     const learner = requireMember(view, memberId)
@@ -328,12 +334,12 @@ function promotion(memberId: bigint, rules: MembershipRules): NextStep {
   }
 }
 
-function find({ members }: MembersAnswer, memberId: bigint): Member | undefined {
+function findMember({ members }: MembersAnswer, memberId: bigint): Member | undefined {
   return members.find(({ id }) => idOf(id) === BigInt.asUintN(64, memberId))
 }
 
 function requireMember(view: MembersAnswer, memberId: bigint): Member {
-  const found = find(view, memberId)
+  const found = findMember(view, memberId)
   if (found === undefined) throw refusal('notFound')
   return found
 }

@@ -24,7 +24,7 @@ export function electionMethods(member: EtcdBackend): Methods {
   return {
     '/v3lockpb.Lock/Lock': member.unary('LockRequest', async ({ name, lease }, call, by) => {
       const candidacy = { name, lease, value: noBytes }
-      const { revision, key } = await win(member, by, candidacy, call.signal)
+      const { revision, key } = await waitUntilElected(member, by, candidacy, call.signal)
       return encode('LockResponse', { header: member.header(revision), key })
     }),
     '/v3lockpb.Lock/Unlock': member.unary('UnlockRequest', async ({ key }, _, by) => {
@@ -34,7 +34,7 @@ export function electionMethods(member: EtcdBackend): Methods {
     '/v3electionpb.Election/Campaign': member.unary(
       'CampaignRequest',
       async (request, call, by) => {
-        const { revision, ...leader } = await win(member, by, request, call.signal)
+        const { revision, ...leader } = await waitUntilElected(member, by, request, call.signal)
         return encode('CampaignResponse', { header: member.header(revision), leader })
       },
     ),
@@ -58,7 +58,7 @@ export function electionMethods(member: EtcdBackend): Methods {
     '/v3electionpb.Election/Observe': member.serverStreaming(
       'LeaderRequest',
       async ({ name }, call, by) => {
-        for await (const [leader, revision] of leaders(by, name, call.signal)) {
+        for await (const [leader, revision] of observeLeaders(by, name, call.signal)) {
           const header = member.header(revision)
           call.write(encode('LeaderResponse', { header, kv: keyValueOf(leader) }))
           await call.drained()
@@ -69,7 +69,7 @@ export function electionMethods(member: EtcdBackend): Methods {
 }
 
 /** Yields each leader's key, with the revision, whenever it changes. A compaction can skip some. */
-async function* leaders(
+async function* observeLeaders(
   { store }: Requester,
   name: Uint8Array,
   signal: AbortSignal,
@@ -117,7 +117,7 @@ interface Winner extends Omit<Candidacy, 'value'> {
 }
 
 /** Waits until a candidate wins. If it has no lease, this member grants one and renews it. */
-async function win(
+async function waitUntilElected(
   member: EtcdBackend,
   by: Requester,
   { name, value, lease }: Candidacy,
@@ -131,13 +131,13 @@ async function win(
     leaseId: lease,
     withPrevious: false,
   })
-  if (lease !== 0n) return compete(by, { name, value, lease }, signal)
+  if (lease !== 0n) return enqueueAndWait(by, { name, value, lease }, signal)
   const { ID: leaseId } = await grantLease(member, by, 0n, ttlSeconds)
   const { itself } = member
   const renew = () => itself.ask({ kind: 'renewLease', leaseId }, 'lease')
   const renewals = setInterval(() => renew().catch(() => {}), ttlMs / 3).unref()
   try {
-    const winner = await compete(by, { name, value, lease: leaseId }, signal)
+    const winner = await enqueueAndWait(by, { name, value, lease: leaseId }, signal)
     await renew()
     signal.throwIfAborted()
     return winner
@@ -153,7 +153,7 @@ async function win(
 }
 
 /** Puts the key of a candidate, and waits until it is the oldest. */
-async function compete(
+async function enqueueAndWait(
   by: Requester,
   { name, value, lease }: Candidacy,
   signal: AbortSignal,
@@ -177,13 +177,13 @@ async function compete(
   } catch (error) {
     // Delete the key, so that a client that gave up cannot win later. Do not retry the deletion: by
     // then, the client may have won with the same key in another call.
-    await change(by, place, deletionOf(place.key)).catch(() => {})
+    await changeIfCandidate(by, place, deletionOf(place.key)).catch(() => {})
     throw error
   }
 }
 
 /** Executes an operation if the key of a candidate still exists. */
-function change(
+function changeIfCandidate(
   by: Requester,
   place: Place,
   operation: Operation,
@@ -207,5 +207,5 @@ function asLeader(
   operation: Operation,
 ): Promise<ResultOf<'transaction'>> {
   const { key, rev } = leaderOf(request)
-  return change(by, { key, revision: rev }, operation)
+  return changeIfCandidate(by, { key, revision: rev }, operation)
 }

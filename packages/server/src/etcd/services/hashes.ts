@@ -37,10 +37,10 @@ export function* hashOf({ machine }: EtcdBackend, revision: number): Steps<numbe
 }
 
 /** The name of the published list that announces a comparison: id, revision and last compaction. */
-const roundName = 'hash round'
+const roundListName = 'hash round'
 
 /** The name of the published list with a member's answer: the comparison's id and its checksum. */
-const answerName = (serverId: string): string => `hash of ${serverId}`
+const answerListName = (serverId: string): string => `hash of ${serverId}`
 
 /** How often a member polls for a new comparison, and for the answers to its own. */
 const pollMs = 500
@@ -66,23 +66,23 @@ interface Round {
 
 export class HashComparison {
   readonly #member: EtcdBackend
-  readonly #everyMs: number
-  #isFirstDue: boolean
+  readonly #intervalMs: number
+  #isStartupCheckDue: boolean
   #beganMs = performance.now()
   /** The last round that this member has begun. */
   #round: Round | null = null
 
   constructor(member: EtcdBackend, { hashCheckMs, checksHashAtStart = false }: HashChecks) {
     this.#member = member
-    this.#everyMs = hashCheckMs || Infinity
-    this.#isFirstDue = checksHashAtStart
+    this.#intervalMs = hashCheckMs || Infinity
+    this.#isStartupCheckDue = checksHashAtStart
   }
 
   /** Runs the comparisons until the member closes. `report` receives each mismatch, and any bug. */
   async run(report: (error: unknown) => void): Promise<void> {
     const { store } = this.#member
     for (;;) {
-      await delay(Math.min(pollMs, this.#everyMs), null, { ref: false })
+      await delay(Math.min(pollMs, this.#intervalMs), null, { ref: false })
       if (store.closed.aborted) return
       if (this.#member.leaderId === null || this.#member.isReplaying) continue
       try {
@@ -101,16 +101,16 @@ export class HashComparison {
     const elapsedMs = performance.now() - this.#beganMs
     // Wait for the previous round, which can take longer than the interval on a large store.
     const isOver = this.#round === null || this.#isComplete(this.#round)
-    const isDue = leaderId === server.id && elapsedMs >= this.#everyMs && isOver
+    const isDue = leaderId === server.id && elapsedMs >= this.#intervalMs && isOver
     // Repeat the startup check now if a compaction left a member without a checksum.
     const lacksOne =
       this.#round?.isStartupCheck && this.#answersIn(this.#round).some(([, one]) => !one)
-    const isStartupCheck = this.#isFirstDue || lacksOne === true
+    const isStartupCheck = this.#isStartupCheckDue || lacksOne === true
     if (!isDue && !isStartupCheck) return
     const { revision, compactRevision } = machine.watches
     const id = randomUUID()
-    await this.#member.publishList(roundName, [id, `${revision}`, `${compactRevision}`])
-    this.#isFirstDue = false
+    await this.#member.publishList(roundListName, [id, `${revision}`, `${compactRevision}`])
+    this.#isStartupCheckDue = false
     this.#beganMs = performance.now()
     this.#round = {
       id,
@@ -124,8 +124,8 @@ export class HashComparison {
   async #answer(): Promise<void> {
     const member = this.#member
     const { clientUrls: lists, watches } = member.machine
-    const [id, revision, compactRevision] = lists.get(roundName) ?? []
-    const name = answerName(member.server.id)
+    const [id, revision, compactRevision] = lists.get(roundListName) ?? []
+    const name = answerListName(member.server.id)
     if (id === undefined || lists.get(name)?.[0] === id) return
     // After another compaction the checksums are not comparable, so answer without one.
     const isComparable = watches.compactRevision === Number(compactRevision)
@@ -139,7 +139,7 @@ export class HashComparison {
     const { server, machine } = this.#member
     const { voters, learners } = server.status()
     return [...voters, ...learners].flatMap((serverId) => {
-      const [round, hash] = machine.clientUrls.get(answerName(serverId)) ?? []
+      const [round, hash] = machine.clientUrls.get(answerListName(serverId)) ?? []
       return round === id ? [[serverId, hash]] : []
     })
   }

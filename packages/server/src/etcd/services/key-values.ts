@@ -79,7 +79,7 @@ export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): M
 }
 
 /** The approximate size of each message of a `RangeStream`, which has at most about 1,000 keys. */
-const streamedBytes = 1024 * 1024
+const streamMessageBytes = 1024 * 1024
 
 /** Sends a range in several messages, no faster than the client reads them. */
 async function sendRange(
@@ -93,7 +93,7 @@ async function sendRange(
     await Promise.all([call.drained(), nextTurn()])
   }
   for (let start = 0, end = 0; start < entries.length; start = end) {
-    end = await member.inTurns(call, endOfMessage(entries, start, bytesOf, streamedBytes))
+    end = await member.inTurns(call, endOfMessage(entries, start, bytesOf, streamMessageBytes))
     await send({ kvs: listed(entries, keyValueOf, start, end) })
   }
   await send({ header: member.header(revision), more, count })
@@ -165,7 +165,7 @@ export function keysOf(key: Uint8Array, end: Uint8Array): KeyRange {
   return { kind: 'range', first: key, end: end.length === 1 && end[0] === 0 ? null : end }
 }
 
-function invalid(text: string): Error {
+function invalidArgument(text: string): Error {
   return etcdError(Status.INVALID_ARGUMENT, text)
 }
 
@@ -186,7 +186,7 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
   const keys = keysOf(request.key, request.range_end)
   const sortBy = sortTargets[target]
   if (sortBy === undefined || ![0, ascending, descending].includes(order)) {
-    throw invalid('invalid sort option')
+    throw invalidArgument('invalid sort option')
   }
   // A negative maximum matches no key. Express that as a minimum that no key reaches.
   const hasNone = request.max_mod_revision < 0 || request.max_create_revision < 0
@@ -214,8 +214,8 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
 function putOf(request: Message<'PutRequest'>): PutRequest {
   const { key, value, lease, ignore_value: keepsValue, ignore_lease: keepsLease } = request
   if (key.length === 0) throw new StoreError('keyEmpty')
-  if (keepsValue && value.length > 0) throw invalid('value is provided')
-  if (keepsLease && lease !== 0n) throw invalid('lease is provided')
+  if (keepsValue && value.length > 0) throw invalidArgument('value is provided')
+  if (keepsLease && lease !== 0n) throw invalidArgument('lease is provided')
   return {
     kind: 'put',
     key,

@@ -37,7 +37,7 @@ export function leaseMethods(member: EtcdBackend): Methods {
       async (request, call) => {
         const { ID } = request
         const by = member.requesterOf(call)
-        const lease = await timeOf(member, ID)
+        const lease = await leaseTimeOf(member, ID)
         const header = member.header(lease?.revision ?? member.revision)
         if (lease === null) return encode('LeaseTimeToLiveResponse', { header, ID, TTL: -1 })
         by.require('user')
@@ -86,7 +86,7 @@ async function renew(
 ): Promise<ResultOf<'lease'> | null> {
   for (const deadline = performance.now() + timeoutMs; ; await delay(retryMs)) {
     try {
-      return await find(by, { kind: 'renewLease', leaseId })
+      return await queryLease(by, { kind: 'renewLease', leaseId })
     } catch (error) {
       const isRefused = error instanceof StoreError && error.code === 'notLeader'
       if (!isRefused || performance.now() > deadline) throw error
@@ -109,13 +109,16 @@ async function leaseIdsOf(
 }
 
 /** Asks the leader for the time of a lease. Returns null if the lease does not exist. */
-async function timeOf({ itself }: EtcdBackend, leaseId: bigint): Promise<ResultOf<'lease'> | null> {
+async function leaseTimeOf(
+  { itself }: EtcdBackend,
+  leaseId: bigint,
+): Promise<ResultOf<'lease'> | null> {
   try {
-    return await find(itself, { kind: 'lease', leaseId, withoutKeys: true })
+    return await queryLease(itself, { kind: 'lease', leaseId, withoutKeys: true })
   } catch (error) {
     if (!(error instanceof StoreError && error.code === 'malformed')) throw error
     // The leader runs an earlier release, which lacks `withoutKeys`.
-    return await find(itself, { kind: 'lease', leaseId })
+    return await queryLease(itself, { kind: 'lease', leaseId })
   }
 }
 
@@ -132,7 +135,7 @@ async function keysOf(
 }
 
 /** Asks the leader about a lease. Returns null if the lease does not exist. */
-async function find(by: Requester, query: StoreQuery): Promise<ResultOf<'lease'> | null> {
+async function queryLease(by: Requester, query: StoreQuery): Promise<ResultOf<'lease'> | null> {
   try {
     return await by.ask(query, 'lease')
   } catch (error) {

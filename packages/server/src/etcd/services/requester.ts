@@ -22,15 +22,15 @@ const keysPerMs = 25
 /** The pauses while the leader activates a feature. `etcdctl` waits for five seconds. */
 const activationPausesMs = [10, 40, 150, 300, 500, 1000, 1000, 1000]
 
-type Success = Exclude<ListedResult, { readonly kind: 'error' }>
+type SuccessResult = Exclude<ListedResult, { readonly kind: 'error' }>
 
-type Kind = Success['kind']
+type ResultKind = SuccessResult['kind']
 
 /** A result of the store that is not an error. */
-export type ResultOf<K extends Kind> = Extract<Success, { readonly kind: K }>
+export type ResultOf<K extends ResultKind> = Extract<SuccessResult, { readonly kind: K }>
 
 /** Returns the result if it has the expected kind. Throws for an error, or for any other kind. */
-function checked<K extends Kind>(result: ListedResult, kind: K): ResultOf<K> {
+function expectResult<K extends ResultKind>(result: ListedResult, kind: K): ResultOf<K> {
   if (result.kind === kind) return result as ResultOf<K>
   if (result.kind === 'error') throw new StoreError(result.code)
   throw new GrpcError(Status.INTERNAL, `the store answered another question: '${result.kind}'`)
@@ -73,14 +73,14 @@ export class Requester {
    * Replicates a command. Throws if it is invalid. As in etcd, it resolves after this member has
    * applied the change, so that the client's next serializable read sees it.
    */
-  async propose<K extends Kind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
+  async propose<K extends ResultKind>(command: StoreCommand, kind: K): Promise<ResultOf<K>> {
     const member = this.#member
     // The unapplied log can contain an alarm, so apply it first.
     if (member.isReplaying) await member.confirm()
     checkAlarms(member, command)
     const workMs = Math.floor(member.machine.describe().keys / keysPerMs)
     const settings = { ...this.proposeSettings, timeoutMs: member.timeoutMs + workMs }
-    const result = checked(await this.store.proposeListed(command, settings), kind)
+    const result = expectResult(await this.store.proposeListed(command, settings), kind)
     if (!member.hasApplied(result.revision)) await member.catchUp()
     if (command.kind === 'compact') await member.compactedAt(command.revision)
     return result
@@ -90,7 +90,7 @@ export class Requester {
    * Replicates a command that needs a feature. The first such command is refused, and makes the
    * leader activate the feature, so this retries. Returns null if a member is down or too old.
    */
-  async proposeWithFeature<K extends Kind>(
+  async proposeWithFeature<K extends ResultKind>(
     command: StoreCommand,
     kind: K,
   ): Promise<ResultOf<K> | null> {
@@ -123,21 +123,21 @@ export class Requester {
   }
 
   /** Sends a query to the leader. */
-  async ask<K extends Kind>(
+  async ask<K extends ResultKind>(
     query: StoreQuery,
     kind: K,
     timeoutMs: number = this.#member.timeoutMs,
   ): Promise<ResultOf<K>> {
-    return checked(await this.store.ask(query, { timeoutMs }), kind)
+    return expectResult(await this.store.ask(query, { timeoutMs }), kind)
   }
 
   /** Reads the local store, which may be stale. The result contains views of the store's memory. */
-  read<K extends Kind>(query: StoreQuery, kind: K): ResultOf<K> | Promise<ResultOf<K>> {
+  read<K extends ResultKind>(query: StoreQuery, kind: K): ResultOf<K> | Promise<ResultOf<K>> {
     const problem = problemOf(query, this.store.operationsMax)
     if (problem !== null) throw new StoreError(problem)
     const result = this.#member.store.read(query, this.principal)
-    if (result instanceof Promise) return result.then((late) => checked(late, kind))
-    return checked(result, kind)
+    if (result instanceof Promise) return result.then((late) => expectResult(late, kind))
+    return expectResult(result, kind)
   }
 }
 

@@ -18,11 +18,11 @@ export interface Subscriber {
   readonly idField: Uint8Array
 }
 
-type Taken = WatchMessage<List<Change>>
+type TakenMessage = WatchMessage<List<Change>>
 
 /** A small watch message, cached with its encoding for other watches with the same subject. */
-interface Encoded {
-  readonly message: Taken
+interface CachedMessage {
+  readonly message: TakenMessage
   /** The `nextRevision` of the watch before and after it took the message. */
   readonly from: number
   readonly to: number
@@ -37,18 +37,18 @@ interface Encoded {
 export class SharedEvents {
   readonly #member: EtcdBackend
   /** The last message of each subject. */
-  readonly #last = new Map<string, Encoded>()
+  readonly #lastMessages = new Map<string, CachedMessage>()
 
   constructor(member: EtcdBackend) {
     this.#member = member
   }
 
   /** Takes a watch's next message, like `takeListed`, but reuses a cached one if possible. */
-  take({ watch, subject }: Subscriber, bytesWanted: number): Taken | null {
+  take({ watch, subject }: Subscriber, bytesWanted: number): TakenMessage | null {
     if (watch.isUpToDate) return null
     const from = watch.nextRevision
     const storeRevision = this.#member.machine.watches.revision
-    const last = this.#last.get(subject)
+    const last = this.#lastMessages.get(subject)
     const isCurrent = last?.storeRevision === storeRevision
     if (isCurrent && last.from === from && last.bytesWanted === bytesWanted) {
       watch.skipTo(last.to)
@@ -60,19 +60,27 @@ export class SharedEvents {
     if (events === null) return message
     const start = encode('WatchResponse', { header: this.#member.header(message.revision) })
     const to = watch.nextRevision
-    this.#last.set(subject, { message, from, to, bytesWanted, storeRevision, start, events })
+    this.#lastMessages.set(subject, {
+      message,
+      from,
+      to,
+      bytesWanted,
+      storeRevision,
+      start,
+      events,
+    })
     return message
   }
 
   /** Returns the response for the message that a watch has just taken; null if it is large. */
-  responseOf({ subject, idField }: Subscriber, message: Taken): Uint8Array | null {
-    const last = this.#last.get(subject)
+  responseOf({ subject, idField }: Subscriber, message: TakenMessage): Uint8Array | null {
+    const last = this.#lastMessages.get(subject)
     return last?.message === message ? Buffer.concat([last.start, idField, last.events]) : null
   }
 
   /** Frees the messages. Call it after each turn of the event loop in which one was taken. */
   clear(): void {
-    this.#last.clear()
+    this.#lastMessages.clear()
   }
 }
 

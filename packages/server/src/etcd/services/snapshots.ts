@@ -77,7 +77,7 @@ export interface StoredMember {
 /* From a store to a file. */
 
 /** About this many bytes are encoded in one turn of the event loop, and sent in one message. */
-const turnBytes = 64 * 1024
+const bytesPerTurn = 64 * 1024
 
 /** The storage version of the server, as in `Status`. The file has the layout of etcd 3.4. */
 const version = '3.6.0'
@@ -105,14 +105,14 @@ export async function sendSnapshot(
   // A bbolt file begins with its size, so read the changes twice: to measure, and to write.
   const [measured, written] = [capture(), capture()]
   const pause = (): Promise<void> => call.drained().then(() => nextTurn())
-  const root = await rootOf(measured, pause)
+  const root = await findRootNode(measured, pause)
   const hash = createHash('sha256')
   let remaining_bytes = (root.page + root.pages) * pageBytes
   for (const pages of batchesOf(writeBolt(written, root), ({ length }) => length)) {
     const bytes = Buffer.concat(pages)
     hash.update(bytes)
-    for (let at = 0; at < bytes.length; at += turnBytes) {
-      const blob = bytes.subarray(at, at + turnBytes)
+    for (let at = 0; at < bytes.length; at += bytesPerTurn) {
+      const blob = bytes.subarray(at, at + bytesPerTurn)
       remaining_bytes -= blob.length
       call.write(encode('SnapshotResponse', { remaining_bytes, blob, version }))
     }
@@ -121,7 +121,7 @@ export async function sendSnapshot(
   call.write(encode('SnapshotResponse', { blob: hash.digest(), version }))
 }
 
-async function rootOf(buckets: Buckets, pause: () => Promise<void>): Promise<BoltNode> {
+async function findRootNode(buckets: Buckets, pause: () => Promise<void>): Promise<BoltNode> {
   let root: BoltNode | undefined
   for (const nodes of batchesOf(layOut(buckets), ({ pages }) => pages * pageBytes)) {
     root = nodes.at(-1)
@@ -139,7 +139,7 @@ function* batchesOf<Item>(
   for (const item of items) {
     batch.push(item)
     bytes += sizeOf(item)
-    if (bytes < turnBytes) continue
+    if (bytes < bytesPerTurn) continue
     yield batch
     batch = []
     bytes = 0
@@ -244,7 +244,7 @@ function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
 /* From a file to a store. */
 
 /** The largest accepted revision or index. Half of the safe integers remain for later changes. */
-const numberMax = 2 ** 52
+const revisionOrIndexMax = 2 ** 52
 
 /** A snapshot or a database of etcd that was checked completely. */
 export class EtcdSnapshot {
@@ -384,8 +384,8 @@ export class EtcdSnapshot {
 
   #numberIn(bytes: Buffer): number {
     const value = bytes.length < 8 ? Infinity : Number(bytes.readBigUInt64BE())
-    if (value <= numberMax) return value
-    throw damaged(this.#file, `a revision or an index is not a number up to ${numberMax}`)
+    if (value <= revisionOrIndexMax) return value
+    throw damaged(this.#file, `a revision or an index is not a number up to ${revisionOrIndexMax}`)
   }
 
   #decode<Name extends MessageName>(name: Name, bytes: Uint8Array): Message<Name> {

@@ -17,20 +17,20 @@ export const version = '3.6.14'
 export const minorVersion = '3.6.0'
 
 /** The encoded response `SERVING` of gRPC's service `Health`. */
-const serving = encode('HealthCheckResponse', { status: 1 })
+const servingResponse = encode('HealthCheckResponse', { status: 1 })
 
 /** Returns the handlers of gRPC's `Health`, which clients and load balancers call. */
 function connectionMethods(): Methods {
   return {
     '/grpc.health.v1.Health/Check': {
       unary: (request) => {
-        if (decode('HealthCheckRequest', request).service === '') return serving
+        if (decode('HealthCheckRequest', request).service === '') return servingResponse
         throw new GrpcError(Status.NOT_FOUND, 'unknown service')
       },
     },
     '/grpc.health.v1.Health/Watch': {
       serverStreaming: async (_, call) => {
-        call.write(serving)
+        call.write(servingResponse)
         if (!call.signal.aborted) await once(call.signal, 'abort')
       },
     },
@@ -110,7 +110,7 @@ async function sendBackup(
   await sendSnapshot(member.machine, member.server.status().lastApplied, call, votersOf(member))
 }
 
-const notLoaded =
+const notLoadedMessage =
   'this member has not reached a majority since its start, so a snapshot would lack data; ' +
   "start the other members, or use 'kontiki recover' if they are lost"
 
@@ -126,12 +126,12 @@ async function requireNewestData(member: EtcdBackend): Promise<void> {
   } catch (error) {
     if (member.leaderId !== null) throw error
     // With the code UNAVAILABLE, etcdctl would try again without showing the text.
-    if (!isLoaded()) throw etcdError(Status.FAILED_PRECONDITION, notLoaded)
+    if (!isLoaded()) throw etcdError(Status.FAILED_PRECONDITION, notLoadedMessage)
   }
 }
 
 /** The fraction of the client's timeout that a transfer gets, so that its error arrives in time. */
-const transferShare = 0.9
+const transferTimeoutFraction = 0.9
 
 /** Transfers the leadership to the member with this id, and resolves when that member leads. */
 async function moveLeader(
@@ -147,7 +147,7 @@ async function moveLeader(
   if (target === undefined) throw etcdError(Status.FAILED_PRECONDITION, 'bad leader transferee')
   const admin = openAdmin({ ...(await by.admin('root')), signal })
   try {
-    const timeoutMs = Math.max(1, Math.floor(transferShare * call.timeLeftMs))
+    const timeoutMs = Math.max(1, Math.floor(transferTimeoutFraction * call.timeLeftMs))
     await admin.transferLeadership(target, timeoutMs < 2 ** 31 ? { timeoutMs } : {})
     guard.onMembers('MoveLeader', by.principal, { address, member: target })
     return encode('MoveLeaderResponse', {})

@@ -29,7 +29,7 @@ export function watchMethods(
   progressMs: number,
   watchesMax: number = defaultWatchesMax,
 ): Methods {
-  const places: WatchLimits = {
+  const limits: WatchLimits = {
     free: watchesMax,
     largeSender: null,
     turnWork: 0,
@@ -37,7 +37,7 @@ export function watchMethods(
   }
   return {
     '/etcdserverpb.Watch/Watch': member.bidirectional(async (call, by) => {
-      const stream = new WatchStream(member, call, by, progressMs, places)
+      const stream = new WatchStream(member, call, by, progressMs, limits)
       try {
         await stream.serve()
       } finally {
@@ -65,10 +65,10 @@ interface WatchLimits {
 }
 
 /** The id in responses that belong to no watch. */
-const noWatch = -1
+const noWatchId = -1
 
 /** How many compacted watches a stream remembers. Some clients never cancel them. */
-const compactedMax = 1024
+const compactedIdsMax = 1024
 
 /** How many messages a stream sends in one turn of the event loop. */
 const messagesPerTurn = 100
@@ -107,7 +107,7 @@ const statusNames: Readonly<Partial<Record<Status, string>>> = {
 
 interface OpenWatch extends Subscriber {
   readonly id: number
-  readonly places: number
+  readonly slots: number
   readonly allowsFragments: boolean
   /** The revision at which the watch was created. Changes up to it are history. */
   readonly createdAt: number
@@ -115,29 +115,29 @@ interface OpenWatch extends Subscriber {
   /** Whether changes were sent since the last report of progress. */
   hasSent: boolean
   /** The next message, if it was read early because a compaction would delete its changes. */
-  saved: WatchMessage<List<Change>> | null
+  prefetched: WatchMessage<List<Change>> | null
 }
 
 class WatchStream {
   readonly #member: EtcdBackend
   readonly #call: BidirectionalCall
-  readonly #by: () => Requester
+  readonly #requester: () => Requester
   readonly #progressMs: number
   readonly #limits: WatchLimits
   readonly #watches = new Map<number, OpenWatch>()
   /** The latest watches that a compaction has ended. As in etcd, they remain until canceled. */
-  readonly #compacted = new Set<number>()
+  readonly #compactedIds = new Set<number>()
   /** The watches that may have messages, in the order in which they are served. */
-  readonly #ready = new Set<OpenWatch>()
+  readonly #readyWatches = new Set<OpenWatch>()
   /** The watches that have just received several events, and now wait for the batch timer. */
-  readonly #delayed = new Set<OpenWatch>()
+  readonly #delayedWatches = new Set<OpenWatch>()
   #batchTimer: NodeJS.Timeout | undefined
   /** The number of unanswered progress requests. While there are any, events are not delayed. */
   #progressRequests = 0
   /** The watch whose changes were taken, and are not sent yet. */
-  #reporting: OpenWatch | null = null
+  #sendingWatch: OpenWatch | null = null
   /** Resolves when the last request for progress is answered. */
-  #progress: Promise<void> | undefined
+  #progressAnswered: Promise<void> | undefined
   #isSending = false
   #nextId = 0
 
@@ -146,13 +146,13 @@ class WatchStream {
     call: BidirectionalCall,
     by: () => Requester,
     progressMs: number,
-    places: WatchLimits,
+    limits: WatchLimits,
   ) {
     this.#member = member
     this.#call = call
-    this.#by = by
+    this.#requester = by
     this.#progressMs = progressMs
-    this.#limits = places
+    this.#limits = limits
     member.machine.watches.onCompaction.add(this.#prefetchDelayed)
   }
 
@@ -166,7 +166,7 @@ class WatchStream {
       await this.#call.drained()
     }
     // Java's client ends its requests to close a stream, and never cancels the call.
-    if (this.#watches.size === 0) return this.#progress
+    if (this.#watches.size === 0) return this.#progressAnswered
     // Keep the call open: its watches continue after the client's last request.
     const { signal } = this.#call
     if (!signal.aborted) await once(signal, 'abort')
@@ -181,7 +181,7 @@ class WatchStream {
     const { create_request: create, cancel_request: cancel } = request
     if (create !== null) this.#create(create, revision)
     else if (cancel !== null) this.#cancel(cancel.watch_id)
-    else if (request.progress_request !== null) this.#progress = this.#confirmProgress()
+    else if (request.progress_request !== null) this.#progressAnswered = this.#confirmProgress()
   }
 
   #create(request: Message<'WatchCreateRequest'>, revision: number): void {
@@ -194,7 +194,7 @@ class WatchStream {
     const refusal = denial ?? this.#refusalOf(request, keys)
     if (refusal !== null) {
       const refused = { created: true, canceled: true, cancel_reason: refusal }
-      this.#send({ header, watch_id: noWatch, ...refused })
+      this.#send({ header, watch_id: noWatchId, ...refused })
       return
     }
     const wanted = {
@@ -211,17 +211,17 @@ class WatchStream {
       idField: encode('WatchResponse', { watch_id: id }),
       watch: machine.watches.open(wanted, () => this.#wake(one)),
       subject: sharingKeyOf(request),
-      places: slotsFor(request),
+      slots: slotsFor(request),
       allowsFragments: request.fragment,
       createdAt: revision,
       progressTimer: request.progress_notify
         ? setInterval(reportProgress, this.#progressMs).unref()
         : undefined,
       hasSent: false,
-      saved: null,
+      prefetched: null,
     }
     this.#watches.set(one.id, one)
-    this.#limits.free -= one.places
+    this.#limits.free -= one.slots
     // Confirm the watch first, because clients ignore the events of an unconfirmed watch.
     this.#send({ header, watch_id: one.id, created: true })
     this.#wake(one)
@@ -234,21 +234,21 @@ class WatchStream {
     if (keys.kind === 'range' && keys.end !== null && compareBytes(keys.first, keys.end) >= 0) {
       return 'mvcc: watcher range is empty'
     }
-    if (id !== 0 && this.#isTaken(id)) {
+    if (id !== 0 && this.#isIdTaken(id)) {
       return 'mvcc: duplicate watch ID provided on the WatchStream'
     }
     return slotsFor(request) > this.#limits.free ? 'etcdserver: too many watches' : null
   }
 
-  #isTaken(id: number): boolean {
-    return this.#watches.has(id) || this.#compacted.has(id)
+  #isIdTaken(id: number): boolean {
+    return this.#watches.has(id) || this.#compactedIds.has(id)
   }
 
   /** Returns the error text if the client is not logged in or may not read the keys; else null. */
   #denialOf(keys?: KeyRange): string | null {
     if (!this.#member.machine.access.isEnabled) return null
     try {
-      this.#by().require(keys === undefined ? 'user' : { ...wholeRange, keys })
+      this.#requester().require(keys === undefined ? 'user' : { ...wholeRange, keys })
       return null
     } catch (cause) {
       const error = etcdErrorOf(cause)
@@ -258,14 +258,14 @@ class WatchStream {
   }
 
   #freeId(): number {
-    while (this.#isTaken(this.#nextId)) this.#nextId += 1
+    while (this.#isIdTaken(this.#nextId)) this.#nextId += 1
     return this.#nextId++
   }
 
   #cancel(id: number): void {
     const one = this.#watches.get(id)
     if (one !== undefined) this.#remove(one)
-    else if (!this.#compacted.delete(id)) return
+    else if (!this.#compactedIds.delete(id)) return
     const header = this.#member.header(this.#denialOf() === null ? this.#member.revision : 0)
     this.#send({ header, watch_id: id, canceled: true })
   }
@@ -273,16 +273,16 @@ class WatchStream {
   #remove(one: OpenWatch): void {
     clearInterval(one.progressTimer)
     one.watch.close()
-    if (this.#watches.delete(one.id)) this.#limits.free += one.places
-    this.#ready.delete(one)
-    this.#delayed.delete(one)
-    one.saved = null
+    if (this.#watches.delete(one.id)) this.#limits.free += one.slots
+    this.#readyWatches.delete(one)
+    this.#delayedWatches.delete(one)
+    one.prefetched = null
   }
 
   /** Queues a watch for sending. It runs while a command is applied, so it sends nothing. */
   #wake(one: OpenWatch): void {
-    if (this.#delayed.size > batching.watches && this.#delayed.has(one)) return
-    this.#ready.add(one)
+    if (this.#delayedWatches.size > batching.watches && this.#delayedWatches.has(one)) return
+    this.#readyWatches.add(one)
     if (this.#isSending) return
     this.#isSending = true
     queueMicrotask(() => void this.#sendReady())
@@ -291,20 +291,20 @@ class WatchStream {
   async #sendReady(): Promise<void> {
     let sent = 0
     // This loop also visits the watches that are added to the set while it runs.
-    for (const one of this.#ready) {
+    for (const one of this.#readyWatches) {
       while (this.#limits.turnWork > turnWorkMax) await nextTurn()
-      this.#ready.delete(one)
+      this.#readyWatches.delete(one)
       const isHistory = one.watch.nextRevision < one.createdAt
       const newBytes = this.#watches.size > batching.watches ? batching.bytes : 0
       const bytesWanted = isHistory ? this.#historyBytesFor(one) : newBytes
-      const message = one.saved ?? this.#limits.shared.take(one, bytesWanted)
-      one.saved = null
+      const message = one.prefetched ?? this.#limits.shared.take(one, bytesWanted)
+      one.prefetched = null
       if (message === null) continue
       const isBusy = message.kind === 'changes' && message.changes.length > 1 && !isHistory
       if (isBusy && one.watch.isUpToDate && newBytes > 0) this.#delayNextMessage(one)
-      else this.#ready.add(one)
+      else this.#readyWatches.add(one)
       this.#countWork(message)
-      const reported = message.kind === 'searching' || this.#report(one, message)
+      const reported = message.kind === 'searching' || this.#sendWatchMessage(one, message)
       const canSend = typeof reported === 'boolean' ? reported : await reported
       sent += 1
       // Reading history is long work, of which all streams and requests share one step per turn.
@@ -319,30 +319,30 @@ class WatchStream {
 
   #delayNextMessage(one: OpenWatch): void {
     if (this.#progressRequests > 0) return
-    this.#delayed.add(one)
+    this.#delayedWatches.add(one)
     this.#batchTimer ??= setTimeout(() => this.#releaseDelayed(), batchDelayMs)
   }
 
   #releaseDelayed(): void {
     clearTimeout(this.#batchTimer)
     this.#batchTimer = undefined
-    const served = [...this.#delayed]
-    this.#delayed.clear()
+    const served = [...this.#delayedWatches]
+    this.#delayedWatches.clear()
     for (const one of served) this.#wake(one)
   }
 
   /** Reads the events of delayed watches before a compaction deletes those events. */
   readonly #prefetchDelayed = (): void => {
-    for (const one of this.#delayed) {
-      one.saved ??= this.#limits.shared.take(one, historyBytes.small)
+    for (const one of this.#delayedWatches) {
+      one.prefetched ??= this.#limits.shared.take(one, historyBytes.small)
     }
     this.#releaseDelayed()
   }
 
   #countWork(message: WatchMessage<List<Change>>): void {
-    const places = this.#limits
-    if (places.turnWork === 0) setImmediate(endTurn, places)
-    places.turnWork +=
+    const limits = this.#limits
+    if (limits.turnWork === 0) setImmediate(endTurn, limits)
+    limits.turnWork +=
       message.kind === 'changes' ? messageWork + message.changes.length : defaultStepWork
   }
 
@@ -353,7 +353,7 @@ class WatchStream {
   }
 
   /** Sends a watch's message. Returns false if the client does not read fast enough. */
-  #report(
+  #sendWatchMessage(
     one: OpenWatch,
     message: Exclude<WatchMessage<List<Change>>, { kind: 'searching' }>,
   ): boolean | Promise<boolean> {
@@ -362,8 +362,8 @@ class WatchStream {
     if (cancel_reason !== null) return this.#end(one, cancel_reason)
     if (message.kind === 'compacted') {
       this.#remove(one)
-      const [oldest = watch_id] = this.#compacted
-      if (this.#compacted.add(watch_id).size > compactedMax) this.#compacted.delete(oldest)
+      const [oldest = watch_id] = this.#compactedIds
+      if (this.#compactedIds.add(watch_id).size > compactedIdsMax) this.#compactedIds.delete(oldest)
       const { compactRevision: compact_revision } = message
       const header = this.#member.header(0)
       return this.#send({ header, watch_id, canceled: true, compact_revision })
@@ -372,7 +372,7 @@ class WatchStream {
     const response = this.#limits.shared.responseOf(one, message)
     if (response !== null) return this.#call.write(response)
     const header = this.#member.header(message.revision)
-    this.#reporting = one
+    this.#sendingWatch = one
     const answers = this.#member.inTurns(this.#call, responsesOf(one, header, message.changes))
     if (!(answers instanceof Promise)) return this.#write(one, answers)
     return answers.then(
@@ -383,7 +383,7 @@ class WatchStream {
 
   /** Writes all fragments together, because clients lose them if another message comes between. */
   #write(one: OpenWatch, answers: readonly Answer[]): boolean {
-    this.#reporting = null
+    this.#sendingWatch = null
     const isCanceled = this.#watches.get(one.id) !== one
     return isCanceled || answers.map((answer) => this.#call.write(answer)).every(Boolean)
   }
@@ -396,20 +396,20 @@ class WatchStream {
   }
 
   /** Whether a watch has reported every change up to the current revision of this member. */
-  #isCurrent({ watch, saved }: OpenWatch): boolean {
-    if (this.#reporting?.watch === watch || saved !== null) return false
+  #isCaughtUp({ watch, prefetched }: OpenWatch): boolean {
+    if (this.#sendingWatch?.watch === watch || prefetched !== null) return false
     const { revision } = this.#member.machine.watches
     return watch.isUpToDate && (watch.request.fromRevision ?? 0) <= revision + 1
   }
 
   #reportProgress(one: OpenWatch): void {
-    if (!one.hasSent && this.#isCurrent(one)) this.#sendProgress(one.id)
+    if (!one.hasSent && this.#isCaughtUp(one)) this.#sendProgress(one.id)
     one.hasSent = false
   }
 
   /** Answers a progress request if all watches are up to date. Otherwise the client asks again. */
   async #confirmProgress(): Promise<void> {
-    const waiting = this.#delayed.size
+    const waiting = this.#delayedWatches.size
     this.#progressRequests += 1
     this.#releaseDelayed()
     for (let sent = 0; sent < waiting; sent += messagesPerTurn) await nextTurn()
@@ -417,7 +417,7 @@ class WatchStream {
     await this.#member.catchUp().catch(() => {})
     this.#progressRequests -= 1
     const watches = [...this.#watches.values()]
-    if (watches.every((one) => this.#isCurrent(one))) this.#sendProgress(noWatch)
+    if (watches.every((one) => this.#isCaughtUp(one))) this.#sendProgress(noWatchId)
   }
 
   #sendProgress(id: number): void {
@@ -431,9 +431,9 @@ class WatchStream {
   }
 }
 
-function endTurn(places: WatchLimits): void {
-  places.turnWork = 0
-  places.shared.clear()
+function endTurn(limits: WatchLimits): void {
+  limits.turnWork = 0
+  limits.shared.clear()
 }
 
 function slotsFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
