@@ -37,7 +37,7 @@ export const mutantsOfAccess = [
   {
     name: 'tokens-outlast-their-key',
     file: logins,
-    replace: 'if (signing !== this.#keys.signing) this.#used.clear()',
+    replace: 'if (signing !== this.#derivedKeys.signing) this.#usedTokens.clear()',
     by: '',
     bug: 'a token from a stolen key stays valid after the key was replaced',
     tests: ofLogins,

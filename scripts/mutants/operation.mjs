@@ -95,7 +95,7 @@ const quota = [
   {
     name: 'compaction-frees-no-quota',
     file: machine,
-    replace: 'this.#releasedSize = this.#space.records.sizeReleasedAt(command.revision)',
+    replace: 'this.#releasedSize = this.#keySpace.records.sizeReleasedAt(command.revision)',
     by: '',
     bug: 'compacted history still counts for the quota',
     tests: testsOfMachine,
@@ -127,7 +127,7 @@ const quota = [
   {
     name: 'history-fills-the-quota',
     file: upkeep,
-    replace: 'isShortOfSpace(stats) && this.#keptMs !== Infinity',
+    replace: 'isShortOfSpace(stats) && this.#retentionMs !== Infinity',
     by: 'false',
     bug: 'the history is kept for its whole time, although it fills the store',
     tests: ['packages/kontiki/test/store/upkeep.test.ts'],

@@ -219,7 +219,8 @@ const client = [
     file: 'packages/kontiki/src/client/sessions.ts',
     replace: '    settled[number % settled.length] = 1\n    while',
     by:
-      '    if (number === this.#next - 1) {\n      this.#next = number\n      return\n    }\n' +
+      '    if (number === this.#nextSequenceNum - 1) {\n' +
+      '      this.#nextSequenceNum = number\n      return\n    }\n' +
       '    settled[number % settled.length] = 1\n    while',
     bug: 'a sequence number is used twice: the client gets the response to another command',
   },

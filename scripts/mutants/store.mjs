@@ -65,7 +65,7 @@ const revisions = [
   {
     name: 'key-changed-twice',
     file: 'packages/kontiki/src/store/requests.ts',
-    replace: 'mayRepeatKeys(request) && ownWrites(request, request.isLax) === null',
+    replace: 'mayRepeatKeys(request) && writesOfOperation(request, request.isLax) === null',
     by: 'false',
     bug: 'a transaction may put a key twice, so that one revision has two values of it',
     tests: [`${tests}requests.test.ts`],
@@ -83,16 +83,16 @@ const revisions = [
   {
     name: 'compacted-deletion-forgotten',
     file: records,
-    replace: 'modRevisionAt] as number) >= compactRevision) return false',
-    by: 'modRevisionAt] as number) > compactRevision) return false',
+    replace: 'modRevisionOffset] as number) >= compactRevision) return false',
+    by: 'modRevisionOffset] as number) > compactRevision) return false',
     bug: 'a deletion at the compacted revision is lost, and no watch reports it (etcd 18089)',
     tests: [...model, `${tests}watch.test.ts`],
   },
   {
     name: 'half-a-revision-read',
     file: machine,
-    replace: 'readRange(view, part, isCommand ? this.#ownRevision : view.revision)',
-    by: 'readRange(view, part, this.#ownRevision)',
+    replace: 'readRange(view, part, isCommand ? this.#commandRevision : view.revision)',
+    by: 'readRange(view, part, this.#commandRevision)',
     bug: 'a range sees the changes of a command that is only partly applied',
     overrides,
   },
@@ -107,7 +107,7 @@ const revisions = [
   {
     name: 'history-freed-under-a-reader',
     file: 'packages/kontiki/src/store/key-space.ts',
-    replace: 'return this.#readers.keys().next().value ?? compactRevision',
+    replace: 'return this.#readersByRevision.keys().next().value ?? compactRevision',
     by: 'return compactRevision',
     bug: 'a compaction between two steps of a range removes keys from its answer',
     tests: steps,
@@ -134,7 +134,7 @@ const watchesOfStore = [
     by:
       '    if (this.#nextRevision < compactRevision) {\n' +
       '      this.#nextRevision = compactRevision\n' +
-      '      this.#locate()\n',
+      '      this.#locateNextChange()\n',
     bug: 'a slow watch continues after a compaction, without the changes that it has missed',
     tests: model,
   },
@@ -174,8 +174,8 @@ const watchesOfStore = [
   {
     name: 'watch-not-woken',
     file: watch,
-    replace: '    this.#locate()\n    if (!this.isUpToDate) this.#ready()\n',
-    by: '    this.#locate()\n',
+    replace: '    this.#locateNextChange()\n    if (!this.isUpToDate) this.#onReady()\n',
+    by: '    this.#locateNextChange()\n',
     bug: 'after a snapshot, a watch waits for the next change before it reports the last ones',
     tests: model,
   },
@@ -194,8 +194,8 @@ const leasesOfStore = [
   {
     name: 'overdue-lease-renewed',
     file: clock,
-    replace: 'if (this.#started(timer).deadlineMs <= this.#timeMs) return false',
-    by: 'this.#started(timer)',
+    replace: 'if (this.#ensureStarted(timer).deadlineMs <= this.#timeMs) return false',
+    by: 'this.#ensureStarted(timer)',
     bug: 'a lease is renewed after its time, and ends a moment later (fixed in etcd 3.6.5)',
     tests: [`${tests}store-machine.test.ts`],
   },
@@ -227,7 +227,7 @@ const leasesOfStore = [
   {
     name: 'lease-short-of-a-tick',
     file: clock,
-    replace: 'return fromMs + stepMaxMs + 1000 * ttlSeconds',
+    replace: 'return fromMs + tickElapsedMaxMs + 1000 * ttlSeconds',
     by: 'return fromMs + 1000 * ttlSeconds',
     bug: 'the time since the last look at the clock is taken from the lease',
     tests: [`${tests}store-machine.test.ts`],
@@ -235,7 +235,7 @@ const leasesOfStore = [
   {
     name: 'pause-ends-leases',
     file: clock,
-    replace: 'this.#timeMs += Math.min(Math.max(elapsedMs, 0), stepMaxMs)',
+    replace: 'this.#timeMs += Math.min(Math.max(elapsedMs, 0), tickElapsedMaxMs)',
     by: 'this.#timeMs += Math.max(elapsedMs, 0)',
     bug: 'a leader that was paused ends the leases that it could not renew meanwhile',
     tests: [`${tests}store-machine.test.ts`],
@@ -243,8 +243,8 @@ const leasesOfStore = [
   {
     name: 'lease-ended-once',
     file: clock,
-    replace: 'isOver ? this.#timeMs + repeatMs :',
-    by: 'isOver ? this.#timeMs + 1e6 * repeatMs :',
+    replace: 'isOver ? this.#timeMs + expiryRetryMs :',
+    by: 'isOver ? this.#timeMs + 1e6 * expiryRetryMs :',
     bug: 'if the command that ends a lease is lost, its keys stay forever',
     tests: [`${tests}store-machine.test.ts`],
   },
@@ -360,7 +360,7 @@ const ofPrograms = { programs: true }
 
 const withoutGuard = {
   file: storeApi('locks/lock-acquisition'),
-  replace: 'void guard(this.#connection, queue, place, lease)',
+  replace: 'void endLeaseOnKeyLoss(this.#connection, queue, place, lease)',
   by: ';',
 }
 
@@ -397,8 +397,10 @@ export const mutantsOfPrograms = [
   {
     name: 'read-shares-an-earlier-index',
     file: storeApi('connection/local-reads'),
-    replace: '        this.#next = null\n        this.#askForIndex(resolve)',
-    by: '        this.#askForIndex((isCurrent) => { this.#next = null; resolve(isCurrent) })',
+    replace: '        this.#nextReadIndex = null\n        this.#askForIndex(resolve)',
+    by:
+      '        this.#askForIndex((isCurrent) => { ' +
+      'this.#nextReadIndex = null; resolve(isCurrent) })',
     bug: 'a read joins a request for a read index that has already left, and misses a write',
     tests: ['packages/kontiki/test/store-api/local-reads.test.ts'],
   },
@@ -437,8 +439,8 @@ export const mutantsOfPrograms = [
   {
     name: 'key-expires-early',
     file: 'packages/kontiki/src/store/store-machine.ts',
-    replace: 'this.#dateMs + ttlMs',
-    by: 'this.#dateMs + Math.ceil(ttlMs / 2)',
+    replace: 'this.#commandTimestampMs + ttlMs',
+    by: 'this.#commandTimestampMs + Math.ceil(ttlMs / 2)',
     bug: 'a key ends after half of its time to live',
     overrides: ofPrograms,
   },
@@ -469,7 +471,7 @@ export const mutantsOfPrograms = [
   {
     name: 'shared-object-copied',
     file: 'packages/kontiki/src/machines/state-tree.ts',
-    replace: '    this.#seen.add(value)\n',
+    replace: '    this.#seenObjects.add(value)\n',
     by: '',
     bug: 'an object in two Maps is restored as two objects: servers differ after a snapshot',
     overrides: ofPrograms,
@@ -503,7 +505,7 @@ export const mutantsOfPrograms = [
     name: 'interval-runs-twice',
     file: storeApi('tasks/every'),
     replace: 'const now = this.#connection.runtime.wallClock()',
-    by: 'const now = this.#triedSlotMs',
+    by: 'const now = this.#lastTriedSlotMs',
     bug: 'after a long wait, a later record is taken for a wrong clock: an interval runs twice',
     tests: ['packages/testing/test/task-attempts.test.ts'],
   },
@@ -574,7 +576,7 @@ export const mutantsOfPrograms = [
   {
     name: 'queue-ignores-the-lease',
     file: storeApi('queues/shift'),
-    replace: '[present(this.#key)]',
+    replace: '[present(this.#workerKey)]',
     by: '[]',
     bug: 'a worker that was paused beyond its ttl commits its job',
     tests: ['packages/testing/test/queue-workers.test.ts'],
@@ -598,7 +600,7 @@ export const mutantsOfPrograms = [
   {
     name: 'queue-trusts-an-early-return',
     file: storeApi('queues/attempt'),
-    replace: 'this.#isWatchful && this.#interruption',
+    replace: 'this.#handlerChecksAbort && this.#interruption',
     by: 'false',
     bug: 'a job whose handler returns early at a shutdown counts as done',
     tests: ['packages/testing/test/queue-workers.test.ts'],
@@ -614,8 +616,8 @@ export const mutantsOfPrograms = [
   {
     name: 'queue-fills-the-store',
     file: storeApi('queues/space'),
-    replace: 'const addingShare = 0.8',
-    by: 'const addingShare = 1',
+    replace: 'const quotaShareMax = 0.8',
+    by: 'const quotaShareMax = 1',
     bug: 'jobs fill the store, and no worker can start',
     tests: ['packages/testing/test/queue-space.slow.test.ts'],
   },

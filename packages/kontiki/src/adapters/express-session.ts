@@ -15,9 +15,9 @@ export interface SessionSettings {
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: each library has its own type for sessions.
-type Any = any
+type AnySession = any
 
-type Callback = (error: Any, result?: Any) => void
+type Callback = (error: AnySession, result?: AnySession) => void
 
 /** The methods that session middleware calls. They report their result to a callback. */
 export interface SessionStore {
@@ -127,14 +127,14 @@ class Sessions {
   }
 
   async set(id: string, session: object): Promise<void> {
-    const value = toPlain(session)
-    const leftMs = this.#leftMs(value)
+    const value = toPlainSession(session)
+    const leftMs = this.#remainingTtlMs(value)
     await (leftMs > 0 ? this.#keys.put(id, value, { ttl: ttlFor(leftMs) }) : this.#keys.delete(id))
   }
 
   async compareAndSet(id: string, generation: string, session: object): Promise<void> {
-    const value = toPlain(session)
-    const isReplaced = await this.#replace(id, this.#leftMs(value), (stored) => {
+    const value = toPlainSession(session)
+    const isReplaced = await this.#replace(id, this.#remainingTtlMs(value), (stored) => {
       return (stored.__fastifySessionMetadata?.generation ?? id) === generation ? value : null
     })
     if (isReplaced) return
@@ -143,8 +143,8 @@ class Sessions {
 
   /** Updates only the cookie, so that a concurrent request's change or deletion is not undone. */
   async touch(id: string, session: object): Promise<void> {
-    const seen = toPlain(session)
-    const leftMs = this.#leftMs(seen)
+    const seen = toPlainSession(session)
+    const leftMs = this.#remainingTtlMs(seen)
     await this.#replace(id, leftMs, (stored) => {
       const value = { ...stored, cookie: seen.cookie }
       const storedAge = stored.cookie?.originalMaxAge
@@ -154,7 +154,7 @@ class Sessions {
       if (isSame(maxAgesAtLoad.get(session)) || isSame(seen.cookie?.originalMaxAge)) return value
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
       const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)
-      const isShorter = this.#leftMs(stored) > leftMs
+      const isShorter = this.#remainingTtlMs(stored) > leftMs
       // A request that has seen the current session may give a browser session a `maxAge`.
       if (!stored.cookie?.expires) return isShorter && isOutdated ? null : value
       return isShorter || (isOutdated && !seen.cookie?.expires) ? null : value
@@ -197,13 +197,13 @@ class Sessions {
     return count
   }
 
-  #leftMs({ cookie }: StoredSession): number {
+  #remainingTtlMs({ cookie }: StoredSession): number {
     return cookie?.expires ? Date.parse(cookie.expires) - Date.now() : this.#defaultTtlMs
   }
 }
 
 /** Converts a session and its cookie, which are class instances with `toJSON`, to plain data. */
-function toPlain(session: object): StoredSession {
+function toPlainSession(session: object): StoredSession {
   return JSON.parse(JSON.stringify(session))
 }
 

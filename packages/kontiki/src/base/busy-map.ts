@@ -6,7 +6,7 @@
  */
 
 /** The minimum number of deletions before the entries move to a new Map. */
-const deletionsMin = 256
+const deletionsBeforeRebuildMin = 256
 
 export class BusyMap<Key, Value> {
   #map = new Map<Key, Value>()
@@ -31,7 +31,7 @@ export class BusyMap<Key, Value> {
   /** Removes an entry. Returns false if it does not exist. */
   delete(key: Key): boolean {
     if (!this.#map.delete(key)) return false
-    if (++this.#deletions > deletionsMin + 4 * this.#map.size) {
+    if (++this.#deletions > deletionsBeforeRebuildMin + 4 * this.#map.size) {
       this.#map = new Map(this.#map)
       this.#deletions = 0
     }

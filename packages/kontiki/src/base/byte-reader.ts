@@ -8,8 +8,8 @@ import { noBytes, utf8Decode } from './bytes.ts'
 export class ByteReader {
   readonly #bytes: Uint8Array
   /** The `buffer` of the bytes, cached because reading that property is slow. */
-  #memory: ArrayBufferLike | null = null
-  #at = 0
+  #arrayBuffer: ArrayBufferLike | null = null
+  #offset = 0
   #hasFailed = false
 
   constructor(bytes: Uint8Array) {
@@ -18,7 +18,7 @@ export class ByteReader {
 
   /** Whether all bytes were read, and all of them were well-formed. */
   get isComplete(): boolean {
-    return !this.#hasFailed && this.#at === this.#bytes.length
+    return !this.#hasFailed && this.#offset === this.#bytes.length
   }
 
   /** Whether a value was missing or malformed. */
@@ -28,12 +28,12 @@ export class ByteReader {
 
   /** The number of bytes left to read; 0 after a failure. */
   get remaining(): number {
-    return this.#hasFailed ? 0 : this.#bytes.length - this.#at
+    return this.#hasFailed ? 0 : this.#bytes.length - this.#offset
   }
 
   byte(): number {
     if (this.remaining === 0) return this.fail()
-    return this.#bytes[this.#at++] as number
+    return this.#bytes[this.#offset++] as number
   }
 
   /** Reads an integer from 0 to 2^53 - 1. */
@@ -63,18 +63,18 @@ export class ByteReader {
   bytes(length: number = this.number()): Uint8Array {
     if (length > this.remaining) this.fail()
     if (this.#hasFailed) return noBytes
-    this.#memory ??= this.#bytes.buffer
-    const start = this.#bytes.byteOffset + this.#at
-    this.#at += length
-    return new Uint8Array(this.#memory, start, length)
+    this.#arrayBuffer ??= this.#bytes.buffer
+    const start = this.#bytes.byteOffset + this.#offset
+    this.#offset += length
+    return new Uint8Array(this.#arrayBuffer, start, length)
   }
 
   /** Reads a UTF-8 string with a length prefix. */
   text(length: number = this.number()): string {
     if (length > this.remaining) this.fail()
     if (this.#hasFailed) return ''
-    this.#at += length
-    const text = utf8Decode(this.#bytes, this.#at - length, this.#at)
+    this.#offset += length
+    const text = utf8Decode(this.#bytes, this.#offset - length, this.#offset)
     if (text !== null) return text
     this.fail()
     return ''

@@ -12,9 +12,9 @@ import type { Slab } from './slab.ts'
  */
 const bufferPool: Uint8Array[] = []
 const pooledBuffersMax = 16
-const pooledBytes = 4096
+const pooledBufferBytes = 4096
 
-const spareBytes = 256
+const growthSlackBytes = 256
 
 /** Up to this many bytes, a loop copies faster than `Uint8Array.set`, which needs a subarray. */
 const loopCopyBytesMax = 64
@@ -29,9 +29,9 @@ export class ByteWriter {
   /** Reserves `expectedBytes` at first, and grows if necessary. */
   constructor(expectedBytes: number = 64) {
     this.#bytes =
-      expectedBytes > pooledBytes
+      expectedBytes > pooledBufferBytes
         ? new Uint8Array(expectedBytes)
-        : (bufferPool.pop() ?? new Uint8Array(pooledBytes))
+        : (bufferPool.pop() ?? new Uint8Array(pooledBufferBytes))
   }
 
   /** The number of bytes written so far. */
@@ -138,7 +138,7 @@ export class ByteWriter {
   /** Returns the buffer without a copy if it is large and mostly used; otherwise null. */
   #takeBuffer(): Uint8Array | null {
     const bytes = this.#reserve(0)
-    if (bytes.length === pooledBytes || bytes.length > 2 * this.#length) return null
+    if (bytes.length === pooledBufferBytes || bytes.length > 2 * this.#length) return null
     this.#bytes = null
     return bytes.subarray(0, this.#length)
   }
@@ -159,7 +159,7 @@ export class ByteWriter {
     const needed = this.#length + count
     if (needed <= bytes.length) return bytes
     // Add spare room, so that a few more bytes after a long value do not cause another copy.
-    const grown = new Uint8Array(Math.max(needed + spareBytes, 2 * bytes.length))
+    const grown = new Uint8Array(Math.max(needed + growthSlackBytes, 2 * bytes.length))
     grown.set(bytes)
     returnToPool(bytes)
     this.#bytes = grown
@@ -168,5 +168,6 @@ export class ByteWriter {
 }
 
 function returnToPool(bytes: Uint8Array): void {
-  if (bytes.length === pooledBytes && bufferPool.length < pooledBuffersMax) bufferPool.push(bytes)
+  if (bytes.length === pooledBufferBytes && bufferPool.length < pooledBuffersMax)
+    bufferPool.push(bytes)
 }

@@ -13,14 +13,14 @@ const initialSize = 8
 const sizeMax = 4096
 
 export class NumberRing<Value> {
-  #numbers: number[] = new Array<number>(initialSize).fill(-1)
+  #keys: number[] = new Array<number>(initialSize).fill(-1)
   #values: (Value | null)[] = new Array<Value | null>(initialSize).fill(null)
   #overflow: Map<number, Value> | null = null
   #count = 0
 
   /** The size of the ring. It shrinks when few entries are left. */
   get places(): number {
-    return this.#numbers.length
+    return this.#keys.length
   }
 
   /** The number of entries. */
@@ -29,8 +29,8 @@ export class NumberRing<Value> {
   }
 
   get(number: number): Value | null {
-    const place = number & (this.#numbers.length - 1)
-    if (this.#numbers[place] === number) return this.#values[place] as Value | null
+    const place = number & (this.#keys.length - 1)
+    if (this.#keys[place] === number) return this.#values[place] as Value | null
     return this.#overflow?.get(number) ?? null
   }
 
@@ -39,30 +39,30 @@ export class NumberRing<Value> {
     if (this.get(number) !== null) broken(`${number} has no value yet`)
     this.#count += 1
     for (;;) {
-      const place = number & (this.#numbers.length - 1)
+      const place = number & (this.#keys.length - 1)
       if (this.#values[place] === null) {
-        this.#numbers[place] = number
+        this.#keys[place] = number
         this.#values[place] = value
         return
       }
-      if (this.#numbers.length >= sizeMax) {
+      if (this.#keys.length >= sizeMax) {
         this.#overflow ??= new Map()
         this.#overflow.set(number, value)
         return
       }
-      this.#resize(2 * this.#numbers.length)
+      this.#resize(2 * this.#keys.length)
     }
   }
 
   /** Removes an entry. Returns false if it does not exist. */
   delete(number: number): boolean {
-    const place = number & (this.#numbers.length - 1)
-    if (this.#numbers[place] === number) {
-      this.#numbers[place] = -1
+    const place = number & (this.#keys.length - 1)
+    if (this.#keys[place] === number) {
+      this.#keys[place] = -1
       this.#values[place] = null
     } else if (this.#overflow?.delete(number) !== true) return false
     this.#count -= 1
-    const size = this.#numbers.length
+    const size = this.#keys.length
     if (size > initialSize && this.#count === size >> 4) this.#resize(size >> 2)
     return true
   }
@@ -71,7 +71,7 @@ export class NumberRing<Value> {
   entries(): [number, Value][] {
     const entries: [number, Value][] = [...(this.#overflow ?? [])]
     for (const [at, value] of this.#values.entries()) {
-      if (value !== null) entries.push([this.#numbers[at] as number, value])
+      if (value !== null) entries.push([this.#keys[at] as number, value])
     }
     return entries
   }
@@ -83,13 +83,13 @@ export class NumberRing<Value> {
     for (let at = 0; at < this.#values.length; at++) {
       const value = this.#values[at] as Value | null
       if (value === null) continue
-      const number = this.#numbers[at] as number
+      const number = this.#keys[at] as number
       const place = number & (size - 1)
       if (values[place] !== null) return
       numbers[place] = number
       values[place] = value
     }
-    this.#numbers = numbers
+    this.#keys = numbers
     this.#values = values
   }
 }

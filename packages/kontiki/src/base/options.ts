@@ -74,13 +74,13 @@ export function plainText(value: unknown): string {
 /** Returns the known name that a user may have meant; null if none is similar. */
 export function nearestName(name: string, known: readonly string[]): string | null {
   const given = name.toLowerCase()
-  const distanceTo = (one: string): number => distance(given, one.toLowerCase())
+  const distanceTo = (one: string): number => editDistance(given, one.toLowerCase())
   const similar = known.filter((one) => distanceTo(one) <= 2 || one.toLowerCase().includes(given))
   return similar.sort((a, b) => distanceTo(a) - distanceTo(b))[0] ?? null
 }
 
 /** Returns how many characters must be added, removed or replaced (Levenshtein's distance). */
-function distance(from: string, to: string): number {
+function editDistance(from: string, to: string): number {
   let row = Array.from({ length: to.length + 1 }, (_, at) => at)
   for (const character of from) {
     const next = [(row[0] as number) + 1]

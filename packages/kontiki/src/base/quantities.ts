@@ -23,10 +23,10 @@ const timeUnits: readonly (readonly [RegExp, number])[] = [
   [/^(w|weeks?)$/i, 604_800_000],
 ]
 
-const decimal = String.raw`\d+(?:\.\d*)?|\.\d+`
-const bareNumber = new RegExp(`^(?:${decimal})$`)
-const timePart = new RegExp(String.raw`(${decimal})\s*(\p{L}+)\s*`, 'guy')
-const size = new RegExp(String.raw`^(${decimal})\s*(?:([kmgt])(i?)b?)$`, 'i')
+const decimalPattern = String.raw`\d+(?:\.\d*)?|\.\d+`
+const bareNumberPattern = new RegExp(`^(?:${decimalPattern})$`)
+const durationPartPattern = new RegExp(String.raw`(${decimalPattern})\s*(\p{L}+)\s*`, 'guy')
+const sizePattern = new RegExp(String.raw`^(${decimalPattern})\s*(?:([kmgt])(i?)b?)$`, 'i')
 
 /** Caches the last parsed duration, because programs pass the same `ttl` to many calls. */
 let lastDuration: { text: string; bareUnitMs: number; ms: number | null } | null = null
@@ -44,24 +44,24 @@ export function parseDuration(text: string, bareUnitMs: number): number | null {
 
 function readDuration(text: string, bareUnitMs: number): number | null {
   const given = unquoted(text).replace(/^\+/, '')
-  if (bareNumber.test(given)) return rounded(Number(given) * bareUnitMs)
+  if (bareNumberPattern.test(given)) return roundOffFloatError(Number(given) * bareUnitMs)
   let ms = 0
   let length = 0
-  for (const [part, count, unit = ''] of given.matchAll(timePart)) {
+  for (const [part, count, unit = ''] of given.matchAll(durationPartPattern)) {
     ms += Number(count) * (timeUnits.find(([names]) => names.test(unit))?.[1] ?? Number.NaN)
     length += part.length
   }
-  return length > 0 && length === given.length ? rounded(ms) : null
+  return length > 0 && length === given.length ? roundOffFloatError(ms) : null
 }
 
 /** Rounds off floating-point error, so that 1.1 * 1000 gives 1100. Returns null if not finite. */
-function rounded(value: number): number | null {
+function roundOffFloatError(value: number): number | null {
   return Number.isFinite(value) ? Number(value.toPrecision(15)) : null
 }
 
 /** Returns the bytes of `4096`, `2GB` (powers of 1000) or `1.5 GiB` (powers of 1024). */
 export function parseSize(text: string): number | null {
-  const [, count, prefix, binary] = size.exec(unquoted(text)) ?? []
+  const [, count, prefix, binary] = sizePattern.exec(unquoted(text)) ?? []
   if (prefix === undefined) return parseWholeNumber(unquoted(text).replace(/(b|bytes?)$/i, ''))
   const unit = (binary === '' ? 1000 : 1024) ** ('kmgt'.indexOf(prefix.toLowerCase()) + 1)
   const bytes = Math.round(Number(count) * unit)

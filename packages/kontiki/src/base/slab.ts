@@ -17,17 +17,17 @@ const inlineBytesMax = 64
 
 export class Slab {
   #memory: ArrayBuffer = new ArrayBuffer(0)
-  #used = 0
+  #usedBytes = 0
 
   /** Returns `length` bytes of memory, all 0, that no other piece uses. */
   piece(length: number): Uint8Array {
     if (!fitsInSlab(length)) return new Uint8Array(length)
-    if (this.#used + length > this.#memory.byteLength) {
+    if (this.#usedBytes + length > this.#memory.byteLength) {
       this.#memory = new ArrayBuffer(slabBytes)
-      this.#used = 0
+      this.#usedBytes = 0
     }
-    const piece = new Uint8Array(this.#memory, this.#used, length)
-    this.#used += length
+    const piece = new Uint8Array(this.#memory, this.#usedBytes, length)
+    this.#usedBytes += length
     return piece
   }
 

@@ -13,24 +13,24 @@ export const defaultStepWork = 4096
 /** Counts the work of one request: `if (pace.spend(1)) yield`. */
 export class Pace {
   readonly #stepWork: number
-  #left: number
+  #workLeft: number
 
   constructor(stepWork: number = defaultStepWork) {
     this.#stepWork = stepWork
     // The first step is shorter, because many requests can start in one turn of the event loop.
-    this.#left = stepWork / 4
+    this.#workLeft = stepWork / 4
   }
 
   /** Adds work without ending the step, where the caller cannot yield. */
   add(work: number): void {
-    this.#left -= work
+    this.#workLeft -= work
   }
 
   /** Adds work. Returns true if the step is over. */
   spend(work: number): boolean {
-    this.#left -= work
-    if (this.#left > 0) return false
-    this.#left = this.#stepWork
+    this.#workLeft -= work
+    if (this.#workLeft > 0) return false
+    this.#workLeft = this.#stepWork
     return true
   }
 }
@@ -89,7 +89,7 @@ const activeJobsMax = 8
 export class StepQueue {
   readonly #soon: (callback: () => void) => void
   readonly #jobs: Job[] = []
-  #turns = 0
+  #roundRobinCounter = 0
   #isScheduled = false
 
   /** `soon` schedules a callback for a later turn of the event loop. */
@@ -126,7 +126,7 @@ export class StepQueue {
   }
 
   #step(): void {
-    const at = this.#turns++ % Math.min(this.#jobs.length, activeJobsMax)
+    const at = this.#roundRobinCounter++ % Math.min(this.#jobs.length, activeJobsMax)
     const { steps, done, failed } = this.#jobs[at] as Job
     let step: IteratorResult<void, unknown>
     try {

@@ -30,7 +30,7 @@ export const raftDefaults: Partial<RaftOptions> = {
 }
 
 /** The limit on pending requests of a server's own client, and on stored responses per session. */
-const windowMax = 16 * 1024
+const pendingRequestsMax = 16 * 1024
 
 interface ReplicaOptions {
   readonly raft?: Partial<RaftOptions>
@@ -55,7 +55,7 @@ export function replicaOptions(
     raft: { ...raftDefaults, ...(isFixed ? { adaptiveTimeoutMaxMs: null } : {}), ...given },
     service: {
       ...withoutUndefined(service),
-      sessions: { responsesMax: windowMax, ...withoutUndefined(service?.sessions) },
+      sessions: { responsesMax: pendingRequestsMax, ...withoutUndefined(service?.sessions) },
     },
     snapshots: snapshotOptions({ ...defaults.snapshots, ...withoutUndefined(snapshots) }),
   }
@@ -68,7 +68,7 @@ export function replicaOptions(
 /** Returns the options of a server's own client, which calls that server without a connection. */
 export function ownClientOptions(given: Partial<ClientOptions> = {}): ClientOptions {
   return clientOptions(
-    { inFlightMax: windowMax, sequenceSpanMax: windowMax, ...given },
+    { inFlightMax: pendingRequestsMax, sequenceSpanMax: pendingRequestsMax, ...given },
     forwardedBytesMax,
   )
 }

@@ -23,7 +23,7 @@ const minorWarnings: ReadonlySet<string> = new Set([
 
 export class PortableEmitter {
   /** The codes that were already passed to `process.emitWarning`. */
-  readonly #warned = new Set<string>()
+  readonly #warnedCodes = new Set<string>()
   /** Each listener is mapped to a function that calls it. */
   readonly #listeners = new Map<keyof ServerEvents, Map<unknown, (event: never) => void>>()
 
@@ -54,27 +54,27 @@ export class PortableEmitter {
    * An `error` event without a listener is thrown too, as with Node's EventEmitter.
    */
   protected emit<Name extends keyof ServerEvents>(name: Name, event: ServerEvents[Name]): void {
-    if (name === 'error' && !this.has(name)) raise(event)
+    if (name === 'error' && !this.has(name)) throwUncaught(event)
     if (name === 'warning' && !this.has(name)) this.#warnProcess(event as ServerEvents['warning'])
     for (const listener of [...(this.#listeners.get(name)?.values() ?? [])]) {
       try {
         ;(listener as Listener<Name>)(event)
       } catch (error) {
-        raise(error)
+        throwUncaught(error)
       }
     }
   }
 
   #warnProcess({ code, text }: ServerEvents['warning']): void {
-    if (minorWarnings.has(code) || this.#warned.has(code)) return
-    this.#warned.add(code)
+    if (minorWarnings.has(code) || this.#warnedCodes.has(code)) return
+    this.#warnedCodes.add(code)
     const details = { type: 'KontikiWarning', code: `KONTIKI_${code}` }
     // `process` is undefined in a browser.
     globalThis.process?.emitWarning?.(printable(text), details)
   }
 }
 
-function raise(error: unknown): void {
+function throwUncaught(error: unknown): void {
   queueMicrotask(() => {
     throw error
   })

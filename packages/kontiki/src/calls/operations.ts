@@ -64,8 +64,9 @@ export type GivenCodecs<Command, Query, Result, Answer> = Partial<
 >
 
 type IsAny<T> = 0 extends 1 & T ? true : false
-type AreBytes<T> = IsAny<T> extends true ? false : [T] extends [never] ? false : IsA<T, Uint8Array>
-type IsA<T, Kind> = [T] extends [Kind] ? true : false
+type AreBytes<T> =
+  IsAny<T> extends true ? false : [T] extends [never] ? false : IsAssignable<T, Uint8Array>
+type IsAssignable<T, Kind> = [T] extends [Kind] ? true : false
 
 /**
  * Makes `codecs` a required setting if one of the types is `Uint8Array`, which JSON cannot
@@ -162,7 +163,7 @@ export class PortableOperations<Command, Query, Result, Answer> {
       const codec = this.decoderOf(this.#codecs.result)
       if (settings === noSettings) {
         this.#core.request(bytes, this.#defaultOptions, (result) => {
-          settle(result, codec, 'unknown', resolve)
+          settleWithResult(result, codec, 'unknown', resolve)
         })
         return
       }
@@ -174,7 +175,7 @@ export class PortableOperations<Command, Query, Result, Answer> {
       const start = (done: (result: RequestResult) => void): Cancel => {
         return this.#core.request(bytes, options, done)
       }
-      run(start, signal, (result) => settle(result, codec, 'unknown', resolve))
+      startAbortable(start, signal, (result) => settleWithResult(result, codec, 'unknown', resolve))
     })
   }
 
@@ -184,7 +185,7 @@ export class PortableOperations<Command, Query, Result, Answer> {
       const codec = this.decoderOf(this.#codecs.answer)
       if (settings === noSettings) {
         this.#core.query(bytes, noSettings, (result) => {
-          settle(result, codec, 'notApplied', resolve)
+          settleWithResult(result, codec, 'notApplied', resolve)
         })
         return
       }
@@ -199,7 +200,9 @@ export class PortableOperations<Command, Query, Result, Answer> {
       const start = (done: (result: RequestResult) => void): Cancel => {
         return this.#core.query(bytes, options, done)
       }
-      run(start, signal, (result) => settle(result, codec, 'notApplied', resolve))
+      startAbortable(start, signal, (result) =>
+        settleWithResult(result, codec, 'notApplied', resolve),
+      )
     })
   }
 
@@ -255,14 +258,14 @@ export function promised<Result extends { readonly error: KontikiError | null }>
   signal: AbortSignal | undefined,
 ): Promise<Result> {
   return new Promise((resolve) => {
-    run<Result>(start, signal, (result) => {
+    startAbortable<Result>(start, signal, (result) => {
       resolve(result.error === null ? (result as Result) : rejectionFor(result.error))
     })
   })
 }
 
 /** Starts an operation, and aborts it when the signal is aborted. */
-function run<Result extends { readonly error: KontikiError | null }>(
+function startAbortable<Result extends { readonly error: KontikiError | null }>(
   start: (done: (result: Result | { readonly error: KontikiError }) => void) => Cancel,
   signal: AbortSignal | undefined,
   done: (result: Result | { readonly error: KontikiError }) => void,
@@ -281,7 +284,7 @@ function run<Result extends { readonly error: KontikiError | null }>(
   const operation = start((result) => {
     forget()
     const { error } = result
-    done(error?.code === 'ABORTED' ? { error: abortedBy(signal, error) } : result)
+    done(error?.code === 'ABORTED' ? { error: abortError(signal, error) } : result)
   })
 }
 
@@ -289,7 +292,7 @@ function run<Result extends { readonly error: KontikiError | null }>(
  * Decodes the result and settles the promise. `undecodable` is the outcome that is reported if the
  * response cannot be decoded.
  */
-function settle<T>(
+function settleWithResult<T>(
   result: RequestResult,
   codec: Pick<Codec<T>, 'decode'>,
   undecodable: KontikiError['outcome'],
@@ -336,7 +339,7 @@ export function checkFunction(option: string, value: unknown): void {
   throw new OptionError(option, `must be a function; it is ${shown(value)}`)
 }
 
-function abortedBy(signal: AbortSignal, { outcome, message }: KontikiError): KontikiError {
+function abortError(signal: AbortSignal, { outcome, message }: KontikiError): KontikiError {
   return new KontikiError('ABORTED', outcome, message, signal.reason)
 }
 

@@ -7,11 +7,11 @@ import { BusyMap } from '../base/busy-map.ts'
 
 type Signals = readonly (AbortSignal | undefined)[]
 
-const waiting = new WeakMap<AbortSignal, BusyMap<() => void, null>>()
+const listenersBySignal = new WeakMap<AbortSignal, BusyMap<() => void, null>>()
 
 function notify(this: AbortSignal): void {
-  const actions = waiting.get(this) ?? new BusyMap()
-  waiting.delete(this)
+  const actions = listenersBySignal.get(this) ?? new BusyMap()
+  listenersBySignal.delete(this)
   // Check each action again, because an earlier action may have cancelled it.
   for (const [action] of actions.entries()) if (actions.has(action)) action()
 }
@@ -23,9 +23,9 @@ function notify(this: AbortSignal): void {
 export function onAbort(signal: AbortSignal | undefined, action: () => void): () => void {
   if (signal?.aborted === true) action()
   if (signal === undefined || signal.aborted) return () => {}
-  const actions = waiting.get(signal) ?? new BusyMap()
+  const actions = listenersBySignal.get(signal) ?? new BusyMap()
   if (actions.size === 0) {
-    waiting.set(signal, actions)
+    listenersBySignal.set(signal, actions)
     signal.addEventListener('abort', notify, { once: true })
   }
   actions.set(action, null)

@@ -76,10 +76,10 @@ export class ClientCore implements OperationOwner {
   readonly #options: ClientOptions
   readonly #trace: Trace | null
   readonly #wheel: TimerWheel
-  readonly #sending: Sending
+  readonly #sender: Sending
   /** Why the client is closing; null while it accepts operations. */
   #closeReason: { readonly code: KontikiErrorCode; readonly problem: string } | null = null
-  #lastNumber = 0
+  #lastOperationNumber = 0
   /** The number and total size of pending operations, without the client's internal ones. */
   #outstanding = 0
   #outstandingBytes = 0
@@ -90,7 +90,7 @@ export class ClientCore implements OperationOwner {
     this.#options = parts.options
     this.#trace = parts.trace ?? null
     this.#wheel = new TimerWheel(parts.clock)
-    this.#sending = new Sending({
+    this.#sender = new Sending({
       ...parts,
       preferred: parts.preferred ?? null,
       trace: this.#trace,
@@ -99,7 +99,7 @@ export class ClientCore implements OperationOwner {
       succeed: (operation, result) => {
         // After a success, clear the servers' old errors, so that later messages do not list them.
         if (operation.onlyServer === null) {
-          for (const server of this.#sending.servers) server.lastProblem = null
+          for (const server of this.#sender.servers) server.lastProblem = null
         }
         this.#finish(operation, result)
       },
@@ -115,7 +115,7 @@ export class ClientCore implements OperationOwner {
 
   /** @internal The address of the presumed leader; null if it is not connected. */
   get connectedLeader(): string | null {
-    return this.#sending.isConnected ? this.#sending.presumedLeader.address : null
+    return this.#sender.isConnected ? this.#sender.presumedLeader.address : null
   }
 
   /**
@@ -123,12 +123,12 @@ export class ClientCore implements OperationOwner {
    * leave commands with an unknown outcome.
    */
   follow(leader: LeaderHint): void {
-    if (this.#closeReason === null) this.#sending.follow(leader)
+    if (this.#closeReason === null) this.#sender.follow(leader)
   }
 
   /** Sets the current addresses of the servers, in addition to the configured ones. */
   useServers(addresses: readonly string[]): void {
-    this.#sending.useServers(addresses)
+    this.#sender.useServers(addresses)
   }
 
   /** Proposes a command. `done` is called once, never during this call. */
@@ -163,7 +163,7 @@ export class ClientCore implements OperationOwner {
     const { timeoutMs = this.#options.timeoutMs, address } = options
     const consistency = clientMethods[method].answeredBy === 'server' ? 'stale' : 'linearizable'
     const operation = this.#create(method, noBytes, fields, consistency, false, timeoutMs, done)
-    if (address !== undefined) operation.onlyServer = this.#sending.serverAt(address)
+    if (address !== undefined) operation.onlyServer = this.#sender.serverAt(address)
     return this.#begin(operation)
   }
 
@@ -188,11 +188,11 @@ export class ClientCore implements OperationOwner {
     this.#closeCallbacks.push(done)
     if (this.#closeReason !== null) return
     this.#closeReason = { code, problem }
-    const session = this.#sending.takeSession()
-    for (const operation of this.#sending.all()) {
+    const session = this.#sender.takeSession()
+    for (const operation of this.#sender.all()) {
       if (!operation.isSettled) this.#fail(operation, code, problem)
     }
-    if (session === null || !closesSession || !this.#sending.isConnected) this.#shutDown()
+    if (session === null || !closesSession || !this.#sender.isConnected) this.#shutDown()
     else this.#submit('closeSession', session, this.#options.closeTimeoutMs, () => this.#shutDown())
   }
 
@@ -203,8 +203,8 @@ export class ClientCore implements OperationOwner {
       this.#fail(operation, 'TIMEOUT', `${operation.title} was not answered within ${waited} ms`)
       return
     }
-    if (now >= operation.nextCheckAt) this.#sending.handleTimer(operation)
-    else this.#sending.setTimer(operation)
+    if (now >= operation.nextCheckAt) this.#sender.handleTimer(operation)
+    else this.#sender.setTimer(operation)
   }
 
   abort(operation: ClientOperation): void {
@@ -224,7 +224,7 @@ export class ClientCore implements OperationOwner {
     // Validate now: the timer wheel would throw only later. A timeout of 0 expires at once.
     if (timeoutMs !== 0) checkTime('timeoutMs', timeoutMs)
     const now = this.#clock.now()
-    const number = ++this.#lastNumber
+    const number = ++this.#lastOperationNumber
     const deadline = now + timeoutMs
     return new ClientOperation(
       this,
@@ -261,7 +261,7 @@ export class ClientCore implements OperationOwner {
     operation.isCounted = true
     this.#outstanding += 1
     this.#outstandingBytes += bytes
-    this.#sending.begin(operation)
+    this.#sender.begin(operation)
     return operation
   }
 
@@ -278,7 +278,7 @@ export class ClientCore implements OperationOwner {
     const fields = session === null ? {} : { clientId: session.clientId }
     const operation = this.#create(kind, noBytes, fields, 'linearizable', false, timeoutMs, done)
     operation.session = session
-    this.#sending.begin(operation)
+    this.#sender.begin(operation)
     return operation
   }
 
@@ -290,7 +290,7 @@ export class ClientCore implements OperationOwner {
     reason?: string,
   ): void {
     // If a server has reported the failure, the message omits earlier refusals of other servers.
-    const servers = serverReportedCodes.includes(code) ? [] : this.#sending.servers
+    const servers = serverReportedCodes.includes(code) ? [] : this.#sender.servers
     const text = failureText(problem, operation, outcome, servers)
     const error = new KontikiError(code, outcome, text)
     this.#finish(operation, {
@@ -312,12 +312,12 @@ export class ClientCore implements OperationOwner {
       attempts: operation.attempts,
       error: result.error?.code ?? null,
     })
-    this.#sending.forget(operation)
+    this.#sender.forget(operation)
     operation.settle(result)
   }
 
   #shutDown(): void {
-    this.#sending.stop()
+    this.#sender.stop()
     this.#wheel.stop()
     const waiting = this.#closeCallbacks ?? []
     this.#closeCallbacks = null

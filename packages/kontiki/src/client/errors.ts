@@ -9,7 +9,7 @@ import type { ClientOperation } from './operation.ts'
 import type { ServerLink } from './server-link.ts'
 
 /** The maximum number of servers that an error message lists. */
-const serversMax = 8
+const listedServersMax = 8
 
 /**
  * Builds the message: the problem, the number of attempts, whether the command may have been
@@ -25,17 +25,19 @@ export function failureText(
   if (operation.onlyServer !== null) return problem
   const failures = servers.map(({ lastProblem }) => lastProblem).filter((text) => text !== null)
   const summary = `${problem} (${attemptsText(operation, outcome)})`
-  return [summary, ...failures.slice(0, serversMax)].join('; ').replaceAll(noAddress, 'the member')
+  return [summary, ...failures.slice(0, listedServersMax)]
+    .join('; ')
+    .replaceAll(noAddress, 'the member')
 }
 
 function attemptsText({ attempts, kind }: ClientOperation, outcome: Outcome): string {
   const sent =
     attempts === 0 ? 'never sent' : attempts === 1 ? 'sent once' : `sent ${attempts} times`
   if (clientMethods[kind].isRepeatable) return sent
-  return `${sent}, ${effects[outcome]}`
+  return `${sent}, ${outcomeTexts[outcome]}`
 }
 
-const effects: { readonly [K in Outcome]: string } = {
+const outcomeTexts: { readonly [K in Outcome]: string } = {
   notApplied: 'had no effect',
   unknown: 'may have taken effect',
   applied: 'was applied',
@@ -45,14 +47,14 @@ const effects: { readonly [K in Outcome]: string } = {
 export function refusalText(message: ClientResponseMessage): string {
   const { status, message: why } = message
   const explanation = why === '' ? '' : `, ${why}`
-  if (status !== 'notLeader') return `${refusals[status]}${explanation}`
+  if (status !== 'notLeader') return `${refusalTexts[status]}${explanation}`
   const hint = 'leaderHint' in message ? message.leaderHint : null
   if (hint === null) return `not the leader, leader unknown${explanation}`
   const where = hint.address === '' || hint.address === hint.id ? '' : ` at ${hint.address}`
   return `not the leader, which is ${hint.id}${where}${explanation}`
 }
 
-const refusals = {
+const refusalTexts = {
   ok: 'done',
   sessionExpired: 'unknown session',
   overloaded: 'overloaded',

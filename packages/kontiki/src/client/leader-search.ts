@@ -30,26 +30,26 @@ interface SearchParts {
  * The first rounds of the leader search, about a second in all, have short pauses. An election
  * takes some tenths of a second, and exponential backoff would double the client's delay.
  */
-const quickRounds = 40
-const quickMaxMs = 60
+const shortPauseRounds = 40
+const shortPauseMaxMs = 60
 
 export class LeaderSearch {
   readonly #parts: SearchParts
   #target: ServerLink
   /** The target has completed an operation since it became the target. */
   #isConfirmed = false
-  #isHinted = false
-  readonly #asked = new Set<ServerLink>()
+  #isTargetFromHint = false
+  readonly #askedServers = new Set<ServerLink>()
   /** Consecutive rounds that found no leader. */
-  #rounds = 0
+  #failedRounds = 0
   /** The server that the last leader hint named. The next round of the search begins with it. */
   #lastHint: ServerLink | null = null
-  readonly #pause: Alarm
+  readonly #pauseAlarm: Alarm
 
   constructor(parts: SearchParts) {
     this.#parts = parts
     this.#target = parts.first
-    this.#pause = new Alarm(() => this.#beginRound())
+    this.#pauseAlarm = new Alarm(() => this.#beginRound())
   }
 
   get target(): ServerLink {
@@ -58,29 +58,29 @@ export class LeaderSearch {
 
   /** True during the pause between two rounds. */
   get isPaused(): boolean {
-    return this.#pause.isSet
+    return this.#pauseAlarm.isSet
   }
 
   /** True if nothing indicates that the target is the leader, so it gets one request at a time. */
   get isGuess(): boolean {
-    return !this.#isConfirmed && !this.#isHinted
+    return !this.#isConfirmed && !this.#isTargetFromHint
   }
 
   /** Records that the server has completed an operation, which confirms it as the leader. */
   answered(server: ServerLink): void {
     if (server !== this.#target || this.#isConfirmed) return
     this.#isConfirmed = true
-    this.#rounds = 0
+    this.#failedRounds = 0
     this.#lastHint = null
-    this.#asked.clear()
-    this.#parts.wheel.unset(this.#pause)
+    this.#askedServers.clear()
+    this.#parts.wheel.unset(this.#pauseAlarm)
   }
 
   /** Handles a refusal from a server that is not the leader. `hint` is the leader that it names. */
   refused(server: ServerLink, hint: ServerLink | null): void {
     if (hint !== null && hint !== server) this.#lastHint = hint
     if (server !== this.#target || this.isPaused) return
-    this.#asked.add(server)
+    this.#askedServers.add(server)
     if (hint !== null && this.#mayAsk(hint)) this.#setTarget(hint, true)
     else this.#advance()
   }
@@ -88,8 +88,8 @@ export class LeaderSearch {
   /** Switches to a leader that the client's own server has reported. */
   followLeader(leader: ServerLink): void {
     if (leader === this.#target && !this.isPaused) return
-    this.#asked.clear()
-    this.#parts.wheel.unset(this.#pause)
+    this.#askedServers.clear()
+    this.#parts.wheel.unset(this.#pauseAlarm)
     this.#setTarget(leader, true)
   }
 
@@ -98,33 +98,33 @@ export class LeaderSearch {
     if (server !== this.#target || this.isPaused) return
     this.#isConfirmed = false
     // A connection that worked before it ended may be reopened at once.
-    if (server.retryAt <= this.#parts.clock.now()) this.#isHinted = false
+    if (server.retryAt <= this.#parts.clock.now()) this.#isTargetFromHint = false
     else {
-      this.#asked.add(server)
+      this.#askedServers.add(server)
       this.#advance()
     }
   }
 
   #mayAsk(server: ServerLink): boolean {
-    return !this.#asked.has(server) && server.retryAt <= this.#parts.clock.now()
+    return !this.#askedServers.has(server) && server.retryAt <= this.#parts.clock.now()
   }
 
   #setTarget(server: ServerLink, isHinted: boolean): void {
     // Look the address up again, because the hinted server may have been dropped from the list.
     this.#target = this.#parts.servers.at(server.address)
-    this.#isHinted = isHinted
+    this.#isTargetFromHint = isHinted
     this.#isConfirmed = false
     const reason = isHinted ? 'hint' : 'turn'
     this.#parts.trace?.({ kind: 'target', server: server.address, reason, because: reason })
   }
 
   #advance(): void {
-    const next = this.#nextInTurn()
+    const next = this.#nextServerToAsk()
     if (next !== null) this.#setTarget(next, false)
     else this.#endRound()
   }
 
-  #nextInTurn(): ServerLink | null {
+  #nextServerToAsk(): ServerLink | null {
     const { all } = this.#parts.servers
     const at = all.indexOf(this.#target)
     for (let i = 1; i <= all.length; i++) {
@@ -137,23 +137,26 @@ export class LeaderSearch {
   #endRound(): void {
     const { servers, clock, random, wheel, options, trace } = this.#parts
     this.#isConfirmed = false
-    this.#isHinted = false
-    this.#rounds += 1
+    this.#isTargetFromHint = false
+    this.#failedRounds += 1
     const firstRetryAt = Math.min(...servers.all.map(({ retryAt }) => retryAt))
-    const isClose = this.#rounds <= quickRounds && options.backoffFirstMs <= quickMaxMs
-    const mostMs = isClose ? Math.min(quickMaxMs, options.backoffMostMs) : options.backoffMostMs
+    const isClose =
+      this.#failedRounds <= shortPauseRounds && options.backoffFirstMs <= shortPauseMaxMs
+    const mostMs = isClose
+      ? Math.min(shortPauseMaxMs, options.backoffMostMs)
+      : options.backoffMostMs
     const limits = { firstMs: options.backoffFirstMs, mostMs }
     const now = clock.now()
-    const end = Math.max(now + backoff(random, limits, this.#rounds), firstRetryAt)
+    const end = Math.max(now + backoff(random, limits, this.#failedRounds), firstRetryAt)
     trace?.({ kind: 'pause', ms: end - now })
-    wheel.set(this.#pause, end)
+    wheel.set(this.#pauseAlarm, end)
   }
 
   #beginRound(): void {
-    this.#asked.clear()
+    this.#askedServers.clear()
     const hint = this.#lastHint
     this.#lastHint = null
-    const next = hint !== null && this.#mayAsk(hint) ? hint : this.#nextInTurn()
+    const next = hint !== null && this.#mayAsk(hint) ? hint : this.#nextServerToAsk()
     if (next === null) {
       this.#endRound()
       return
@@ -180,18 +183,22 @@ export interface GivenServer {
 
 export class Servers {
   readonly #parts: LinkParts
-  readonly #given: readonly ServerLink[]
+  readonly #configuredServers: readonly ServerLink[]
   /** The servers that were not configured, such as those from leader hints, oldest first. */
-  #learned: ServerLink[] = []
+  #learnedServers: ServerLink[] = []
 
   constructor(parts: LinkParts, given: readonly GivenServer[]) {
     assert(given.length > 0, 'a client has at least one server')
     this.#parts = parts
-    this.#given = given.map(({ address, id }) => new ServerLink(parts, address, id ?? null))
+    this.#configuredServers = given.map(
+      ({ address, id }) => new ServerLink(parts, address, id ?? null),
+    )
   }
 
   get all(): readonly ServerLink[] {
-    return this.#learned.length === 0 ? this.#given : [...this.#given, ...this.#learned]
+    return this.#learnedServers.length === 0
+      ? this.#configuredServers
+      : [...this.#configuredServers, ...this.#learnedServers]
   }
 
   byAddress(address: string): ServerLink | null {
@@ -210,30 +217,33 @@ export class Servers {
    */
   resolve(hint: LeaderHint | null, now: Milliseconds): ServerLink | null {
     if (hint === null) return null
-    const named = this.#given.find(({ id }) => id === hint.id) ?? null
+    const named = this.#configuredServers.find(({ id }) => id === hint.id) ?? null
     if (named !== null && (named.retryAt <= now || hint.address === '')) return named
     return hint.address === '' ? null : this.at(hint.address)
   }
 
   /** Adds these addresses, and drops other learned servers that are not in use. */
   use(addresses: readonly string[], target: ServerLink): void {
-    this.#learned = this.#learned.filter((link) => {
+    this.#learnedServers = this.#learnedServers.filter((link) => {
       return link === target || !link.isUnused || addresses.includes(link.address)
     })
-    for (const address of addresses) if (this.#learned.length < learnedServersMax) this.at(address)
+    for (const address of addresses)
+      if (this.#learnedServers.length < learnedServersMax) this.at(address)
   }
 
   #learn(address: string): ServerLink {
-    if (this.#learned.length >= learnedServersMax) {
-      const unused = this.#learned.find((link) => link.inFlight.size + link.waiting.size === 0)
+    if (this.#learnedServers.length >= learnedServersMax) {
+      const unused = this.#learnedServers.find(
+        (link) => link.inFlight.size + link.waiting.size === 0,
+      )
       // If every learned server is in use, the list temporarily exceeds its limit.
       if (unused !== undefined) {
         unused.close()
-        this.#learned = this.#learned.filter((link) => link !== unused)
+        this.#learnedServers = this.#learnedServers.filter((link) => link !== unused)
       }
     }
     const link = new ServerLink(this.#parts, address, null)
-    this.#learned.push(link)
+    this.#learnedServers.push(link)
     return link
   }
 }

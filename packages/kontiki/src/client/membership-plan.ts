@@ -68,7 +68,7 @@ export function nextMembershipStep(
       : `waits for ${view.leaderId}, which leads, to know what is committed`
     return { kind: 'wait', why, hint: 'perhaps too few voters answer' }
   }
-  const plan = new Plan(view, force)
+  const plan = new StepPlanner(view, force)
   switch (goal.kind) {
     case 'add':
       return plan.add(goal.id, goal.address, goal.votes)
@@ -85,40 +85,40 @@ export function nextMembershipStep(
   }
 }
 
-const done: MembershipStep = { kind: 'done' }
+const doneStep: MembershipStep = { kind: 'done' }
 
 /** Plans a step for a settled configuration, in which no member is joining or leaving. */
-class Plan {
-  readonly #view: MembersAnswer
+class StepPlanner {
+  readonly #membership: MembersAnswer
   readonly #force: boolean
   readonly #voters: readonly ServerId[]
   readonly #learners: readonly ServerId[]
 
   constructor(view: MembersAnswer, force: boolean) {
-    this.#view = view
+    this.#membership = view
     this.#force = force
     this.#voters = idsOf(view, 'voter')
     this.#learners = idsOf(view, 'learner')
   }
 
   add(id: ServerId, address: string, votes: boolean): MembershipStep {
-    const known = this.#find(id)
+    const known = this.#findMember(id)
     if (known === null) return this.#addLearner(id, address)
-    const elsewhere = atAnotherAddress(known, address)
+    const elsewhere = refuseIfAddressDiffers(known, address)
     if (elsewhere !== null) return elsewhere
     if (known.part === 'voter') {
-      return votes ? done : refuse(`${id} has a vote already; remove it, and add it again`)
+      return votes ? doneStep : refuse(`${id} has a vote already; remove it, and add it again`)
     }
-    return votes ? this.promote(id) : done
+    return votes ? this.promote(id) : doneStep
   }
 
   promote(id: ServerId): MembershipStep {
-    const known = this.#find(id)
+    const known = this.#findMember(id)
     if (known === null) return refuse(`${id} is not a member: ${this.#membersText()}`)
-    if (known.part === 'voter') return done
+    if (known.part === 'voter') return doneStep
     return (
       this.#awaitCaughtUp(known) ??
-      this.#change(
+      this.#changeStep(
         `gives ${id} a vote`,
         [...this.#voters, id],
         this.#learners.filter((other) => other !== id),
@@ -127,30 +127,31 @@ class Plan {
   }
 
   remove(id: ServerId): MembershipStep {
-    const known = this.#find(id)
-    if (known === null) return done
+    const known = this.#findMember(id)
+    if (known === null) return doneStep
     const isOther = (other: ServerId): boolean => other !== id
     const voters = this.#voters.filter(isOther)
     if (voters.length === 0) return refuse(`${id} is the only voter: the cluster would have none`)
     return (
-      this.#handOver(id) ?? this.#change(`removes ${id}`, voters, this.#learners.filter(isOther))
+      this.#transferIfLeader(id) ??
+      this.#changeStep(`removes ${id}`, voters, this.#learners.filter(isOther))
     )
   }
 
   update(id: ServerId, address: string): MembershipStep {
-    const known = this.#find(id)
+    const known = this.#findMember(id)
     if (known === null) return refuse(`${id} is not a member: ${this.#membersText()}`)
-    if (known.address === address) return done
+    if (known.address === address) return doneStep
     const what = `records that ${id} is at ${address}`
     return (
       this.#refuseUsedAddress(address) ??
-      this.#change(what, this.#voters, this.#learners, { [id]: address })
+      this.#changeStep(what, this.#voters, this.#learners, { [id]: address })
     )
   }
 
   replace(old: ServerId, id: ServerId, address: string): MembershipStep {
-    const leaving = this.#find(old)
-    const coming = this.#find(id)
+    const leaving = this.#findMember(old)
+    const coming = this.#findMember(id)
     if (old === id) return refuse(`${id} cannot replace itself; give the new server another name`)
     if (leaving === null && coming === null) {
       return refuse(`${old} is not a member: ${this.#membersText()}`)
@@ -163,10 +164,10 @@ class Plan {
         `${id} has a vote already, and ${old} is still a member; to have one less, remove ${old}`,
       )
     }
-    const handOver = this.#handOver(old)
+    const handOver = this.#transferIfLeader(old)
     if (handOver !== null) return handOver
     if (coming === null) return this.#addLearner(id, address)
-    const elsewhere = atAnotherAddress(coming, address)
+    const elsewhere = refuseIfAddressDiffers(coming, address)
     if (elsewhere !== null) return elsewhere
     if (leaving.part === 'learner') return this.remove(old)
     return this.#awaitCaughtUp(coming) ?? this.#replaceVoter(old, id)
@@ -175,7 +176,7 @@ class Plan {
   #replaceVoter(old: ServerId, id: ServerId): MembershipStep {
     const voters = this.#voters.map((voter) => (voter === old ? id : voter))
     const learners = this.#learners.filter((other) => other !== id)
-    return this.#change(`gives the vote of ${old} to ${id}`, voters, learners)
+    return this.#changeStep(`gives the vote of ${old} to ${id}`, voters, learners)
   }
 
   #addLearner(id: ServerId, address: string): MembershipStep {
@@ -183,12 +184,12 @@ class Plan {
     const what = `adds ${id} as a learner`
     return (
       this.#refuseUsedAddress(address) ??
-      this.#change(what, this.#voters, learners, { [id]: address })
+      this.#changeStep(what, this.#voters, learners, { [id]: address })
     )
   }
 
   #refuseUsedAddress(address: string): MembershipStep | null {
-    const neighbour = this.#view.members.find((member) => member.address === address)
+    const neighbour = this.#membership.members.find((member) => member.address === address)
     return neighbour === undefined ? null : refuse(`${neighbour.id} is at ${address} already`)
   }
 
@@ -199,7 +200,7 @@ class Plan {
   #awaitCaughtUp(member: Member): WaitStep | null {
     const { id, address, matchIndex, silentMs, catchUp, copyFailure } = member
     if (catchUp?.isCaughtUp === true) return null
-    const { preparedBytes, lastLogIndex, term } = this.#view
+    const { preparedBytes, lastLogIndex, term } = this.#membership
     const again = `run this command again to continue; until then ${id} stays a learner`
     const wait = (stage: string, amount: number, why: string, hint: string): WaitStep => {
       // The stage includes the term, because a new leader restarts the snapshot transfer.
@@ -231,19 +232,19 @@ class Plan {
    * Returns a leadership transfer if the server is the leader and there is another voter, otherwise
    * null.
    */
-  #handOver(id: ServerId): MembershipStep | null {
-    const { leaderId } = this.#view
+  #transferIfLeader(id: ServerId): MembershipStep | null {
+    const { leaderId } = this.#membership
     if (leaderId !== id || this.#voters.every((voter) => voter === id)) return null
     return { kind: 'transfer', what: `has ${id} hand over the leadership`, to: null }
   }
 
-  #change(
+  #changeStep(
     what: string,
     voters: readonly ServerId[],
     learners: readonly ServerId[],
     added: Readonly<Record<ServerId, string>> = {},
   ): MembershipStep {
-    const { index, members } = this.#view
+    const { index, members } = this.#membership
     const staying = members.filter(({ id, address }) => {
       return address !== '' && (voters.includes(id) || learners.includes(id))
     })
@@ -263,12 +264,12 @@ class Plan {
     return { kind: 'change', what, question }
   }
 
-  #find(id: ServerId): Member | null {
-    return this.#view.members.find((member) => member.id === id) ?? null
+  #findMember(id: ServerId): Member | null {
+    return this.#membership.members.find((member) => member.id === id) ?? null
   }
 
   #membersText(): string {
-    return `the members are ${this.#view.members.map(({ id }) => id).join(', ')}`
+    return `the members are ${this.#membership.members.map(({ id }) => id).join(', ')}`
   }
 }
 
@@ -276,7 +277,7 @@ function idsOf({ members }: MembersAnswer, part: Member['part']): ServerId[] {
   return members.filter((member) => member.part === part).map(({ id }) => id)
 }
 
-function atAnotherAddress({ id, address }: Member, wanted: string): MembershipStep | null {
+function refuseIfAddressDiffers({ id, address }: Member, wanted: string): MembershipStep | null {
   if (address === wanted) return null
   const remedy = `if it has moved, run: kontiki member update ${id} ${wanted}`
   return refuse(`${id} is a member already, at ${address}; ${remedy}`)

@@ -102,7 +102,7 @@ export class ClientOperation extends Timer {
   next: ClientOperation | null = null
 
   readonly #owner: OperationOwner
-  #done: Done<never> | null
+  #onDone: Done<never> | null
 
   constructor(
     owner: OperationOwner,
@@ -126,7 +126,7 @@ export class ClientOperation extends Timer {
     this.needsSession = needsSession
     this.startedAt = startedAt
     this.deadline = deadline
-    this.#done = done
+    this.#onDone = done
   }
 
   /** Aborts the operation if it is pending. It fails with `ABORTED` before this method returns. */
@@ -187,9 +187,9 @@ export class ClientOperation extends Timer {
    * by then.
    */
   settle(result: ResultOf<ClientMethod>): void {
-    const done = this.#done
+    const done = this.#onDone
     assert(done !== null, 'an operation is settled once')
-    this.#done = null
+    this.#onDone = null
     done(result as never)
   }
 }

@@ -52,7 +52,7 @@ interface SendingParts {
 const timeoutDoublingsMax = 3
 
 /** A long-running query is resent after this many attempt timeouts: its response may be lost. */
-const longQueryTimeouts = 20
+const longQueryTimeoutFactor = 20
 
 /**
  * True if a query may be late because it runs long. At the first timeout the client suspects the
@@ -65,13 +65,13 @@ function isLongQuery({ kind, timeouts }: ClientOperation): boolean {
 export class Sending {
   readonly #parts: SendingParts
   readonly #servers: Servers
-  readonly #search: LeaderSearch
+  readonly #leaderSearch: LeaderSearch
   readonly #sessions: SessionKeeper
   readonly #addressed: Addressed
-  readonly #answers: Answers
+  readonly #answerHandler: Answers
   readonly #requests = new Requests()
   readonly #queue: LeaderQueue
-  readonly #delayed: Delayed
+  readonly #delayedOperations: DelayedOperations
   /** The cached time while an operation starts, which saves a clock reading; otherwise null. */
   #cachedNow: Milliseconds | null = null
 
@@ -89,7 +89,7 @@ export class Sending {
         opened: (link) => this.#sendWaiting(link),
         drained: (link) => this.#sendWaiting(link),
         message: (link, message) => {
-          this.#answers.heard(link, message)
+          this.#answerHandler.heard(link, message)
           this.#queue.pump()
         },
         lost: (link) => this.#onConnectionLost(link),
@@ -99,9 +99,9 @@ export class Sending {
     const preferred = parts.preferred === null ? null : this.#servers.at(parts.preferred)
     const first = preferred ?? random.pick(this.#servers.all)
     const moved = (): void => this.#queue.pump()
-    this.#search = new LeaderSearch({ ...parts, servers: this.#servers, first, moved })
+    this.#leaderSearch = new LeaderSearch({ ...parts, servers: this.#servers, first, moved })
     this.#queue = new LeaderQueue({
-      search: this.#search,
+      search: this.#leaderSearch,
       requests: this.#requests,
       options,
       send: (operation, link) => this.#send(operation, link),
@@ -112,12 +112,12 @@ export class Sending {
       ready: (operation) => this.#queue.add(operation),
       fail: parts.failAs,
     })
-    this.#delayed = new Delayed({
+    this.#delayedOperations = new DelayedOperations({
       ...parts,
       setTimer: (operation) => this.setTimer(operation),
       route: (operation) => this.#route(operation),
     })
-    const delay = (operation: ClientOperation): void => this.#delayed.delay(operation)
+    const delay = (operation: ClientOperation): void => this.#delayedOperations.delay(operation)
     this.#addressed = new Addressed({
       servers: this.#servers,
       preferred,
@@ -126,16 +126,16 @@ export class Sending {
       delay,
       fail: parts.fail,
     })
-    this.#answers = new Answers({
+    this.#answerHandler = new Answers({
       servers: this.#servers,
-      search: this.#search,
+      search: this.#leaderSearch,
       sessions: this.#sessions,
       addressed: this.#addressed,
       requests: this.#requests,
       trace,
       again: (operation) => this.#route(operation),
       delay,
-      waitForRoom: (operation) => this.#delayed.waitForRoom(operation),
+      waitForRoom: (operation) => this.#delayedOperations.waitForRoom(operation),
       succeed: parts.succeed,
       fail: parts.fail,
     })
@@ -147,11 +147,11 @@ export class Sending {
 
   /** True if the presumed leader is connected, and the leader search is not backing off. */
   get isConnected(): boolean {
-    return this.#search.target.isOpen && !this.#search.isPaused
+    return this.#leaderSearch.target.isOpen && !this.#leaderSearch.isPaused
   }
 
   get presumedLeader(): ServerLink {
-    return this.#search.target
+    return this.#leaderSearch.target
   }
 
   serverAt(address: string): ServerLink {
@@ -160,12 +160,12 @@ export class Sending {
 
   follow(hint: LeaderHint): void {
     const leader = this.#servers.resolve(hint, this.#parts.clock.now())
-    if (leader !== null) this.#search.followLeader(leader)
+    if (leader !== null) this.#leaderSearch.followLeader(leader)
     this.#queue.pump()
   }
 
   useServers(addresses: readonly string[]): void {
-    this.#servers.use(addresses, this.#search.target)
+    this.#servers.use(addresses, this.#leaderSearch.target)
   }
 
   /** Returns the session and stops maintaining it. The caller closes it. */
@@ -177,7 +177,12 @@ export class Sending {
 
   /** Returns all pending operations. */
   all(): ClientOperation[] {
-    const lists = [this.#queue.again, this.#queue.ready, this.#delayed.list, this.#sessions.waiting]
+    const lists = [
+      this.#queue.again,
+      this.#queue.ready,
+      this.#delayedOperations.list,
+      this.#sessions.waiting,
+    ]
     for (const link of this.#servers.all) lists.push(link.waiting, link.inFlight)
     return lists.flatMap((list) => list.toArray())
   }
@@ -202,7 +207,7 @@ export class Sending {
     this.setTimer(operation)
     const { server } = operation
     if (!this.#requests.isInFlight(operation) || server === null) this.#route(operation)
-    else if (!this.#extendAttempt(operation, server)) this.#timedOut(operation, server)
+    else if (!this.#extendAttempt(operation, server)) this.#onAttemptTimeout(operation, server)
     this.#queue.pump()
   }
 
@@ -232,7 +237,7 @@ export class Sending {
 
   /** The longest time that a healthy server may need for the attempt, including a slow transfer. */
   #longestWorkMs(operation: ClientOperation, link: ServerLink): Milliseconds {
-    const timeouts = isLongQuery(operation) ? longQueryTimeouts : 0
+    const timeouts = isLongQuery(operation) ? longQueryTimeoutFactor : 0
     return timeouts * this.#attemptTimeoutMs(operation) + link.inFlightBytes / slowestBytesPerMs
   }
 
@@ -240,7 +245,7 @@ export class Sending {
     return this.#parts.options.attemptTimeoutMs * 2 ** Math.min(timeouts, timeoutDoublingsMax)
   }
 
-  #timedOut(operation: ClientOperation, server: ServerLink): void {
+  #onAttemptTimeout(operation: ClientOperation, server: ServerLink): void {
     const silentMs = this.#parts.clock.now() - server.heardAt
     const ignoresProbes =
       server.probedAt > operation.sentAt && silentMs >= this.#attemptTimeoutMs(operation)
@@ -260,7 +265,7 @@ export class Sending {
     this.#requests.forget(operation)
     operation.list?.remove(operation)
     this.#sessions.settled(operation)
-    this.#delayed.releaseLowest()
+    this.#delayedOperations.releaseLowest()
     this.#queue.pump()
   }
 
@@ -328,7 +333,7 @@ export class Sending {
     const keeps = inFlight.some((operation) => !operation.isRepeatable)
     link.markSilent(keeps)
     if (!keeps) return // The link has called `lost`.
-    this.#search.failed(link)
+    this.#leaderSearch.failed(link)
     for (const operation of inFlight) {
       if (operation.list !== link.inFlight || !operation.isRepeatable) continue
       this.#requests.leave(operation)
@@ -337,7 +342,7 @@ export class Sending {
   }
 
   #onConnectionLost(link: ServerLink): void {
-    this.#search.failed(link)
+    this.#leaderSearch.failed(link)
     for (const operation of link.inFlight.toArray()) {
       if (operation.list !== link.inFlight) continue // Completed while another was handled.
       this.#requests.leave(operation)
@@ -382,7 +387,7 @@ export class Addressed {
    * it is delayed.
    */
   route(operation: ClientOperation): void {
-    const link = operation.onlyServer ?? this.#choose(operation.asked)
+    const link = operation.onlyServer ?? this.#chooseServer(operation.asked)
     if (link === null) {
       operation.asked = null
       this.#parts.delay(operation)
@@ -420,7 +425,7 @@ export class Addressed {
    * Chooses a server for a stale query: the preferred one, else a connected one, else any. Skips
    * servers that were already asked or have recently failed.
    */
-  #choose(asked: ReadonlySet<ServerLink> | null): ServerLink | null {
+  #chooseServer(asked: ReadonlySet<ServerLink> | null): ServerLink | null {
     const { servers, preferred, clock } = this.#parts
     const now = clock.now()
     const mayAsk = (link: ServerLink): boolean =>
@@ -442,7 +447,7 @@ interface RetryParts {
   readonly route: (operation: ClientOperation) => void
 }
 
-class Delayed {
+class DelayedOperations {
   readonly list: OperationList = new OperationList()
   readonly #parts: RetryParts
 
@@ -545,13 +550,13 @@ class LeaderQueue {
       target.connect()
       return false
     }
-    if (isGuess && this.#isProbed(target)) return false
+    if (isGuess && this.#hasProbeInFlight(target)) return false
     if (requests.inFlight >= options.inFlightMax || !send(operation, target)) return false
     if (isGuess) this.#probe = operation
     return true
   }
 
-  #isProbed(target: ServerLink): boolean {
+  #hasProbeInFlight(target: ServerLink): boolean {
     const probe = this.#probe
     // A long query must not hold up the other operations.
     if (probe === null || (probe.kind === 'query' && probe.isOverdue)) return false

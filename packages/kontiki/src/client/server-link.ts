@@ -53,10 +53,10 @@ export class ServerLink {
   #channel: Channel | null = null
   #isOpen = false
   #hasResponded = false
-  #failures = 0
+  #failureCount = 0
   #retryAt: Milliseconds = 0
   readonly #connectAlarm: Alarm
-  readonly #fullAlarm: Alarm
+  readonly #fullBufferAlarm: Alarm
 
   constructor(parts: LinkParts, address: string, id: ServerId | null) {
     this.#parts = parts
@@ -66,7 +66,7 @@ export class ServerLink {
       const { connectTimeoutMs } = parts.options
       this.giveUp(`no connection to ${address} within ${connectTimeoutMs} ms`, connectTimeoutMs)
     })
-    this.#fullAlarm = new Alarm(() => parts.drained(this))
+    this.#fullBufferAlarm = new Alarm(() => parts.drained(this))
   }
 
   get isOpen(): boolean {
@@ -80,7 +80,7 @@ export class ServerLink {
 
   /** True while the buffers of the connection are full. */
   get isFull(): boolean {
-    return this.#fullAlarm.isSet
+    return this.#fullBufferAlarm.isSet
   }
 
   /** The earliest time to try the server again after a failure; 0 if it has not failed. */
@@ -97,7 +97,7 @@ export class ServerLink {
     trace?.({ kind: 'connecting', server: this.address })
     // Events of an earlier channel are ignored.
     const channel: Channel = openChannel(this.address, {
-      opened: () => this.#channel === channel && this.#opened(),
+      opened: () => this.#channel === channel && this.#onOpened(),
       message: (message) => this.#channel === channel && this.#onMessage(message),
       arriving: (where) => {
         if (this.#channel === channel) this.arrivingAt[where] = clock.now()
@@ -110,7 +110,7 @@ export class ServerLink {
         if (this.#channel !== channel) return
         // A connection that worked before it ended may be reopened at once.
         const firstMs = this.#hasResponded ? 0 : options.backoffFirstMs
-        this.#failed(error?.message ?? `${this.address} closed the connection`, firstMs)
+        this.#onFailure(error?.message ?? `${this.address} closed the connection`, firstMs)
       },
     })
     this.#channel = channel
@@ -124,7 +124,7 @@ export class ServerLink {
     assert(this.#channel !== null, 'a message is sent only while there is a channel')
     if (this.#channel.send(message)) return true
     const { wheel, clock } = this.#parts
-    wheel.set(this.#fullAlarm, clock.now() + fullBufferRetryMs)
+    wheel.set(this.#fullBufferAlarm, clock.now() + fullBufferRetryMs)
     return false
   }
 
@@ -135,7 +135,7 @@ export class ServerLink {
   giveUp(reason: string, firstMs: Milliseconds = this.#parts.options.backoffFirstMs): void {
     const channel = this.#channel
     if (channel === null) return
-    this.#failed(reason, firstMs)
+    this.#onFailure(reason, firstMs)
     channel.close()
   }
 
@@ -157,7 +157,7 @@ export class ServerLink {
     channel?.close()
   }
 
-  #opened(): void {
+  #onOpened(): void {
     this.#isOpen = true
     this.#parts.wheel.unset(this.#connectAlarm)
     this.#parts.trace?.({ kind: 'connected', server: this.address })
@@ -167,12 +167,12 @@ export class ServerLink {
   #onMessage(message: ClientResponseMessage): void {
     this.heardAt = this.#parts.clock.now()
     this.#hasResponded = true
-    this.#failures = 0
+    this.#failureCount = 0
     this.#retryAt = 0
     this.#parts.message(this, message)
   }
 
-  #failed(reason: string, firstMs: Milliseconds): void {
+  #onFailure(reason: string, firstMs: Milliseconds): void {
     this.#release()
     this.#backOff(reason, firstMs)
     this.#parts.lost(this)
@@ -181,9 +181,9 @@ export class ServerLink {
   #backOff(reason: string, firstMs: Milliseconds): void {
     const { clock, random, options, trace } = this.#parts
     this.lastProblem = reason
-    this.#failures += 1
+    this.#failureCount += 1
     const mostMs = Math.max(firstMs, options.backoffMostMs)
-    this.#retryAt = clock.now() + backoff(random, { firstMs, mostMs }, this.#failures)
+    this.#retryAt = clock.now() + backoff(random, { firstMs, mostMs }, this.#failureCount)
     trace?.({ kind: 'lost', server: this.address, reason })
   }
 
@@ -193,6 +193,6 @@ export class ServerLink {
     this.#isOpen = false
     this.#hasResponded = false
     wheel.unset(this.#connectAlarm)
-    wheel.unset(this.#fullAlarm)
+    wheel.unset(this.#fullBufferAlarm)
   }
 }

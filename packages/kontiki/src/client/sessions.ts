@@ -26,10 +26,10 @@ interface SessionParts {
 
 export class SessionKeeper {
   readonly #parts: SessionParts
-  readonly #waiting = new OperationList()
-  #current: ClientSession | null = null
-  #registering: ClientOperation | null = null
-  #keepingAlive: ClientOperation | null = null
+  readonly #waitingOperations = new OperationList()
+  #currentSession: ClientSession | null = null
+  #pendingRegistration: ClientOperation | null = null
+  #pendingKeepAlive: ClientOperation | null = null
   readonly #keepAliveAlarm: Alarm
 
   constructor(parts: SessionParts) {
@@ -38,24 +38,24 @@ export class SessionKeeper {
   }
 
   get current(): ClientSession | null {
-    return this.#current
+    return this.#currentSession
   }
 
   /** Commands that wait for a sequence number. */
   get waiting(): OperationList {
-    return this.#waiting
+    return this.#waitingOperations
   }
 
   /** Assigns a sequence number to the command, now or as soon as the session has one. */
   number(operation: ClientOperation): void {
-    const session = this.#current
-    if (session !== null && !session.numbers.isFull && this.#waiting.first === null) {
+    const session = this.#currentSession
+    if (session !== null && !session.numbers.isFull && this.#waitingOperations.first === null) {
       operation.session = session
       operation.sequenceNum = session.numbers.take()
       this.#parts.ready(operation)
       return
     }
-    this.#waiting.add(operation)
+    this.#waitingOperations.add(operation)
     if (session === null) this.#register()
   }
 
@@ -65,11 +65,15 @@ export class SessionKeeper {
     if (session !== null && sequenceNum !== 0) {
       operation.sequenceNum = 0
       session.numbers.settle(sequenceNum)
-      if (session === this.#current) this.#assignSequenceNumbers()
+      if (session === this.#currentSession) this.#assignSequenceNumbers()
     }
     // If no command waits for a session any more, cancel a registration that is not yet sent.
-    const registering = this.#registering
-    if (this.#waiting.first === null && registering !== null && registering.attempts === 0) {
+    const registering = this.#pendingRegistration
+    if (
+      this.#waitingOperations.first === null &&
+      registering !== null &&
+      registering.attempts === 0
+    ) {
       registering.cancel()
     }
   }
@@ -79,22 +83,22 @@ export class SessionKeeper {
     if (session.isOver) return
     session.isOver = true
     this.#parts.trace?.({ kind: 'sessionOver', clientId: session.clientId })
-    if (session !== this.#current) return
-    this.#current = null
+    if (session !== this.#currentSession) return
+    this.#currentSession = null
     this.#parts.wheel.unset(this.#keepAliveAlarm)
-    if (this.#waiting.first !== null) this.#register()
+    if (this.#waitingOperations.first !== null) this.#register()
   }
 
   stop(): void {
-    this.#current = null
+    this.#currentSession = null
     this.#parts.wheel.unset(this.#keepAliveAlarm)
   }
 
   #register(): void {
-    if (this.#registering !== null) return
+    if (this.#pendingRegistration !== null) return
     const { submit } = this.#parts
-    this.#registering = submit('register', null, Number.POSITIVE_INFINITY, (result) => {
-      this.#registering = null
+    this.#pendingRegistration = submit('register', null, Number.POSITIVE_INFINITY, (result) => {
+      this.#pendingRegistration = null
       if (result.error === null) this.#onRegistered(result.clientId)
       else this.#onRegisterFailed(result.error)
     })
@@ -103,24 +107,28 @@ export class SessionKeeper {
   #onRegistered(clientId: number): void {
     const { clock, options, trace } = this.#parts
     trace?.({ kind: 'session', clientId })
-    this.#current = new ClientSession(clientId, options.sequenceSpanMax, clock.now())
-    this.#setAlarm(this.#current)
+    this.#currentSession = new ClientSession(clientId, options.sequenceSpanMax, clock.now())
+    this.#setAlarm(this.#currentSession)
     this.#assignSequenceNumbers()
   }
 
   #onRegisterFailed(error: KontikiError): void {
-    for (let first = this.#waiting.first; first !== null; first = this.#waiting.first) {
+    for (
+      let first = this.#waitingOperations.first;
+      first !== null;
+      first = this.#waitingOperations.first
+    ) {
       this.#parts.fail(first, error)
     }
   }
 
   #assignSequenceNumbers(): void {
-    const session = this.#current
+    const session = this.#currentSession
     if (session === null) return
     while (!session.numbers.isFull && !session.isOver) {
-      const operation = this.#waiting.first
+      const operation = this.#waitingOperations.first
       if (operation === null) return
-      this.#waiting.remove(operation)
+      this.#waitingOperations.remove(operation)
       operation.session = session
       operation.sequenceNum = session.numbers.take()
       this.#parts.ready(operation)
@@ -133,19 +141,19 @@ export class SessionKeeper {
   }
 
   #keepAlive(): void {
-    const session = this.#current
+    const session = this.#currentSession
     if (session === null) return
     const { clock, options, submit } = this.#parts
     const { keepAliveIntervalMs } = options
-    if (clock.now() < session.touchedAt + keepAliveIntervalMs || this.#keepingAlive !== null) {
+    if (clock.now() < session.touchedAt + keepAliveIntervalMs || this.#pendingKeepAlive !== null) {
       this.#setAlarm(session)
       return
     }
-    this.#keepingAlive = submit('keepAlive', session, keepAliveIntervalMs, ({ error }) => {
-      this.#keepingAlive = null
+    this.#pendingKeepAlive = submit('keepAlive', session, keepAliveIntervalMs, ({ error }) => {
+      this.#pendingKeepAlive = null
       // After a failed keep-alive, try again at the next interval, unless the session has expired.
       if (error !== null) session.touchedAt = clock.now()
-      if (session === this.#current) this.#setAlarm(session)
+      if (session === this.#currentSession) this.#setAlarm(session)
     })
   }
 }
@@ -173,14 +181,14 @@ export class ClientSession {
  * discard the responses below it.
  */
 
-const firstCapacity = 256
+const initialCapacity = 256
 
 export class SequenceWindow {
   readonly #spanMax: number
-  /** A ring with a flag for each sequence number from `#lowest` on: 1 if it is complete. */
-  #settled = new Uint8Array(firstCapacity)
-  #lowest = 1
-  #next = 1
+  /** A ring with a flag per sequence number from `#lowestUnsettled` on: 1 if it is complete. */
+  #settledFlags = new Uint8Array(initialCapacity)
+  #lowestUnsettled = 1
+  #nextSequenceNum = 1
 
   /** `spanMax` limits the distance between the lowest pending sequence number and the newest. */
   constructor(spanMax: number) {
@@ -189,37 +197,46 @@ export class SequenceWindow {
 
   /** The lowest pending sequence number, or the next number to assign if none is pending. */
   get lowestUnsettled(): number {
-    return this.#lowest
+    return this.#lowestUnsettled
   }
 
   get isFull(): boolean {
-    return this.#next - this.#lowest >= this.#spanMax
+    return this.#nextSequenceNum - this.#lowestUnsettled >= this.#spanMax
   }
 
   take(): number {
     if (this.isFull) broken(`a sequence number more than ${this.#spanMax} ahead of the lowest`)
-    if (this.#next - this.#lowest >= this.#settled.length) this.#grow()
-    const number = this.#next++
-    this.#settled[number % this.#settled.length] = 0
+    if (this.#nextSequenceNum - this.#lowestUnsettled >= this.#settledFlags.length) this.#grow()
+    const number = this.#nextSequenceNum++
+    this.#settledFlags[number % this.#settledFlags.length] = 0
     return number
   }
 
   settle(number: number): void {
-    const settled = this.#settled
-    if (number < this.#lowest || number >= this.#next || settled[number % settled.length] === 1) {
+    const settled = this.#settledFlags
+    if (
+      number < this.#lowestUnsettled ||
+      number >= this.#nextSequenceNum ||
+      settled[number % settled.length] === 1
+    ) {
       broken(`sequence number ${number} is settled, and was not waiting`)
     }
     settled[number % settled.length] = 1
-    while (this.#lowest < this.#next && settled[this.#lowest % settled.length] === 1) {
-      this.#lowest += 1
+    while (
+      this.#lowestUnsettled < this.#nextSequenceNum &&
+      settled[this.#lowestUnsettled % settled.length] === 1
+    ) {
+      this.#lowestUnsettled += 1
     }
   }
 
   #grow(): void {
-    const settled = new Uint8Array(2 * this.#settled.length)
-    for (let number = this.#lowest; number < this.#next; number++) {
-      settled[number % settled.length] = this.#settled[number % this.#settled.length] as number
+    const settled = new Uint8Array(2 * this.#settledFlags.length)
+    for (let number = this.#lowestUnsettled; number < this.#nextSequenceNum; number++) {
+      settled[number % settled.length] = this.#settledFlags[
+        number % this.#settledFlags.length
+      ] as number
     }
-    this.#settled = settled
+    this.#settledFlags = settled
   }
 }

@@ -52,14 +52,14 @@ export class TimerWheel {
   readonly #slots: (Timer | null)[] = new Array<Timer | null>(slotCount + 1).fill(null)
   #count = 0
   /** All timers up to and including this time slot have fired. */
-  #tick: number
+  #lastFiredTick: number
   /** The time slot for which the clock's alarm is set. */
   #alarmTick: number = Number.POSITIVE_INFINITY
   #isFiring = false
 
   constructor(clock: Clock) {
     this.#clock = clock
-    this.#tick = Math.floor(clock.now() / slotMs)
+    this.#lastFiredTick = Math.floor(clock.now() / slotMs)
   }
 
   /** The number of timers that are set. */
@@ -70,7 +70,7 @@ export class TimerWheel {
   /** Sets the timer to `due`, replacing its earlier time. With Infinity it never fires. */
   set(timer: Timer, due: Milliseconds): void {
     // Use at least the next time slot, because the current slot may have fired already.
-    const tick = Math.max(Math.ceil(due / slotMs), this.#tick + 1)
+    const tick = Math.max(Math.ceil(due / slotMs), this.#lastFiredTick + 1)
     if (tick === timer.tick) return
     this.unset(timer)
     if (tick === Number.POSITIVE_INFINITY) return
@@ -104,8 +104,8 @@ export class TimerWheel {
     assert(!this.#isFiring, 'alarms do not ring while others are handled')
     this.#alarmTick = Number.POSITIVE_INFINITY
     const now = Math.floor(this.#clock.now() / slotMs)
-    const first = Math.max(this.#tick + 1, now - slotCount + 1)
-    this.#tick = Math.max(this.#tick, now)
+    const first = Math.max(this.#lastFiredTick + 1, now - slotCount + 1)
+    this.#lastFiredTick = Math.max(this.#lastFiredTick, now)
     this.#isFiring = true
     try {
       for (let tick = first; tick <= now; tick++) this.#fireSlot(tick % slotCount, now)
@@ -161,7 +161,7 @@ export class TimerWheel {
    */
   #setNextAlarm(): void {
     if (this.#count === 0) return
-    for (let tick = this.#tick + 1; ; tick++) {
+    for (let tick = this.#lastFiredTick + 1; ; tick++) {
       if (this.#slots[tick % slotCount] === null) continue
       if (tick < this.#alarmTick) this.#setAlarm(tick)
       return

@@ -101,12 +101,12 @@ export function executeKvCommand(
   command: KvCommand | null,
   index: LogIndex,
 ): KvResult {
-  if (command === null) return problem('malformed', 'this is no command')
+  if (command === null) return kvError('malformed', 'this is no command')
   const { key } = command
-  if (key === '') return problem('keyEmpty', 'a key has at least one character')
+  if (key === '') return kvError('keyEmpty', 'a key has at least one character')
   const length = utf8Length(key)
   if (length > keyBytesMax) {
-    return problem('keyTooLarge', `a key has at most ${keyBytesMax} bytes; this one has ${length}`)
+    return kvError('keyTooLarge', `a key has at most ${keyBytesMax} bytes; this one has ${length}`)
   }
   const current = entries.get(key)
   if (!isAsExpected(command, current)) return { kind: 'conflict', current: current ?? null }
@@ -128,10 +128,10 @@ export function executeKvCommand(
     }
     case 'increment': {
       const before = current === undefined ? 0 : wholeNumberOf(current.value)
-      if (before === null) return problem('notANumber', 'the value is no whole number below 2^53')
+      if (before === null) return kvError('notANumber', 'the value is no whole number below 2^53')
       const value = before + command.by
       if (!Number.isSafeInteger(value)) {
-        return problem('outOfRange', `${before} and ${command.by} make no whole number below 2^53`)
+        return kvError('outOfRange', `${before} and ${command.by} make no whole number below 2^53`)
       }
       return { kind: 'incremented', value, revision: set(utf8Encode(String(value))) }
     }
@@ -167,9 +167,9 @@ function wholeNumberOf(value: Uint8Array): number | null {
 function tooLarge({ length }: Uint8Array, verb: string): KvError | null {
   if (length <= valueBytesMax) return null
   const message = `a value has at most ${valueBytesMax} bytes; this one ${verb} ${length}`
-  return problem('valueTooLarge', message)
+  return kvError('valueTooLarge', message)
 }
 
-function problem(code: KvErrorCode, message: string): KvError {
+function kvError(code: KvErrorCode, message: string): KvError {
   return { kind: 'error', code, message }
 }

@@ -67,7 +67,7 @@ export class MigratingStore extends StoreMachine {
     if (!bytesEqual(bytes, migrationCommand)) {
       return encodeKvResult(executeKvCommand(entries, decodeKvCommand(bytes), context.index))
     }
-    this.#convert([...entries.values()], context.index)
+    this.#convertEntries([...entries.values()], context.index)
     return noBytes
   }
 
@@ -80,7 +80,7 @@ export class MigratingStore extends StoreMachine {
   override *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const iterator = chunks[Symbol.iterator]()
     const first: Uint8Array = iterator.next().value ?? noBytes
-    const all = joined(first, { [Symbol.iterator]: () => iterator })
+    const all = prependChunk(first, { [Symbol.iterator]: () => iterator })
     const entries = kvSnapshotCount(first) === null ? null : new Map<string, KvEntry>()
     if (entries === null) yield* super.restoreInSteps(all)
     else for (const entry of readKvSnapshot(all)) entries.set(entry.key, entry)
@@ -91,7 +91,7 @@ export class MigratingStore extends StoreMachine {
    * Converts the keys. Their log indexes become revisions, and the store continues at the index of
    * the conversion. So new revisions exceed all earlier fencing tokens, even of deleted keys.
    */
-  #convert(entries: KvEntry[], revision: LogIndex): void {
+  #convertEntries(entries: KvEntry[], revision: LogIndex): void {
     const header = this.snapshotHeader()
     const records = recordsOf(entries.sort((a, b) => a.modificationIndex - b.modificationIndex))
     this.restore(writeStoreSnapshot({ ...header, revision, compactRevision: revision }, records))
@@ -105,7 +105,7 @@ function* recordsOf(entries: readonly KvEntry[]): Generator<KeyValue> {
   }
 }
 
-function* joined(first: Uint8Array, rest: Iterable<Uint8Array>): Generator<Uint8Array> {
+function* prependChunk(first: Uint8Array, rest: Iterable<Uint8Array>): Generator<Uint8Array> {
   yield first
   yield* rest
 }

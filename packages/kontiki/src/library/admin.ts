@@ -214,7 +214,7 @@ export class ClusterAdmin implements Admin {
   readonly #clock: CallClock
   readonly #timeoutMs = defaultClientOptions.timeoutMs
   #closed: Promise<void> | null = null
-  readonly #forgetSignal: () => void = () => {}
+  readonly #removeAbortListener: () => void = () => {}
 
   static {
     paceMethods(ClusterAdmin.prototype, (self) => self.#clock)
@@ -223,7 +223,7 @@ export class ClusterAdmin implements Admin {
   constructor(core: ClientCore, clock: CallClock, signal?: AbortSignal) {
     this.#core = core
     this.#clock = clock
-    this.#forgetSignal = onAbort(signal, () => void this.close())
+    this.#removeAbortListener = onAbort(signal, () => void this.close())
   }
 
   members(settings: OperationSettings = {}): Promise<MembersAnswer> {
@@ -327,7 +327,7 @@ export class ClusterAdmin implements Admin {
   }
 
   close(): Promise<void> {
-    this.#forgetSignal()
+    this.#removeAbortListener()
     this.#closed ??= new Promise((resolve) => this.#core.close(resolve))
     return this.#closed
   }
@@ -532,13 +532,13 @@ class StepRunner {
   /** The last line that was passed to `onProgress`. */
   #lastProgressLine = ''
   /** The most progress that was seen in each stage of a learner's catch-up. */
-  readonly #stageAmounts = new Map<string, number>()
+  readonly #progressByStage = new Map<string, number>()
   /** The full-disk problem since the last progress. It is kept, as a new transfer hides it. */
   #spaceProblem: string | null = null
   /** Why the leader has refused the current step. It explains a timeout of the next attempt. */
   #refusal: string | null = null
   #lastProgressAt: number
-  #hasAsked = false
+  #hasRequestedChange = false
 
   constructor(core: ClientCore, clock: CallClock, next: NextStep, settings: GuideSettings) {
     this.#clock = clock
@@ -570,21 +570,21 @@ class StepRunner {
       case 'wait':
         this.#reportProgress(step.why, step.progress)
         if (step.lacksSpace === true) this.#spaceProblem = `${step.why}; ${step.hint}`
-        this.#checkTime(this.#spaceProblem ?? `${step.why}; ${step.hint}`)
+        this.#throwIfTimedOut(this.#spaceProblem ?? `${step.why}; ${step.hint}`)
         return
       case 'transfer':
         this.#reportProgress(step.what)
-        await this.#request({ kind: 'transfer', to: step.to }, step.what)
+        await this.#requestChange({ kind: 'transfer', to: step.to }, step.what)
         return
       case 'change':
         this.#reportProgress(step.what)
-        await this.#request(step.question, step.what)
+        await this.#requestChange(step.question, step.what)
     }
   }
 
-  async #request(question: Parameters<typeof ask>[1], what: string): Promise<void> {
-    this.#checkTime(this.#refusal ?? what)
-    this.#hasAsked = true
+  async #requestChange(question: Parameters<typeof ask>[1], what: string): Promise<void> {
+    this.#throwIfTimedOut(this.#refusal ?? what)
+    this.#hasRequestedChange = true
     const answer = await this.#ask(question, ['changed', 'transferred', 'refused'])
     if (answer.kind !== 'refused') {
       this.#refusal = null
@@ -593,7 +593,7 @@ class StepRunner {
     }
     this.#refusal = `${what}: ${answer.message}`
     if (!answer.isTransient) throw this.#failure('REFUSED', this.#refusal)
-    this.#checkTime(this.#refusal)
+    this.#throwIfTimedOut(this.#refusal)
   }
 
   #ask<Kind extends 'members' | 'changed' | 'transferred' | 'refused'>(
@@ -608,10 +608,10 @@ class StepRunner {
   #rethrowUnlessRetryable(error: unknown): void {
     const isPassing =
       error instanceof KontikiError && (error.code === 'TIMEOUT' || error.code === 'ANSWER_LOST')
-    if (!isPassing || error.cause === finalCause) throw error
+    if (!isPassing || error.cause === nonRetryableCause) throw error
     const why = this.#refusal ?? error.message
     this.#reportProgress('waits for a leader')
-    this.#checkTime(why)
+    this.#throwIfTimedOut(why)
   }
 
   #reportProgress(line: string, progress?: WaitStep['progress']): void {
@@ -620,16 +620,16 @@ class StepRunner {
     this.#refusal = null
     if (
       progress === undefined ||
-      progress.amount > (this.#stageAmounts.get(progress.stage) ?? -1)
+      progress.amount > (this.#progressByStage.get(progress.stage) ?? -1)
     ) {
       this.#lastProgressAt = this.#clock.now()
       this.#spaceProblem = null
-      if (progress !== undefined) this.#stageAmounts.set(progress.stage, progress.amount)
+      if (progress !== undefined) this.#progressByStage.set(progress.stage, progress.amount)
     }
     this.#settings.onProgress?.(line)
   }
 
-  #checkTime(why: string): void {
+  #throwIfTimedOut(why: string): void {
     const now = this.#clock.now()
     const { stallTimeoutMs = stallTimeoutDefaultMs, timeoutMs } = this.#settings
     if (this.#deadline.leftMs === 0) {
@@ -640,9 +640,14 @@ class StepRunner {
   }
 
   #failure(code: 'REFUSED' | 'TIMEOUT', problem: string): KontikiError {
-    return new KontikiError(code, this.#hasAsked ? 'unknown' : 'notApplied', problem, finalCause)
+    return new KontikiError(
+      code,
+      this.#hasRequestedChange ? 'unknown' : 'notApplied',
+      problem,
+      nonRetryableCause,
+    )
   }
 }
 
 /** The `cause` of errors that end the operation, so that they are not retried. */
-const finalCause = 'the guide gave up'
+const nonRetryableCause = 'the guide gave up'

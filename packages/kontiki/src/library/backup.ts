@@ -104,7 +104,7 @@ export async function* takeBackup(
 }
 
 /** A server with a snapshot that contains every change that was completed before the backup. */
-interface Source {
+interface BackupSource {
   readonly address: string
   readonly status: ServerStatus
   /** The first part of that snapshot. */
@@ -116,7 +116,7 @@ async function openBackupSource(
   core: ClientCore,
   admin: BackupAdmin,
   settings: OperationSettings,
-): Promise<Source> {
+): Promise<BackupSource> {
   const index = await commitNewEntry(core, settings)
   let failure: KontikiError | undefined
   for (const member of backupSourcesOf(await admin.members(settings))) {

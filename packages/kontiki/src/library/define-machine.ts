@@ -54,7 +54,7 @@ type InputOf<Function> = Function extends (state: never, ...rest: infer Rest) =>
     : Rest[0]
   : never
 
-type Caller<Function, Settings> = Function extends (...given: never[]) => infer Result
+type AsyncCallOf<Function, Settings> = Function extends (...given: never[]) => infer Result
   ? undefined extends InputOf<Function>
     ? (input?: InputOf<Function>, settings?: Settings) => Promise<Result>
     : (input: InputOf<Function>, settings?: Settings) => Promise<Result>
@@ -64,10 +64,10 @@ type Caller<Function, Settings> = Function extends (...given: never[]) => infer 
 export interface MachineCalls<Commands, Queries> {
   /** Each of these replicates a command and applies it exactly once. */
   readonly commands: {
-    readonly [Name in keyof Commands]: Caller<Commands[Name], ProposeSettings>
+    readonly [Name in keyof Commands]: AsyncCallOf<Commands[Name], ProposeSettings>
   }
   /** Each of these reads from the state. Linearizable by default. */
-  readonly queries: { readonly [Name in keyof Queries]: Caller<Queries[Name], QuerySettings> }
+  readonly queries: { readonly [Name in keyof Queries]: AsyncCallOf<Queries[Name], QuerySettings> }
 }
 
 /** The methods that the calls of a state machine use on a server, a client or a test cluster. */
@@ -197,7 +197,7 @@ export function realTime(timeoutMs: number = defaultClientOptions.timeoutMs): Ti
 }
 
 /** Pause before a call is repeated because the cluster is starting. */
-const startingPauseMs = 20
+const startupRetryPauseMs = 20
 
 /** The longest pause between retries. A deploy can take long, and each retry is a log entry. */
 const retryPauseMaxMs = 500
@@ -211,7 +211,7 @@ export async function resultOf(
 ): Promise<unknown> {
   const deadline = Deadline.start(settings, clockOf(time), time.timeoutMs)
   let reply = (await send(settings)) as Reply
-  for (let pauseMs = startingPauseMs; 'refusal' in reply; ) {
+  for (let pauseMs = startupRetryPauseMs; 'refusal' in reply; ) {
     if (reply.refused !== undefined) {
       const { message, reason } = reply.refused
       const error = new KontikiError('REFUSED', 'notApplied', `${what} was refused: ${message}`)

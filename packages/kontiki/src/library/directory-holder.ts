@@ -32,7 +32,7 @@ const sharedServers: Map<string, HostLink> =
   Reflect.get(globalThis, Symbol.for('kontiki.holders')) ?? new Map()
 Reflect.set(globalThis, Symbol.for('kontiki.holders'), sharedServers)
 
-const listeners = new WeakMap<object, Listener>()
+const listenersByServer = new WeakMap<object, Listener>()
 
 /** Lets other processes, threads and calls use a server, until it is closed. */
 export function shareServer(
@@ -43,7 +43,7 @@ export function shareServer(
 ): void {
   const workers = new Workers(server.host, { ...sharing, later, machine: runnerOf(machine) })
   server.host.workers = workers
-  listeners.set(server, workers.accept)
+  listenersByServer.set(server, workers.accept)
   server.on('leader', () => queueMicrotask(() => workers.report()))
   server.on('closed', () => workers.release())
   if (dataDir === null) return
@@ -62,7 +62,7 @@ export function shareServer(
 
 /** Returns the function that accepts the connections of a shared server. */
 export function listenerOf(server: object): Listener {
-  return listeners.get(server) as Listener
+  return listenersByServer.get(server) as Listener
 }
 
 /** Returns a link to a shared server of this thread. */

@@ -63,7 +63,7 @@ export interface DiscoverySetup extends Pick<DiscoveryPlan, 'size' | 'replaceAft
   readonly advertise: string | null
 }
 
-interface Given extends DiscoverySettings {
+interface UncheckedSettings extends DiscoverySettings {
   readonly id?: unknown
   readonly servers?: unknown
   readonly listen?: unknown
@@ -75,15 +75,25 @@ interface Given extends DiscoverySettings {
 
 export { noAddress } from '../discovery/index.ts'
 
-const sizeMax = 9
+const clusterSizeMax = 9
 
 /** Whether the settings name no other server and no port. */
-export function isAlone({ id, servers, discover, listen, bootstrap, join }: Given): boolean {
+export function isAlone({
+  id,
+  servers,
+  discover,
+  listen,
+  bootstrap,
+  join,
+}: UncheckedSettings): boolean {
   return [id, servers, discover, listen, bootstrap, join].every((one) => one === undefined)
 }
 
 /** Checks the settings of `discover`; null without it. `isProtected`: peers must authenticate. */
-export function discoverySetup(settings: Given, isProtected: boolean): DiscoverySetup | null {
+export function discoverySetup(
+  settings: UncheckedSettings,
+  isProtected: boolean,
+): DiscoverySetup | null {
   const { discover, size = 3, replaceAfterMs = 10_000, insecure } = settings
   const { clusterName, handOverTimeoutMs = defaultHandOverTimeoutMs } = settings
   checkSwitch('insecure', insecure)
@@ -106,16 +116,16 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
   }
   const withLists = ['servers', 'bootstrap', 'join', 'joinToken', 'clusterId'] as const
   rejectIfSet(settings, withLists, 'must not be set together with discover')
-  if (!Number.isInteger(size) || size < 1 || size > sizeMax) {
+  if (!Number.isInteger(size) || size < 1 || size > clusterSizeMax) {
     throw new OptionError(
       'size',
-      `must be a whole number from 1 to ${sizeMax}; it is ${shown(size)}`,
+      `must be a whole number from 1 to ${clusterSizeMax}; it is ${shown(size)}`,
     )
   }
   // With a shorter time, the member's last report would make the leader add it back at once.
   if (replaceAfterMs !== Infinity) checkNumber('replaceAfterMs', replaceAfterMs, runningMs)
   const source = addressSource(discover)
-  const listen = listenOf(settings.listen, source)
+  const listen = listenAddressOf(settings.listen, source)
   const advertise = settings.advertise === undefined ? null : plainAddress(`${settings.advertise}`)
   if (advertise !== null && isWildcard(parseHostAndPort('advertise', advertise, 1).host)) {
     throw new OptionError('advertise', `must be the address of one machine; it is ${advertise}`)
@@ -128,12 +138,16 @@ export function discoverySetup(settings: Given, isProtected: boolean): Discovery
   return { source, size, ...timeouts, clusterName: clusterName ?? '', listen, advertise }
 }
 
-function rejectIfSet(settings: Given, names: readonly (keyof Given)[], problem: string): void {
+function rejectIfSet(
+  settings: UncheckedSettings,
+  names: readonly (keyof UncheckedSettings)[],
+  problem: string,
+): void {
   const name = names.find((one) => settings[one] !== undefined && settings[one] !== false)
   if (name !== undefined) throw new OptionError(name, problem)
 }
 
-function listenOf(listen: unknown, { port }: AddressSource): HostAndPort {
+function listenAddressOf(listen: unknown, { port }: AddressSource): HostAndPort {
   if (listen !== undefined) return parseHostAndPort('listen', String(listen), 0)
   if (port !== null) return { host: '', port }
   throw new OptionError('listen', 'must be given, because discover names no port')

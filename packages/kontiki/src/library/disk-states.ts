@@ -108,7 +108,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         }
         throw new TypeError('apply must return the results of the first commands, at least one')
       }
-      settle(
+      runWithCallback(
         () => state.apply(batch),
         (ended) => done(withFileCheck(state, ended)),
         checked,
@@ -116,17 +116,20 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
     },
     // Only a stale query runs in its caller's async context, so only queries need this binding.
     query: inThisContext((query, done) =>
-      settle(() => state.query(query), done, bytesCodec.encode),
+      runWithCallback(() => state.query(query), done, bytesCodec.encode),
     ),
     sync: (forgetThrough, done) =>
-      settle(
+      runWithCallback(
         () => state.sync(forgetThrough),
         (ended) => done(withFileCheck(state, ended)),
       ),
     snapshot: (done, isForMember) =>
-      settle(async () => streamOf(await state.snapshot(isForMember)), done),
+      runWithCallback(async () => streamOf(await state.snapshot(isForMember)), done),
     restore: (chunks, done) => {
-      settle(() => state.restore(withPauses(chunks, pause)).then(() => state.stored()), done)
+      runWithCallback(
+        () => state.restore(withPauses(chunks, pause)).then(() => state.stored()),
+        done,
+      )
     },
     comparedIndex: () => state.comparedIndex?.() ?? null,
     unconfirmedIndex: () => state.unconfirmedIndex?.() ?? null,
@@ -146,7 +149,7 @@ function withFileCheck<Value>(state: DiskState, ended: Ended<Value>): Ended<Valu
 }
 
 /** Calls `done` with the outcome of an action: at once, unless that returns a promise. */
-function settle<Value>(
+function runWithCallback<Value>(
   action: () => MaybePromise<Value>,
   done: Done<Value>,
   checked = (value: Value): Value => value,
@@ -184,9 +187,9 @@ function streamOf({ chunks, bytes = 0 }: DiskSnapshot): StateStream {
     next: (done) => {
       const next = first ?? iterator.next()
       first = null
-      settle(async () => (await next).value, done)
+      runWithCallback(async () => (await next).value, done)
     },
-    close: (done) => settle(async () => void (await iterator.return(null)), done),
+    close: (done) => runWithCallback(async () => void (await iterator.return(null)), done),
   }
 }
 

@@ -27,28 +27,28 @@ export interface RecentPause {
 }
 
 /** `windowMs` is divided into this many intervals, each with its own longest delay. */
-const windowParts = 6
+const bucketCount = 6
 
 /** A pause that is this many times as long as the last reported one is reported at once. */
 const longerPauseFactor = 2
 
 /** A pause counts as recent for this long, while the server reads the delayed messages. */
-const recentMs = 500
+const recentPauseWindowMs = 500
 
 /** The loop counts as idle if it has worked for less than this part of the last interval. */
-const idleShare = 0.25
+const idleUtilizationMax = 0.25
 
 /** Measures the delays of the event loop with a regular timer. */
 export class EventLoopWatch {
   readonly #options: EventLoopOptions
   readonly #warn: (text: string) => void
-  readonly #longest: number[] = Array<number>(windowParts).fill(0)
+  readonly #longestDelays: number[] = Array<number>(bucketCount).fill(0)
   #timer: NodeJS.Timeout | null = null
-  #expectedAt = 0
-  /** The interval of the running timer, and the result of `workedMs` at its start. */
-  #interval = { ms: 0, workedMs: 0 }
-  #partEndsAt = 0
-  #pauses = 0
+  #timerDueAt = 0
+  /** The interval of the running timer, and the result of `busyTimeMs` at its start. */
+  #interval = { ms: 0, busyTimeMs: 0 }
+  #bucketEndsAt = 0
+  #pauseCount = 0
   #pausesReported = 0
   #reportedAt = Number.NEGATIVE_INFINITY
   #reportedMs = 0
@@ -60,7 +60,7 @@ export class EventLoopWatch {
   }
 
   start(): void {
-    this.#partEndsAt = performance.now() + this.#options.windowMs / windowParts
+    this.#bucketEndsAt = performance.now() + this.#options.windowMs / bucketCount
     this.#setTimer()
   }
 
@@ -70,56 +70,59 @@ export class EventLoopWatch {
   }
 
   get status(): EventLoopStatus & RecentPause {
-    const status = { longestDelayMs: Math.round(Math.max(...this.#longest)), pauses: this.#pauses }
+    const status = {
+      longestDelayMs: Math.round(Math.max(...this.#longestDelays)),
+      pauses: this.#pauseCount,
+    }
     const now = performance.now()
     // The timer has not run yet if the caller itself has blocked the loop.
     const overdueMs = this.#timer === null ? 0 : this.#delayAt(now)
-    const ended = now - this.#latestPause.endedAt < recentMs ? this.#latestPause.ms : 0
+    const ended = now - this.#latestPause.endedAt < recentPauseWindowMs ? this.#latestPause.ms : 0
     const ms = Math.max(overdueMs, ended)
     return ms > this.#options.pauseMs ? { ...status, recentPauseMs: Math.round(ms) } : status
   }
 
   #setTimer(): void {
     const { everyMs, idleEveryMs = everyMs } = this.#options
-    const isIdle = workedMs() - this.#interval.workedMs < idleShare * this.#interval.ms
+    const isIdle = busyTimeMs() - this.#interval.busyTimeMs < idleUtilizationMax * this.#interval.ms
     const ms = isIdle ? idleEveryMs : everyMs
-    this.#interval = { ms, workedMs: workedMs() }
-    this.#expectedAt = performance.now() + ms
+    this.#interval = { ms, busyTimeMs: busyTimeMs() }
+    this.#timerDueAt = performance.now() + ms
     this.#timer = setTimeout(() => this.#measureDelay(), ms).unref()
   }
 
   /** Returns the current delay. After a long idle interval, the loop's busy time measures it. */
   #delayAt(now: number): number {
     const { everyMs } = this.#options
-    const lateMs = Math.max(0, now - this.#expectedAt)
+    const lateMs = Math.max(0, now - this.#timerDueAt)
     if (this.#interval.ms === everyMs || lateMs < everyMs) return lateMs
-    return Math.max(lateMs, workedMs() - this.#interval.workedMs - everyMs)
+    return Math.max(lateMs, busyTimeMs() - this.#interval.busyTimeMs - everyMs)
   }
 
   #measureDelay(): void {
     const now = performance.now()
     const { windowMs, pauseMs } = this.#options
-    for (; this.#partEndsAt <= now; this.#partEndsAt += windowMs / windowParts) {
-      this.#longest.pop()
-      this.#longest.unshift(0)
+    for (; this.#bucketEndsAt <= now; this.#bucketEndsAt += windowMs / bucketCount) {
+      this.#longestDelays.pop()
+      this.#longestDelays.unshift(0)
     }
     const delayMs = this.#delayAt(now)
-    this.#longest[0] = Math.max(this.#longest[0] ?? 0, delayMs)
+    this.#longestDelays[0] = Math.max(this.#longestDelays[0] ?? 0, delayMs)
     if (delayMs > pauseMs) this.#recordPause(delayMs, now)
     this.#setTimer()
   }
 
   #recordPause(delayMs: number, now: number): void {
     const { quietMs, pauseMs } = this.#options
-    this.#pauses += 1
+    this.#pauseCount += 1
     this.#latestPause = { ms: delayMs, endedAt: now }
     const isMuchWorse = delayMs >= longerPauseFactor * this.#reportedMs
     if (now < this.#reportedAt + quietMs && !isMuchWorse) return
-    const unreported = this.#pauses - this.#pausesReported - 1
+    const unreported = this.#pauseCount - this.#pausesReported - 1
     const others = unreported === 0 ? '' : ` (and ${unreported} times since the last report)`
     this.#reportedAt = now
     this.#reportedMs = delayMs
-    this.#pausesReported = this.#pauses
+    this.#pausesReported = this.#pauseCount
     this.#warn(
       `the event loop was blocked for ${Math.round(delayMs)} ms${others}: after ${pauseMs} ms, ` +
         'the election timeout, another server may become leader; either something in this ' +
@@ -129,7 +132,7 @@ export class EventLoopWatch {
 }
 
 /** Returns the total busy time of the event loop; the elapsed time if Node does not report it. */
-function workedMs(): number {
+function busyTimeMs(): number {
   return performance.now() - (performance.nodeTiming?.idleTime ?? 0)
 }
 

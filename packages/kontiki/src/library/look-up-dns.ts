@@ -24,7 +24,7 @@ export interface DnsResult {
 }
 
 /** Once the system's resolver or a direct query has found addresses, the other has this long. */
-const graceMs = 2000
+const slowerResolverGraceMs = 2000
 
 export async function resolveTarget({ server, name, port }: DnsTarget): Promise<DnsResult> {
   const resolver = new dns.promises.Resolver({ timeout: 1000, tries: 2 })
@@ -35,7 +35,9 @@ export async function resolveTarget({ server, name, port }: DnsTarget): Promise<
       const { found, fullName } = await findHosts(name, names, resolver, !server)
       return { addresses: found.map((host) => formatAddress(host, port)), fullName }
     }
-    const { found, fullName } = await search(names, (one) => orNoRecords(resolver.resolveSrv(one)))
+    const { found, fullName } = await queryFirstMatch(names, (one) =>
+      orNoRecords(resolver.resolveSrv(one)),
+    )
     // The target '.' means that the service is not available (RFC 2782).
     const targets = found.filter((target) => target.name !== '' && target.name !== '.')
     const addresses = targets.map(async (target) => {
@@ -53,30 +55,32 @@ export async function resolveTarget({ server, name, port }: DnsTarget): Promise<
   }
 }
 
-interface Found<Item> {
+interface SearchResult<Item> {
   readonly found: readonly Item[]
   readonly fullName: string | null
 }
 
-const notFound: Found<never> = { found: [], fullName: null }
+const notFound: SearchResult<never> = { found: [], fullName: null }
 
 async function findHosts(
   name: string,
   names: readonly string[],
   resolver: dns.promises.Resolver,
   asksSystem: boolean,
-): Promise<Found<string>> {
+): Promise<SearchResult<string>> {
   if (isIP(name) !== 0) return { found: [name], fullName: null }
-  const direct = search(name === 'localhost' ? [] : names, (one) => queryHosts(one, resolver))
+  const direct = queryFirstMatch(name === 'localhost' ? [] : names, (one) =>
+    queryHosts(one, resolver),
+  )
   if (!asksSystem) return direct
   const system = systemHosts(name).then((found) => ({ found, fullName: null }))
-  const graceIsOver = new Promise<Found<string>>((resolve) => {
-    const begin = ({ found }: Found<string>): void => {
-      if (found.length > 0) setTimeout(resolve, graceMs, notFound).unref()
+  const graceIsOver = new Promise<SearchResult<string>>((resolve) => {
+    const begin = ({ found }: SearchResult<string>): void => {
+      if (found.length > 0) setTimeout(resolve, slowerResolverGraceMs, notFound).unref()
     }
     for (const answer of [direct, system]) answer.then(begin, () => {})
   })
-  const inTime = (answer: Promise<Found<string>>): Promise<Found<string>> => {
+  const inTime = (answer: Promise<SearchResult<string>>): Promise<SearchResult<string>> => {
     return Promise.race([answer.catch(() => notFound), graceIsOver])
   }
   const [fromServers, fromSystem] = await Promise.all([inTime(direct), inTime(system)])
@@ -88,10 +92,10 @@ async function findHosts(
 }
 
 /** Returns the records of the first name that has some. Like glibc, it continues after SERVFAIL. */
-async function search<Item>(
+async function queryFirstMatch<Item>(
   names: readonly string[],
   query: (name: string) => Promise<Item[]>,
-): Promise<Found<Item>> {
+): Promise<SearchResult<Item>> {
   let failure: unknown = null
   for (const fullName of names) {
     try {

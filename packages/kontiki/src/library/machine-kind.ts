@@ -59,7 +59,7 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
   const read = <Result>(use: (chunks: Iterable<Uint8Array>) => Result): Result | null => {
     return point && readMachineSection(snapshotContent(disk, point, crc32), use)
   }
-  const features = read(featuresIn) ?? activated.find(isOfDefinition)
+  const features = read(featuresIn) ?? activated.find(isFromDefinedMachine)
   if (features !== undefined) return { kind: kindOfDefinition(features), features }
   if (point !== null) {
     if (read(countKeyValues) !== null) return { kind: 'keyValueMachine' }
@@ -116,17 +116,19 @@ function countKeyValues(chunks: Iterable<Uint8Array>): number {
 /** Returns the features in the first or second chunk of a `defineMachine` snapshot, or null. */
 function featuresIn([first = noBytes, second = noBytes]: Iterable<Uint8Array>): Features | null {
   const decode = (chunk: Uint8Array) => jsonCodec<Features>().decode(chunk)
-  const found = [first, second].find((chunk) => tryTest(() => isOfDefinition(decode(chunk))))
+  const found = [first, second].find((chunk) =>
+    falseIfThrows(() => isFromDefinedMachine(decode(chunk))),
+  )
   return found === undefined ? null : decode(found)
 }
 
-function isOfDefinition({ names }: Features): boolean {
+function isFromDefinedMachine({ names }: Features): boolean {
   if (names.includes(diskFeature)) return true
   if (names.includes(runnerFeature)) return true
   return names.length > 0 && names.every((name) => /^(commands|queries)\./.test(name))
 }
 
-function tryTest(test: () => boolean): boolean {
+function falseIfThrows(test: () => boolean): boolean {
   try {
     return test()
   } catch {

@@ -15,19 +15,23 @@ import { ActiveFeatures, type Features, type Runnable, Runner } from '../state-m
 import { clusterRecordName, diskFailed, StorageError } from '../storage/index.ts'
 import { kindOfMachine, storedMachine } from './machine-kind.ts'
 
-const recordName = 'machine'
+const recordFileName = 'machine'
 
 /** An empty file. Release 0.2.0 opens a directory as a store only if it has this file. */
-const storeMarkName = 'store'
+const storeMarkerFileName = 'store'
 
 /** The headings of a store that was migrated from the key-value machine, or joined such a store. */
 const [migratedHere, migratedEarlier] = ['store, migrated', 'store, joined a migrated one'] as const
 
-type Heading = MachineKind | typeof migratedHere | typeof migratedEarlier
+type RecordedKind = MachineKind | typeof migratedHere | typeof migratedEarlier
 
-const headings: readonly string[] = [...Object.keys(machineKinds), migratedHere, migratedEarlier]
+const recordedKinds: readonly string[] = [
+  ...Object.keys(machineKinds),
+  migratedHere,
+  migratedEarlier,
+]
 
-interface Program {
+interface ProgramSettings {
   readonly stateMachine: object
   readonly codecs?: { readonly command?: unknown } | undefined
 }
@@ -36,30 +40,30 @@ interface Program {
 export class MachineRecord implements Migration {
   readonly #kind: MachineKind
   /** The commands and queries of a state machine from `defineMachine`. */
-  readonly #known: Features | undefined
+  readonly #knownFeatures: Features | undefined
   /** The state machine itself, if it is a store that can migrate. */
-  readonly #store: MigratingStore | null
+  readonly #migratingStore: MigratingStore | null
   /** Whether the program encodes its commands itself. JSON is never a key-value command. */
   readonly #hasOwnCommands: boolean
   #disk: Disk | null = null
-  #heading: Heading
+  #kindToRecord: RecordedKind
 
   /** `machine` is the program's `stateMachine` with its codecs. */
-  constructor(machine: Runnable, { stateMachine, codecs }: Program) {
+  constructor(machine: Runnable, { stateMachine, codecs }: ProgramSettings) {
     this.#kind = kindOfMachine(machine, stateMachine)
     this.#hasOwnCommands = this.#kind === 'stateMachine' && codecs?.command !== undefined
-    this.#known = this.#kind === 'defineMachine' ? machine.features?.known : undefined
+    this.#knownFeatures = this.#kind === 'defineMachine' ? machine.features?.known : undefined
     const main = machine instanceof Runner && 'store' in machine ? machine.store : stateMachine
-    this.#store = main instanceof MigratingStore ? main : null
-    this.#heading = this.#kind
+    this.#migratingStore = main instanceof MigratingStore ? main : null
+    this.#kindToRecord = this.#kind
   }
 
   get isMigrated(): boolean {
-    return isMigration(this.#heading)
+    return isMigration(this.#kindToRecord)
   }
 
   get isPending(): boolean {
-    return this.#store?.isMigrating === true
+    return this.#migratingStore?.isMigrating === true
   }
 
   /** Throws if the directory has the data of another state machine. Changes no file. */
@@ -67,11 +71,11 @@ export class MachineRecord implements Migration {
     this.#disk = disk
     // A server saves nothing before it has a cluster.
     if (!disk.list().includes(clusterRecordName)) return
-    const heading = this.#storedHeading(disk)
+    const heading = this.#readStoredKind(disk)
     const isMigratable = heading === 'keyValueMachine' || heading === null
-    if (this.#store !== null && (isMigratable || isMigration(heading))) {
-      this.#heading = isMigratable ? migratedHere : heading
-      this.#store.beginAsKeyValue()
+    if (this.#migratingStore !== null && (isMigratable || isMigration(heading))) {
+      this.#kindToRecord = isMigratable ? migratedHere : heading
+      this.#migratingStore.beginAsKeyValue()
     } else if (heading !== null && heading !== this.#kind) {
       throw this.#refusal(disk, machineKinds[isMigration(heading) ? 'store' : heading], heading)
     }
@@ -82,15 +86,16 @@ export class MachineRecord implements Migration {
     const disk = this.#disk
     if (disk === null) return
     try {
-      const needsMark = this.#heading === 'store'
-      if (needsMark !== disk.list().includes(storeMarkName)) {
-        if (needsMark) disk.create(storeMarkName, noBytes, 0)
-        else disk.remove(storeMarkName)
+      const needsMark = this.#kindToRecord === 'store'
+      if (needsMark !== disk.list().includes(storeMarkerFileName)) {
+        if (needsMark) disk.create(storeMarkerFileName, noBytes, 0)
+        else disk.remove(storeMarkerFileName)
       }
-      const bytes = utf8Encode(this.#text)
-      if (readRecordText(disk) !== this.#text) disk.create(recordName, bytes, bytes.length)
+      const bytes = utf8Encode(this.#fileContent)
+      if (readRecordText(disk) !== this.#fileContent)
+        disk.create(recordFileName, bytes, bytes.length)
     } catch (cause) {
-      const error = diskFailed(disk.path, 'write', recordName, null, cause)
+      const error = diskFailed(disk.path, 'write', recordFileName, null, cause)
       // A server must be able to restart on a full disk. Its data is examined again next time.
       const isRestart = disk.list().includes(clusterRecordName)
       if (error.code !== 'FULL' || !isRestart || this.isMigrated) throw error
@@ -98,34 +103,35 @@ export class MachineRecord implements Migration {
   }
 
   join(): void {
-    if (this.#store === null) {
+    if (this.#migratingStore === null) {
       const problem = `this server runs ${machineKinds[this.#kind]}, but its cluster runs the store`
       throw new StorageError('OTHER_MACHINE', `${problem}; use the program of the cluster`)
     }
-    this.#heading = migratedEarlier
+    this.#kindToRecord = migratedEarlier
     this.save()
-    this.#store.beginAsKeyValue()
+    this.#migratingStore.beginAsKeyValue()
   }
 
   /** The file's content. It lists the features, so an unchanged program need not scan the data. */
-  get #text(): string {
-    return `${this.#heading}\n${this.#known ? `${JSON.stringify(this.#known)}\n` : ''}`
+  get #fileContent(): string {
+    const features = this.#knownFeatures ? `${JSON.stringify(this.#knownFeatures)}\n` : ''
+    return `${this.#kindToRecord}\n${features}`
   }
 
   /** Returns the kind of the stored data; null if an earlier release has stored no command. */
-  #storedHeading(disk: ReadableDisk): Heading | null {
-    if (readRecordText(disk) === this.#text) return this.#heading
-    const recorded = readHeading(disk)
-    const isMarked = disk.list().includes(storeMarkName)
+  #readStoredKind(disk: ReadableDisk): RecordedKind | null {
+    if (readRecordText(disk) === this.#fileContent) return this.#kindToRecord
+    const recorded = readRecordedKind(disk)
+    const isMarked = disk.list().includes(storeMarkerFileName)
     if (this.#kind === 'store' && isMigration(recorded)) return recorded
     if (this.#kind === 'store' && recorded === null && isMarked) return 'store'
     const { kind, isMigrated, features } = storedMachine(disk, isMarked || this.#kind === 'store')
-    if (this.#known !== undefined && features !== undefined && kind === 'defineMachine') {
-      if (isOtherDefinition(features, this.#known)) {
+    if (this.#knownFeatures !== undefined && features !== undefined && kind === 'defineMachine') {
+      if (isOtherDefinition(features, this.#knownFeatures)) {
         throw this.#refusal(disk, `another machine, with ${features.names.join(', ')}`, null)
       }
       // Throws if the program is too old.
-      new ActiveFeatures(this.#known).restore(features)
+      new ActiveFeatures(this.#knownFeatures).restore(features)
     }
     if (recorded === 'stateMachine' && kind === null && !isMarked) return this.#kind
     if (recorded !== null) return recorded
@@ -135,7 +141,7 @@ export class MachineRecord implements Migration {
     return kind ?? (isMarked ? 'store' : null)
   }
 
-  #refusal({ path }: ReadableDisk, stored: string, heading: Heading | null): StorageError {
+  #refusal({ path }: ReadableDisk, stored: string, heading: RecordedKind | null): StorageError {
     const isStore = this.#kind === 'store'
     const canRead = isStore ? heading === 'stateMachine' : heading?.startsWith('store') === false
     const override = isStore
@@ -145,29 +151,29 @@ export class MachineRecord implements Migration {
       'OTHER_MACHINE',
       `the data directory ${path} has the data of ${stored}, but this server runs ` +
         `${machineKinds[this.#kind]}; nothing was changed; start the program that wrote it, or ` +
-        `use an empty directory${canRead ? `${override} ${join(path, recordName)}` : ''}`,
-      recordName,
+        `use an empty directory${canRead ? `${override} ${join(path, recordFileName)}` : ''}`,
+      recordFileName,
     )
   }
 }
 
-function isMigration(heading: string | null): heading is Exclude<Heading, MachineKind> {
+function isMigration(heading: string | null): heading is Exclude<RecordedKind, MachineKind> {
   return heading === migratedHere || heading === migratedEarlier
 }
 
 function readRecordText(disk: ReadableDisk): string | null {
-  return disk.list().includes(recordName) ? (utf8Decode(disk.read(recordName)) ?? '') : null
+  return disk.list().includes(recordFileName) ? (utf8Decode(disk.read(recordFileName)) ?? '') : null
 }
 
 /** Returns the first line of the file `machine`, or null. Throws if it names an unknown kind. */
-function readHeading(disk: ReadableDisk): Heading | null {
+function readRecordedKind(disk: ReadableDisk): RecordedKind | null {
   const line = readRecordText(disk)?.split('\n', 1)[0]?.trim() ?? null
-  if (line === null || headings.includes(line)) return line as Heading | null
+  if (line === null || recordedKinds.includes(line)) return line as RecordedKind | null
   throw new StorageError(
     'CORRUPT',
-    `${join(disk.path, recordName)} names no known kind of state machine: it is damaged, or was ` +
-      'written by a later version; copy the file from another server of the cluster',
-    recordName,
+    `${join(disk.path, recordFileName)} names no known kind of state machine: it is damaged, or ` +
+      'was written by a later version; copy the file from another server of the cluster',
+    recordFileName,
   )
 }
 
@@ -175,22 +181,22 @@ function readHeading(disk: ReadableDisk): Heading | null {
 
 /** Whether a data directory belongs to a store that was never migrated. */
 export function hasStore(dataDir: string): boolean {
-  return existsSync(join(dataDir, storeMarkName))
+  return existsSync(join(dataDir, storeMarkerFileName))
 }
 
 /** Whether a data directory belongs to a store whose log begins with the key-value machine. */
 export function hasMigratedStore(dataDir: string): boolean {
-  return isMigration(readHeading(new ReadOnlyDisk(dataDir)))
+  return isMigration(readRecordedKind(new ReadOnlyDisk(dataDir)))
 }
 
 /** Marks a new data directory as that of a store. */
 export function markStore(dataDir: string): void {
-  writeFileSync(join(dataDir, storeMarkName), '', { mode: 0o600 })
+  writeFileSync(join(dataDir, storeMarkerFileName), '', { mode: 0o600 })
 }
 
 /** Whether a store in this directory is, or will be, migrated from an older installation. */
 export function isMigratedDirectory(dataDir: string): boolean {
   if (!existsSync(join(dataDir, clusterRecordName))) return false
-  const heading = readHeading(new ReadOnlyDisk(dataDir))
+  const heading = readRecordedKind(new ReadOnlyDisk(dataDir))
   return heading === null ? !hasStore(dataDir) : [migratedHere, 'keyValueMachine'].includes(heading)
 }

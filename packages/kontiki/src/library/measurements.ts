@@ -4,29 +4,32 @@ import type { ServerStatus } from '../replica/index.ts'
 import type { Credentials } from '../transport/index.ts'
 
 /** The status is read often, so the certificate's files are read at most once in this time. */
-const certificateEveryMs = 60_000
+const certificateCacheMs = 60_000
 
 export class Measurements {
   readonly #tls: Credentials | null
-  #syncs = { count: 0, totalMs: 0 }
+  #syncTotals = { count: 0, totalMs: 0 }
   #certificate: Pick<ServerStatus, 'certificateExpiresAt'> = {}
-  #readAt = Number.NEGATIVE_INFINITY
+  #certificateReadAt = Number.NEGATIVE_INFINITY
 
   constructor(tls: Credentials | null) {
     this.#tls = tls
   }
 
   synced(durationMs: number): void {
-    this.#syncs = { count: this.#syncs.count + 1, totalMs: this.#syncs.totalMs + durationMs }
+    this.#syncTotals = {
+      count: this.#syncTotals.count + 1,
+      totalMs: this.#syncTotals.totalMs + durationMs,
+    }
   }
 
   get status(): Pick<ServerStatus, 'syncs' | 'certificateExpiresAt'> {
-    if (this.#tls !== null && performance.now() > this.#readAt + certificateEveryMs) {
-      this.#readAt = performance.now()
+    if (this.#tls !== null && performance.now() > this.#certificateReadAt + certificateCacheMs) {
+      this.#certificateReadAt = performance.now()
       const { cert } = this.#tls.serverOptions
       const validTo = cert ? new X509Certificate(cert as string).validTo : null
       this.#certificate = validTo === null ? {} : { certificateExpiresAt: Date.parse(validTo) }
     }
-    return { syncs: this.#syncs, ...this.#certificate }
+    return { syncs: this.#syncTotals, ...this.#certificate }
   }
 }

@@ -22,7 +22,7 @@ import {
 } from './thread-messages.ts'
 
 /** The longest time that `callNow` blocks for an answer, in case the thread has crashed. */
-const blockingMs = 1000
+const blockingCallTimeoutMs = 1000
 
 /** Starts a member in a worker thread that runs `file`. The signal aborts only the start. */
 export async function openThread(
@@ -62,7 +62,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   readonly #closed: Promise<void>
   /** The last status that was received. */
   #status!: ServerStatus
-  readonly #silence = new Silence(realClock)
+  readonly #silenceDetector = new Silence(realClock)
   #failure: Error | null = null
   #isClosed = false
 
@@ -88,7 +88,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
     // After the exit, the thread's port and data directory are free.
     this.#closed = new Promise((exited) => this.#worker.on('exit', exited)).then((code) => {
       const hasCrashed = !this.#isClosed
-      this.#silence.stop()
+      this.#silenceDetector.stop()
       this.#isClosed = true
       this.#status = { ...this.#status, role: 'stopped', leaderId: null }
       if (hasCrashed) this.#failure ??= new Error(`its thread ended with ${code}`)
@@ -132,7 +132,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
     if (this.#isClosed) return null
     const answered = new Int32Array(new SharedArrayBuffer(4))
     const port = this.#send({ call: { name, given }, answered })
-    Atomics.wait(answered, 0, 0, blockingMs)
+    Atomics.wait(answered, 0, 0, blockingCallTimeoutMs)
     const answer = receiveMessageOnPort(port)?.message as CallAnswer | undefined
     port.close()
     if (answer !== undefined && 'error' in answer) throw decodeError(answer.error)
@@ -147,7 +147,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
 
   /** Returns why the member cannot serve; null if it can. Unlike `status`, it never blocks. */
   problem(): string | null {
-    if (!this.#silence.isSilent) return whyUnhealthy(this.#status)
+    if (!this.#silenceDetector.isSilent) return whyUnhealthy(this.#status)
     return `the thread of server ${this.#status.id} does not answer`
   }
 
@@ -169,7 +169,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   #onStatus(status: ServerStatus): void {
     if (this.#isClosed) return
     this.#status = status
-    this.#silence.heard()
+    this.#silenceDetector.heard()
   }
 
   #callWithoutAnswer(name: string, ...given: unknown[]): void {

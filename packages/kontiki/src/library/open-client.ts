@@ -197,7 +197,7 @@ export class TcpClient<Command, Query, Result, Answer>
   readonly #operations: Operations<Command, Query, Result, Answer>
   readonly #cluster: LocatedCluster
   #closed: Promise<void> | null = null
-  readonly #forgetSignal: () => void = () => {}
+  readonly #removeAbortListener: () => void = () => {}
 
   static {
     paceMethods(TcpClient.prototype, () => realClock)
@@ -218,7 +218,7 @@ export class TcpClient<Command, Query, Result, Answer>
     })
     this.#operations = new Operations(this.#core, codecsOf(settings.codecs), session)
     reportOperations(this, settings.telemetry)
-    this.#forgetSignal = onAbort(signal, () => void this.close())
+    this.#removeAbortListener = onAbort(signal, () => void this.close())
   }
 
   propose(command: Command, settings?: ProposeSettings): Promise<Result> {
@@ -264,7 +264,7 @@ export class TcpClient<Command, Query, Result, Answer>
   }
 
   close(): Promise<void> {
-    this.#forgetSignal()
+    this.#removeAbortListener()
     this.#closed ??= new Promise((resolve) => this.#core.close(resolve))
     return this.#closed
   }

@@ -230,11 +230,11 @@ export function serverPlan<Command, Query, Result, Answer>(
   checkTelemetry(settings.telemetry)
   const { raft, service, snapshots } = replicaOptions(settings)
   const ownClient = ownClientOptions(timeoutMs === undefined ? client : { ...client, timeoutMs })
-  checkMessages(raftOptions(raft))
+  checkMessageSizes(raftOptions(raft))
   if (dataDir !== null) checkLogSizes(settings)
   const tls = credentialsOf(tlsOf(settings), id)
   const discovery = discoverySetup(settings, tls?.serverOptions.requestCert === true)
-  const place: Place = listed ?? {
+  const place: ServerLocation = listed ?? {
     servers: new Map([[id, noAddress]]),
     start: discovery === null ? 'alone' : 'discover',
     listen: discovery?.listen ?? null,
@@ -255,17 +255,17 @@ export function serverPlan<Command, Query, Result, Answer>(
     client: ownClient,
     segmentBytes,
     reserveBytes,
-    connections: checkPlaces(settings.connections),
+    connections: checkConnectionLimits(settings.connections),
     snapshots,
   }
 }
 
-type Place = Pick<ServerPlan, 'servers' | 'start' | 'listen'>
+type ServerLocation = Pick<ServerPlan, 'servers' | 'start' | 'listen'>
 
 /** Checks the settings of a server that has a list of servers. */
 function checkListedServer(
   settings: Omit<UncheckedServerSettings<never, never, never, never>, 'stateMachine' | 'codecs'>,
-): Place {
+): ServerLocation {
   if (settings.id === undefined && settings.servers === undefined) {
     throw new OptionError('servers', 'or discover must be given, unless the server is alone')
   }
@@ -285,7 +285,7 @@ function checkListedServer(
   }
   return {
     servers,
-    start: checkStart(settings.bootstrap, settings.join, settings.storage),
+    start: checkStartMode(settings.bootstrap, settings.join, settings.storage),
     listen:
       settings.listen === undefined
         ? listenAddress(parseAddress('servers', address))
@@ -311,7 +311,7 @@ function listenAddress({ host, port }: HostAndPort): HostAndPort {
  * Rejects limits that exceed the size of a message between servers. A larger message would never
  * arrive, and no error would be reported.
  */
-function checkMessages(raft: RaftOptions): void {
+function checkMessageSizes(raft: RaftOptions): void {
   // A message also contains numbers and, with a snapshot, the configuration.
   const bytesMax = defaultTcpListenerOptions.serverLimits.frameBytesMax - 64 * 1024
   for (const name of [
@@ -339,7 +339,7 @@ function checkJoinToken(token: unknown): string | undefined {
   throw new OptionError('joinToken', `must be the ${digits} that kontiki member add prints`)
 }
 
-function checkPlaces(given: Partial<ClientPlaces> = {}): Partial<ClientPlaces> {
+function checkConnectionLimits(given: Partial<ClientPlaces> = {}): Partial<ClientPlaces> {
   checkNames('connections', given, ['clientsMax', 'clientsPerAddressMax'])
   for (const [name, value] of Object.entries(given)) {
     if (value !== undefined) checkCount(name, value)
@@ -362,7 +362,7 @@ function checkStorage(dataDir: unknown, storage: unknown): string | null {
   )
 }
 
-function checkStart(
+function checkStartMode(
   bootstrap: boolean | undefined,
   join: boolean | undefined,
   storage: 'memory' | undefined,

@@ -3,14 +3,14 @@ import { existsSync } from 'node:fs'
 import { KontikiError } from '../base/errors.ts'
 
 /** Matches the URL of a module that is inside the package, and not in an application's bundle. */
-const unbundled = /^file:.*\/packages\/(kontiki|server|sqlite)\/(dist|src)\//
+const unbundledUrlPattern = /^file:.*\/packages\/(kontiki|server|sqlite)\/(dist|src)\//
 
 /**
  * Returns the URL of a file of the package, relative to the `import.meta.url` of the caller.
  * Throws if the caller is part of a bundle. `feature` names what needs the file.
  */
 export function packageFile(moduleUrl: string | undefined, path: string, feature: string): URL {
-  if (moduleUrl !== undefined && unbundled.test(moduleUrl)) {
+  if (moduleUrl !== undefined && unbundledUrlPattern.test(moduleUrl)) {
     const url = new URL(path, moduleUrl)
     if (existsSync(url) || moduleUrl.endsWith('.ts')) return url
   }

@@ -8,7 +8,7 @@ import type { ReadFile, TemporaryFile } from '../ports/index.ts'
 import { defaultSegmentBytes } from '../storage/index.ts'
 
 /** Receives `{ step, doneBytes, totalBytes }`. */
-const progress = channel('kontiki:start')
+const progressChannel = channel('kontiki:start')
 
 export class ProgressDisk extends NodeDisk {
   /** The names of the segments when the first one was read, oldest first. */
@@ -16,14 +16,14 @@ export class ProgressDisk extends NodeDisk {
   #checkedSnapshot: string | null = null
 
   override read(name: string): Uint8Array {
-    if (progress.hasSubscribers && name.endsWith('.log')) {
+    if (progressChannel.hasSubscribers && name.endsWith('.log')) {
       this.#segments ??= this.list()
         .filter((one) => one.endsWith('.log'))
         .sort()
       // The sizes of the other segments are not known yet.
       const doneBytes = Math.max(0, this.#segments.indexOf(name)) * defaultSegmentBytes
       const totalBytes = this.#segments.length * defaultSegmentBytes
-      progress.publish({ step: 'checking the log', doneBytes, totalBytes })
+      progressChannel.publish({ step: 'checking the log', doneBytes, totalBytes })
     }
     return super.read(name)
   }
@@ -31,7 +31,7 @@ export class ProgressDisk extends NodeDisk {
   /** Reports how much of a received snapshot was read back. No other temporary file is read. */
   override createTemporary(temporary: string): TemporaryFile {
     const file = super.createTemporary(temporary)
-    if (!progress.hasSubscribers) return file
+    if (!progressChannel.hasSubscribers) return file
     let totalBytes = 0
     return {
       write: (bytes, position, done) => {
@@ -39,7 +39,7 @@ export class ProgressDisk extends NodeDisk {
         file.write(bytes, position, done)
       },
       read: (position, length) => {
-        progress.publish({ step: 'loading the snapshot', doneBytes: position, totalBytes })
+        progressChannel.publish({ step: 'loading the snapshot', doneBytes: position, totalBytes })
         return file.read(position, length)
       },
       sync: (done) => file.sync(done),
@@ -50,14 +50,15 @@ export class ProgressDisk extends NodeDisk {
 
   override openToRead(name: string): ReadFile {
     const file = super.openToRead(name)
-    if (!progress.hasSubscribers || !name.endsWith('.snap')) return file
+    if (!progressChannel.hasSubscribers || !name.endsWith('.snap')) return file
     const step = name === this.#checkedSnapshot ? 'loading the snapshot' : 'checking the snapshot'
     this.#checkedSnapshot = name
     return {
       size: file.size,
       readNow: (position, length, buffer) => {
         // A running member reads only the header in this way, to check it.
-        if (position > 512) progress.publish({ step, doneBytes: position, totalBytes: file.size })
+        if (position > 512)
+          progressChannel.publish({ step, doneBytes: position, totalBytes: file.size })
         return file.readNow(position, length, buffer)
       },
       read: (position, length, done) => file.read(position, length, done),

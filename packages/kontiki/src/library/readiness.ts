@@ -42,7 +42,7 @@ export async function migrationsTried(
 }
 
 /** Calls wait during an election, so a leader counts as missing only after at least this time. */
-const electionMs = 2000
+const electionGraceMs = 2000
 
 /** Returns why a member cannot serve; null if it can. */
 export function whyUnhealthy(status: ServerStatus): string | null {
@@ -51,7 +51,7 @@ export function whyUnhealthy(status: ServerStatus): string | null {
   // After a pause of the member, the messages and saves of that time are still unprocessed.
   const pausedMs = (status.eventLoop as RecentPause | null)?.recentPauseMs ?? 0
   const disk = status.disk === 'silent' && pausedMs > 0 ? 'well' : status.disk
-  if (role === 'leader') return whyNoWrites({ ...status, disk })
+  if (role === 'leader') return whyWritesFail({ ...status, disk })
   if (cluster?.waiting) return cluster.waiting
   if (cluster?.repairs?.pending) return `server ${id} is being repaired: ${cluster.repairs.pending}`
   if (part === 'joining' || part === 'removed') return `server ${id} is not a member`
@@ -65,13 +65,13 @@ export function whyUnhealthy(status: ServerStatus): string | null {
     return `the files of server ${id} are out of date: ${why[disk]}`
   }
   const silentMs = (leaderContactMs ?? Infinity) - pausedMs
-  if (silentMs <= Math.max(electionMs, 2 * electionTimeoutMs[1])) return null
+  if (silentMs <= Math.max(electionGraceMs, 2 * electionTimeoutMs[1])) return null
   const voters = status.voters.join(', ')
   return `server ${id} has no leader: a majority of ${voters} must run and reach each other`
 }
 
 /** Returns why a leader cannot commit writes because of full or stalled disks; null if it can. */
-function whyNoWrites({ id, disk, voters, peers }: ServerStatus): string | null {
+function whyWritesFail({ id, disk, voters, peers }: ServerStatus): string | null {
   if (disk === 'full') return `the disk of server ${id}, the leader, is full`
   if (disk === 'silent' && peers?.length === 0) return `the disk of server ${id} hangs`
   const full = (peers ?? []).filter((peer) => peer.diskIsFull && voters.includes(peer.id))

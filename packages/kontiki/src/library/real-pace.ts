@@ -11,22 +11,22 @@ const callsPerClockReadMax = 16
 /** The deadline of the current turn; null until the first call in that turn has ended. */
 let turnEndsAt: number | null = null
 let nextTurn: Promise<void> | null = null
-let calls = 0
+let callCount = 0
 let nextClockReadAtCall = 0
-let resume = (): void => {}
+let resolveNextTurn = (): void => {}
 
 function endTurn(): void {
   turnEndsAt = nextTurn = null
-  calls = nextClockReadAtCall = 0
-  resume()
+  callCount = nextClockReadAtCall = 0
+  resolveNextTurn()
 }
 
 /** Returns a promise for the next turn once this turn has run too long; otherwise null. */
 export function realPace(): Promise<void> | null {
   if (nextTurn !== null) return nextTurn
-  if (++calls < nextClockReadAtCall) return null
+  if (++callCount < nextClockReadAtCall) return null
   // Reading the clock is slow, so it is read less often as the calls in this turn add up.
-  nextClockReadAtCall = calls + Math.min(calls / 8, callsPerClockReadMax)
+  nextClockReadAtCall = callCount + Math.min(callCount / 8, callsPerClockReadMax)
   const now = performance.now()
   if (turnEndsAt === null) {
     turnEndsAt = now + turnMs
@@ -34,7 +34,7 @@ export function realPace(): Promise<void> | null {
   }
   if (now < turnEndsAt) return null
   nextTurn = new Promise((resolve) => {
-    resume = resolve
+    resolveNextTurn = resolve
   })
   return nextTurn
 }

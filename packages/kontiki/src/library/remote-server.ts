@@ -60,7 +60,7 @@ interface SharedSettings<Value> {
 }
 
 /** The settings that a later attempt to start the server overrides. */
-type Attempt = Pick<SharedSettings<never>, 'dataDir' | 'signal'>
+type AttemptSettings = Pick<SharedSettings<never>, 'dataDir' | 'signal'>
 
 /** A member that this process runs, in this thread or in a {@link MemberThread}. */
 export interface OwnMember {
@@ -68,7 +68,7 @@ export interface OwnMember {
 }
 
 /** Starts the server in this process, or rejects with the code `LOCKED`. */
-type Open<Opened> = (attempt: Attempt, sharing: Sharing) => Promise<Opened>
+type OpenMember<Opened> = (attempt: AttemptSettings, sharing: Sharing) => Promise<Opened>
 
 /** The clocks and links that a `RemoteServer` uses. A simulation replaces them. */
 export interface RemoteParts {
@@ -104,7 +104,7 @@ const stateAttemptsMax = 20
 export async function openOrAttach<Opened extends OwnMember, Value>(
   machine: 'store' | 'machine',
   settings: SharedSettings<Value>,
-  open: Open<Opened>,
+  open: OpenMember<Opened>,
   create: () => object,
 ): Promise<Exclude<Opened, { readonly server: MemberThread }> | RemoteServer<Value, Opened>> {
   const identity = identityOf(machine, settings)
@@ -125,7 +125,7 @@ interface AttachSettings<Opened> {
   /** Creates a state machine. With the setting `stateMachine`, it returns that same object. */
   readonly create?: () => TriedMachine
   readonly identity: SharedIdentity
-  readonly open: Open<Opened>
+  readonly open: OpenMember<Opened>
 }
 
 export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
@@ -147,12 +147,12 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #link!: HostLink
   /** The latest status report from the other process that runs the member. */
   #report!: WorkerReport
-  readonly #silence: Silence
+  readonly #silenceDetector: Silence
   /** Settles when the latest attempt to start the member has ended. */
   #starting: Promise<unknown> = Promise.resolve()
   readonly #takeoverListeners: ((own: Opened) => void)[] = []
   /** For each event that has a listener: the function that re-emits it from the local server. */
-  readonly #forwarders = new Map<keyof ServerEvents, (event: unknown) => void>()
+  readonly #eventForwarders = new Map<keyof ServerEvents, (event: unknown) => void>()
   readonly #closing = new AbortController()
   /** Resolves the promise that `begin` awaits, with the error if attaching has failed. */
   #resolveBegin: (error: Error | null) => void = () => {}
@@ -166,12 +166,12 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     super()
     this.#parts = parts
     this.#settings = settings
-    this.#silence = new Silence(parts.clock)
+    this.#silenceDetector = new Silence(parts.clock)
   }
 
   /** Resolves when the handle has reached its member, in a thread or in another process. */
   async begin(source: Opened | AttachSettings<Opened>): Promise<void> {
-    if ('server' in source) return this.#adopt(source)
+    if ('server' in source) return this.#useLocalMember(source)
     const { signal } = this.#settings
     const began = new Promise<Error | null>((settle) => {
       this.#resolveBegin = settle
@@ -254,23 +254,23 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   /** Returns why the member cannot serve this handle; null if it can. It never blocks. */
   problem(): string | null {
     if (this.own?.server instanceof MemberThread) return this.own.server.problem()
-    if (this.own !== null || !this.#silence.isSilent) return whyUnhealthy(this.status())
+    if (this.own !== null || !this.#silenceDetector.isSilent) return whyUnhealthy(this.status())
     return `process ${this.#link.pid}, which runs server ${this.id}, does not answer`
   }
 
   override on<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
     super.on(name, listener)
-    if (name === 'error' || name === 'closed' || this.#forwarders.has(name)) return
+    if (name === 'error' || name === 'closed' || this.#eventForwarders.has(name)) return
     const forward = (event: unknown): void => this.emit(name, event as never)
-    this.#forwarders.set(name, forward)
+    this.#eventForwarders.set(name, forward)
     this.own?.server.on(name, forward)
   }
 
   override off<Name extends keyof ServerEvents>(name: Name, listener: Listener<Name>): void {
     super.off(name, listener)
-    const forward = this.#forwarders.get(name)
+    const forward = this.#eventForwarders.get(name)
     if (forward === undefined || this.has(name)) return
-    this.#forwarders.delete(name)
+    this.#eventForwarders.delete(name)
     this.own?.server.off(name, forward)
   }
 
@@ -279,7 +279,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     this.#closed ??= new Promise<void>((done) => {
       const leave = (): void => (this.#attachment === null ? done() : this.#attachment.leave(done))
       this.#client.close(leave, problem)
-    }).then(() => this.#end(new KontikiError('CLOSED', 'notApplied', problem)))
+    }).then(() => this.#shutDown(new KontikiError('CLOSED', 'notApplied', problem)))
     return this.#closed
   }
 
@@ -304,23 +304,25 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       },
       start: (expected, done) => {
         const opening = open({ dataDir, signal: this.#closing.signal }, { identity, expected })
-        this.#starting = opening.then((own) => this.#adopt(own)).then(() => done(null), done)
+        this.#starting = opening
+          .then((own) => this.#useLocalMember(own))
+          .then(() => done(null), done)
       },
       reported: (report, holder) => {
         this.#report = report
-        this.#silence.heard()
+        this.#silenceDetector.heard()
         this.#useLink(holder, report.status)
       },
       failed: (error) => this.#fail(error),
     })
   }
 
-  #adopt(own: Opened): void {
+  #useLocalMember(own: Opened): void {
     assert(this.own === null, 'a handle starts the member only once')
     const { server } = own
     const link = server instanceof MemberThread ? server : this.#parts.linkTo(server)
     this.own = own
-    for (const [name, forward] of this.#forwarders) server.on(name, forward)
+    for (const [name, forward] of this.#eventForwarders) server.on(name, forward)
     // Deferred, because the client may send a command while Raft is in the middle of a step.
     server.on('leader', () => queueMicrotask(() => this.#useLink(link, server.status())))
     server.on('error', (error) => this.#fail(error))
@@ -373,7 +375,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #fail(error: Error): void {
     if (this.#closed !== null) return
     const problem = `server ${this.id} has failed: ${error?.message}`
-    this.#closed = this.#end(new KontikiError('SERVER_FAILED', 'notApplied', problem))
+    this.#closed = this.#shutDown(new KontikiError('SERVER_FAILED', 'notApplied', problem))
     if (this.id === '') this.#resolveBegin(error)
     else {
       this.#client.fail('SERVER_FAILED', problem)
@@ -381,9 +383,9 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     }
   }
 
-  async #end(reason: KontikiError): Promise<void> {
+  async #shutDown(reason: KontikiError): Promise<void> {
     this.#attachment?.close()
-    this.#silence.stop()
+    this.#silenceDetector.stop()
     this.#closing.abort(reason)
     await this.#starting
     await this.own?.server.close()

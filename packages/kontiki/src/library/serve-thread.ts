@@ -19,7 +19,7 @@ type ThreadCalls<Call extends string = string> = Record<
 >
 
 /** Starts the member of a thread. Its signal aborts the start, and later closes the server. */
-type Open<Settings, Call extends string> = (
+type OpenMember<Settings, Call extends string> = (
   settings: Settings & { readonly signal: AbortSignal },
   sharing: Sharing,
 ) => Promise<OwnMember & { readonly calls: ThreadCalls<Call> }>
@@ -30,7 +30,7 @@ const rareEvents = ['role', 'term', 'leader', 'removed', 'added', 'decision', 'w
 const statusEveryMs = 1000
 
 /** Runs a member in this worker thread, and answers the calls of the main thread. */
-export function serveThread<Settings, Call extends string>(open: Open<Settings, Call>): void {
+export function serveThread<Settings, Call extends string>(open: OpenMember<Settings, Call>): void {
   const program = parentPort as MessagePort
   const post = (...message: FromThread): void => program.postMessage({ kontiki: message })
   const closing = new AbortController()
@@ -62,7 +62,7 @@ export function serveThread<Settings, Call extends string>(open: Open<Settings, 
     close: () => closing.abort(),
   }
   const receive = (message: ToThread): void => {
-    if (message.call !== undefined) return void answer(calls, message.call, message)
+    if (message.call !== undefined) return void answerCall(calls, message.call, message)
     const connection = portConnection(message.port, {
       frame: (bytes) => handlers.frame(bytes),
       closed: (error) => handlers.closed(error),
@@ -75,7 +75,7 @@ export function serveThread<Settings, Call extends string>(open: Open<Settings, 
   process.on('warning', (warning) => post('processWarning', encodeError(warning)))
 }
 
-async function answer(
+async function answerCall(
   calls: ThreadCalls,
   { name, given }: NonNullable<ToThread['call']>,
   { port, answered }: ToThread,

@@ -6,7 +6,7 @@ import { identifyingSettings, parseServers } from '../settings/index.ts'
 import { secretsIn } from '../transport/index.ts'
 
 /** The version of the frames in link/frames.ts. */
-const protocol = '1'
+const linkProtocolVersion = '1'
 
 export const thisProcess: string = `${process.pid} ${performance.timeOrigin}`
 
@@ -15,14 +15,14 @@ export function identityOf(machine: 'store' | 'machine', settings: object): Shar
   const named = identifyingSettings.map((name) => [name, JSON.stringify(values[name]) ?? ''])
   const secrets = values.secret === undefined ? [] : secretsIn(values.secret)
   return {
-    settings: { protocol, machine, ...Object.fromEntries(named) },
+    settings: { protocol: linkProtocolVersion, machine, ...Object.fromEntries(named) },
     secrets: secrets.map((secret) => createHash('sha256').update(secret).digest('hex')),
     process: thisProcess,
   }
 }
 
 /** For settings with several spellings: returns a value that is equal for all spellings. */
-const canonical: Readonly<Record<string, (value: never) => unknown>> = {
+const normalizers: Readonly<Record<string, (value: never) => unknown>> = {
   servers: (list) =>
     parseServers('servers', list)
       .map(({ id, address }) => `${id}=${address}`)
@@ -35,10 +35,10 @@ const canonical: Readonly<Record<string, (value: never) => unknown>> = {
 }
 
 /** Compares two spellings of a setting. Identities keep the raw text for earlier releases. */
-function isSame(name: string, own: string, other: string | undefined): boolean {
+function isSameSetting(name: string, own: string, other: string | undefined): boolean {
   // `other` is undefined if its process runs an earlier release, which lacks this setting.
   if (other === undefined || own === other) return true
-  const convert = canonical[name]
+  const convert = normalizers[name]
   if (convert === undefined || own === '' || other === '') return false
   const [one, two] = [own, other].map((json) => JSON.stringify(convert(JSON.parse(json) as never)))
   return one === two
@@ -47,8 +47,9 @@ function isSame(name: string, own: string, other: string | undefined): boolean {
 /** Returns the name of a setting that differs; null if there is none. */
 export function differenceOf(own: SharedIdentity, other: SharedIdentity): string | null {
   const [name] =
-    Object.entries(own.settings).find(([one, json]) => !isSame(one, json, other.settings[one])) ??
-    []
+    Object.entries(own.settings).find(
+      ([one, json]) => !isSameSetting(one, json, other.settings[one]),
+    ) ?? []
   const hasNoSecrets = own.secrets.length + other.secrets.length === 0
   const sharesSecret = own.secrets.some((secret) => other.secrets.includes(secret))
   return name ?? (hasNoSecrets || sharesSecret ? null : 'secret')

@@ -2,15 +2,15 @@
 import type { CallClock } from '../calls/index.ts'
 
 /** The allowed gap between answers, which come once a second. Below the default timeout of 5 s. */
-const silenceMs = 2500
+const silenceMaxMs = 2500
 
 /** Extra time to read the answers that have arrived while this thread was paused. */
-const catchUpMs = 500
+const pauseGraceMs = 500
 
 export class Silence {
   readonly #clock: CallClock
   #isSilent = false
-  #cancel = (): void => {}
+  #cancelTimer = (): void => {}
 
   constructor(clock: CallClock) {
     this.#clock = clock
@@ -28,14 +28,14 @@ export class Silence {
     }
     this.stop()
     this.#isSilent = false
-    this.#after(silenceMs, () => this.#after(catchUpMs, confirm))
+    this.#setTimer(silenceMaxMs, () => this.#setTimer(pauseGraceMs, confirm))
   }
 
   stop(): void {
-    this.#cancel()
+    this.#cancelTimer()
   }
 
-  #after(ms: number, action: () => void): void {
-    this.#cancel = this.#clock.after(ms, action, true)
+  #setTimer(ms: number, action: () => void): void {
+    this.#cancelTimer = this.#clock.after(ms, action, true)
   }
 }

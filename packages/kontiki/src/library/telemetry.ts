@@ -51,8 +51,8 @@ interface TelemetryMeter {
 }
 
 /** `SpanKind.CLIENT` and `SpanStatusCode.ERROR` of OpenTelemetry. */
-const clientKind = 2
-const errorStatus = 2
+const clientSpanKind = 2
+const errorSpanStatus = 2
 
 /** Histogram buckets from 0.25 ms to 8 s. OpenTelemetry's default buckets suit milliseconds. */
 const secondsBuckets = {
@@ -104,7 +104,7 @@ export class OperationReporter {
     let attributes: Attributes = { 'db.system.name': 'kontiki', 'db.operation.name': name }
     // Renewals get no span: they would extend the grant's trace for as long as the lease is held.
     const tracer = name === 'renewLease' ? undefined : this.#tracer
-    const span = tracer?.startSpan(`${this.#prefix}.${name}`, { kind: clientKind, attributes })
+    const span = tracer?.startSpan(`${this.#prefix}.${name}`, { kind: clientSpanKind, attributes })
     const start = performance.now()
     try {
       return await operation()
@@ -113,7 +113,7 @@ export class OperationReporter {
       attributes = { ...attributes, 'error.type': code }
       if (outcome !== undefined) attributes['kontiki.outcome'] = outcome
       span?.setAttributes(attributes)
-      span?.setStatus({ code: errorStatus })
+      span?.setStatus({ code: errorSpanStatus })
       throw error
     } finally {
       span?.end()

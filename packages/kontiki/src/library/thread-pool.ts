@@ -10,17 +10,17 @@ const pollEveryMs = 50
 /** The probe job must be pending for this many polls, because a busy host delays threads too. */
 const latePollsMin = 2
 
-const quietMs = 60_000
+const warningIntervalMs = 60_000
 
 export class ThreadPoolWatch {
   readonly #warn: (text: string) => void
-  readonly #submit: (done: () => void) => void
+  readonly #submitProbe: (done: () => void) => void
   #timer: NodeJS.Timeout | undefined
   /** The number of polls since the write in progress began; null if there is none. */
   #writePolls: number | null = null
   /** The number of polls since the probe job was submitted; null if none is pending. */
   #probePolls: number | null = null
-  #quietUntil = 0
+  #nextWarningAt = 0
 
   /** `submit` starts the probe job. */
   constructor(
@@ -28,7 +28,7 @@ export class ThreadPoolWatch {
     submit: (done: () => void) => void = (done) => randomFill(new Uint8Array(1), done),
   ) {
     this.#warn = warn
-    this.#submit = submit
+    this.#submitProbe = submit
   }
 
   /** The timer runs only while there are writes, so that it does not wake an idle server. */
@@ -49,14 +49,14 @@ export class ThreadPoolWatch {
     }
     if (this.#writePolls !== null) this.#writePolls += 1
     if (this.#probePolls !== null) this.#probePolls += 1
-    if ((this.#writePolls ?? 0) < 2 || performance.now() < this.#quietUntil) return
+    if ((this.#writePolls ?? 0) < 2 || performance.now() < this.#nextWarningAt) return
     if (this.#probePolls === null) {
       this.#probePolls = 0
-      this.#submit(() => {
+      this.#submitProbe(() => {
         this.#probePolls = null
       })
     } else if (this.#probePolls >= latePollsMin) {
-      this.#quietUntil = performance.now() + quietMs
+      this.#nextWarningAt = performance.now() + warningIntervalMs
       const { UV_THREADPOOL_SIZE: size = '4' } = process.env
       this.#warn(
         `writes to the log wait because all ${Number.parseInt(size, 10) || 1} threads of Node's ` +

@@ -17,7 +17,7 @@ import type { Deadline } from './deadline.ts'
 
 export type TriedMachine = Runner | Pick<ByteMachine, 'features' | 'restoreInSteps'>
 
-interface Trial {
+interface DryRunContext {
   /** A new state machine of the worker's program, which no server uses. */
   readonly machine: TriedMachine
   /** The active features in the member's last report, which may be older than its state. */
@@ -30,7 +30,7 @@ interface Trial {
 const retryMs = 50
 
 /** Rejects if a migration keeps failing. Resolves with false if the member has sent no state. */
-export async function tryMigrations(trial: Trial): Promise<boolean> {
+export async function tryMigrations(trial: DryRunContext): Promise<boolean> {
   const { machine, active, clock, deadline } = trial
   const machines =
     machine instanceof Runner ? machine.additionalMachines() : new Map([['', machine]])
@@ -42,7 +42,7 @@ export async function tryMigrations(trial: Trial): Promise<boolean> {
     // Without a recorded initial state, `state()` may return a shared object: skip the dry run.
     if (!known?.names.some(migrates) || !initialStates?.['']) continue
     for (const began = clock.now(); ; await deadline.pause(retryMs)) {
-      const chunks = await stateOf(name, trial)
+      const chunks = await fetchMemberState(name, trial)
       if (chunks === null) return false
       const problem = migrationProblem(one, chunks, { ...known, initialStates })
       if (problem === null) break
@@ -54,7 +54,10 @@ export async function tryMigrations(trial: Trial): Promise<boolean> {
   return true
 }
 
-function stateOf(name: string, { link, deadline }: Trial): Promise<Iterable<Uint8Array> | null> {
+function fetchMemberState(
+  name: string,
+  { link, deadline }: DryRunContext,
+): Promise<Iterable<Uint8Array> | null> {
   let fetch: ReturnType<typeof fetchState> | undefined
   const fetched = new Promise<Iterable<Uint8Array> | null>((done) => {
     fetch = fetchState(link, name, done)

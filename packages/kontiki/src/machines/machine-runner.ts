@@ -58,7 +58,7 @@ const realHost: MachineHost = {
 }
 
 /** The first chunk of a snapshot. */
-type Header = (Features & { readonly baseline?: Baseline }) | null
+type SnapshotHeader = (Features & { readonly baseline?: Baseline }) | null
 
 /** A command or query, without its specific types. */
 type AnyFunction = (state: unknown, input: unknown, context: unknown) => unknown
@@ -75,7 +75,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   readonly #hasher: StateHasher | undefined
   #state: unknown
   /** The default snapshot that is still encoding the state; null if there is none. */
-  #encoding: StateEncoding | null = null
+  #pendingEncoding: StateEncoding | null = null
   #areFieldsChecked = false
 
   constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
@@ -134,7 +134,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   }
 
   stepsBeforeApply(): Steps<void> | null {
-    return this.#encoding?.complete() ?? null
+    return this.#pendingEncoding?.complete() ?? null
   }
 
   query(call: Call): Reply {
@@ -148,11 +148,11 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     // The state must be read now, before further commands change it.
     if (snapshot !== undefined) return prependChunk(header, startedChunks(snapshot(this.#state)))
     const encoding: StateEncoding =
-      this.#encoding ??
+      this.#pendingEncoding ??
       new StateEncoding(this.#state, () => {
-        if (this.#encoding === encoding) this.#encoding = null
+        if (this.#pendingEncoding === encoding) this.#pendingEncoding = null
       })
-    this.#encoding = encoding
+    this.#pendingEncoding = encoding
     return startedChunks(encoding.chunks(header))
   }
 
@@ -162,7 +162,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
 
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     const { isGraph, active, rest } = openSnapshot(chunks)
-    const header = json.decode(active) as Header
+    const header = json.decode(active) as SnapshotHeader
     const features = header && { version: header.version, names: header.names }
     // Throws if the program is too old.
     new ActiveFeatures(this.features.known).restore(features)
@@ -170,7 +170,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const read = this.#hasher?.restoring(rest) ?? rest
     if (isGraph) this.#state = yield* decodeGraph(read)
     else this.#state = restore === undefined ? yield* decodeTree(read) : restore(read)
-    this.#encoding = null
+    this.#pendingEncoding = null
     this.#versions.baseline = header?.baseline ?? null
     this.#areFieldsChecked = false
     this.features.restore(features)
@@ -183,15 +183,15 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
       throw new LocalFailure('the state machine cannot be emptied: state() returns no new object')
     }
     this.#state = state
-    this.#encoding = null
+    this.#pendingEncoding = null
     this.#versions.baseline = null
     this.#areFieldsChecked = false
     this.features.restore(null)
   }
 
   #finishEncoding(): void {
-    if (this.#encoding !== null) finish(this.#encoding.complete())
-    assert(this.#encoding === null, 'the state changes only while no snapshot reads it')
+    if (this.#pendingEncoding !== null) finish(this.#pendingEncoding.complete())
+    assert(this.#pendingEncoding === null, 'the state changes only while no snapshot reads it')
   }
 
   #execute(kind: 'commands' | 'queries', [name, input]: Call, context: object): Reply {

@@ -1,14 +1,14 @@
 /** Shifts `Date` during the second dry run of a migration, to detect one that reads the clock. */
 
 /** An offset that changes every field of a date, from the year to the millisecond. */
-const shiftMs = 400 * 86_400_000 + 3_661_001
+const dateShiftMs = 400 * 86_400_000 + 3_661_001
 
-/** Calls a synchronous function while the global `Date` is ahead by `shiftMs`. */
+/** Calls a synchronous function while the global `Date` is ahead by `dateShiftMs`. */
 export function atOtherDate<Result>(action: () => Result): Result {
   const real = Date
   const { constructor: usual } = real.prototype
   // Code may keep a reference to the proxy, so the shift ends when `Date` is restored.
-  const now = (): number => real.now() + (Date === other ? shiftMs : 0)
+  const now = (): number => real.now() + (Date === other ? dateShiftMs : 0)
   const other: DateConstructor = new Proxy(real, {
     get: (_, key) => (key === 'now' ? now : Reflect.get(real, key)),
     apply: () => new real(now()).toString(),

@@ -43,7 +43,7 @@ export function* encodeGraph(state: unknown): Steps<Uint8Array[]> {
     let position = 0
     for (const item of itemsOf(shape)) {
       writer.write(item, found, position++)
-      if (writer.isFull) yield writer.cut()
+      if (writer.isFull) yield writer.endChunk()
     }
     writer.add(shape.propertyCount)
     for (let at = 0; at < shape.propertyCount; at++) {
@@ -51,19 +51,19 @@ export function* encodeGraph(state: unknown): Steps<Uint8Array[]> {
       writer.add(key)
       writer.write(value, found, key)
       writer.add(flags)
-      if (writer.isFull) yield writer.cut()
+      if (writer.isFull) yield writer.endChunk()
     }
     writer.add(shape.isExtensible)
-    if (writer.isFull) yield writer.cut()
+    if (writer.isFull) yield writer.endChunk()
   }
-  writer.cut()
+  writer.endChunk()
   return writer.chunks
 }
 
 /** An object in the state, with the parent and the key through which it was first reached. */
-interface Found {
+interface ReachedObject {
   readonly shape: ObjectShape
-  readonly parent: Found | null
+  readonly parent: ReachedObject | null
   /** The key of a property, or the position of an item. */
   readonly step: string | number
 }
@@ -71,8 +71,8 @@ interface Found {
 class GraphWriter {
   readonly chunks: Uint8Array[] = []
   /** All objects that were found so far, in the order of their numbers. */
-  readonly queue: Found[] = []
-  readonly #numbers = new ObjectNumbers()
+  readonly queue: ReachedObject[] = []
+  readonly #objectNumbers = new ObjectNumbers()
   #chunk: Token[] = []
   #length = 0
 
@@ -80,7 +80,7 @@ class GraphWriter {
     return this.#length >= chunkLength
   }
 
-  cut(): void {
+  endChunk(): void {
     this.chunks.push(new TextEncoder().encode(JSON.stringify(this.#chunk)))
     this.#chunk = []
     this.#length = 0
@@ -91,18 +91,22 @@ class GraphWriter {
     this.#length += typeof token === 'string' ? token.length + 3 : 8
   }
 
-  write(value: unknown, parent: Found | null, step: Found['step']): void {
+  write(value: unknown, parent: ReachedObject | null, step: ReachedObject['step']): void {
     if (hasIdentity(value)) this.add(this.#tokenOf(value, parent, step))
     else if (isJsonPrimitive(value)) this.add(value as Token)
     else if (value === undefined) this.add(['undefined'])
     else this.add([typeof value, Object.is(value, -0) ? '-0' : String(value)])
   }
 
-  #tokenOf(value: object | symbol, parent: Found | null, step: Found['step']): Token {
-    const known = this.#numbers.get(value)
+  #tokenOf(
+    value: object | symbol,
+    parent: ReachedObject | null,
+    step: ReachedObject['step'],
+  ): Token {
+    const known = this.#objectNumbers.get(value)
     if (known !== undefined) return ['same', known]
     const shape = requireSupported(shapeOf(value), parent, step)
-    this.#numbers.add(value)
+    this.#objectNumbers.add(value)
     this.queue.push({ shape, parent, step })
     return [shape.kind]
   }
@@ -110,8 +114,8 @@ class GraphWriter {
 
 function requireSupported<Part>(
   part: Part | Unsupported,
-  parent: Found | null,
-  step: Found['step'],
+  parent: ReachedObject | null,
+  step: ReachedObject['step'],
 ): Part {
   if (!(part instanceof Unsupported)) return part
   throw new TypeError(
@@ -123,7 +127,7 @@ function requireSupported<Part>(
 /** The maximum length of a path in an error. A longer path is shortened in the middle. */
 const pathLengthMax = 400
 
-function pathOf(parent: Found | null, last: Found['step']): string {
+function pathOf(parent: ReachedObject | null, last: ReachedObject['step']): string {
   let path = ''
   for (let at = parent, step = last; at !== null; step = at.step, at = at.parent) {
     path = stepText(at.shape, step) + path
@@ -133,7 +137,7 @@ function pathOf(parent: Found | null, last: Found['step']): string {
   return `state${path}`
 }
 
-function stepText(shape: ObjectShape, step: Found['step']): string {
+function stepText(shape: ObjectShape, step: ReachedObject['step']): string {
   if (typeof step === 'string') {
     if (/^[a-z_$][\w$]*$/i.test(step)) return `.${step}`
     return `[${/^\d+$/.test(step) ? step : JSON.stringify(step)}]`

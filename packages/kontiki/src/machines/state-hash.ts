@@ -14,7 +14,7 @@ import {
 } from './state-objects.ts'
 
 /** The size that is counted for a value, in addition to its text. An object counts twice. */
-const valueBytes = 16
+const valueOverheadBytes = 16
 
 /** A larger state is not hashed or compared, because hashing blocks the event loop. */
 export const hashedBytesMax: number = 128 * 1024
@@ -28,14 +28,14 @@ export class StateHasher {
    */
   hasDefaults = true
   readonly #defaults: ReadonlyMap<string, number>
-  readonly #basis: number
+  readonly #featuresHash: number
   /** Set once a state was too large. Later states are skipped, as even counting keys takes time. */
   #isDisabled: boolean
 
   constructor(features: Features, initial: unknown) {
     const walk = new HashTraversal(hashedBytesMax)
     this.#defaults = walk.membersOf(initial) ?? new Map()
-    this.#basis = hashOfText(JSON.stringify([features, ...this.#defaults.keys()]))
+    this.#featuresHash = hashOfText(JSON.stringify([features, ...this.#defaults.keys()]))
     this.#isDisabled = walk.isTooLarge
   }
 
@@ -61,7 +61,7 @@ export class StateHasher {
     for (const [key, hash] of this.hasDefaults ? this.#defaults : []) {
       if (!members.has(key)) digest = addToHash(digest, key, hash)
     }
-    return { digest, basis: this.#basis, bytes: walk.bytes }
+    return { digest, basis: this.#featuresHash, bytes: walk.bytes }
   }
 }
 
@@ -103,7 +103,7 @@ class HashTraversal {
       const [value, opened] = top
       if (opened !== undefined) this.#hashes.set(value, this.#hashOfParts(opened))
       if (this.#hashes.has(value)) continue
-      this.bytes += valueBytes * (1 + sizeOf(value))
+      this.bytes += valueOverheadBytes * (1 + sizeOf(value))
       if (this.isTooLarge) return false
       const parts = partsOf(value)
       if (parts instanceof Unsupported) return false

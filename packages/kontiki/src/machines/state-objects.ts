@@ -144,7 +144,7 @@ export function sizeOf(value: object | symbol): number {
 
 /** Returns the keys and values of a Map alternately, the values of a Set, or the time of a Date. */
 export function itemsOf({ object, kind }: ObjectShape): Iterable<unknown> {
-  if (kind === 'Map') return flattened(Map.prototype.entries.call(object))
+  if (kind === 'Map') return flattenEntries(Map.prototype.entries.call(object))
   if (kind === 'Set') return Set.prototype.values.call(object)
   return kind === 'Date' ? [Date.prototype.getTime.call(object)] : []
 }
@@ -154,7 +154,7 @@ export function itemCountOf({ object, kind }: ObjectShape): number {
   return kind === 'Date' ? 1 : 0
 }
 
-function* flattened(entries: Iterable<[unknown, unknown]>): Generator<unknown> {
+function* flattenEntries(entries: Iterable<[unknown, unknown]>): Generator<unknown> {
   for (const [key, value] of entries) {
     yield key
     yield value

@@ -29,7 +29,7 @@ const encodingStepsMax = 128
 /** The size limit of a compressed state, which goes into the log, snapshots and the status. */
 const compressedBytesMax = 256 * 1024
 
-interface Encoded {
+interface EncodedState {
   readonly format: string
   /** The chunks of the snapshot, each preceded by its length. */
   readonly bytes: Uint8Array
@@ -101,7 +101,7 @@ export function areDifferent(one: unknown, other: unknown, functions: SnapshotFu
   return first !== undefined && second !== undefined && Buffer.compare(first, second) !== 0
 }
 
-function encodeSmallState(state: unknown, { snapshot }: SnapshotFunctions): Encoded | null {
+function encodeSmallState(state: unknown, { snapshot }: SnapshotFunctions): EncodedState | null {
   try {
     if (snapshot !== undefined) return joinChunks('own', snapshot(state as never))
     const tree = finishWithinStepLimit(encodeTree(state))
@@ -122,7 +122,7 @@ function finishWithinStepLimit<Result>(steps: Steps<Result>): Result {
   throw new RangeError('the state has too many values')
 }
 
-function joinChunks(format: string, chunks: Iterable<Uint8Array>): Encoded | null {
+function joinChunks(format: string, chunks: Iterable<Uint8Array>): EncodedState | null {
   const writer = new ByteWriter()
   for (const chunk of chunks) {
     if (writer.length + chunk.length > encodedBytesMax) return null
@@ -131,7 +131,7 @@ function joinChunks(format: string, chunks: Iterable<Uint8Array>): Encoded | nul
   return { format, bytes: writer.finish() }
 }
 
-function decode({ format, bytes }: Encoded, { restore }: SnapshotFunctions): unknown {
+function decode({ format, bytes }: EncodedState, { restore }: SnapshotFunctions): unknown {
   const chunks: Uint8Array[] = []
   for (const reader = new ByteReader(bytes); reader.remaining > 0 && !reader.hasFailed; ) {
     chunks.push(reader.bytes())

@@ -14,26 +14,26 @@ import { encodeTree } from './state-tree.ts'
  */
 const graphFormatMarker = jsonCodec().encode({ version: 1, names: ['snapshot format 2'] })
 
-interface Encoded {
+interface EncodedState {
   readonly isGraph: boolean
   readonly chunks: readonly Uint8Array[]
 }
 
-function* encodeState(state: unknown): Steps<Encoded> {
+function* encodeState(state: unknown): Steps<EncodedState> {
   const tree = yield* encodeTree(state)
   return { isGraph: tree === null, chunks: tree ?? (yield* encodeGraph(state)) }
 }
 
 /** Encodes one state in steps, which the snapshot's reader or a waiting command runs. */
 export class StateEncoding {
-  readonly #steps: Steps<Encoded>
-  readonly #ended: () => void
-  #outcome: Encoded | { readonly error: unknown } | null = null
+  readonly #steps: Steps<EncodedState>
+  readonly #onEnd: () => void
+  #outcome: EncodedState | { readonly error: unknown } | null = null
 
   /** `ended` is called when the state may change again. */
   constructor(state: unknown, ended: () => void) {
     this.#steps = encodeState(state)
-    this.#ended = ended
+    this.#onEnd = ended
   }
 
   /** Runs the remaining steps. An encoding error is thrown by `chunks`, not here. */
@@ -51,20 +51,20 @@ export class StateEncoding {
     yield* outcome.chunks
   }
 
-  #step(): Encoded | { readonly error: unknown } | null {
+  #step(): EncodedState | { readonly error: unknown } | null {
     if (this.#outcome !== null) return this.#outcome
     try {
       this.#outcome = this.#steps.next().value ?? null
     } catch (error) {
       this.#outcome = { error }
     }
-    if (this.#outcome !== null) this.#ended()
+    if (this.#outcome !== null) this.#onEnd()
     return this.#outcome
   }
 }
 
 /** Splits a snapshot of `defineMachine` into its features and its state. */
-export function openSnapshot(all: Iterable<Uint8Array>): Pick<Encoded, 'isGraph'> & {
+export function openSnapshot(all: Iterable<Uint8Array>): Pick<EncodedState, 'isGraph'> & {
   readonly active: Uint8Array
   readonly rest: Iterable<Uint8Array>
 } {

@@ -35,13 +35,13 @@ export function* encodeTree(state: unknown): Steps<Uint8Array[] | null> {
     if (error === notATree) return null
     throw error
   }
-  writer.cut()
+  writer.endChunk()
   return writer.chunks
 }
 
 class TreeWriter {
   readonly chunks: Uint8Array[] = []
-  readonly #seen = new ObjectNumbers()
+  readonly #seenObjects = new ObjectNumbers()
   readonly #pace = new Pace(snapshotStepWork)
   #text = ''
 
@@ -49,30 +49,31 @@ class TreeWriter {
   write(before: string, value: unknown, depth: number): Steps<void> | null {
     this.#text += before
     const isStepOver = this.#pace.spend(workOf(value))
-    if (hasIdentity(value)) return this.#object(value, depth, isStepOver)
+    if (hasIdentity(value)) return this.#writeObject(value, depth, isStepOver)
     if (!isJsonPrimitive(value)) throw notATree
     this.#text += JSON.stringify(value)
     return isStepOver ? this.#endStep() : null
   }
 
-  cut(): void {
+  endChunk(): void {
     if (this.#text !== '') this.chunks.push(new TextEncoder().encode(this.#text))
     this.#text = ''
   }
 
   *#endStep(): Steps<void> {
-    yield this.cut()
+    yield this.endChunk()
   }
 
-  *#object(value: object | symbol, depth: number, isStepOver: boolean): Steps<void> {
-    if (isStepOver) yield this.cut()
+  *#writeObject(value: object | symbol, depth: number, isStepOver: boolean): Steps<void> {
+    if (isStepOver) yield this.endChunk()
     const shape = shapeOf(value)
-    if (shape instanceof Unsupported || !isOrdinary(shape)) throw notATree
-    if (this.#seen.get(value) !== undefined) throw notATree
-    this.#seen.add(value)
+    if (shape instanceof Unsupported || !isPlainContainer(shape)) throw notATree
+    if (this.#seenObjects.get(value) !== undefined) throw notATree
+    this.#seenObjects.add(value)
     const { kind, keys, propertyCount } = shape
     const isList = kind === 'Object' && keys.some((key) => key.startsWith('$'))
-    const { open, close, isPairs, levels } = notations[isList ? 'List' : (kind as 'Object')]
+    const { open, close, isPairs, levels } =
+      containerNotations[isList ? 'List' : (kind as 'Object')]
     if (depth < levels) throw notATree
     this.#text += open
     let at = 0
@@ -98,7 +99,7 @@ class TreeWriter {
   }
 }
 
-const notations = {
+const containerNotations = {
   Object: { open: '{', close: '}', isPairs: false, levels: 1 },
   Array: { open: '[', close: ']', isPairs: false, levels: 1 },
   Set: { open: '{"$set":[', close: ']}', isPairs: false, levels: 2 },
@@ -117,7 +118,7 @@ export function isJsonPrimitive(value: unknown): boolean {
 }
 
 /** Whether a shape is what a literal, `new Map(entries)` or `new Set(values)` would create. */
-function isOrdinary(shape: ObjectShape): boolean {
+function isPlainContainer(shape: ObjectShape): boolean {
   const { kind, prototype, propertyCount, isExtensible } = shape
   if (kind === 'Date' || prototype !== undefined || !isExtensible) return false
   if (kind !== 'Array') return kind === 'Object' || propertyCount === 0

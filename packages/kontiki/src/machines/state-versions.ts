@@ -46,9 +46,9 @@ export class StateVersions {
   baseline: Baseline | null = null
   readonly #definition: AnyDefinition<unknown>
   readonly #features: ActiveFeatures
-  #ownRecord: string | null = null
+  #initialStateRecord: string | null = null
   /** The versions whose migrations were not deterministic once. A later dry run may miss that. */
-  readonly #unstableVersions = new Set<number>()
+  readonly #nondeterministicVersions = new Set<number>()
 
   constructor(definition: AnyDefinition<unknown>, features: ActiveFeatures) {
     this.#definition = definition
@@ -60,10 +60,10 @@ export class StateVersions {
     const { active, known } = this.#features
     if (includesFeatures(active, known)) return {}
     const initial = (): unknown => (active === null ? state : this.#definition.state())
-    this.#ownRecord ??= this.#isStateShared(state)
+    this.#initialStateRecord ??= this.#isStateShared(state)
       ? unrecorded
       : recordState(initial(), this.#definition)
-    return { '': this.#ownRecord }
+    return { '': this.#initialStateRecord }
   }
 
   /** Whether an activation would run migrations. */
@@ -93,9 +93,9 @@ export class StateVersions {
         const copy = yield* source.copy()
         const second = atOtherDate(() => upgradeState(copy, upgrade))
         if (areDifferent(first, second, this.#definition))
-          this.#unstableVersions.add(activation.version)
+          this.#nondeterministicVersions.add(activation.version)
       }
-      if (!this.#unstableVersions.has(activation.version)) return null
+      if (!this.#nondeterministicVersions.has(activation.version)) return null
       throw new Error('its migration gave two results for one state, so it is not deterministic')
     } catch (error) {
       const advice = 'correct the migration and deploy again, or roll back to the previous program'
@@ -110,7 +110,7 @@ export class StateVersions {
     if (!this.#features.has(runnerFeature)) return state
     // The state is unchanged if only the set of unused commands has changed.
     if (includesFeatures(previous && withUnused(previous), withUnused(active))) return state
-    if (record === unrecorded) warnOfUnrecorded()
+    if (record === unrecorded) warnOfUnrecordedState()
     // Take a snapshot, because a later program cannot replay the entries of an earlier release.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
     let next = state
@@ -134,7 +134,7 @@ export class StateVersions {
   checkFields(): void {
     const { active, known } = this.#features.offered
     if (!this.baseline?.isExact || !includesFeatures(active, known)) return
-    if (this.baseline.record === this.#ownRecord || this.#hasOwnRestore) return
+    if (this.baseline.record === this.#initialStateRecord || this.#hasOwnRestore) return
     const field = findNewField(this.#decode(this.baseline.record), this.#definition.state())
     if (field === null) return
     warnOnce(
@@ -187,7 +187,7 @@ export class StateVersions {
   }
 }
 
-function warnOfUnrecorded(): void {
+function warnOfUnrecordedState(): void {
   warnOnce(
     'KONTIKI_STATE_NOT_RECORDED',
     'the result of state() is too large for the log, is not a new object, or has values that a ' +

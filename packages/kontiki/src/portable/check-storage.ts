@@ -54,7 +54,7 @@ export interface CheckStorageSettings {
   readonly messageBytesMax?: number | undefined
 }
 
-type Open = (name: string) => ReplicaStorage | Promise<ReplicaStorage>
+type OpenStorage = (name: string) => ReplicaStorage | Promise<ReplicaStorage>
 
 type Step =
   | { readonly rule: 'empty' | 'reopen' }
@@ -81,7 +81,10 @@ interface Finding {
  * await checkStorage(() => memoryStorage()) // rejects, because a reopened storage has no data
  * ```
  */
-export async function checkStorage(open: Open, settings: CheckStorageSettings = {}): Promise<void> {
+export async function checkStorage(
+  open: OpenStorage,
+  settings: CheckStorageSettings = {},
+): Promise<void> {
   if (typeof open !== 'function') throw new OptionError('open', 'must be a function')
   checkNames('checkStorage', settings, ['seed', 'rounds', 'messageBytesMax'])
   const { seed = 1, rounds = 5, messageBytesMax = messageBytesLimit } = settings
@@ -90,13 +93,13 @@ export async function checkStorage(open: Open, settings: CheckStorageSettings = 
   const recordBytes = Math.max(valueBytesMax, Math.min(messageBytesMax, messageBytesLimit))
   const random = new Random(seed)
   for (let round = 0; round < rounds; round++) {
-    let failure = await run(
+    let failure = await runSteps(
       open,
       randomSteps(random, round, round === 0 ? recordBytes : valueBytesMax),
     )
     if (failure === null) continue
     for (let at = failure.steps.length - 2; at > 0; at--) {
-      const shorter: typeof failure | null = await run(open, failure.steps.toSpliced(at, 1))
+      const shorter: typeof failure | null = await runSteps(open, failure.steps.toSpliced(at, 1))
       if (shorter?.rule === failure.rule) failure = shorter
       at = Math.min(at, failure.steps.length - 1)
     }
@@ -105,7 +108,7 @@ export async function checkStorage(open: Open, settings: CheckStorageSettings = 
   }
 }
 
-const keys = ['state', 'snapshot-0-0', 'snapshot-0-1', 'snapshot-0-10', 'snapshot-1-0']
+const testKeys = ['state', 'snapshot-0-0', 'snapshot-0-1', 'snapshot-0-10', 'snapshot-1-0']
 
 /** Start indexes just below boundaries at which sorting as text, or a small integer type, fails. */
 const firstIndexes = [1, 90, 2 ** 31 - 20, 2 ** 32 - 20, 245]
@@ -120,7 +123,7 @@ function randomSteps(random: Random, round: number, recordBytes: number): Step[]
   let next = firstIndexes[round % firstIndexes.length] as number
   while (steps.length < 37) {
     const kind = random.pick(['set', 'set', 'delete', 'reopen', 'truncate', 'discard', 0, 0, 0, 0])
-    const key = random.pick(keys)
+    const key = random.pick(testKeys)
     const at = indexes.length > 1 ? random.pick(indexes) : null
     if (kind === 'set') steps.push({ rule: kind, key, bytes: bytes() })
     else if (kind === 'delete') steps.push({ rule: kind, key })
@@ -144,7 +147,10 @@ function randomSteps(random: Random, round: number, recordBytes: number): Step[]
 }
 
 /** Runs the steps on a new storage. Returns the first finding, with the steps up to it. */
-async function run(open: Open, steps: Step[]): Promise<(Finding & { steps: Step[] }) | null> {
+async function runSteps(
+  open: OpenStorage,
+  steps: Step[],
+): Promise<(Finding & { steps: Step[] }) | null> {
   const name = `check_${crypto.getRandomValues(new Uint32Array(2)).join('_')}`
   const model = memoryStorage()
   let storage = await open(name)
@@ -159,8 +165,8 @@ async function run(open: Open, steps: Step[]): Promise<(Finding & { steps: Step[
           await storage.close?.()
           storage = await open(name)
         }
-        await perform(model, step)
-        await perform(storage, step)
+        await performStep(model, step)
+        await performStep(storage, step)
         finding =
           (await compareValues(storage, model, step)) ?? (await compareLogs(storage, model, step))
       } catch (cause) {
@@ -175,7 +181,7 @@ async function run(open: Open, steps: Step[]): Promise<(Finding & { steps: Step[
   }
 }
 
-async function perform(storage: ReplicaStorage, step: Step): Promise<void> {
+async function performStep(storage: ReplicaStorage, step: Step): Promise<void> {
   if (step.rule === 'set') await storage.set(step.key, step.bytes.slice())
   else if (step.rule === 'delete') await storage.delete(step.key)
   else if (step.rule === 'append') await storage.appendLog(step.index, step.bytes.slice())
@@ -200,9 +206,9 @@ async function compareValues(
   model: ReplicaStorage,
   step: Step,
 ): Promise<Finding | null> {
-  for (const key of keys) {
+  for (const key of testKeys) {
     const [found, wanted] = [await storage.get(key), await model.get(key)]
-    if (found == null ? wanted == null : wanted != null && isSame(found, wanted)) continue
+    if (found == null ? wanted == null : wanted != null && isSameBytes(found, wanted)) continue
     const problem = `get('${key}') returns ${sizeOf(found)}, not the expected ${sizeOf(wanted)}`
     const isNew = step.rule === 'set' && step.key === key && found != null
     return {
@@ -216,10 +222,10 @@ async function compareValues(
 /** Whether the storage returns these bytes unchanged when they are stored under a new key. */
 async function returnsSameBytes(storage: ReplicaStorage, bytes: Uint8Array): Promise<boolean> {
   await storage.set('snapshot-1-1', bytes.slice())
-  return isSame(await storage.get('snapshot-1-1'), bytes)
+  return isSameBytes(await storage.get('snapshot-1-1'), bytes)
 }
 
-function isSame(found: unknown, wanted: Uint8Array): boolean {
+function isSameBytes(found: unknown, wanted: Uint8Array): boolean {
   return isBytes(found) && bytesEqual(found, wanted)
 }
 
@@ -241,7 +247,7 @@ async function compareLogs(
       })
       if (!isOrdered) return { rule: 'order', problem }
       if (list(page) !== list(rest.slice(0, page.length || 1))) return { rule, problem }
-      const wrong = page.find(({ bytes }, at) => !isSame(bytes, (rest[at] as LogRecord).bytes))
+      const wrong = page.find(({ bytes }, at) => !isSameBytes(bytes, (rest[at] as LogRecord).bytes))
       if (wrong !== undefined) {
         return {
           rule: 'bytes',

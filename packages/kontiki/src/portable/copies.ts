@@ -7,31 +7,32 @@ import { Slab } from '../base/slab.ts'
 import type { ClientCore } from '../client/index.ts'
 import type { ByteMachine } from '../state-machine/index.ts'
 
-type Calls = Pick<ClientCore, 'request' | 'query'>
+type ClientCalls = Pick<ClientCore, 'request' | 'query'>
 
 /** The copies share blocks of memory, because allocating a buffer costs more than copying. */
 const slab = new Slab()
 
 /** Copies bytes. Any other value is returned unchanged, so that the receiver can reject it. */
-function copied(bytes: Uint8Array): Uint8Array {
+function copyIfBytes(bytes: Uint8Array): Uint8Array {
   return isBytes(bytes) && bytes.length > 0 ? slab.copy(bytes) : bytes
 }
 
 /** Wraps a state machine so that it gets copies. Without codecs, only snapshots need copying. */
 export function copyingMachine(machine: ByteMachine, hasCodecs: boolean): ByteMachine {
-  const restore: ByteMachine['restore'] = (chunks) => machine.restore(Array.from(chunks, copied))
+  const restore: ByteMachine['restore'] = (chunks) =>
+    machine.restore(Array.from(chunks, copyIfBytes))
   if (!hasCodecs) return { ...machine, restore }
   return {
     ...machine,
     restore,
-    apply: (command, context) => copied(machine.apply(copied(command), context)),
-    query: (query) => copied(machine.query(query)),
+    apply: (command, context) => copyIfBytes(machine.apply(copyIfBytes(command), context)),
+    query: (query) => copyIfBytes(machine.query(query)),
   }
 }
 
-export function copyingCalls(client: Calls): Calls {
+export function copyingCalls(client: ClientCalls): ClientCalls {
   return {
-    request: (command, options, done) => client.request(copied(command), options, done),
-    query: (query, options, done) => client.query(copied(query), options, done),
+    request: (command, options, done) => client.request(copyIfBytes(command), options, done),
+    query: (query, options, done) => client.query(copyIfBytes(query), options, done),
   }
 }

@@ -16,7 +16,7 @@ const version = 1
 const writer = new ByteWriter()
 
 /** Clears the shared writer, in which an earlier exception may have left bytes, and returns it. */
-function begin(): ByteWriter {
+function clearedWriter(): ByteWriter {
   return writer.useAndClear(() => writer)
 }
 
@@ -44,7 +44,7 @@ export interface StoredState {
 }
 
 export function encodeState(state: StoredState): Uint8Array {
-  begin().byte(version).text(state.id).text(state.clusterId)
+  clearedWriter().byte(version).text(state.id).text(state.clusterId)
   writer.number(state.incarnation).number(state.starts).number(state.cluster).bytes(state.initial)
   writer.number(state.currentTerm).text(state.votedFor ?? '')
   writer.number(state.deletingFrom).byte(state.slot)
@@ -77,7 +77,7 @@ const entryKinds: readonly EntryKind[] = ['noop', 'command', 'session', 'configu
 
 /** Encodes consecutive entries. */
 export function encodeRecord(entries: readonly Entry[]): Uint8Array {
-  begin()
+  clearedWriter()
     .byte(version)
     .number(entries[0]?.index ?? 0)
   for (const { term, kind, command } of entries) {
@@ -133,12 +133,12 @@ function checkedReader(bytes: Uint8Array, what: string): ByteReader {
  * initial configuration if only the responder has a cluster. `superseded` reports that the
  * receiver's storage was opened again.
  */
-const kinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const
+const messageKinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const
 
 export interface Envelope
   extends IncarnationClaim,
     Pick<StoredState, 'clusterId' | 'cluster' | 'starts'> {
-  readonly kind: (typeof kinds)[number]
+  readonly kind: (typeof messageKinds)[number]
   readonly from: string
   readonly to: string
   /** The receiver's incarnation in the sender's configuration; 0 if there is none. */
@@ -157,8 +157,8 @@ export function runOf(member: Pick<StoredState, 'incarnation' | 'starts'>): numb
 const magic = 0xfb
 
 export function encodeEnvelope(message: Envelope): Uint8Array {
-  begin().byte(magic).byte(version)
-  writer.byte(kinds.indexOf(message.kind)).text(message.from).text(message.to)
+  clearedWriter().byte(magic).byte(version)
+  writer.byte(messageKinds.indexOf(message.kind)).text(message.from).text(message.to)
   writer.text(message.clusterId).number(message.cluster)
   writer.number(message.incarnation).number(message.starts)
   writer.number(message.committedConfigurationIndex).byte(Number(message.isCurrentMember))
@@ -169,7 +169,7 @@ export function encodeEnvelope(message: Envelope): Uint8Array {
 /** Returns null unless the bytes are exactly one message. */
 export function decodeEnvelope(bytes: Uint8Array): Envelope | null {
   const reader = new ByteReader(bytes)
-  const kind = reader.byte() === magic && reader.byte() === version && kinds[reader.byte()]
+  const kind = reader.byte() === magic && reader.byte() === version && messageKinds[reader.byte()]
   if (!kind) return null
   const message = {
     kind,

@@ -24,20 +24,20 @@ interface JournalParts {
 
 export class JournalPorts implements Storage, SnapshotStore {
   readonly #parts: JournalParts
-  readonly #memory: MemorySnapshots
+  readonly #memorySnapshots: MemorySnapshots
   #entries: readonly Entry[]
-  #received: SnapshotWriter | null = null
+  #incomingSnapshot: SnapshotWriter | null = null
   /** Retries storing this member's snapshot if it was ahead of the stored log. */
   #afterSave: (() => void) | null = null
 
   constructor(parts: JournalParts, loaded: Awaited<ReturnType<Journal['open']>>) {
     this.#parts = parts
     this.#entries = loaded.entries
-    this.#memory = new MemorySnapshots(parts.soon)
+    this.#memorySnapshots = new MemorySnapshots(parts.soon)
     const stored = parts.journal.state.snapshot
     if (stored === null) return
-    this.#memory.begin('received', stored).append(loaded.content, () => {})
-    this.#memory.putInForce(stored)
+    this.#memorySnapshots.begin('received', stored).append(loaded.content, () => {})
+    this.#memorySnapshots.putInForce(stored)
   }
 
   recover(): Recovered {
@@ -50,12 +50,12 @@ export class JournalPorts implements Storage, SnapshotStore {
   save(batches: readonly SaveBatch[], done: (error: Error | null) => void): void {
     const { journal, failed } = this.#parts
     const saved = (): void => {
-      for (const { snapshot } of batches) if (snapshot) this.#memory.putInForce(snapshot)
+      for (const { snapshot } of batches) if (snapshot) this.#memorySnapshots.putInForce(snapshot)
       done(null)
       this.#afterSave?.()
     }
     journal
-      .save(batches, this.#received?.read() ?? [])
+      .save(batches, this.#incomingSnapshot?.read() ?? [])
       .then(saved, done)
       .catch(failed)
   }
@@ -64,19 +64,19 @@ export class JournalPorts implements Storage, SnapshotStore {
   close(): void {}
 
   get latest(): Snapshot | null {
-    return this.#memory.latest
+    return this.#memorySnapshots.latest
   }
 
   open(): SnapshotReader {
-    return this.#memory.open()
+    return this.#memorySnapshots.open()
   }
 
   /** Does nothing: the journal already deleted these entries when it stored the snapshot. */
   discardPrefix(): void {}
 
   begin(purpose: 'own' | 'received', point: SnapshotPoint): SnapshotWriter {
-    const writer = this.#memory.begin(purpose, point)
-    if (purpose === 'received') this.#received = writer
+    const writer = this.#memorySnapshots.begin(purpose, point)
+    if (purpose === 'received') this.#incomingSnapshot = writer
     else this.#storeBeforePublishing(writer, point)
     return writer
   }

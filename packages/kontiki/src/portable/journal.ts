@@ -28,7 +28,7 @@ import type { ReplicaStorage } from './interfaces.ts'
 export const valueBytesMax: number = 256 * 1024
 
 /** Runs asynchronous tasks one after the other. After a failure, all further ones fail too. */
-class Serial {
+class SerialQueue {
   last: Promise<unknown> = Promise.resolve()
 
   run<Result>(task: () => Result | Promise<Result>): Promise<Result> {
@@ -45,10 +45,10 @@ export class Journal {
   running: { readonly method: string } | null = null
   readonly #storage: ReplicaStorage
   /** Queues each storage call separately, so that saves continue while a snapshot is written. */
-  readonly #calls = new Serial()
-  readonly #snapshots = new Serial()
+  readonly #callQueue = new SerialQueue()
+  readonly #snapshotQueue = new SerialQueue()
   /** The indexes of the stored records, ascending. */
-  #records: number[] = []
+  #recordIndexes: number[] = []
   #isClosed = false
 
   /** `identity` is used only if the storage is empty. Otherwise `open` reads the stored one. */
@@ -75,12 +75,12 @@ export class Journal {
     if ((entries.at(-1)?.term ?? 0) > this.state.currentTerm) {
       throw damaged("the value of 'state' is missing, or older than the log")
     }
-    if (this.state.hasLog && this.state.deletingFrom === 0 && this.#records.length === 0) {
+    if (this.state.hasLog && this.state.deletingFrom === 0 && this.#recordIndexes.length === 0) {
       throw damaged('readLog returns no records, although some were appended')
     }
     const content = await this.#readSnapshot()
     this.state = { ...this.state, starts: this.state.starts + 1 }
-    await this.#call('set', (storage) => storage.set('state', encodeState(this.state)))
+    await this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
     await this.#finishDeleting()
     return { content, entries }
   }
@@ -94,7 +94,7 @@ export class Journal {
     if (incarnation !== this.state.incarnation || starts !== this.state.starts) {
       throw openedAgain(this.state.id)
     }
-    await this.#call('set', (storage) => storage.set('state', encodeState(this.state)))
+    await this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
   }
 
   /** Makes the batches durable. `received` is the content of a snapshot among them. */
@@ -116,12 +116,14 @@ export class Journal {
       }
       for (const entry of batch.entries) entries.push(entry)
     }
-    for (const group of groupsOf(entries)) {
+    for (const group of groupIntoRecords(entries)) {
       const { index } = group[0] as Entry
-      await this.#call('appendLog', (storage) => storage.appendLog(index, encodeRecord(group)))
-      this.#records.push(index)
+      await this.#callStorage('appendLog', (storage) =>
+        storage.appendLog(index, encodeRecord(group)),
+      )
+      this.#recordIndexes.push(index)
     }
-    if (!this.state.hasLog && this.#records.length > 0) await this.update({ hasLog: true })
+    if (!this.state.hasLog && this.#recordIndexes.length > 0) await this.update({ hasLog: true })
   }
 
   /** Stores a snapshot. A received one replaces the log; a local one must end at a stored entry. */
@@ -131,36 +133,36 @@ export class Journal {
     origin: 'own' | 'received',
     isAbandoned: () => boolean,
   ): Promise<void> {
-    return this.#snapshots.run(async () => {
+    return this.#snapshotQueue.run(async () => {
       const former = this.state
       const slot = 1 - former.slot
       const content = concatBytes([...pieces])
-      for (let part = 0; part < partsOf(snapshot) && !isAbandoned(); part++) {
+      for (let part = 0; part < partCountOf(snapshot) && !isAbandoned(); part++) {
         const bytes = content.slice(part * valueBytesMax, (part + 1) * valueBytesMax)
-        await this.#call('set', (storage) => storage.set(partKey(slot, part), bytes))
+        await this.#callStorage('set', (storage) => storage.set(snapshotPartKey(slot, part), bytes))
       }
       if (isAbandoned()) return
       await this.update({ slot, snapshot, ...(origin === 'received' && { deletingFrom: 1 }) })
       if (origin === 'received') await this.#finishDeleting()
       // The record with the snapshot's last entry stays, because later entries may be in it.
       else await this.#deleteRecords(0, this.#recordOf(snapshot.lastIndex))
-      await this.#deleteParts(slot, partsOf(snapshot), partsOf(snapshot))
-      await this.#deleteParts(former.slot, 0, partsOf(former.snapshot))
+      await this.#deleteSnapshotParts(slot, partCountOf(snapshot), partCountOf(snapshot))
+      await this.#deleteSnapshotParts(former.slot, 0, partCountOf(former.snapshot))
     })
   }
 
   /** Waits for the call in progress, and closes the storage. Further calls fail. */
   async close(): Promise<void> {
     this.#isClosed = true
-    await this.#calls.last.catch(() => {})
+    await this.#callQueue.last.catch(() => {})
     await this.#storage.close?.()
   }
 
-  #call<Result>(
+  #callStorage<Result>(
     method: string,
     call: (storage: ReplicaStorage) => Result | Promise<Result>,
   ): Promise<Result> {
-    return this.#calls.run(async () => {
+    return this.#callQueue.run(async () => {
       if (this.#isClosed) throw new StorageError('IO', 'the storage is closed')
       this.running = { method }
       try {
@@ -175,7 +177,7 @@ export class Journal {
   }
 
   #get(key: string): Promise<Uint8Array | null> {
-    return this.#call('get', async (storage) => {
+    return this.#callStorage('get', async (storage) => {
       const value = await storage.get(key)
       return value == null ? null : copyOf(value)
     })
@@ -184,15 +186,15 @@ export class Journal {
   async #readLog(): Promise<Entry[]> {
     const records: Entry[][] = []
     for (let isOver = false; !isOver; ) {
-      const page = await this.#call('readLog', async (storage) => {
-        const found = await storage.readLog((this.#records.at(-1) ?? 0) + 1)
+      const page = await this.#callStorage('readLog', async (storage) => {
+        const found = await storage.readLog((this.#recordIndexes.at(-1) ?? 0) + 1)
         return found.map(({ index, bytes }) => ({ index, bytes: copyOf(bytes) }))
       })
       for (const { index, bytes } of page) {
-        if (!Number.isSafeInteger(index) || index <= (this.#records.at(-1) ?? 0)) {
+        if (!Number.isSafeInteger(index) || index <= (this.#recordIndexes.at(-1) ?? 0)) {
           throw damaged(`readLog has returned ${plainText(index)} out of order, or as no number`)
         }
-        this.#records.push(index)
+        this.#recordIndexes.push(index)
         records.push(decodeRecord(index, bytes))
       }
       isOver = page.length === 0
@@ -215,8 +217,8 @@ export class Journal {
   async #readSnapshot(): Promise<Uint8Array> {
     const { slot, snapshot } = this.state
     const parts: Uint8Array[] = []
-    for (let part = 0; part < partsOf(snapshot); part++) {
-      parts.push((await this.#get(partKey(slot, part))) ?? noBytes)
+    for (let part = 0; part < partCountOf(snapshot); part++) {
+      parts.push((await this.#get(snapshotPartKey(slot, part))) ?? noBytes)
     }
     const content = concatBytes(parts)
     if (snapshot === null || crc32(content, 0) === snapshot.checksum) return content
@@ -225,34 +227,34 @@ export class Journal {
 
   /** Returns the position of the last record that begins at `index` or before; otherwise 0. */
   #recordOf(index: number): number {
-    const position = this.#records.findLastIndex((first) => first <= index)
+    const position = this.#recordIndexes.findLastIndex((first) => first <= index)
     return Math.max(0, position)
   }
 
   async #finishDeleting(): Promise<void> {
     const { deletingFrom } = this.state
     if (deletingFrom === 0) return
-    const start = this.#records.findLastIndex((index) => index < deletingFrom) + 1
-    await this.#deleteRecords(start, this.#records.length)
-    await this.update({ deletingFrom: 0, hasLog: this.#records.length > 0 })
+    const start = this.#recordIndexes.findLastIndex((index) => index < deletingFrom) + 1
+    await this.#deleteRecords(start, this.#recordIndexes.length)
+    await this.update({ deletingFrom: 0, hasLog: this.#recordIndexes.length > 0 })
   }
 
   async #deleteRecords(start: number, end: number): Promise<void> {
-    const deleted = this.#records.splice(start, end - start)
+    const deleted = this.#recordIndexes.splice(start, end - start)
     const [first, last] = [deleted[0], deleted.at(-1)]
     if (first === undefined || last === undefined) return
-    await this.#call('deleteLog', (storage) => storage.deleteLog(first, last))
+    await this.#callStorage('deleteLog', (storage) => storage.deleteLog(first, last))
   }
 
   /**
    * Deletes a snapshot's parts from `first` on, including any beyond `known` that a crash has left.
    * Deleting from the end leaves no gap, so the remaining parts can always be found.
    */
-  async #deleteParts(slot: number, first: number, known: number): Promise<void> {
+  async #deleteSnapshotParts(slot: number, first: number, known: number): Promise<void> {
     let end = known
-    while ((await this.#get(partKey(slot, end))) !== null) end += 1
+    while ((await this.#get(snapshotPartKey(slot, end))) !== null) end += 1
     for (let part = end - 1; part >= first; part--) {
-      await this.#call('delete', (storage) => storage.delete(partKey(slot, part)))
+      await this.#callStorage('delete', (storage) => storage.delete(snapshotPartKey(slot, part)))
     }
   }
 }
@@ -262,11 +264,11 @@ export function openedAgain(id: string): StorageError {
   return new StorageError('IDENTITY_MISMATCH', `${problem}; give each member a storage of its own`)
 }
 
-function partKey(slot: number, part: number): string {
+function snapshotPartKey(slot: number, part: number): string {
   return `snapshot-${slot}-${part}`
 }
 
-function partsOf(snapshot: Snapshot | null): number {
+function partCountOf(snapshot: Snapshot | null): number {
   return Math.ceil((snapshot?.size ?? 0) / valueBytesMax)
 }
 
@@ -277,7 +279,7 @@ function copyOf(bytes: unknown): Uint8Array {
 }
 
 /** Groups entries into records of limited size, allowing 32 bytes of overhead for each entry. */
-function* groupsOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
+function* groupIntoRecords(entries: readonly Entry[]): Generator<readonly Entry[]> {
   let [start, bytes] = [0, 0]
   for (const [at, { command }] of entries.entries()) {
     if (at > start && bytes + command.length + 32 > valueBytesMax) {

@@ -57,7 +57,7 @@ export function openReplica<Command = unknown, Query = unknown, Result = unknown
   return opened as Promise<KontikiReplica<Command, Query, Result, Answer>>
 }
 
-const inUse = new WeakSet<ReplicaStorage>()
+const storagesInUse = new WeakSet<ReplicaStorage>()
 
 export async function openReplicaOn(
   runtime: Runtime,
@@ -67,14 +67,15 @@ export async function openReplicaOn(
   const { storage, transport } = settings
   const codecs = codecsOf(settings.codecs)
   const machine = copyingMachine(withCodecs(settings.stateMachine, codecs), plan.hasCodecs)
-  if (inUse.has(storage)) throw new OptionError('storage', 'is in use by a member that is open')
-  inUse.add(storage)
+  if (storagesInUse.has(storage))
+    throw new OptionError('storage', 'is in use by a member that is open')
+  storagesInUse.add(storage)
   const incarnation = runtime.random.uint32() * 2 ** 16 + runtime.random.integer(1, 2 ** 16)
   const journal = new Journal(storage, { id: plan.id, clusterId: plan.clusterId, incarnation })
   const release = async (): Promise<void> => {
     // Errors while closing are ignored, because no call waits for a message or a write any more.
     await Promise.allSettled([(async () => transport.close?.())(), journal.close()])
-    inUse.delete(storage)
+    storagesInUse.delete(storage)
   }
   let member: Member | null = null
   try {
@@ -104,7 +105,7 @@ interface MemberParts {
 const warningIntervalMs = 10_000
 
 /** The time without a leader before a warning. It is below the default timeout of a call. */
-const leaderlessMs = 4000
+const noLeaderWarningMs = 4000
 const storageCheckEveryMs = 2000
 
 class Member extends PortableEmitter implements KontikiReplica {
@@ -114,15 +115,15 @@ class Member extends PortableEmitter implements KontikiReplica {
   readonly #peers: Peers
   readonly #client: ClientCore
   readonly #operations: PortableOperations<unknown, unknown, unknown, unknown>
-  readonly #quietUntil = new Map<string, number>()
+  readonly #nextWarningAt = new Map<string, number>()
   /** The Raft server. While the member bootstraps, it is a placeholder with no configuration. */
   #replica: Replica
   #term = 0
   #isStarted = false
   #failure: Error | null = null
   #closed: Promise<void> | null = null
-  #stopWaiting = (): void => {}
-  #stopWatching = (): void => {}
+  #cancelLeaderWarning = (): void => {}
+  #cancelStorageCheck = (): void => {}
 
   constructor(parts: MemberParts, loaded: Awaited<ReturnType<Journal['open']>>) {
     super()
@@ -175,7 +176,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     this.#replica.start()
     if (this.#failure !== null) throw this.#failure
     this.#isStarted = true
-    this.#expectLeader()
+    this.#scheduleLeaderWarning()
     this.#watchStorage()
     // Start in a later turn, so that the caller of `openReplica` can add its listeners first.
     this.#parts.runtime.soon(() => this.#closed ?? this.#peers.start())
@@ -201,15 +202,15 @@ class Member extends PortableEmitter implements KontikiReplica {
     { votes = true, ...settings }: OperationSettings & { readonly votes?: boolean } = {},
   ): Promise<MembersAnswer> {
     checkSwitch('votes', votes)
-    return this.#change(adding(checkId('id', id), votes), settings)
+    return this.#changeMembership(adding(checkId('id', id), votes), settings)
   }
 
   async removeServer(id: string, settings?: OperationSettings): Promise<MembersAnswer> {
-    return this.#change(removing(checkId('id', id)), settings)
+    return this.#changeMembership(removing(checkId('id', id)), settings)
   }
 
   async transferLeadership(to: string | null, given?: OperationSettings): Promise<MembersAnswer> {
-    return this.#change(transferring(to === null ? null : checkId('to', to)), given)
+    return this.#changeMembership(transferring(to === null ? null : checkId('to', to)), given)
   }
 
   status(): ServerStatus {
@@ -221,7 +222,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     return this.#closed
   }
 
-  #change(next: NextStep, settings: OperationSettings = {}): Promise<MembersAnswer> {
+  #changeMembership(next: NextStep, settings: OperationSettings = {}): Promise<MembersAnswer> {
     return takeSteps(this.#client, this.#parts.runtime, next, settings)
   }
 
@@ -231,9 +232,9 @@ class Member extends PortableEmitter implements KontikiReplica {
     await new Promise<void>((done) => this.#replica.handOver(done))
     this.#replica.close()
     this.#peers.close()
-    this.#stopWaiting()
+    this.#cancelLeaderWarning()
     await this.#parts.release()
-    this.#stopWatching()
+    this.#cancelStorageCheck()
     this.emit('closed', undefined)
   }
 
@@ -264,13 +265,13 @@ class Member extends PortableEmitter implements KontikiReplica {
       snapshots: { store: this.#ports, options: plan.snapshots },
       addressOf: (member) => member,
       incarnationOf: (member) => (member === id ? incarnation : this.#peers.incarnationOf(member)),
-      cluster: () => this.#cluster(),
-      events: this.#events(() => replica === this.#replica),
+      cluster: () => this.#clusterStatus(),
+      events: this.#eventHandlers(() => replica === this.#replica),
     })
     return replica
   }
 
-  #events(isCurrent: () => boolean): Partial<ReplicaEvents> {
+  #eventHandlers(isCurrent: () => boolean): Partial<ReplicaEvents> {
     return {
       roleChanged: (role, term, why) => {
         if (!isCurrent()) return
@@ -279,8 +280,8 @@ class Member extends PortableEmitter implements KontikiReplica {
         this.emit('role', { role, term, why })
       },
       leaderChanged: (id, term) => {
-        this.#stopWaiting()
-        if (id === null) this.#expectLeader()
+        this.#cancelLeaderWarning()
+        if (id === null) this.#scheduleLeaderWarning()
         // Deferred, because the client may send a command, and the core is in the middle of a step.
         else this.#parts.runtime.soon(() => this.#client.follow({ id, address: id }))
         this.emit('leader', { leaderId: id, term })
@@ -302,7 +303,7 @@ class Member extends PortableEmitter implements KontikiReplica {
     }
   }
 
-  #cluster(): ClusterStatus {
+  #clusterStatus(): ClusterStatus {
     const { plan, journal } = this.#parts
     const { cluster, incarnation } = journal.state
     const isJoining = plan.voters.length === 0
@@ -320,9 +321,9 @@ class Member extends PortableEmitter implements KontikiReplica {
   }
 
   /** Warns if no leader appears soon. Otherwise a program would hang in `ready` without output. */
-  #expectLeader(): void {
-    this.#stopWaiting = this.#parts.runtime.after(leaderlessMs, () => {
-      const why = this.#cluster().waiting ?? 'a majority must run and reach each other'
+  #scheduleLeaderWarning(): void {
+    this.#cancelLeaderWarning = this.#parts.runtime.after(noLeaderWarningMs, () => {
+      const why = this.#clusterStatus().waiting ?? 'a majority must run and reach each other'
       this.#warn('NO_LEADER', `member ${this.id} has no leader, so all calls wait: ${why}`)
     })
   }
@@ -331,7 +332,7 @@ class Member extends PortableEmitter implements KontikiReplica {
   #watchStorage(): void {
     const { runtime, journal } = this.#parts
     const { running } = journal
-    this.#stopWatching = runtime.after(storageCheckEveryMs, () => {
+    this.#cancelStorageCheck = runtime.after(storageCheckEveryMs, () => {
       this.#watchStorage()
       if (running === null || running !== journal.running) return
       const problem = `${running.method} of the storage of ${this.id} has not ended for seconds`
@@ -341,8 +342,8 @@ class Member extends PortableEmitter implements KontikiReplica {
 
   #warn(code: string, text: string): void {
     const now = this.#parts.runtime.now()
-    if (now < (this.#quietUntil.get(code) ?? now)) return
-    this.#quietUntil.set(code, now + warningIntervalMs)
+    if (now < (this.#nextWarningAt.get(code) ?? now)) return
+    this.#nextWarningAt.set(code, now + warningIntervalMs)
     this.emit('warning', { code, text: printable(text) })
   }
 }

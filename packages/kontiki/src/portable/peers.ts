@@ -49,11 +49,11 @@ export class Peers {
   /** The incarnations of the initial members, while this member bootstraps. */
   readonly #incarnations = new Map<string, number>()
   /** The initial members that have answered since `#incarnations` last changed. */
-  readonly #answered = new Set<string>()
+  readonly #answeredMembers = new Set<string>()
   /** On a leader: the challenge for each new learner, and the incarnation that has echoed it. */
   readonly #challenges = new WeakMap<object, Challenge>()
   /** The highest `starts` seen from each incarnation, to detect messages of an earlier process. */
-  readonly #starts = new Map<number, number>()
+  readonly #startsByIncarnation = new Map<number, number>()
   readonly #inbox: Envelope[] = []
   #isSending = false
   #isReceiving = false
@@ -71,7 +71,7 @@ export class Peers {
     if (journal.state.cluster !== 0) return []
     const unknown = plan.voters.filter((id) => !this.#incarnations.has(id))
     if (unknown.length > 0) return unknown
-    return plan.voters.filter((id) => id !== plan.id && !this.#answered.has(id))
+    return plan.voters.filter((id) => id !== plan.id && !this.#answeredMembers.has(id))
   }
 
   /** Returns the confirmed incarnation of a new learner, for the next configuration; else null. */
@@ -214,7 +214,7 @@ export class Peers {
     const expected = (listing && incarnationOf(listing, peer.from)) ?? 0
     const isPeerIntact = isAccepted(own, expected, peer)
     if (isPeerIntact && isAccepted(peer, peer.expected, own)) return true
-    const lost = lostStorage(isPeerIntact ? plan.id : peer.from)
+    const lost = lostStorageText(isPeerIntact ? plan.id : peer.from)
     warn('OTHER_INCARNATION', `dropped a message from ${peer.from}: ${lost}`)
     return false
   }
@@ -222,12 +222,12 @@ export class Peers {
   #accept(message: Envelope): void {
     const { journal, accepted, failed } = this.#parts
     const { from, kind, incarnation, starts, cluster, payload } = message
-    if (starts < (this.#starts.get(incarnation) ?? 0)) {
+    if (starts < (this.#startsByIncarnation.get(incarnation) ?? 0)) {
       // The sender's storage has been opened again since. Usually that process has already ended.
       if (kind !== 'superseded') this.send(from, 'superseded', noBytes, runOf(message))
       return
     }
-    this.#starts.set(incarnation, starts)
+    this.#startsByIncarnation.set(incarnation, starts)
     // No need to await this: each later write of the state, such as a vote, includes the cluster.
     if (journal.state.cluster === 0) journal.update({ cluster }).catch(failed)
     if (kind === 'hello') this.send(from, 'welcome', payload, runOf(message))
@@ -260,7 +260,7 @@ export class Peers {
     if (kind === 'welcome') {
       // Accept only a welcome for this start. An older one may be from a former cluster.
       if (run !== runOf(journal.state)) return
-      if (cluster !== 0) this.#enter(message, decodeConfiguration(payload))
+      if (cluster !== 0) this.#enterExistingCluster(message, decodeConfiguration(payload))
       else if (plan.voters.includes(from)) this.#countWelcome(message)
     } else if (cluster !== 0) {
       // The other initial members may have left the cluster, so any member is asked.
@@ -280,10 +280,10 @@ export class Peers {
   #countWelcome({ from, incarnation, payload }: Envelope): void {
     if (this.#incarnations.get(from) !== incarnation) {
       this.#incarnations.set(from, incarnation)
-      this.#answered.clear()
+      this.#answeredMembers.clear()
       this.#bootstrap()
     } else if (bytesEqual(payload, encodeConfiguration(this.#initialConfiguration()))) {
-      this.#answered.add(from)
+      this.#answeredMembers.add(from)
       if (this.missing.length === 0) this.#bootstrap()
     }
   }
@@ -292,14 +292,17 @@ export class Peers {
    * Enters a cluster that the other initial members have already bootstrapped. If the sender has
    * joined later, `initial` is null, and this member gets a configuration from the leader's log.
    */
-  #enter({ from, cluster, expected }: Envelope, initial: Configuration | null): void {
+  #enterExistingCluster(
+    { from, cluster, expected }: Envelope,
+    initial: Configuration | null,
+  ): void {
     const { plan, journal, failed } = this.#parts
     const listed = initial === null ? expected : incarnationOf(initial, plan.id)
     if (listed === journal.state.incarnation) {
       if (initial === null) journal.update({ cluster }).catch(failed)
       else this.#startCluster(initial)
     } else if (listed !== 0) {
-      failed(new StorageError('LOST', `${from} has a cluster already: ${lostStorage(plan.id)}`))
+      failed(new StorageError('LOST', `${from} has a cluster already: ${lostStorageText(plan.id)}`))
     }
   }
 
@@ -319,7 +322,7 @@ export class Peers {
   }
 }
 
-function lostStorage(id: string): string {
+function lostStorageText(id: string): string {
   const remedy = `call removeServer, open it with join and an empty storage, and call addServer`
   return `${id} does not have the storage with which it became a member; ${remedy}`
 }

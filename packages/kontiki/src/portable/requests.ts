@@ -25,7 +25,7 @@ export class Requests {
   /** The channel to each member. `run` is 0 until that member has answered. */
   readonly #channels = new Map<string, { run: number; readonly events: ChannelEvents }>()
   /** The latest request ids from each incarnation, at `id % windowSize`, to detect duplicates. */
-  readonly #seen = new Map<number, { readonly run: number; readonly ids: Float64Array }>()
+  readonly #seenRequestIds = new Map<number, { readonly run: number; readonly ids: Float64Array }>()
 
   constructor(parts: RequestsParts) {
     this.#parts = parts
@@ -76,10 +76,10 @@ export class Requests {
       send(from, 'welcome', noBytes, run)
       return
     }
-    let seen = this.#seen.get(incarnation)
+    let seen = this.#seenRequestIds.get(incarnation)
     if (seen?.run !== run) {
       seen = { run, ids: new Float64Array(windowSize) }
-      this.#seen.set(incarnation, seen)
+      this.#seenRequestIds.set(incarnation, seen)
     }
     const request = decodeFromClient(message.payload)
     if (request === null || request.requestId <= (seen.ids[request.requestId % windowSize] ?? 0)) {

@@ -12,7 +12,7 @@ export interface Runtime extends CallClock {
 
 // Read once, because a member would hang with the fake timers that a test installs later.
 const { setTimeout: startTimer, clearTimeout: stopTimer, performance: monotonic } = globalThis
-const immediately: ((callback: () => void) => unknown) | undefined = globalThis.setImmediate
+const nativeSetImmediate: ((callback: () => void) => unknown) | undefined = globalThis.setImmediate
 
 /** The longest delay of `setTimeout`. Runtimes fire a timer with a longer delay at once. */
 const timerMsMax = 2 ** 31 - 1
@@ -25,21 +25,21 @@ export function realRuntime(): Runtime {
       const timer = startTimer(action, Math.min(Math.ceil(ms), timerMsMax))
       return () => stopTimer(timer)
     },
-    soon: (callback) => void (immediately ?? afterMessage)(callback),
+    soon: (callback) => void (nativeSetImmediate ?? afterMessage)(callback),
     random: new Random(crypto.getRandomValues(new Uint32Array(4)).join()),
   }
 }
 
-const waiting: (() => void)[] = []
+const queuedCallbacks: (() => void)[] = []
 let channel: InstanceType<typeof MessageChannel> | null = null
 
 /** Defers a callback with a MessageChannel, because browsers throttle timers in hidden tabs. */
 function afterMessage(callback: () => void): void {
   if (channel === null) {
     channel = new MessageChannel()
-    Object.assign(channel.port1, { onmessage: () => waiting.shift()?.() })
+    Object.assign(channel.port1, { onmessage: () => queuedCallbacks.shift()?.() })
   }
-  waiting.push(callback)
+  queuedCallbacks.push(callback)
   channel.port2.postMessage(null)
 }
 

@@ -60,7 +60,7 @@ interface UncheckedSettings<Command, Query, Result, Answer> {
   readonly snapshots?: GivenSnapshotOptions
 }
 
-const names: readonly (keyof ReplicaSettings)[] = [
+const settingNames: readonly (keyof ReplicaSettings)[] = [
   ...(['id', 'voters', 'join', 'stateMachine', 'storage', 'transport', 'codecs'] as const),
   ...(['clusterId', 'messageBytesMax', 'timeoutMs', 'raft', 'snapshots'] as const),
 ]
@@ -88,7 +88,7 @@ export interface Plan extends ReturnType<typeof replicaOptions> {
 
 /** Throws an {@link OptionError} if a setting is invalid. */
 export function planOf(settings: UncheckedSettings<unknown, unknown, unknown, unknown>): Plan {
-  checkNames('openReplica', settings, names)
+  checkNames('openReplica', settings, settingNames)
   const id = checkId('id', settings.id)
   for (const name of ['stateMachine', 'storage', 'transport'] as const) {
     if (settings[name] instanceof Promise) throw new OptionError(name, 'is a promise; await it')

@@ -2,7 +2,7 @@
 import zlib from 'node:zlib'
 import { warnOnce } from './warnings.ts'
 
-function tooOld(): string {
+function runtimeTooOldText(): string {
   const { bun, deno, node } = process.versions
   if (bun !== undefined) return `Kontiki needs Bun 1.4 or later; this is ${bun}`
   if (deno !== undefined) return `Kontiki needs Deno 2.7 or later; this is ${deno}`
@@ -11,7 +11,7 @@ function tooOld(): string {
 
 /** Returns a function of the runtime. Throws if the runtime lacks it. */
 export function ofRuntime<Feature>(feature: Feature | undefined): Feature {
-  if (feature === undefined) throw new Error(tooOld())
+  if (feature === undefined) throw new Error(runtimeTooOldText())
   return feature
 }
 
@@ -20,5 +20,8 @@ export const crc32: typeof zlib.crc32 = ofRuntime(zlib.crc32)
 
 export function warnOfOldRuntime(): void {
   if (!/^1\.[0-3]\./.test(process.versions.bun ?? '')) return
-  warnOnce('KONTIKI_OLD_RUNTIME', `${tooOld()}, on which members with a secret cannot connect`)
+  warnOnce(
+    'KONTIKI_OLD_RUNTIME',
+    `${runtimeTooOldText()}, on which members with a secret cannot connect`,
+  )
 }

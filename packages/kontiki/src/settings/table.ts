@@ -7,21 +7,21 @@ import { warnOfOldRuntime } from './runtime.ts'
 import * as parse from './values.ts'
 
 /** A part of the library that has settings. A store's member is a `server` and a `store`. */
-type Part = 'server' | 'client' | 'admin' | 'store' | 'member'
+type LibraryPart = 'server' | 'client' | 'admin' | 'store' | 'member'
 
-interface Row {
-  readonly of: readonly Part[]
+interface SettingRule {
+  readonly of: readonly LibraryPart[]
   /** Parses the value. Without a parser, the value is passed on, and checked where it is used. */
   readonly parse?: parse.Parser
   /** Processes share a member only if they have the same value for this setting. */
   readonly identifies?: true
 }
 
-const server: readonly Part[] = ['server']
-const client: readonly Part[] = ['client']
-const all: readonly Part[] = ['server', 'client', 'admin']
+const serverOnly: readonly LibraryPart[] = ['server']
+const clientOnly: readonly LibraryPart[] = ['client']
+const serverAndClients: readonly LibraryPart[] = ['server', 'client', 'admin']
 
-const rows: Readonly<Record<string, Row>> = {
+const settingRules: Readonly<Record<string, SettingRule>> = {
   values: { of: ['store'] },
   thread: { of: ['member'], parse: parse.boolean },
   machines: { of: ['store'] },
@@ -30,53 +30,53 @@ const rows: Readonly<Record<string, Row>> = {
   quotaBytes: { of: ['member'], parse: parse.bytes },
   requestBytesMax: { of: ['member'], parse: parse.bytes },
 
-  id: { of: server, identifies: true },
-  servers: { of: all, identifies: true },
-  discover: { of: all, identifies: true },
-  size: { of: server, parse: parse.number, identifies: true },
-  advertise: { of: server, identifies: true },
-  replaceAfterMs: { of: server, parse: parse.duration },
-  handOverTimeoutMs: { of: server, parse: parse.duration },
-  clusterName: { of: server },
-  insecure: { of: server, parse: parse.boolean },
+  id: { of: serverOnly, identifies: true },
+  servers: { of: serverAndClients, identifies: true },
+  discover: { of: serverAndClients, identifies: true },
+  size: { of: serverOnly, parse: parse.number, identifies: true },
+  advertise: { of: serverOnly, identifies: true },
+  replaceAfterMs: { of: serverOnly, parse: parse.duration },
+  handOverTimeoutMs: { of: serverOnly, parse: parse.duration },
+  clusterName: { of: serverOnly },
+  insecure: { of: serverOnly, parse: parse.boolean },
 
-  dataDir: { of: all, parse: parse.path },
-  bootstrap: { of: server, parse: parse.boolean },
-  join: { of: server, parse: parse.boolean },
-  joinToken: { of: server },
-  rebuild: { of: server, parse: parse.boolean },
-  refill: { of: server, parse: parse.boolean },
-  storage: { of: server },
-  stateMachine: { of: server },
+  dataDir: { of: serverAndClients, parse: parse.path },
+  bootstrap: { of: serverOnly, parse: parse.boolean },
+  join: { of: serverOnly, parse: parse.boolean },
+  joinToken: { of: serverOnly },
+  rebuild: { of: serverOnly, parse: parse.boolean },
+  refill: { of: serverOnly, parse: parse.boolean },
+  storage: { of: serverOnly },
+  stateMachine: { of: serverOnly },
 
-  listen: { of: server, parse: parse.address, identifies: true },
-  tls: { of: all, identifies: true },
-  secret: { of: all },
+  listen: { of: serverOnly, parse: parse.address, identifies: true },
+  tls: { of: serverAndClients, identifies: true },
+  secret: { of: serverAndClients },
   login: { of: ['client', 'admin'] },
-  clusterId: { of: server, identifies: true },
+  clusterId: { of: serverOnly, identifies: true },
 
   codecs: { of: ['server', 'client'] },
   timeoutMs: { of: ['server', 'client'], parse: parse.duration },
-  session: { of: client, parse: parse.boolean },
-  preferred: { of: client },
-  signal: { of: all, parse: parse.signal },
-  trace: { of: client },
+  session: { of: clientOnly, parse: parse.boolean },
+  preferred: { of: clientOnly },
+  signal: { of: serverAndClients, parse: parse.signal },
+  trace: { of: clientOnly },
   telemetry: { of: ['server', 'client'] },
 
-  limits: { of: client, parse: parse.group },
-  raft: { of: server, parse: parse.group },
-  service: { of: server, parse: parse.group },
-  client: { of: server, parse: parse.group },
-  segmentBytes: { of: server, parse: parse.bytes },
-  reserveBytes: { of: server, parse: parse.bytes },
-  connections: { of: server, parse: parse.group },
-  snapshots: { of: server, parse: parse.group },
+  limits: { of: clientOnly, parse: parse.group },
+  raft: { of: serverOnly, parse: parse.group },
+  service: { of: serverOnly, parse: parse.group },
+  client: { of: serverOnly, parse: parse.group },
+  segmentBytes: { of: serverOnly, parse: parse.bytes },
+  reserveBytes: { of: serverOnly, parse: parse.bytes },
+  connections: { of: serverOnly, parse: parse.group },
+  snapshots: { of: serverOnly, parse: parse.group },
 }
 
 /** The public functions that take settings. */
 export type Opener = 'openServer' | 'openStore' | 'openClient' | 'connectStore' | 'openAdmin'
 
-const partsOf: Readonly<Record<Opener, readonly Part[]>> = {
+const partsOf: Readonly<Record<Opener, readonly LibraryPart[]>> = {
   openServer: ['server'],
   openStore: ['server', 'store', 'member'],
   openClient: ['client'],
@@ -85,11 +85,13 @@ const partsOf: Readonly<Record<Opener, readonly Part[]>> = {
 }
 
 /** The names of the settings that must be equal in all processes that share a member. */
-export const identifyingSettings: readonly string[] = namesWhere((row) => row.identifies === true)
+export const identifyingSettings: readonly string[] = settingNamesWhere(
+  (row) => row.identifies === true,
+)
 
 /** Returns the names of the settings that a function accepts. */
 function settingNames(opener: Opener): string[] {
-  return namesWhere((row) => row.of.some((part) => partsOf[opener].includes(part)))
+  return settingNamesWhere((row) => row.of.some((part) => partsOf[opener].includes(part)))
 }
 
 /**
@@ -110,13 +112,13 @@ export function parseSettings<Settings>(
 /** Like {@link parseSettings}, for a caller that has checked the names. */
 export function parseValues<Settings>(given: Settings): Settings {
   const parsed = Object.entries(given as object).map(([name, value]) => {
-    const parser = value === undefined ? undefined : rows[name]?.parse
+    const parser = value === undefined ? undefined : settingRules[name]?.parse
     return [name, parser === undefined ? value : parser(value, name)]
   })
   // Keep the prototype, because the settings may inherit from an object with defaults.
   return Object.setPrototypeOf(Object.fromEntries(parsed), Object.getPrototypeOf(given))
 }
 
-function namesWhere(matches: (row: Row) => boolean): string[] {
-  return Object.keys(rows).filter((name) => matches(rows[name] as Row))
+function settingNamesWhere(matches: (row: SettingRule) => boolean): string[] {
+  return Object.keys(settingRules).filter((name) => matches(settingRules[name] as SettingRule))
 }

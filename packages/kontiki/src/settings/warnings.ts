@@ -4,15 +4,15 @@ import { nearestName } from '../base/options.ts'
 import { printable } from '../base/printable.ts'
 
 /** The number of warnings that are remembered. Beyond it, earlier warnings can be repeated. */
-const rememberedMax = 1000
+const rememberedWarningsMax = 1000
 
-const emitted = new Set<string>()
+const emittedWarnings = new Set<string>()
 
 /** Emits a process warning, unless one about this subject was emitted before. */
 export function warnOnce(code: string, text: string, subject: string = text): void {
-  if (emitted.has(subject)) return
-  if (emitted.size >= rememberedMax) emitted.clear()
-  emitted.add(subject)
+  if (emittedWarnings.has(subject)) return
+  if (emittedWarnings.size >= rememberedWarningsMax) emittedWarnings.clear()
+  emittedWarnings.add(subject)
   process.emitWarning(text, { type: 'KontikiWarning', code })
 }
 

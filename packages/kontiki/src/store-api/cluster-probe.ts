@@ -8,28 +8,28 @@ const probeEveryMs = 1000
  * Before the first probe is answered, the cluster counts as healthy if it has answered another call
  * within this time, or if the leader is still connected.
  */
-const recentMs = 2000
+const recentContactMs = 2000
 
 /** Each second until the store closes, sends a linearizable query and reads the leader's status. */
 export class ClusterProbe {
   readonly #connection: StoreConnection
-  readonly #silence: Silence
-  #refusal: string | null = null
+  readonly #silenceDetector: Silence
+  #lastProblem: string | null = null
 
   constructor(connection: StoreConnection) {
     const { runtime, closed, confirmedAtMs, leaderContact } = connection
     this.#connection = connection
-    this.#silence = new Silence(runtime)
+    this.#silenceDetector = new Silence(runtime)
     const isIdle = Number.isFinite(confirmedAtMs) && Boolean(leaderContact?.connectedLeader)
-    if (isIdle || runtime.now() - confirmedAtMs < recentMs) this.#silence.heard()
-    else this.#refusal = 'the cluster has not answered yet'
-    onAbort(closed, () => this.#silence.stop())
+    if (isIdle || runtime.now() - confirmedAtMs < recentContactMs) this.#silenceDetector.heard()
+    else this.#lastProblem = 'the cluster has not answered yet'
+    onAbort(closed, () => this.#silenceDetector.stop())
     void this.#probe()
   }
 
   /** Returns why calls cannot succeed; null if they can. */
   problem(): string | null {
-    if (!this.#silence.isSilent) return this.#refusal
+    if (!this.#silenceDetector.isSilent) return this.#lastProblem
     return 'no leader answers: a majority of the servers must run, and be reachable'
   }
 
@@ -42,13 +42,13 @@ export class ClusterProbe {
       .then(() => null)
       .catch((error: Error) => error.message)
     if (signal.aborted) return
-    this.#silence.heard()
-    this.#refusal = refusal ?? (await this.#whyNoWrites())
+    this.#silenceDetector.heard()
+    this.#lastProblem = refusal ?? (await this.#whyWritesFail())
     runtime.after(probeEveryMs, () => void this.#probe(), true)
   }
 
   /** Full disks prevent writes but not queries, so this asks the leader for its status. */
-  async #whyNoWrites(): Promise<string | null> {
+  async #whyWritesFail(): Promise<string | null> {
     const { leaderContact: contact, closed: signal } = this.#connection
     if (!contact?.connectedLeader) return null
     return contact

@@ -63,9 +63,9 @@ export class StoreGuard implements ServerGuard {
   readonly #clock: CallClock
   readonly #publicRequestFilters: ((question: AdminQuestion) => boolean)[] = []
   /** The log index at which `hasOldUsers` continues its search; null once the server is current. */
-  #searchedIndex: number | null = 0
-  #searchedState: RaftState | undefined
-  #refreshed: Promise<void> | null = null
+  #nextSearchIndex: number | null = 0
+  #searchedRaftState: RaftState | undefined
+  #pendingRefresh: Promise<void> | null = null
 
   constructor(
     server: GuardedServer,
@@ -93,10 +93,10 @@ export class StoreGuard implements ServerGuard {
 
   /** Resolves when this server has the latest users and roles, or after `refreshMs`. */
   refresh(): Promise<void> {
-    this.#refreshed ??= this.#refreshUsers().finally(() => {
-      this.#refreshed = null
+    this.#pendingRefresh ??= this.#refreshUsers().finally(() => {
+      this.#pendingRefresh = null
     })
-    return this.#refreshed
+    return this.#pendingRefresh
   }
 
   /** Waits until this server has applied `accessRevision`. Resolves with false on a timeout. */
@@ -125,17 +125,17 @@ export class StoreGuard implements ServerGuard {
   get hasOldUsers(): boolean {
     const state = this.#server.member.replica?.state
     // A member that rebuilds its data begins again with an empty store, and a new replica.
-    if (state !== this.#searchedState) this.#searchedIndex = 0
-    this.#searchedState = state
-    if (this.#searchedIndex === null) return false
+    if (state !== this.#searchedRaftState) this.#nextSearchIndex = 0
+    this.#searchedRaftState = state
+    if (this.#nextSearchIndex === null) return false
     if (state === undefined) return !this.#server.member.isBootstrapping
     const { log, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
-    let index = Math.max(this.#searchedIndex, lastApplied + 1)
+    let index = Math.max(this.#nextSearchIndex, lastApplied + 1)
     // Stop at an entry that is only on disk too, because it may change the users.
     while (index >= log.tailIndex && log.has(index) && !changesAccess(log.entryAt(index))) index++
     const isCaughtUp = lastApplied > log.baseIndex && log.termAt(lastApplied) === currentTerm
-    this.#searchedIndex = log.has(index) || !isCaughtUp ? index : null
+    this.#nextSearchIndex = log.has(index) || !isCaughtUp ? index : null
     return log.has(index)
   }
 
@@ -144,11 +144,11 @@ export class StoreGuard implements ServerGuard {
    * request that needs root also waits for user changes that another server may have applied.
    */
   mustWait(needed: 'user' | 'root'): boolean {
-    return this.hasOldUsers || (needed === 'root' && this.#leadsWithOldUsers)
+    return this.hasOldUsers || (needed === 'root' && this.#isLeaderWithStaleUsers)
   }
 
   /** Whether this leader has an unapplied user change that another server may have applied. */
-  get #leadsWithOldUsers(): boolean {
+  get #isLeaderWithStaleUsers(): boolean {
     const { replica } = this.#server.member
     if (replica?.state.role.kind !== 'leader') return false
     const { log, role } = replica.state
@@ -178,11 +178,11 @@ function changesAccess({ kind, command }: Entry): boolean {
   return decodeStoreCommand(bytes)?.kind === 'access'
 }
 
-const notCaughtUp = failure('unavailable', 'the server has not applied its log yet')
+const notCaughtUpFailure = failure('unavailable', 'the server has not applied its log yet')
 
 const staleLoginFailure = failure('unavailable', 'the users have changed since the login')
 
-const notAMember = failure('denied', 'only members can send requests in the name of a user')
+const notAMemberFailure = failure('denied', 'only members can send requests in the name of a user')
 
 const otherUsersResultFailure = failure('sessionExpired', 'another user has used this session')
 
@@ -192,11 +192,11 @@ class GuardedConnection implements ClientReplica {
   readonly #server: GuardedServer
   readonly #connection: Connection
   readonly #address: string
-  #sender: PrincipalPrefix
+  #principalPrefix: PrincipalPrefix
   /** The credential with which another member has logged in; null for other clients. */
-  #proof: string | null = null
+  #memberCredential: string | null = null
   /** The access revision at which the credential or the password was checked; -1 if never. */
-  #checkedAt = -1
+  #checkedAtRevision = -1
   #loginError: StoreError | null = null
   #hasSentPassword = false
 
@@ -206,7 +206,7 @@ class GuardedConnection implements ClientReplica {
     this.#server = server
     this.#connection = connection
     this.#address = connection.remote.replace(/:\d+$/, '').replace(/^\[|\]$/g, '')
-    this.#sender = new PrincipalPrefix(certifiedUser(connection.certifiedName ?? ''))
+    this.#principalPrefix = new PrincipalPrefix(certifiedUser(connection.certifiedName ?? ''))
   }
 
   handleClient(request: ClientRequestMessage, reply: Reply): void {
@@ -214,8 +214,8 @@ class GuardedConnection implements ClientReplica {
       void this.#logIn(request).then(() => reply(responseTo(request, {})))
       return
     }
-    if (this.#proof !== null) this.#checkProof(this.#proof)
-    const question = request.kind === 'adminRequest' ? questionOf(request) : null
+    if (this.#memberCredential !== null) this.#checkProof(this.#memberCredential)
+    const question = request.kind === 'adminRequest' ? adminQuestionOf(request) : null
     const refusal = this.#refusalOf(request, question)
     if (refusal === null) {
       this.#forward(request, question === null ? reply : this.#withAuditReport(question, reply))
@@ -234,18 +234,20 @@ class GuardedConnection implements ClientReplica {
 
   async #logIn({ user, password }: RequestOf<'login'>): Promise<void> {
     if (this.#hasSentPassword) return this.#connection.close()
-    this.#sender = new PrincipalPrefix(anonymous)
-    this.#checkedAt = -1
-    this.#proof = user === '' ? password.slice(0, proofLengthMax) : null
+    this.#principalPrefix = new PrincipalPrefix(anonymous)
+    this.#checkedAtRevision = -1
+    this.#memberCredential = user === '' ? password.slice(0, proofLengthMax) : null
     if (user === '') return
     this.#hasSentPassword = true
     const { access, passwords } = this.#guard
     await this.#guard.refresh()
-    this.#checkedAt = access.revision
+    this.#checkedAtRevision = access.revision
     // Skip the check: clients may be configured with passwords before their users are created.
     if (!access.isEnabled && !access.users.has(user)) return
     try {
-      this.#sender = new PrincipalPrefix(await passwords.check(user, password, this.#address))
+      this.#principalPrefix = new PrincipalPrefix(
+        await passwords.check(user, password, this.#address),
+      )
     } catch (error) {
       this.#loginError = error instanceof StoreError ? error : new StoreError('tooManyLogins')
     }
@@ -253,27 +255,30 @@ class GuardedConnection implements ClientReplica {
 
   #checkProof(proof: string): void {
     const { access, tokens } = this.#guard
-    if (this.#checkedAt === access.revision) return
-    this.#checkedAt = access.revision
-    this.#sender = new PrincipalPrefix(tokens.isMemberProof(proof) ? clusterMember : anonymous)
+    if (this.#checkedAtRevision === access.revision) return
+    this.#checkedAtRevision = access.revision
+    this.#principalPrefix = new PrincipalPrefix(
+      tokens.isMemberProof(proof) ? clusterMember : anonymous,
+    )
   }
 
   #refusalOf(request: ClientRequestMessage, question: AdminQuestion | null): Failure | null {
     const { access } = this.#guard
-    const { principal } = this.#sender
+    const { principal } = this.#principalPrefix
     const needed = requestsOfUsers.has(request.kind) ? 'user' : 'root'
     // The entries that the server has not applied yet may enable access control, or revoke a role.
-    if (!nonWaitingRequests.has(request.kind) && this.#guard.mustWait(needed)) return notCaughtUp
+    if (!nonWaitingRequests.has(request.kind) && this.#guard.mustWait(needed))
+      return notCaughtUpFailure
     // The store would deny this command permanently, although the password may be right.
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
-    if (isEarly && this.#guard.hasOldUsers) return notCaughtUp
+    if (isEarly && this.#guard.hasOldUsers) return notCaughtUpFailure
     if (principal.kind === 'member') return null
-    if ('command' in request && hasPrincipal(request.command)) return notAMember
-    if ('query' in request && hasPrincipal(request.query)) return notAMember
+    if ('command' in request && hasPrincipal(request.command)) return notAMemberFailure
+    if ('query' in request && hasPrincipal(request.query)) return notAMemberFailure
     if (!access.isEnabled || (question !== null && this.#guard.isPublic(question))) return null
     const code = access.refusalOf(principal, question?.kind === 'members' ? 'user' : needed)
     if (code === null) return null
-    const isOutdated = this.#hasSentPassword && this.#checkedAt !== access.revision
+    const isOutdated = this.#hasSentPassword && this.#checkedAtRevision !== access.revision
     if (isOutdated && code !== 'permissionDenied') return staleLoginFailure
     return failure('denied', (this.#loginError ?? new StoreError(code)).message)
   }
@@ -284,7 +289,7 @@ class GuardedConnection implements ClientReplica {
    */
   #forward(request: ClientRequestMessage, reply: Reply): void {
     const { member } = this.#server
-    const sender = this.#sender
+    const sender = this.#principalPrefix
     const isNamed = this.#hasKnownUser
     if (isNamed && request.kind === 'clientRequest') {
       member.handleClient({ ...request, command: sender.before(request.command) }, (response) => {
@@ -308,18 +313,21 @@ class GuardedConnection implements ClientReplica {
   }
 
   get #hasKnownUser(): boolean {
-    return this.#sender.principal.kind === 'user' && this.#guard.access.users.size > 0
+    return this.#principalPrefix.principal.kind === 'user' && this.#guard.access.users.size > 0
   }
 
   /** Whether the client has credentials that this server may accept once it has caught up. */
   get #isUnverified(): boolean {
-    return !this.#hasKnownUser && (this.#hasSentPassword || this.#sender.principal.kind === 'user')
+    return (
+      !this.#hasKnownUser &&
+      (this.#hasSentPassword || this.#principalPrefix.principal.kind === 'user')
+    )
   }
 
   #withAuditReport(question: AdminQuestion, reply: Reply): Reply {
-    const details = detailsOf(question)
+    const details = auditDetailsOf(question)
     if (details === null) return reply
-    const { principal } = this.#sender
+    const { principal } = this.#principalPrefix
     return (response) => {
       const outcome = response.status
       const isRefused = 'json' in response && JSON.parse(response.json || '{}').kind === 'refused'
@@ -356,13 +364,13 @@ const nonWaitingRequests: ReadonlySet<ClientRequestMessage['kind']> = new Set([
   'statusRequest',
 ])
 
-function questionOf({ json }: RequestOf<'admin'>): AdminQuestion | null {
+function adminQuestionOf({ json }: RequestOf<'admin'>): AdminQuestion | null {
   const question = parseAdminQuestion(json)
   return typeof question === 'string' ? null : question
 }
 
 /** Describes a change of the members or the leader; null for other requests. */
-function detailsOf(question: AdminQuestion): Record<string, string> | null {
+function auditDetailsOf(question: AdminQuestion): Record<string, string> | null {
   if (question.kind === 'transfer') return { member: question.to ?? '' }
   if (question.kind !== 'change') return null
   const listOf = (ids: readonly string[]): string => {

@@ -87,7 +87,7 @@ function addToCache<Value>(table: Map<string, Value>, key: string, value: Value)
   return value
 }
 
-interface Failures {
+interface LoginFailures {
   count: number
   readonly since: number
 }
@@ -133,10 +133,10 @@ export class Passwords {
   readonly #settings: PasswordSettings
   readonly #access: AccessState
   readonly #now: () => number
-  readonly #ownKey = randomBytes(hashBytes)
+  readonly #cacheKeySecret = randomBytes(hashBytes)
   /** Caches password checks, so that repeated logins with the same password cost one hash. */
-  readonly #checks = new Map<string, Promise<boolean>>()
-  readonly #failures = new Map<string, Failures>()
+  readonly #cachedChecks = new Map<string, Promise<boolean>>()
+  readonly #failures = new Map<string, LoginFailures>()
   readonly #hashQueue = new RoundRobinQueue()
 
   constructor(
@@ -161,36 +161,36 @@ export class Passwords {
       throw new StoreError('wrongPassword')
     }
     const network = networkOf(address)
-    const ofUser = signatureOf(this.#ownKey, network, name)
-    const requireAttempt = (): Failures[] => [
+    const ofUser = signatureOf(this.#cacheKeySecret, network, name)
+    const requireAttempt = (): LoginFailures[] => [
       this.#failuresOf(network, failuresOfAddressMax),
       this.#failuresOf(ofUser, failuresOfUserMax),
     ]
     const { passwordHash = '', passwordRevision = 0 } = this.#access.users.get(name) ?? {}
-    const key = signatureOf(this.#ownKey, name, password, passwordHash)
+    const key = signatureOf(this.#cacheKeySecret, name, password, passwordHash)
     const verify = async (matches: () => Promise<boolean>): Promise<boolean> => {
       const limits = requireAttempt()
       if (await matches()) return true
       for (const failures of limits) failures.count += 1
-      const isWithinLimit = (limits[1] as Failures).count <= failuresOfUserMax
+      const isWithinLimit = (limits[1] as LoginFailures).count <= failuresOfUserMax
       if (isWithinLimit) this.#settings.onFailedLogin?.(name, address)
       return false
     }
-    const known = this.#checks.get(key)
+    const known = this.#cachedChecks.get(key)
     let check = known && verify(() => known)
     if (check === undefined) {
       requireAttempt()
       // The limits are checked again after queueing, so concurrent guesses cannot exceed them.
       check = this.#hashQueue.take(network, () =>
-        verify(() => this.#matches(password, passwordHash)),
+        verify(() => this.#matchesHash(password, passwordHash)),
       )
-      addToCache(this.#checks, key, check).catch(() => this.#checks.delete(key))
+      addToCache(this.#cachedChecks, key, check).catch(() => this.#cachedChecks.delete(key))
     }
     if (await check) return { kind: 'user', name, passwordRevision }
     throw new StoreError('wrongPassword')
   }
 
-  #failuresOf(key: string, countMax: number): Failures {
+  #failuresOf(key: string, countMax: number): LoginFailures {
     const known = this.#failures.get(key)
     const now = this.#now()
     if (known === undefined || now - known.since >= failureWindowMs) {
@@ -201,7 +201,7 @@ export class Passwords {
   }
 
   /** Takes as long for an unknown user, so that the timing does not reveal which users exist. */
-  async #matches(password: string, stored: string): Promise<boolean> {
+  async #matchesHash(password: string, stored: string): Promise<boolean> {
     const { otherHashes } = this.#settings
     if (otherHashes?.accepts(stored))
       return safeEqual(await otherHashes.repeat(password, stored), stored)
@@ -230,9 +230,9 @@ export class Tokens {
   readonly ttlMs: number
   readonly #access: AccessState
   readonly #wallClock: () => number
-  readonly #isRenewed: boolean
-  readonly #used = new Map<string, UsedToken>()
-  #keys = { revision: 0, signing: '', member: '' }
+  readonly #renewsOnUse: boolean
+  readonly #usedTokens = new Map<string, UsedToken>()
+  #derivedKeys = { revision: 0, signing: '', member: '' }
 
   constructor(
     access: AccessState,
@@ -240,7 +240,7 @@ export class Tokens {
     ttlMs: number = defaultTokenTtlMs,
     isRenewed = true,
   ) {
-    this.#isRenewed = isRenewed
+    this.#renewsOnUse = isRenewed
     this.ttlMs = ttlMs
     this.#access = access
     this.#wallClock = wallClock
@@ -257,7 +257,7 @@ export class Tokens {
 
   issue(user: Principal): string {
     const content = Buffer.from(JSON.stringify({ user, usedAt: this.#wallClock() }))
-    return this.#signed(`${this.#access.revision}.${content.toString('base64url')}`)
+    return this.#withSignature(`${this.#access.revision}.${content.toString('base64url')}`)
   }
 
   /** Whether a token claims an access revision that this server has not applied yet. */
@@ -268,48 +268,50 @@ export class Tokens {
   /** Returns the user of a token. Throws `invalidToken` if it is forged or has expired. */
   check(token: string): Principal {
     if (this.#currentKeys.signing === '') throw new StoreError('invalidToken')
-    const used = this.#used.get(token) ?? addToCache(this.#used, token, this.#read(token))
-    if (!this.#use(token, used)) throw new StoreError('invalidToken')
+    const used =
+      this.#usedTokens.get(token) ??
+      addToCache(this.#usedTokens, token, this.#verifyAndDecode(token))
+    if (!this.#recordUse(token, used)) throw new StoreError('invalidToken')
     return used.user
   }
 
   /** Extends the lifetime of a token that was checked before. An expired token stays expired. */
   renew(token: string): void {
-    const used = this.#used.get(token)
-    if (used !== undefined) this.#use(token, used)
+    const used = this.#usedTokens.get(token)
+    if (used !== undefined) this.#recordUse(token, used)
   }
 
   /** Records a use of a token. Returns false if the token has expired. */
-  #use(token: string, used: UsedToken): boolean {
+  #recordUse(token: string, used: UsedToken): boolean {
     const now = this.#wallClock()
     if (now - used.usedAt > this.ttlMs) return false
-    if (!this.#isRenewed || now === used.usedAt) return true
+    if (!this.#renewsOnUse || now === used.usedAt) return true
     used.usedAt = now
     // Move the token to the end, because a full table evicts its first half.
-    this.#used.delete(token)
-    this.#used.set(token, used)
+    this.#usedTokens.delete(token)
+    this.#usedTokens.set(token, used)
     return true
   }
 
-  #read(token: string): UsedToken {
+  #verifyAndDecode(token: string): UsedToken {
     const [revision, content = ''] = token.split('.', 2)
-    if (!safeEqual(token, this.#signed(`${revision}.${content}`)))
+    if (!safeEqual(token, this.#withSignature(`${revision}.${content}`)))
       throw new StoreError('invalidToken')
     return JSON.parse(Buffer.from(content, 'base64url').toString()) as UsedToken
   }
 
-  #signed(text: string): string {
+  #withSignature(text: string): string {
     return `${text}.${signatureOf(this.#currentKeys.signing, text)}`
   }
 
   /** The signing keys. A new root password changes them, which makes old backups' keys useless. */
   get #currentKeys(): { readonly signing: string; readonly member: string } {
     const { revision, secret } = this.#access
-    if (revision === this.#keys.revision || secret === '') return this.#keys
+    if (revision === this.#derivedKeys.revision || secret === '') return this.#derivedKeys
     const ofRoot = this.#access.users.get(root)?.passwordHash ?? ''
     const signing = signatureOf(secret, 'tokens', ofRoot)
-    if (signing !== this.#keys.signing) this.#used.clear()
-    this.#keys = { revision, signing, member: signatureOf(secret, 'members', ofRoot) }
-    return this.#keys
+    if (signing !== this.#derivedKeys.signing) this.#usedTokens.clear()
+    this.#derivedKeys = { revision, signing, member: signatureOf(secret, 'members', ofRoot) }
+    return this.#derivedKeys
   }
 }

@@ -24,7 +24,7 @@ export function hooksForMachines(
     },
     trials(activation) {
       return additional.flatMap(({ name, hooks }) => {
-        const part = partOfMachine(name, activation, activation.initialStates)
+        const part = activationOfMachine(name, activation, activation.initialStates)
         if (part === null) return []
         const own = qualifiedFeatures(name, part)
         // A failing migration must not hold up the store and the other state machines.
@@ -36,14 +36,14 @@ export function hooksForMachines(
     },
     activated(_previous, states) {
       for (const { name, features } of additional) {
-        const part = partOfMachine(name, host.active as Features, states)
+        const part = activationOfMachine(name, host.active as Features, states)
         if (part !== null) features.activate(part)
       }
     },
   }
 }
 
-function partOfMachine(
+function activationOfMachine(
   name: string,
   host: Features,
   states: InitialStates = {},

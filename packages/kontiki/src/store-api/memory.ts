@@ -7,21 +7,21 @@ import { firstQuotaBytes } from '../store/index.ts'
 const mebi = 1024 * 1024
 
 /** What a busy member needs without any data: Node.js, its heap, and uncollected buffers. */
-const fixedBytes = 160 * mebi
+const baselineMemoryBytes = 160 * mebi
 
 /** A member needs three times its quota: for the data, the log, and a received snapshot. */
-const copies = 3
+const memoryPerQuotaByte = 3
 
 const quotaBytesMin = 8 * mebi
 
 /** Returns the limit of the container; Infinity if there is none below that of the machine. */
 export function containerBytes(): number {
-  const limit = Math.min(reportedBytes(), cgroupBytes())
+  const limit = Math.min(reportedMemoryBytes(), cgroupBytes())
   return limit < totalmem() ? limit : Infinity
 }
 
 /** The memory that Node.js reports, which ignores the limits of parent cgroups. */
-function reportedBytes(): number {
+function reportedMemoryBytes(): number {
   // Without a limit for the process, Node.js returns 0 or a number beyond any memory.
   return Math.min(ofRuntime(process.constrainedMemory)() || Infinity, totalmem())
 }
@@ -31,21 +31,21 @@ function availableBytes(): number {
 }
 
 /** Returns the default quota of 0.2.0. A store that has this quota keeps it, as it may need it. */
-export function quarterOf(memoryBytes: number = reportedBytes()): number {
+export function quarterOf(memoryBytes: number = reportedMemoryBytes()): number {
   return Math.min(firstQuotaBytes, Math.floor(memoryBytes / 4))
 }
 
 export function defaultQuotaBytes(memoryBytes: number = availableBytes()): number {
-  const fitting = Math.max(quotaBytesMin, (memoryBytes - fixedBytes) / copies)
+  const fitting = Math.max(quotaBytesMin, (memoryBytes - baselineMemoryBytes) / memoryPerQuotaByte)
   return Math.floor(Math.min(quarterOf(memoryBytes), fitting))
 }
 
 /** Returns a warning if a full store would not fit into the container; otherwise null. */
 export function memoryProblem(quotaBytes: number, limitBytes: number): string | null {
-  const neededBytes = fixedBytes + copies * quotaBytes
+  const neededBytes = baselineMemoryBytes + memoryPerQuotaByte * quotaBytes
   if (neededBytes <= limitBytes) return null
   const inMebi = (bytes: number): string => `${Math.ceil(bytes / mebi)} MiB`
-  const fitting = Math.floor((limitBytes - fixedBytes) / copies / mebi) * mebi
+  const fitting = Math.floor((limitBytes - baselineMemoryBytes) / memoryPerQuotaByte / mebi) * mebi
   const other = fitting < quotaBytesMin ? '' : `, or lower the quota to ${inMebi(fitting)}`
   return (
     `the container has ${inMebi(limitBytes)} of memory, but a server with a quota of ` +

@@ -148,11 +148,11 @@ async function openOrShare(
   return opened instanceof RemoteServer ? new LinkedConnection(opened) : opened
 }
 
-const members = new WeakMap<object, Member>()
+const membersByStore = new WeakMap<object, Member>()
 
 /** Returns the member behind the result of `openStore`; undefined for any other object. */
 export function memberOf(store: object): Member | undefined {
-  return members.get(store)
+  return membersByStore.get(store)
 }
 
 /** A member of a replicated store, returned by `openStore`. */
@@ -166,7 +166,7 @@ export class MemberStore<Value = unknown> extends Store<Value> {
     super(member, values)
     this.server = member.server
     this.#member = member
-    members.set(this, member)
+    membersByStore.set(this, member)
   }
 
   /**

@@ -6,8 +6,8 @@
 import { type ByteMachine, snapshotPause } from '../state-machine/index.ts'
 
 /** A state is large if its encoding needs more bytes, or more steps of a millisecond or two. */
-const smallBytesMax = 256 * 1024
-const smallStepsMax = 4
+const smallStateBytesMax = 256 * 1024
+const smallStateStepsMax = 4
 
 /** The state is measured once the commands, each with this overhead, add up to its size. */
 const bytesPerCommand = 1024
@@ -26,7 +26,7 @@ export function withStateSize(machine: ByteMachine): ByteMachine {
   }
   const counted = (chunks: Iterable<Uint8Array>): Iterable<Uint8Array> => {
     return countBytes(chunks, (bytes) => {
-      size = bytes > smallBytesMax ? { snapshotBytes: bytes } : { stateBytes: bytes }
+      size = bytes > smallStateBytesMax ? { snapshotBytes: bytes } : { stateBytes: bytes }
     })
   }
   return {
@@ -40,7 +40,7 @@ export function withStateSize(machine: ByteMachine): ByteMachine {
     ...(restoreInSteps && { restoreInSteps: (chunks) => restoreInSteps(counted(chunks)) }),
     describe: () => {
       if (paidBytes >= (size.stateBytes ?? Infinity)) {
-        size = measureSmall(machine)
+        size = measureStateIfSmall(machine)
         paidBytes = 0
       }
       return { ...machine.describe?.(), ...size }
@@ -62,13 +62,13 @@ function countBytes(chunks: Iterable<Uint8Array>, done: (bytes: number) => void)
   return { [Symbol.iterator]: () => iterator }
 }
 
-function measureSmall(machine: ByteMachine): { readonly stateBytes?: number } {
+function measureStateIfSmall(machine: ByteMachine): { readonly stateBytes?: number } {
   let [stateBytes, steps] = [0, 0]
   try {
     for (const chunk of machine.snapshot()) {
       stateBytes += chunk.length
       steps += Number(chunk === snapshotPause)
-      if (stateBytes > smallBytesMax || steps > smallStepsMax) return {}
+      if (stateBytes > smallStateBytesMax || steps > smallStateStepsMax) return {}
     }
     return { stateBytes }
   } catch {

@@ -88,7 +88,7 @@ export class StoreRouter extends Runner {
     this.features.use = {
       additions,
       onDemand,
-      usedBy: (request, kind) => this.#usedBy(request, kind),
+      usedBy: (request, kind) => this.#newFeaturesUsedBy(request, kind),
     }
   }
 
@@ -148,7 +148,7 @@ export class StoreRouter extends Runner {
   override snapshotAdditional(): Iterable<Uint8Array>[] {
     const names = [...this.#machines.keys()].sort()
     return names.flatMap((name) => {
-      const chunks = this.#active(name)?.snapshot()
+      const chunks = this.#activeMachine(name)?.snapshot()
       return chunks === undefined ? [] : [withNameChunk(name, startedChunks(chunks))]
     })
   }
@@ -184,13 +184,13 @@ export class StoreRouter extends Runner {
   /** Adds the values of the additional in-memory state machines, each prefixed with its name. */
   describe(): MachineStats {
     const stats = [...this.#machines].flatMap(([name, machine]) => {
-      const values = machine instanceof DiskRunner ? {} : this.#active(name)?.describe()
+      const values = machine instanceof DiskRunner ? {} : this.#activeMachine(name)?.describe()
       return Object.entries(values ?? {}).map(([key, value]) => [`${name}.${key}`, value])
     })
     return { ...this.#store.describe(), ...Object.fromEntries(stats) }
   }
 
-  #active(name: string): Runner | null {
+  #activeMachine(name: string): Runner | null {
     const { active } = this.features
     if (active !== this.#propagatedFeatures && active !== null) {
       for (const [one, { features }] of this.#machines) {
@@ -203,12 +203,12 @@ export class StoreRouter extends Runner {
   }
 
   /** Returns the unused features that a request needs; none if the request is denied. */
-  #usedBy(bytes: Uint8Array, use: 'command' | 'query'): string[] {
+  #newFeaturesUsedBy(bytes: Uint8Array, use: 'command' | 'query'): string[] {
     const [by, rest] = splitPrincipal(bytes)
     const [name, request] = splitMachineName(rest)
     const features = this.#machines.get(name)?.features
     if (features === undefined) return []
-    const whole = this.#active(name) === null ? [`machines.${name}`] : []
+    const whole = this.#activeMachine(name) === null ? [`machines.${name}`] : []
     const used = [...whole, ...qualifiedNames(name, features.lackedBy(request, use))]
     return used.length > 0 && this.#refusalOf(by, name, use) === null ? used : []
   }
@@ -230,7 +230,7 @@ export class StoreRouter extends Runner {
     if (!isNamed && bytes[0] !== machineMark) return null
     const [by, rest] = splitPrincipal(bytes)
     const [name, request] = splitMachineName(rest)
-    const machine = this.#active(name)
+    const machine = this.#activeMachine(name)
     if (machine === null) return null
     const code = this.#refusalOf(by, name, use)
     const sender = use === 'command' ? bytes.subarray(0, bytes.length - rest.length) : noBytes

@@ -31,14 +31,14 @@ export function writeAccessChange(writer: ByteWriter, change: AccessChange): voi
 export function readAccessChange(reader: ByteReader): AccessChange {
   const action = readName(reader, actionNames)
   const fields = accessActions[action].map((name) => {
-    if (name === 'keys') return [name, readKeptKeys(reader)]
+    if (name === 'keys') return [name, readKeyRangeCopy(reader)]
     return [name, name === 'type' ? readName(reader, permissionTypes) : reader.text()]
   })
   return { action, ...Object.fromEntries(fields) }
 }
 
 /** Reads a key range and copies its bytes, because views would keep a large buffer in memory. */
-function readKeptKeys(reader: ByteReader): KeyRange {
+function readKeyRangeCopy(reader: ByteReader): KeyRange {
   const keys = readKeys(reader)
   if (keys.kind === 'key') return { kind: 'key', key: keys.key.slice() }
   return { kind: 'range', first: keys.first.slice(), end: keys.end?.slice() ?? null }
@@ -64,7 +64,10 @@ export function readAccessState(reader: ByteReader): AccessState {
   const byName = <Item>(read: () => Item): Map<string, Item> => {
     return new Map(readList(reader, () => [reader.text(), read()] as const))
   }
-  const permission = () => ({ type: readName(reader, permissionTypes), keys: readKeptKeys(reader) })
+  const permission = () => ({
+    type: readName(reader, permissionTypes),
+    keys: readKeyRangeCopy(reader),
+  })
   return {
     isEnabled: readFlag(reader),
     revision: reader.number(),

@@ -203,7 +203,7 @@ export class AccessControl implements AccessState {
   /** Makes a change, or returns why that is impossible. */
   change(change: AccessChange, by: Principal): StoreErrorCode | null {
     if (change.action === (this.isEnabled ? 'enable' : 'disable')) return null
-    const problem = isTooLong(change) ? 'accessLimit' : this.#change(change)
+    const problem = hasOversizedField(change) ? 'accessLimit' : this.#change(change)
     if (problem !== null) return problem
     this.revision += 1
     this.#rights.clear()
@@ -274,7 +274,7 @@ export class AccessControl implements AccessState {
       if (isEmpty(change.keys)) return 'invalidAccessChange'
       if (kept.length >= itemsMax) return 'accessLimit'
       kept.push({ type: change.type, keys: change.keys })
-      kept.sort((a, b) => compareBytes(firstOf(a.keys), firstOf(b.keys)))
+      kept.sort((a, b) => compareBytes(firstKeyOf(a.keys), firstKeyOf(b.keys)))
     } else if (kept.length === permissions.length) return 'permissionNotGranted'
     this.#roles.set(role, kept)
     return null
@@ -345,7 +345,7 @@ function withoutRole(user: User, role: string): User {
   return { ...user, roles: user.roles.filter((one) => one !== role) }
 }
 
-function isTooLong(change: AccessChange): boolean {
+function hasOversizedField(change: AccessChange): boolean {
   const values = [...Object.values(change), ...('keys' in change ? Object.values(change.keys) : [])]
   return values.some((value) => {
     if (typeof value === 'string') return utf8Length(value) > textBytesMax
@@ -396,7 +396,7 @@ export class KeySet {
   covers(keys: KeyRange): boolean {
     if (keys.kind === 'key') return this.has(keys.key)
     // No key is empty, so a permission from the lowest key on covers the whole store.
-    const found = this.#intervalAtOrBefore(keys.first.length === 0 ? zero : keys.first)
+    const found = this.#intervalAtOrBefore(keys.first.length === 0 ? zeroByte : keys.first)
     return found !== undefined && extendsTo(found, keys.end)
   }
 
@@ -412,19 +412,19 @@ export class KeySet {
   }
 }
 
-const zero = Uint8Array.of(0)
+const zeroByte = Uint8Array.of(0)
 
 function extendsTo({ end }: Interval, bound: Uint8Array | null): boolean {
   return end === null || (bound !== null && compareBytes(bound, end) <= 0)
 }
 
-function firstOf(keys: KeyRange): Uint8Array {
+function firstKeyOf(keys: KeyRange): Uint8Array {
   return keys.kind === 'key' ? keys.key : keys.first
 }
 
 function intervalOf(keys: KeyRange): Interval {
-  const first = firstOf(keys)
-  return { first, end: keys.kind === 'key' ? concatBytes([first, zero]) : keys.end }
+  const first = firstKeyOf(keys)
+  return { first, end: keys.kind === 'key' ? concatBytes([first, zeroByte]) : keys.end }
 }
 
 function isEmpty(keys: KeyRange): boolean {
@@ -433,7 +433,7 @@ function isEmpty(keys: KeyRange): boolean {
 }
 
 function isSameRange(one: KeyRange, other: KeyRange): boolean {
-  if (!bytesEqual(firstOf(one), firstOf(other))) return false
+  if (!bytesEqual(firstKeyOf(one), firstKeyOf(other))) return false
   const [a, b] = [intervalOf(one), intervalOf(other)]
   return extendsTo(a, b.end) && extendsTo(b, a.end)
 }

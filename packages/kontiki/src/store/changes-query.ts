@@ -19,7 +19,7 @@ import { examinedMax, type Watch, type Watches, wholeWatch } from './watch.ts'
 const changesBytesMax = 256 * 1024
 
 /** The size of a change, in addition to its key and its value. */
-const changeBytes = 32
+const changeOverheadBytes = 32
 
 /** The limit of the total length of all bookmark names. It allows tens of thousands of them. */
 const bookmarksLengthMax = 1024 * 1024
@@ -33,11 +33,11 @@ export class Bookmarks {
   #length = 0
 
   get(keys: KeyRange, position: HistoryPosition): Address | undefined {
-    return this.#addresses.get(nameOf(keys, position))
+    return this.#addresses.get(bookmarkKeyOf(keys, position))
   }
 
   set(keys: KeyRange, position: HistoryPosition, address: Address): void {
-    const name = nameOf(keys, position)
+    const name = bookmarkKeyOf(keys, position)
     if (this.#addresses.has(name)) return
     this.#length += name.length
     for (const oldest of this.#addresses.keys()) {
@@ -49,7 +49,7 @@ export class Bookmarks {
   }
 }
 
-function nameOf(keys: KeyRange, { revision, skip }: HistoryPosition): string {
+function bookmarkKeyOf(keys: KeyRange, { revision, skip }: HistoryPosition): string {
   const ends = keys.kind === 'key' ? [keys.key] : [keys.first, keys.end]
   return JSON.stringify([revision, skip, ...ends.map((end) => end && latin1Decode(end))])
 }
@@ -67,17 +67,17 @@ export class ChangesQuery {
   readonly #parts: ChangesParts
   readonly #keys: KeyRange
   readonly #from: HistoryPosition
-  readonly #ready: () => void
+  readonly #onReady: () => void
   readonly #watch: Watch
   readonly #compactRevision: number
-  #reading: Steps<StoreResult> | null = null
+  #readSteps: Steps<StoreResult> | null = null
 
   constructor(parts: ChangesParts, { keys, from }: ChangesRequest, ready: () => void) {
     const { watches } = parts
     this.#parts = parts
     this.#keys = keys
     this.#from = from
-    this.#ready = ready
+    this.#onReady = ready
     this.#watch = watches.open({ ...wholeWatch, keys, fromRevision: from.revision }, ready)
     this.#compactRevision = watches.compactRevision
     watches.onCompaction.add(ready)
@@ -90,11 +90,11 @@ export class ChangesQuery {
    */
   take(): StoreResult | null {
     const isOutdated = this.#parts.watches.compactRevision !== this.#compactRevision
-    if (this.#reading === null && !isOutdated && !this.#watch.seek()) return null
-    this.#reading ??= this.takeAll()
-    const step = this.#reading.next()
+    if (this.#readSteps === null && !isOutdated && !this.#watch.seek()) return null
+    this.#readSteps ??= this.takeAll()
+    const step = this.#readSteps.next()
     if (step.done === true) return step.value
-    this.#ready()
+    this.#onReady()
     return null
   }
 
@@ -103,13 +103,13 @@ export class ChangesQuery {
     const { watches } = this.#parts
     const first = this.#watch.nextRevision
     this.close()
-    if (first < watches.compactRevision) return compacted
+    if (first < watches.compactRevision) return compactedError
     return first === Infinity ? this.#resultUpTo([], watches.revision) : yield* this.#read(first)
   }
 
   close(): void {
     this.#watch.close()
-    this.#parts.watches.onCompaction.delete(this.#ready)
+    this.#parts.watches.onCompaction.delete(this.#onReady)
   }
 
   *#read(first: number): Steps<StoreResult> {
@@ -131,7 +131,7 @@ export class ChangesQuery {
       if (contains(keys, key)) {
         if (revision !== from.revision || skip >= from.skip) {
           const entry = records.entry(address)
-          bytes += key.length + entry.value.length + changeBytes
+          bytes += key.length + entry.value.length + changeOverheadBytes
           if (bytes > bytesMax && changes.length > 0) {
             if (skip > 0) bookmarks.set(keys, { revision, skip }, address)
             return this.#result(changes, { revision, skip })
@@ -142,7 +142,7 @@ export class ChangesQuery {
       }
       if (!pace.spend(1 + workOfBytes(key.length))) continue
       yield
-      if (revision < watches.compactRevision) return compacted
+      if (revision < watches.compactRevision) return compactedError
     }
     // A snapshot may have replaced the records meanwhile.
     return this.#resultUpTo(changes, records === watches.records ? watches.revision : revision)
@@ -159,4 +159,4 @@ export class ChangesQuery {
   }
 }
 
-const compacted: StoreResult = { kind: 'error', code: 'compacted' }
+const compactedError: StoreResult = { kind: 'error', code: 'compacted' }

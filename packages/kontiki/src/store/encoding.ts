@@ -55,7 +55,7 @@ import {
 const putOverheadBytes = 40
 
 /** Shared buffers for encoded requests, which are freed in about the order of their creation. */
-const slab = new Slab()
+const requestSlab = new Slab()
 
 export const codes = {
   range: 1,
@@ -85,7 +85,7 @@ export const codes = {
 } as const
 
 /** The last byte of a query `withExpiries`. In a command, every release rejects this byte. */
-const expiriesMark = 1
+const withExpiriesMarker = 1
 
 type Request = StoreCommand | StoreQuery
 
@@ -95,8 +95,8 @@ export function encodeStoreRequest(request: Request): Uint8Array {
   const writer = new ByteWriter(bytes)
   if (needsTimestamp(request)) writer.raw(timestampRequest)
   writeRequest(writer.byte(formatVersion), request)
-  if ('withExpiries' in request && request.withExpiries) writer.byte(expiriesMark)
-  return writer.finishIn(slab)
+  if ('withExpiries' in request && request.withExpiries) writer.byte(withExpiriesMarker)
+  return writer.finishIn(requestSlab)
 }
 
 /**
@@ -141,7 +141,7 @@ export class BatchWriter {
   }
 
   finish(): Uint8Array {
-    return this.#writer.byte(endOfBatch).finishIn(slab)
+    return this.#writer.byte(endOfBatch).finishIn(requestSlab)
   }
 }
 
@@ -197,7 +197,7 @@ function decodeRequest(bytes: Uint8Array, isQuery: boolean): Request | null {
     reader.remaining === 1 &&
     (request?.kind === 'range' || request?.kind === 'page')
   ) {
-    if (reader.byte() !== expiriesMark) return null
+    if (reader.byte() !== withExpiriesMarker) return null
     Object.assign(request, { withExpiries: true })
   }
   return reader.isComplete ? request : null
@@ -289,21 +289,21 @@ function writePut(writer: ByteWriter, put: PutRequest): void {
 }
 
 /** What an increment does if its key is missing. */
-const ifMissing = { create: 0, createWithTtl: 1, refuse: 2 } as const
+const missingKeyCodes = { create: 0, createWithTtl: 1, refuse: 2 } as const
 
 function writeIncrement(writer: ByteWriter, { key, by, ttlMs, ifExists }: IncrementRequest): void {
   writeSigned(writer.bytes(key), by)
-  if (ifExists) writer.byte(ifMissing.refuse)
-  else if (ttlMs === undefined) writer.byte(ifMissing.create)
-  else writer.byte(ifMissing.createWithTtl).number(ttlMs)
+  if (ifExists) writer.byte(missingKeyCodes.refuse)
+  else if (ttlMs === undefined) writer.byte(missingKeyCodes.create)
+  else writer.byte(missingKeyCodes.createWithTtl).number(ttlMs)
 }
 
 function readIncrement(reader: ByteReader): IncrementRequest {
   const increment = { kind: 'increment', key: reader.bytes(), by: readSigned(reader) } as const
   const choice = reader.byte()
-  if (choice === ifMissing.refuse) return { ...increment, ifExists: true }
-  if (choice === ifMissing.createWithTtl) return { ...increment, ttlMs: readTtl(reader) }
-  if (choice !== ifMissing.create) reader.fail()
+  if (choice === missingKeyCodes.refuse) return { ...increment, ifExists: true }
+  if (choice === missingKeyCodes.createWithTtl) return { ...increment, ttlMs: readTtl(reader) }
+  if (choice !== missingKeyCodes.create) reader.fail()
   return increment
 }
 

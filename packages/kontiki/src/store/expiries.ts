@@ -16,7 +16,7 @@ export const expiryBytes = 160
 const expiriesMax = 8_000_000
 
 /** `hasOverdue` examines at most this many keys for a range. */
-const examinedMax = 1024
+const examinedKeysMax = 1024
 
 /**
  * Removed keys are deleted from the Map in batches of this size. V8 keeps deleted entries in their
@@ -45,13 +45,13 @@ export class Expiries {
   readonly #byKey = new Map<string, HeapNode | null>()
   readonly #removedKeys: string[] = []
   #removedBytes = 0
-  #newest: HeapNode | null = null
+  #newestNode: HeapNode | null = null
   /** While a command is pending: the old expiry of each changed key; Infinity for none. */
   #oldExpiries: Map<string, Milliseconds> | null = null
   /** A binary heap, with the earliest expiry first. */
   readonly #heap: HeapNode[] = []
   /** Counts the keys by their length modulo 256, so that most deletions skip the Map lookup. */
-  readonly #lengthCounts = new Uint32Array(256)
+  readonly #countsByKeyLength = new Uint32Array(256)
   #bytes = 0
 
   get size(): number {
@@ -76,7 +76,7 @@ export class Expiries {
   /** Returns all expiries. Later changes do not affect the list. */
   capture(): Expiry[] {
     const all: Expiry[] = []
-    for (let node = this.#newest; node !== null; node = node.older) all.push(node)
+    for (let node = this.#newestNode; node !== null; node = node.older) all.push(node)
     return all.reverse()
   }
 
@@ -101,20 +101,20 @@ export class Expiries {
 
   /** Adds the expiry of a key that has none. */
   add({ key, dateMs }: Expiry): void {
-    const node = { key, dateMs, position: this.#heap.length, older: this.#newest, newer: null }
+    const node = { key, dateMs, position: this.#heap.length, older: this.#newestNode, newer: null }
     if (this.#oldExpiries?.has(key) === false) this.#oldExpiries.set(key, Infinity)
-    if (this.#newest !== null) this.#newest.newer = node
-    this.#newest = node
+    if (this.#newestNode !== null) this.#newestNode.newer = node
+    this.#newestNode = node
     this.#byKey.set(key, node)
     this.#heap.push(node)
-    this.#count(key, 1)
+    this.#updateTotals(key, 1)
     this.#restoreHeapOrder(node)
   }
 
   /** Removes the expiry of a key, if the key has one. */
   delete(key: Uint8Array): void {
     const node =
-      this.#lengthCounts[key.length % 256] === 0 ? null : this.#byKey.get(latin1Decode(key))
+      this.#countsByKeyLength[key.length % 256] === 0 ? null : this.#byKey.get(latin1Decode(key))
     if (node) this.#remove(node)
   }
 
@@ -136,7 +136,7 @@ export class Expiries {
     for (const position of positions) {
       const node = this.#heap[position]
       if (node === undefined || node.dateMs > dateMs) continue
-      if (++examined > examinedMax || contains(keys, latin1Encode(node.key))) return true
+      if (++examined > examinedKeysMax || contains(keys, latin1Encode(node.key))) return true
       positions.push(2 * position + 1, 2 * position + 2)
     }
     return false
@@ -148,19 +148,20 @@ export class Expiries {
     const { older, newer } = node
     if (older !== null) older.newer = newer
     if (newer !== null) newer.older = older
-    else this.#newest = older
+    else this.#newestNode = older
     // Clear the links, so that a snapshot that holds this node does not keep others in memory.
     node.older = node.newer = null
-    this.#count(node.key, -1)
+    this.#updateTotals(node.key, -1)
     const last = this.#heap.pop() as HeapNode
     if (last === node) return
-    this.#place(last, node.position)
+    this.#setHeapPosition(last, node.position)
     this.#restoreHeapOrder(last)
   }
 
-  #count({ length }: string, change: 1 | -1): void {
+  #updateTotals({ length }: string, change: 1 | -1): void {
     this.#bytes += change * (expiryBytes + length)
-    this.#lengthCounts[length % 256] = (this.#lengthCounts[length % 256] as number) + change
+    this.#countsByKeyLength[length % 256] =
+      (this.#countsByKeyLength[length % 256] as number) + change
   }
 
   #markRemoved(key: string): void {
@@ -181,23 +182,23 @@ export class Expiries {
       const { position } = node
       const parent = position === 0 ? undefined : heap[(position - 1) >>> 1]
       const [left, right] = [heap[2 * position + 1], heap[2 * position + 2]]
-      const child = left && right && precedes(right, left) ? right : left
+      const child = left && right && expiresBefore(right, left) ? right : left
       let other: HeapNode
-      if (parent !== undefined && precedes(node, parent)) other = parent
-      else if (child !== undefined && precedes(child, node)) other = child
+      if (parent !== undefined && expiresBefore(node, parent)) other = parent
+      else if (child !== undefined && expiresBefore(child, node)) other = child
       else return
-      this.#place(node, other.position)
-      this.#place(other, position)
+      this.#setHeapPosition(node, other.position)
+      this.#setHeapPosition(other, position)
     }
   }
 
-  #place(node: HeapNode, position: number): void {
+  #setHeapPosition(node: HeapNode, position: number): void {
     node.position = position
     this.#heap[position] = node
   }
 }
 
 /** Orders by time, then by key, so that all servers delete keys in the same order. */
-function precedes(one: Expiry, other: Expiry): boolean {
+function expiresBefore(one: Expiry, other: Expiry): boolean {
   return one.dateMs === other.dateMs ? one.key < other.key : one.dateMs < other.dateMs
 }

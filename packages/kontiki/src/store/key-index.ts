@@ -51,14 +51,14 @@ export class KeyIndex {
 
   /* The result of the last search, because a key is often read and then set. */
   #searchedKey: Uint8Array | null = null
-  #leafAt = 0
+  #leafIndex = 0
   /** The position of the key in its leaf, or that of the next higher key. */
   #position = 0
   #isFound = false
   /** The longest prefix that the searched key shares with a key of its leaf. */
-  #common = 0
+  #commonPrefixLength = 0
   /** Whether that longest prefix is shared with the key before `#position`. */
-  #isAbove = false
+  #isClosestKeyBefore = false
 
   /** Tests use small leaves. */
   constructor(records: Records, keysMax: number = leafKeysMax) {
@@ -69,32 +69,32 @@ export class KeyIndex {
 
   /** Returns the address of a key's latest record; 0 if there is none. */
   find(key: Uint8Array): Address {
-    if (this.#wasFound(key)) this.#searchedKey = key
+    if (this.#isLastFoundKey(key)) this.#searchedKey = key
     else this.#search(key)
     return this.#isFound ? this.#foundAddress : 0
   }
 
   /** Adds a key, or replaces the address of its latest record. */
   set(key: Uint8Array, address: Address): void {
-    if (this.#searchedKey !== key && !this.#wasFound(key)) this.#search(key)
+    if (this.#searchedKey !== key && !this.#isLastFoundKey(key)) this.#search(key)
     if (!this.#isFound) {
       this.#insert(key, address)
       return
     }
-    const leaf = this.#leaves[this.#leafAt] as Leaf
-    leaf.existing -= this.#existing(leaf.addresses[this.#position] as number)
+    const leaf = this.#leaves[this.#leafIndex] as Leaf
+    leaf.existing -= this.#liveKeyCount(leaf.addresses[this.#position] as number)
     leaf.addresses[this.#position] = address
-    this.#count(leaf, address)
+    this.#addToLeafStats(leaf, address)
   }
 
   delete(key: Uint8Array): void {
     this.#search(key)
     if (!this.#isFound) return
     this.#searchedKey = null
-    const leaf = this.#leaves[this.#leafAt] as Leaf
+    const leaf = this.#leaves[this.#leafIndex] as Leaf
     const { addresses, commons, branches } = leaf
     const at = this.#position
-    leaf.existing -= this.#existing(addresses[at] as number)
+    leaf.existing -= this.#liveKeyCount(addresses[at] as number)
     // The next key now follows the one before this key, with which it may have less in common.
     const next = at + 1
     if ((commons[next] as number) > (commons[at] as number)) {
@@ -103,7 +103,7 @@ export class KeyIndex {
     }
     for (const fields of [addresses, commons, branches]) fields.copyWithin(at, next, leaf.count)
     leaf.count -= 1
-    this.#shrink(leaf)
+    this.#removeOrMergeLeaf(leaf)
   }
 
   /**
@@ -116,12 +116,12 @@ export class KeyIndex {
     let lastPosition = 0
     if (end !== null) {
       this.#search(end)
-      lastLeaf = this.#leafAt
+      lastLeaf = this.#leafIndex
       lastPosition = this.#position
     }
     this.#search(first)
     let start = this.#position
-    for (let at = this.#leafAt; at <= lastLeaf && at < leaves.length; at++) {
+    for (let at = this.#leafIndex; at <= lastLeaf && at < leaves.length; at++) {
       const leaf = leaves[at] as Leaf
       const stop = at === lastLeaf ? lastPosition : leaf.count
       if (start < stop) yield { leaf, start, end: stop }
@@ -130,12 +130,13 @@ export class KeyIndex {
   }
 
   get #foundAddress(): Address {
-    return (this.#leaves[this.#leafAt] as Leaf).addresses[this.#position] as number
+    return (this.#leaves[this.#leafIndex] as Leaf).addresses[this.#position] as number
   }
 
   /** Whether the last search has found this key. Transactions often use a key several times. */
-  #wasFound(key: Uint8Array): boolean {
-    if (!this.#isFound || this.#searchedKey === null || this.#common !== key.length) return false
+  #isLastFoundKey(key: Uint8Array): boolean {
+    if (!this.#isFound || this.#searchedKey === null || this.#commonPrefixLength !== key.length)
+      return false
     return this.#records.commonKeyLength(this.#foundAddress, key) === key.length
   }
 
@@ -162,7 +163,7 @@ export class KeyIndex {
       }
     }
     this.#searchedKey = key
-    this.#leafAt = low - 1
+    this.#leafIndex = low - 1
     this.#searchLeaf(this.#leaves[low - 1] as Leaf, key)
   }
 
@@ -182,11 +183,11 @@ export class KeyIndex {
     const common = this.#records.commonKeyLength(address, key)
     const theirs = this.#records.keyByte(address, common)
     const own = byteAt(key, common)
-    this.#common = common
+    this.#commonPrefixLength = common
     this.#isFound = theirs === own
-    this.#isAbove = own > theirs
+    this.#isClosestKeyBefore = own > theirs
     let position = nearest
-    if (this.#isAbove) {
+    if (this.#isClosestKeyBefore) {
       position += 1
       while (position < count && (commons[position] as number) > common) position++
     } else if (!this.#isFound) {
@@ -197,55 +198,58 @@ export class KeyIndex {
 
   /** Inserts a key at the position that was searched. */
   #insert(key: Uint8Array, address: Address): void {
-    if ((this.#leaves[this.#leafAt] as Leaf).count === this.#leafKeysMax) {
+    if ((this.#leaves[this.#leafIndex] as Leaf).count === this.#leafKeysMax) {
       this.#split(key)
       this.#search(key)
     }
-    const leaf = this.#leaves[this.#leafAt] as Leaf
+    const leaf = this.#leaves[this.#leafIndex] as Leaf
     const { addresses, commons, branches, count } = leaf
     const at = this.#position
     for (const fields of [addresses, commons, branches]) fields.copyWithin(at + 1, at, count)
     addresses[at] = address
-    if (this.#isAbove) {
-      commons[at] = this.#common
+    if (this.#isClosestKeyBefore) {
+      commons[at] = this.#commonPrefixLength
     } else if (at < count) {
       // The new key inherits the common prefix that the next key had with its predecessor.
-      commons[at + 1] = this.#common
-      branches[at + 1] = this.#records.keyByte(addresses[at + 1] as number, this.#common)
+      commons[at + 1] = this.#commonPrefixLength
+      branches[at + 1] = this.#records.keyByte(
+        addresses[at + 1] as number,
+        this.#commonPrefixLength,
+      )
     }
     if (at > 0) branches[at] = key[commons[at] as number] as number
     leaf.count += 1
     this.#searchedKey = null
-    this.#count(leaf, address)
+    this.#addToLeafStats(leaf, address)
   }
 
   /** Makes room for a new key in the leaf that was searched. */
   #split(key: Uint8Array): void {
-    const leaf = this.#leaves[this.#leafAt] as Leaf
+    const leaf = this.#leaves[this.#leafIndex] as Leaf
     // A key after the end starts a new leaf, so that ascending inserts leave full leaves.
     const isLast = this.#position === leaf.count
     const middle = isLast ? leaf.count : leaf.count >>> 1
     const first = isLast ? key : this.#records.key(leaf.addresses[middle] as number)
-    const common = isLast ? this.#common : (leaf.commons[middle] as number)
+    const common = isLast ? this.#commonPrefixLength : (leaf.commons[middle] as number)
     const upper = new Leaf(this.#leafKeysMax)
-    this.#leaves.splice(this.#leafAt + 1, 0, upper)
+    this.#leaves.splice(this.#leafIndex + 1, 0, upper)
     // The bound is the shortest prefix of the key that is above the previous key.
-    this.#lowerBounds.splice(this.#leafAt + 1, 0, first.slice(0, common + 1))
+    this.#lowerBounds.splice(this.#leafIndex + 1, 0, first.slice(0, common + 1))
     upper.addresses.set(leaf.addresses.subarray(middle))
     upper.commons.set(leaf.commons.subarray(middle))
     upper.branches.set(leaf.branches.subarray(middle))
     upper.count = leaf.count - middle
     leaf.count = middle
-    for (const half of [leaf, upper]) this.#recount(half)
+    for (const half of [leaf, upper]) this.#recomputeLeafStats(half)
   }
 
   /** Removes a leaf without keys, and joins small ones. */
-  #shrink(leaf: Leaf): void {
+  #removeOrMergeLeaf(leaf: Leaf): void {
     const leaves = this.#leaves
-    const following = leaves[this.#leafAt + 1]
+    const following = leaves[this.#leafIndex + 1]
     if (leaf.count === 0 && leaves.length > 1) {
-      leaves.splice(this.#leafAt, 1)
-      this.#lowerBounds.splice(this.#leafAt, 1)
+      leaves.splice(this.#leafIndex, 1)
+      this.#lowerBounds.splice(this.#leafIndex, 1)
       this.#lowerBounds[0] = noBytes
     } else if (following !== undefined && 2 * (leaf.count + following.count) < this.#leafKeysMax) {
       const { count } = leaf
@@ -257,23 +261,23 @@ export class KeyIndex {
       leaf.commons[count] = common
       leaf.branches[count] = key[common] as number
       leaf.count += following.count
-      leaves.splice(this.#leafAt + 1, 1)
-      this.#lowerBounds.splice(this.#leafAt + 1, 1)
-      this.#recount(leaf)
+      leaves.splice(this.#leafIndex + 1, 1)
+      this.#lowerBounds.splice(this.#leafIndex + 1, 1)
+      this.#recomputeLeafStats(leaf)
     }
   }
 
-  #recount(leaf: Leaf): void {
+  #recomputeLeafStats(leaf: Leaf): void {
     leaf.existing = 0
-    for (let at = 0; at < leaf.count; at++) this.#count(leaf, leaf.addresses[at] as number)
+    for (let at = 0; at < leaf.count; at++) this.#addToLeafStats(leaf, leaf.addresses[at] as number)
   }
 
-  #count(leaf: Leaf, address: Address): void {
-    leaf.existing += this.#existing(address)
+  #addToLeafStats(leaf: Leaf, address: Address): void {
+    leaf.existing += this.#liveKeyCount(address)
     leaf.newestRevision = Math.max(leaf.newestRevision, this.#records.modRevision(address))
   }
 
-  #existing(address: Address): number {
+  #liveKeyCount(address: Address): number {
     return this.#records.createRevision(address) === 0 ? 0 : 1
   }
 }

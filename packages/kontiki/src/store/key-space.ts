@@ -28,9 +28,9 @@ interface Scan {
 export class KeySpace {
   readonly records: Records
   readonly #index: KeyIndex
-  #count = 0
+  #keyCount = 0
   /** The number of active readers for each compaction revision, in ascending order. */
-  readonly #readers = new Map<number, number>()
+  readonly #readersByRevision = new Map<number, number>()
 
   constructor(blockUnits: number, leafKeys: number) {
     this.records = new Records(blockUnits)
@@ -39,7 +39,7 @@ export class KeySpace {
 
   /** The number of existing keys, after the pending changes. */
   get count(): number {
-    return this.#count
+    return this.#keyCount
   }
 
   /** Returns a key's latest record, which can be a deletion or pending; 0 if there is none. */
@@ -55,20 +55,20 @@ export class KeySpace {
   /** Returns a key's record before the pending changes; 0 if it does not exist. */
   published(key: Uint8Array, revision: number): Address {
     const latest = this.latest(key)
-    const isPending = this.#isLater(latest, revision)
+    const isPending = this.#isModifiedAfter(latest, revision)
     return this.existing(isPending ? this.records.beforeRevisionOf(latest) : latest)
   }
 
   /** Records a change. `latest` is the key's latest record; 0 if there is none. */
   append(entry: KeyValue, latest: Address): void {
-    if (entry.createRevision !== 0) this.#count += 1
-    if (this.existing(latest) !== 0) this.#count -= 1
+    if (entry.createRevision !== 0) this.#keyCount += 1
+    if (this.existing(latest) !== 0) this.#keyCount -= 1
     this.#index.set(entry.key, this.records.append(entry, latest))
   }
 
   /** Runs a reader, and keeps the history from `compactRevision` in memory until it has ended. */
   *keeping<Result>(compactRevision: number, reader: Steps<Result>): Steps<Result> {
-    const readers = this.#readers
+    const readers = this.#readersByRevision
     readers.set(compactRevision, (readers.get(compactRevision) ?? 0) + 1)
     try {
       return yield* reader
@@ -109,7 +109,7 @@ export class KeySpace {
     if (keys.kind === 'key') {
       if (pace.spend(4)) yield
       let address = this.#recordAsOf(this.latest(keys.key), revision, pace)
-      while (this.#isLater(address, revision)) {
+      while (this.#isModifiedAfter(address, revision)) {
         yield
         address = this.#recordAsOf(address, revision, pace)
       }
@@ -144,7 +144,7 @@ export class KeySpace {
         const latest = leaf.addresses[at] as Address
         if (isOver) return records.key(latest)
         const address = this.#recordAsOf(scan.resumed || latest, revision, pace)
-        if (this.#isLater(address, revision)) {
+        if (this.#isModifiedAfter(address, revision)) {
           scan.resumed = address
           return records.key(latest)
         }
@@ -166,19 +166,19 @@ export class KeySpace {
    */
   #recordAsOf(from: Address, revision: number, pace: Pace): Address {
     let address = from
-    while (this.#isLater(address, revision)) {
+    while (this.#isModifiedAfter(address, revision)) {
       address = this.records.previous(address)
-      if (this.#isLater(address, revision) && pace.spend(1)) break
+      if (this.#isModifiedAfter(address, revision) && pace.spend(1)) break
     }
     return address
   }
 
-  #isLater(address: Address, revision: number): boolean {
+  #isModifiedAfter(address: Address, revision: number): boolean {
     return address !== 0 && this.records.modRevision(address) > revision
   }
 
   /** Returns the highest compaction revision whose deleted history no reader needs. */
   #reclaimableRevision(compactRevision: number): number {
-    return this.#readers.keys().next().value ?? compactRevision
+    return this.#readersByRevision.keys().next().value ?? compactRevision
   }
 }

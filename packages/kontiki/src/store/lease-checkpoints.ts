@@ -14,16 +14,16 @@ import type { CheckpointCommand } from './requests.ts'
 export const checkpointsFeature = 'leaseCheckpoints'
 
 /** The time between two passes over all leases, and the least that a checkpoint must save. */
-const sweepMs: Milliseconds = 60_000
+const sweepIntervalMs: Milliseconds = 60_000
 
 /**
  * A lease gets a checkpoint only after this fraction of its TTL is used. `store.lease` retries a
  * refused renewal after half of that time, so the retry comes before the next checkpoint.
  */
-const savedShareMin = 0.1
+const elapsedTtlShareMin = 0.1
 
 /** The most leases that are examined for one command. */
-const examinedMax = 4096
+const examinedLeasesMax = 4096
 
 /** How long the leader waits for a checkpoint command to be applied before it sends another. */
 const roundTimeoutMs: Milliseconds = 1000
@@ -43,7 +43,7 @@ export class LeaseCheckpoints {
   #nextSweepMs: Milliseconds = 0
   #nextCommandMs: Milliseconds = 0
   /** The leases with a checkpoint that was proposed in this round, and may still be applied. */
-  readonly #proposed = new Set<bigint>()
+  readonly #proposedLeaseIds = new Set<bigint>()
   /** The leases whose renewal waits for the removal of a checkpoint. */
   readonly #awaitingRemoval = new Set<bigint>()
 
@@ -56,7 +56,7 @@ export class LeaseCheckpoints {
     this.#sweep = null
     this.#nextSweepMs = 0
     this.#nextCommandMs = 0
-    this.#proposed.clear()
+    this.#proposedLeaseIds.clear()
     this.#awaitingRemoval.clear()
   }
 
@@ -67,7 +67,7 @@ export class LeaseCheckpoints {
 
   /** A lease may be renewed only without a checkpoint. If it has one, schedules its deletion. */
   allowsRenewal({ leaseId, checkpointSeconds }: Lease): boolean {
-    if (checkpointSeconds === 0 && !this.#proposed.has(leaseId)) return true
+    if (checkpointSeconds === 0 && !this.#proposedLeaseIds.has(leaseId)) return true
     this.#awaitingRemoval.add(leaseId)
     return false
   }
@@ -79,12 +79,12 @@ export class LeaseCheckpoints {
     const checkpoints: [bigint, number][] = []
     for (const leaseId of this.#awaitingRemoval) {
       this.#awaitingRemoval.delete(leaseId)
-      if (checkpoints.push([leaseId, 0]) === examinedMax) break
+      if (checkpoints.push([leaseId, 0]) === examinedLeasesMax) break
     }
-    for (let left = examinedMax; left > 0 && this.#sweep !== null; left--) {
+    for (let left = examinedLeasesMax; left > 0 && this.#sweep !== null; left--) {
       const next = this.#sweep.next()
       if (next.done === true) this.#sweep = null
-      else this.#examine(next.value, checkpoints)
+      else this.#examineLease(next.value, checkpoints)
     }
     if (checkpoints.length === 0 && !this.#isSweepDue(leases)) return null
     this.#nextCommandMs = timeMs + roundTimeoutMs
@@ -100,25 +100,26 @@ export class LeaseCheckpoints {
       if (lease !== undefined && lease.grantRound < this.round) lease.checkpointSeconds = seconds
     }
     this.round += 1
-    this.#proposed.clear()
+    this.#proposedLeaseIds.clear()
     this.#nextCommandMs = 0
     // Start a pass only after a command of this leader's term, when all earlier ones are applied.
     if (term !== this.#clock.term || !this.#isSweepDue(leases)) return
     this.#sweep = leases.values()
-    this.#nextSweepMs = this.#clock.timeMs + sweepMs
+    this.#nextSweepMs = this.#clock.timeMs + sweepIntervalMs
   }
 
   #isSweepDue(leases: Leases): boolean {
     return this.#sweep === null && leases.size > 0 && this.#clock.timeMs >= this.#nextSweepMs
   }
 
-  #examine(lease: Lease, checkpoints: [bigint, number][]): void {
+  #examineLease(lease: Lease, checkpoints: [bigint, number][]): void {
     const { leaseId, ttlSeconds, checkpointSeconds } = lease
     if (checkpointSeconds > 0) this.#clock.shorten(lease, checkpointSeconds)
     const seconds = Math.max(1, Math.ceil((this.#clock.remainingMs(lease) ?? 0) / 1000))
-    const isWorthIt = ttlSeconds - seconds >= Math.max(sweepMs / 1000, savedShareMin * ttlSeconds)
+    const isWorthIt =
+      ttlSeconds - seconds >= Math.max(sweepIntervalMs / 1000, elapsedTtlShareMin * ttlSeconds)
     if (!isWorthIt || seconds === checkpointSeconds) return
     checkpoints.push([leaseId, seconds])
-    this.#proposed.add(leaseId)
+    this.#proposedLeaseIds.add(leaseId)
   }
 }

@@ -10,16 +10,16 @@
 import type { Milliseconds, Term } from '../raft/index.ts'
 
 /** The maximum time that one call of `tick` counts against the leases. */
-const stepMaxMs: Milliseconds = 500
+const tickElapsedMaxMs: Milliseconds = 500
 
 /** Timers are grouped by deadline into slots of this length, as in a timing wheel. */
 const slotMs: Milliseconds = 100
 
 /** The most timers that one call of `tick` starts, and the most that it examines. */
-const examinedMax = 16_384
+const timersPerTickMax = 16_384
 
 /** After this time `tick` returns a lease again, in case the first command was lost. */
-const repeatMs: Milliseconds = 5000
+const expiryRetryMs: Milliseconds = 5000
 
 /** The fields of a lease that `LeaseClock` uses. */
 export class Timer {
@@ -42,12 +42,12 @@ export class LeaseClock {
   /** The term in which this server leads; null on a follower. */
   #term: Term | null = null
   /** A counter that increases at each change of role, and so invalidates all timers at once. */
-  #period = 1
+  #roleEpoch = 1
   #timeMs: Milliseconds = 0
   #leadsSinceMs: Milliseconds = 0
   #lastTickMs: Milliseconds | null = null
   /** Iterates over the leases whose timers this leader has yet to start; null when all run. */
-  #unstarted: Iterator<Timer> | null = null
+  #unstartedTimers: Iterator<Timer> | null = null
   /**
    * The timers, by the slot in which each must be examined. A renewal does not move its timer,
    * which keeps renewals cheap.
@@ -66,7 +66,7 @@ export class LeaseClock {
 
   /** Whether the last `tick` has left work for the next one. */
   get isBehind(): boolean {
-    return this.#unstarted !== null || this.#examinedSlot < Math.floor(this.#timeMs / slotMs)
+    return this.#unstartedTimers !== null || this.#examinedSlot < Math.floor(this.#timeMs / slotMs)
   }
 
   /**
@@ -75,10 +75,10 @@ export class LeaseClock {
    */
   lead(term: Term | null, leases: Iterator<Timer>): void {
     this.#term = term
-    this.#period += 1
+    this.#roleEpoch += 1
     this.#leadsSinceMs = this.#timeMs
     this.#slots = new Map()
-    this.#unstarted = term === null ? null : leases
+    this.#unstartedTimers = term === null ? null : leases
   }
 
   granted(timer: Timer): void {
@@ -86,7 +86,7 @@ export class LeaseClock {
   }
 
   ended(timer: Timer): void {
-    if (timer.period !== this.#period) return
+    if (timer.period !== this.#roleEpoch) return
     // The timer would otherwise stay in memory for the rest of its TTL, which can be years.
     const timers = this.#slots.get(timer.slot) as Timer[]
     const last = timers.pop() as Timer
@@ -98,15 +98,15 @@ export class LeaseClock {
 
   /** Renews a lease; returns false if it has expired. Only for the leader. */
   renew(timer: Timer): boolean {
-    if (this.#started(timer).deadlineMs <= this.#timeMs) return false
+    if (this.#ensureStarted(timer).deadlineMs <= this.#timeMs) return false
     timer.deadlineMs = deadlineOf(timer, this.#timeMs)
     return true
   }
 
   /** Makes a lease expire in `seconds` at the latest. Only for the leader. */
   shorten(timer: Timer, seconds: number): void {
-    const deadlineMs = this.#timeMs + stepMaxMs + 1000 * seconds
-    if (this.#started(timer).deadlineMs <= deadlineMs) return
+    const deadlineMs = this.#timeMs + tickElapsedMaxMs + 1000 * seconds
+    if (this.#ensureStarted(timer).deadlineMs <= deadlineMs) return
     this.ended(timer)
     timer.deadlineMs = deadlineMs
     this.#schedule(timer, deadlineMs)
@@ -115,7 +115,7 @@ export class LeaseClock {
   /** Returns the minimum remaining time of a lease; null if this server does not lead. */
   remainingMs(timer: Timer): Milliseconds | null {
     if (this.#term === null) return null
-    return Math.max(0, this.#started(timer).deadlineMs - stepMaxMs - this.#timeMs)
+    return Math.max(0, this.#ensureStarted(timer).deadlineMs - tickElapsedMaxMs - this.#timeMs)
   }
 
   /** Does not count the time since the last tick, in which no renewal could be answered. */
@@ -129,24 +129,24 @@ export class LeaseClock {
     const now = Math.floor(nowMs)
     const elapsedMs = now - (this.#lastTickMs ?? now)
     this.#lastTickMs = now
-    this.#timeMs += Math.min(Math.max(elapsedMs, 0), stepMaxMs)
-    for (let started = 0; started < examinedMax && this.#unstarted !== null; started++) {
-      const next = this.#unstarted.next()
-      if (next.done === true) this.#unstarted = null
-      else this.#started(next.value)
+    this.#timeMs += Math.min(Math.max(elapsedMs, 0), tickElapsedMaxMs)
+    for (let started = 0; started < timersPerTickMax && this.#unstartedTimers !== null; started++) {
+      const next = this.#unstartedTimers.next()
+      if (next.done === true) this.#unstartedTimers = null
+      else this.#ensureStarted(next.value)
     }
     const expired: bigint[] = []
-    for (let examined = 0; examined < examinedMax && expired.length < wanted; examined++) {
-      const timer = this.#takeDue()
+    for (let examined = 0; examined < timersPerTickMax && expired.length < wanted; examined++) {
+      const timer = this.#takeDueTimer()
       if (timer === null) break
       const isOver = timer.deadlineMs <= this.#timeMs
       if (isOver) expired.push(timer.leaseId)
-      this.#schedule(timer, isOver ? this.#timeMs + repeatMs : timer.deadlineMs)
+      this.#schedule(timer, isOver ? this.#timeMs + expiryRetryMs : timer.deadlineMs)
     }
     return expired
   }
 
-  #takeDue(): Timer | null {
+  #takeDueTimer(): Timer | null {
     for (; this.#examinedSlot < Math.floor(this.#timeMs / slotMs); this.#examinedSlot++) {
       const timer = this.#slots.get(this.#examinedSlot + 1)?.pop()
       if (timer !== undefined) return timer
@@ -156,13 +156,13 @@ export class LeaseClock {
   }
 
   /** Returns the timer, after starting it if this leader has not done so yet. */
-  #started(timer: Timer): Timer {
-    if (timer.period !== this.#period) this.#start(timer, this.#leadsSinceMs)
+  #ensureStarted(timer: Timer): Timer {
+    if (timer.period !== this.#roleEpoch) this.#start(timer, this.#leadsSinceMs)
     return timer
   }
 
   #start(timer: Timer, fromMs: Milliseconds): void {
-    timer.period = this.#period
+    timer.period = this.#roleEpoch
     timer.deadlineMs = deadlineOf(timer, fromMs)
     this.#schedule(timer, timer.deadlineMs)
   }
@@ -175,7 +175,7 @@ export class LeaseClock {
   }
 }
 
-/** Returns a lease's deadline. It adds `stepMaxMs`, as the next tick also counts earlier time. */
+/** Returns a lease's deadline, plus `tickElapsedMaxMs`: the next tick also counts earlier time. */
 function deadlineOf({ ttlSeconds }: Timer, fromMs: Milliseconds): Milliseconds {
-  return fromMs + stepMaxMs + 1000 * ttlSeconds
+  return fromMs + tickElapsedMaxMs + 1000 * ttlSeconds
 }

@@ -111,7 +111,7 @@ export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps
 }
 
 /** Sorting and searching one key of a lease costs as much as scanning this many index keys. */
-const keysPassedPerSearch = 8
+const searchToScanCostRatio = 8
 
 /** Visits the latest record of each key of a lease, in order. No changes may be pending. */
 export function* visitKeys(
@@ -121,7 +121,7 @@ export function* visitKeys(
   pace: Pace,
   visit: (address: Address) => void,
 ): Steps<void> {
-  if ((lease.keys?.size ?? 0) * keysPassedPerSearch <= space.count) {
+  if ((lease.keys?.size ?? 0) * searchToScanCostRatio <= space.count) {
     for (const key of yield* attachedKeys(lease, space.records, pace)) {
       visit(space.latest(key))
       if (pace.spend(4)) yield

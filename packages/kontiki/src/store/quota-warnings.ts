@@ -3,15 +3,15 @@ import type { Milliseconds } from '../raft/index.ts'
 import type { StoreStats } from './requests.ts'
 
 /** A store is nearly full at this fraction of the quota. */
-const nearlyFull = 0.8
+const nearlyFullShare = 0.8
 
 /** A warning is repeated only if its cause has been absent for this time. */
-const quietMs = 60_000
+const repeatAfterAbsenceMs = 60_000
 
 export class QuotaWarnings {
   readonly #keepsHistory: boolean
   /** For each code: when its cause was last present. */
-  readonly #seenAtMs = new Map<string, Milliseconds>()
+  readonly #causeSeenAtMs = new Map<string, Milliseconds>()
 
   /** `keepsHistory`: the history is never compacted, so it counts as used space. */
   constructor(keepsHistory: boolean) {
@@ -21,10 +21,10 @@ export class QuotaWarnings {
   check(nowMs: Milliseconds, stats: StoreStats, warn: (code: string, text: string) => void): void {
     const { bytes, historyBytes, quotaBytes, isFull } = stats
     const lastingBytes = this.#keepsHistory ? bytes : bytes - historyBytes
-    if (!isFull && lastingBytes < nearlyFull * quotaBytes) return
+    if (!isFull && lastingBytes < nearlyFullShare * quotaBytes) return
     const code = isFull ? 'STORE_FULL' : 'STORE_NEARLY_FULL'
-    const isNew = nowMs - (this.#seenAtMs.get(code) ?? -Infinity) > quietMs
-    this.#seenAtMs.set(code, nowMs)
+    const isNew = nowMs - (this.#causeSeenAtMs.get(code) ?? -Infinity) > repeatAfterAbsenceMs
+    this.#causeSeenAtMs.set(code, nowMs)
     if (!isNew) return
     const state = isFull ? 'is full, and rejects puts and new locks' : 'is nearly full'
     const size = `${Math.floor((100 * bytes) / quotaBytes)} % of its ${quotaBytes} bytes are used`

@@ -31,14 +31,14 @@ export function* readRange(
   const { records } = space
   const wanted = request.limit || Infinity
   const asOf = request.revision === 0 ? revision : request.revision
-  if (wantsOneByAge(request)) {
+  if (wantsOldestOrNewest(request)) {
     return { kind: 'range', revision, ...(yield* findOldestOrNewest(space, request, asOf, pace)) }
   }
-  const [needsAll, hasBounds] = [isSorted(request), isBounded(request)]
+  const [needsAll, hasBounds] = [isSorted(request), hasRevisionBounds(request)]
   let entries = new Selection(request.keysOnly)
   let more = false
   const visit = (address: Address): boolean => {
-    if (hasBounds && !isWithinBounds(request, records, address)) return true
+    if (hasBounds && !isWithinRevisionBounds(request, records, address)) return true
     more = entries.length >= wanted
     if (more && !needsAll) return false
     entries.add(records, address)
@@ -50,18 +50,18 @@ export function* readRange(
 }
 
 /** Whether a range asks for its oldest or newest key, as each waiter of a lock does. */
-function wantsOneByAge({ limit, sortBy, countOnly, sortsFirstKeys }: RangeRequest): boolean {
+function wantsOldestOrNewest({ limit, sortBy, countOnly, sortsFirstKeys }: RangeRequest): boolean {
   return limit === 1 && sortBy === 'createRevision' && !countOnly && sortsFirstKeys !== true
 }
 
 /** Finds the oldest or newest key of a range in one pass, without sorting. */
 function* findOldestOrNewest(space: KeySpace, request: RangeRequest, asOf: number, pace: Pace) {
   const { records } = space
-  const [sign, hasBounds] = [request.descending ? -1 : 1, isBounded(request)]
+  const [sign, hasBounds] = [request.descending ? -1 : 1, hasRevisionBounds(request)]
   const entries = new Selection(request.keysOnly)
   let [lowest, matches] = [Infinity, 0]
   const visit = (address: Address): boolean => {
-    if (hasBounds && !isWithinBounds(request, records, address)) return true
+    if (hasBounds && !isWithinRevisionBounds(request, records, address)) return true
     const rank = sign * records.createRevision(address)
     matches += 1
     if (rank >= lowest) return true
@@ -99,7 +99,7 @@ export function holdsAtOnce({ space, revision, pace }: View, condition: Conditio
   if (latest !== 0 && space.records.modRevision(latest) > revision) return null
   if (space.existing(latest) === 0) return holdsForMissingKey(condition)
   pace.add(workOf(condition))
-  return isSatisfied(condition.comparison, orderOf(condition, space.records, latest))
+  return isSatisfied(condition.comparison, compareWithOperand(condition, space.records, latest))
 }
 
 /** Whether a condition is true for all its keys. */
@@ -110,7 +110,10 @@ export function* conditionHolds(
   let isTrueSoFar = true
   const visit = (address: Address): boolean => {
     pace.add(workOf(condition))
-    isTrueSoFar = isSatisfied(condition.comparison, orderOf(condition, space.records, address))
+    isTrueSoFar = isSatisfied(
+      condition.comparison,
+      compareWithOperand(condition, space.records, address),
+    )
     return isTrueSoFar
   }
   const count = yield* space.scan(condition.keys, revision, visit, false, pace)
@@ -128,7 +131,7 @@ function holdsForMissingKey(condition: Condition): boolean {
 }
 
 /** Compares a key's field with the operand. Only a value needs the whole entry. */
-function orderOf(condition: Condition, records: Records, address: Address): number {
+function compareWithOperand(condition: Condition, records: Records, address: Address): number {
   switch (condition.target) {
     case 'value':
       return compareBytes(records.entry(address).value, condition.operand)
@@ -159,7 +162,7 @@ export function compare<T extends number | bigint>(a: T, b: T): number {
 
 /** Whether a range returns its first keys in their order, without filters. */
 export function isPlainRange(request: RangeRequest): boolean {
-  return !isSorted(request) && !isBounded(request) && !request.countOnly
+  return !isSorted(request) && !hasRevisionBounds(request) && !request.countOnly
 }
 
 /** Returns the maximum number of keys to read for a range. */
@@ -172,12 +175,16 @@ function isSorted({ sortBy, descending }: RangeRequest): boolean {
   return sortBy !== 'key' || descending
 }
 
-function isBounded(request: RangeRequest): boolean {
+function hasRevisionBounds(request: RangeRequest): boolean {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request
   return minModRevision + maxModRevision + minCreateRevision + maxCreateRevision > 0
 }
 
-function isWithinBounds(request: RangeRequest, records: Records, address: Address): boolean {
+function isWithinRevisionBounds(
+  request: RangeRequest,
+  records: Records,
+  address: Address,
+): boolean {
   const modRevision = records.modRevision(address)
   const createRevision = records.createRevision(address)
   return (

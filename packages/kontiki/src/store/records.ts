@@ -24,44 +24,44 @@ import { type Part, Slabs, slabUnits } from './slabs.ts'
  */
 export type Address = number
 
-const placeBits = 13
+const blockOffsetBits = 13
 
 /** The size of a block in 8-byte units: 64 KiB. Only a block with a single record can be larger. */
-export const blockUnitsMax: number = 1 << placeBits
+export const blockUnitsMax: number = 1 << blockOffsetBits
 
-const placeMask = blockUnitsMax - 1
+const blockOffsetMask = blockUnitsMax - 1
 
 /** Addresses have 32 bits, so the blocks have at most 32 GiB. */
-const blocksMax = 2 ** (32 - placeBits)
+const blocksMax = 2 ** (32 - blockOffsetBits)
 
 /**
  * The offsets of a record's fields. The first six have one unit each, and the others half a unit.
  * The bytes of the key and of the value follow. A deletion has the createRevision 0.
  */
-const modRevisionAt = 0
-const createRevisionAt = 1
-const versionAt = 2
+const modRevisionOffset = 0
+const createRevisionOffset = 1
+const versionOffset = 2
 /** Revision of the key's next change; 0 if there is none. */
-const supersededAt = 3
-const leaseIdAt = 4
+const supersededOffset = 3
+const leaseIdOffset = 4
 /** The total size of all superseded changes at the time when this record was appended. */
-const supersededBeforeAt = 5
+const supersededSizeOffset = 5
 /** Address of the key's change before this one. Not valid once that change is compacted. */
-const previousAt = 12
+const previousAddressOffset = 12
 /** Address of the key's next change. */
-const nextAt = 13
-const keyLengthAt = 14
-const valueLengthAt = 15
+const nextAddressOffset = 13
+const keyLengthOffset = 14
+const valueLengthOffset = 15
 const headerUnits = 8
 
 /** For each new block, `reclaim` examines and copies at most this many old blocks. */
-const examinedMax = 64
-const copiedMax = 4
+const examinedBlocksMax = 64
+const copiedBlocksMax = 4
 
 const numberFields: Record<'modRevision' | 'createRevision' | 'version', number> = {
-  modRevision: modRevisionAt,
-  createRevision: createRevisionAt,
-  version: versionAt,
+  modRevision: modRevisionOffset,
+  createRevision: createRevisionOffset,
+  version: versionOffset,
 }
 
 export class Block {
@@ -94,23 +94,23 @@ export class Block {
 
   /** The length, in units, of the record at this position. */
   unitsAt(place: number): number {
-    const keyLength = this.words[2 * place + keyLengthAt] as number
-    const valueLength = this.words[2 * place + valueLengthAt] as number
+    const keyLength = this.words[2 * place + keyLengthOffset] as number
+    const valueLength = this.words[2 * place + valueLengthOffset] as number
     return unitsFor(keyLength + valueLength)
   }
 
   /** The size of a record for the quota. It must not depend on the layout in memory. */
   sizeAt(place: number): number {
-    const keyLength = this.words[2 * place + keyLengthAt] as number
-    return sizeOfChange(keyLength, this.words[2 * place + valueLengthAt] as number)
+    const keyLength = this.words[2 * place + keyLengthOffset] as number
+    return sizeOfChange(keyLength, this.words[2 * place + valueLengthOffset] as number)
   }
 
   keyLengthAt(place: number): number {
-    return this.words[2 * place + keyLengthAt] as number
+    return this.words[2 * place + keyLengthOffset] as number
   }
 
   valueLengthAt(place: number): number {
-    return this.words[2 * place + valueLengthAt] as number
+    return this.words[2 * place + valueLengthOffset] as number
   }
 
   numberAt(place: number, field: keyof typeof numberFields): number {
@@ -134,23 +134,23 @@ export class Block {
     const { part, numbers, words } = this
     const { memory } = part.slab
     const start = 8 * (part.start + place + headerUnits)
-    const keyLength = words[2 * place + keyLengthAt] as number
-    const valueLength = words[2 * place + valueLengthAt] as number
+    const keyLength = words[2 * place + keyLengthOffset] as number
+    const valueLength = words[2 * place + valueLengthOffset] as number
     return {
       key: new Uint8Array(memory, start, keyLength),
       value: valueLength === 0 ? noBytes : new Uint8Array(memory, start + keyLength, valueLength),
-      createRevision: numbers[place + createRevisionAt] as number,
-      modRevision: numbers[place + modRevisionAt] as number,
-      version: numbers[place + versionAt] as number,
+      createRevision: numbers[place + createRevisionOffset] as number,
+      modRevision: numbers[place + modRevisionOffset] as number,
+      version: numbers[place + versionOffset] as number,
       leaseId: this.leaseIdAt(place),
     }
   }
 
   /** Returns a record's lease id. It creates no BigInt for the usual case of no lease. */
   leaseIdAt(place: number): bigint {
-    const half = 2 * (place + leaseIdAt)
+    const half = 2 * (place + leaseIdOffset)
     if (((this.words[half] as number) | (this.words[half + 1] as number)) === 0) return 0n
-    return this.leaseIds[place + leaseIdAt] as bigint
+    return this.leaseIds[place + leaseIdOffset] as bigint
   }
 
   /**
@@ -158,10 +158,10 @@ export class Block {
    * revision, or it is a deletion before it. All changes of the revision itself are still history.
    */
   isCompactedAt(place: number, compactRevision: number): boolean {
-    if ((this.numbers[place + modRevisionAt] as number) >= compactRevision) return false
-    const superseded = this.numbers[place + supersededAt] as number
+    if ((this.numbers[place + modRevisionOffset] as number) >= compactRevision) return false
+    const superseded = this.numbers[place + supersededOffset] as number
     if (superseded !== 0 && superseded <= compactRevision) return true
-    return this.numbers[place + createRevisionAt] === 0
+    return this.numbers[place + createRevisionOffset] === 0
   }
 }
 
@@ -171,15 +171,15 @@ export class Records {
   readonly #blocks: (Block | null)[] = [null]
   readonly #freeIds: number[] = []
   /** The blocks in the order of their revisions. The last block receives new records. */
-  readonly #order: Block[] = []
+  readonly #orderedBlocks: Block[] = []
   readonly #slabs: Slabs
-  #newest: Block
+  #newestBlock: Block
   /** Size of all changes. */
   #size = 0
   /** Size of the changes that are not part of the current state: superseded ones and deletions. */
   #supersededSize = 0
   #hasGrown = false
-  /** Position in `#order` of the next block to examine. */
+  /** Position in `#orderedBlocks` of the next block to examine. */
   #examinedUpTo = 0
   /** The block into which `reclaim` copies live records. It is just before `#examinedUpTo`. */
   #copyTarget: Block | null = null
@@ -190,7 +190,7 @@ export class Records {
   constructor(blockUnits: number = blockUnitsMax) {
     this.#blockUnits = blockUnits
     this.#slabs = new Slabs((slabUnits / blockUnitsMax) * blockUnits)
-    this.#newest = new Block(0, 0, this.#slabs)
+    this.#newestBlock = new Block(0, 0, this.#slabs)
   }
 
   get heldBytes(): number {
@@ -242,7 +242,7 @@ export class Records {
   sizeReleasedAt(compactRevision: number): number {
     const next = this.locate(compactRevision + 1)
     if (next === 0) return this.#supersededSize
-    return this.blockOf(next).numbers[(next & placeMask) + supersededBeforeAt] as number
+    return this.blockOf(next).numbers[(next & blockOffsetMask) + supersededSizeOffset] as number
   }
 
   /**
@@ -253,17 +253,19 @@ export class Records {
     const { key, value, modRevision, leaseId } = entry
     const units = unitsFor(key.length + value.length)
     const block =
-      this.#newest.used + units > this.#newest.units ? this.#addBlock(units) : this.#newest
+      this.#newestBlock.used + units > this.#newestBlock.units
+        ? this.#addBlock(units)
+        : this.#newestBlock
     const place = block.used
     const { bytes, numbers, words } = block
-    numbers[place + modRevisionAt] = modRevision
-    numbers[place + createRevisionAt] = entry.createRevision
-    numbers[place + versionAt] = entry.version
-    numbers[place + supersededBeforeAt] = this.#supersededSize
-    if (leaseId !== 0n) block.leaseIds[place + leaseIdAt] = leaseId
-    words[2 * place + previousAt] = previous
-    words[2 * place + keyLengthAt] = key.length
-    words[2 * place + valueLengthAt] = value.length
+    numbers[place + modRevisionOffset] = modRevision
+    numbers[place + createRevisionOffset] = entry.createRevision
+    numbers[place + versionOffset] = entry.version
+    numbers[place + supersededSizeOffset] = this.#supersededSize
+    if (leaseId !== 0n) block.leaseIds[place + leaseIdOffset] = leaseId
+    words[2 * place + previousAddressOffset] = previous
+    words[2 * place + keyLengthOffset] = key.length
+    words[2 * place + valueLengthOffset] = value.length
     const start = 8 * (place + headerUnits)
     copyBytes(key, bytes, start)
     copyBytes(value, bytes, start + key.length)
@@ -282,31 +284,33 @@ export class Records {
   }
 
   entry(address: Address): KeyValue {
-    return this.blockOf(address).entryAt(address & placeMask)
+    return this.blockOf(address).entryAt(address & blockOffsetMask)
   }
 
   key(address: Address): Uint8Array {
     const { bytes, words } = this.blockOf(address)
-    const place = address & placeMask
+    const place = address & blockOffsetMask
     const start = 8 * (place + headerUnits)
-    return bytes.subarray(start, start + (words[2 * place + keyLengthAt] as number))
+    return bytes.subarray(start, start + (words[2 * place + keyLengthOffset] as number))
   }
 
   modRevision(address: Address): number {
-    return this.blockOf(address).numbers[(address & placeMask) + modRevisionAt] as number
+    return this.blockOf(address).numbers[(address & blockOffsetMask) + modRevisionOffset] as number
   }
 
   /** Revision of the put that created the key; 0 for a deletion. */
   createRevision(address: Address): number {
-    return this.blockOf(address).numbers[(address & placeMask) + createRevisionAt] as number
+    return this.blockOf(address).numbers[
+      (address & blockOffsetMask) + createRevisionOffset
+    ] as number
   }
 
   version(address: Address): number {
-    return this.blockOf(address).numbers[(address & placeMask) + versionAt] as number
+    return this.blockOf(address).numbers[(address & blockOffsetMask) + versionOffset] as number
   }
 
   leaseId(address: Address): bigint {
-    return this.blockOf(address).leaseIdAt(address & placeMask)
+    return this.blockOf(address).leaseIdAt(address & blockOffsetMask)
   }
 
   /**
@@ -314,7 +318,9 @@ export class Records {
    * change is after the last compaction.
    */
   previous(address: Address): Address {
-    return this.blockOf(address).words[2 * (address & placeMask) + previousAt] as number
+    return this.blockOf(address).words[
+      2 * (address & blockOffsetMask) + previousAddressOffset
+    ] as number
   }
 
   /** Like `previous`, but skips changes in the same revision, which `isLax` allows. */
@@ -328,9 +334,9 @@ export class Records {
   /** Returns the length of the common prefix of a record's key and another key. */
   commonKeyLength(address: Address, key: Uint8Array): number {
     const { bytes, words } = this.blockOf(address)
-    const place = address & placeMask
+    const place = address & blockOffsetMask
     const start = 8 * (place + headerUnits)
-    const end = Math.min(words[2 * place + keyLengthAt] as number, key.length)
+    const end = Math.min(words[2 * place + keyLengthOffset] as number, key.length)
     let at = 0
     while (at < end && bytes[start + at] === key[at]) at++
     return at
@@ -339,8 +345,8 @@ export class Records {
   /** Returns one byte of a record's key; -1 after its end. */
   keyByte(address: Address, at: number): number {
     const { bytes, words } = this.blockOf(address)
-    const place = address & placeMask
-    if (at >= (words[2 * place + keyLengthAt] as number)) return -1
+    const place = address & blockOffsetMask
+    if (at >= (words[2 * place + keyLengthOffset] as number)) return -1
     return bytes[8 * (place + headerUnits) + at] as number
   }
 
@@ -350,16 +356,16 @@ export class Records {
    */
   locate(revision: number): Address {
     let low = 0
-    let high = this.#order.length
+    let high = this.#orderedBlocks.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      if ((this.#order[middle] as Block).lastRevision < revision) low = middle + 1
+      if ((this.#orderedBlocks[middle] as Block).lastRevision < revision) low = middle + 1
       else high = middle
     }
-    const block = this.#order[low]
+    const block = this.#orderedBlocks[low]
     if (block === undefined) return 0
     let place = 0
-    while ((block.numbers[place + modRevisionAt] as number) < revision) {
+    while ((block.numbers[place + modRevisionOffset] as number) < revision) {
       place += block.unitsAt(place)
     }
     return block.id * blockUnitsMax + place
@@ -368,7 +374,7 @@ export class Records {
   /** Returns the next record in revision order, or 0. `address` must not be compacted. */
   after(address: Address): Address {
     const block = this.blockOf(address)
-    const place = address & placeMask
+    const place = address & blockOffsetMask
     const units = block.unitsAt(place)
     if (place + units < block.used) return address + units
     return block.followingId * blockUnitsMax
@@ -382,8 +388,8 @@ export class Records {
     // Close the block of copies, or records copied later would appear twice in the snapshot.
     this.#finishCopies()
     const pending = this.#firstPending
-    const last = pending === 0 ? this.#newest : this.blockOf(pending)
-    const blocks = this.#order.slice(0, this.#order.lastIndexOf(last) + 1)
+    const last = pending === 0 ? this.#newestBlock : this.blockOf(pending)
+    const blocks = this.#orderedBlocks.slice(0, this.#orderedBlocks.lastIndexOf(last) + 1)
     return capturedEntries(blocks, pending === 0 ? last.used : placeOf(pending), compactRevision)
   }
 
@@ -395,9 +401,13 @@ export class Records {
   reclaim(compactRevision: number, index: KeyIndex): boolean {
     this.#hasGrown = false
     let copied = 0
-    for (let examined = 0; examined < examinedMax && copied < copiedMax; examined++) {
-      const block = this.#order[this.#examinedUpTo]
-      if (block === undefined || block === this.#newest || block.lastRevision >= compactRevision) {
+    for (let examined = 0; examined < examinedBlocksMax && copied < copiedBlocksMax; examined++) {
+      const block = this.#orderedBlocks[this.#examinedUpTo]
+      if (
+        block === undefined ||
+        block === this.#newestBlock ||
+        block.lastRevision >= compactRevision
+      ) {
         this.#finishCopies()
         this.#examinedUpTo = 0
         return true
@@ -415,9 +425,9 @@ export class Records {
 
   /** Moves the blocks out of sparsely used slabs, so that the system gets those slabs back. */
   *returnMemory(): Steps<void> {
-    for (let position = 0; position < this.#order.length; position++) {
-      const block = this.#order[position] as Block
-      const isOpen = block === this.#newest || block === this.#copyTarget
+    for (let position = 0; position < this.#orderedBlocks.length; position++) {
+      const block = this.#orderedBlocks[position] as Block
+      const isOpen = block === this.#newestBlock || block === this.#copyTarget
       if (isOpen || !this.#slabs.isSparse(block.part)) continue
       this.#replaceBlock(position)
       yield
@@ -430,15 +440,15 @@ export class Records {
   }
 
   blockOf(address: Address): Block {
-    return this.#blocks[address >>> placeBits] as Block
+    return this.#blocks[address >>> blockOffsetBits] as Block
   }
 
   #supersede(address: Address, next: Address, revision: number): void {
     const block = this.blockOf(address)
-    const place = address & placeMask
-    block.numbers[place + supersededAt] = revision
-    block.words[2 * place + nextAt] = next
-    if (block.numbers[place + createRevisionAt] === 0) return
+    const place = address & blockOffsetMask
+    block.numbers[place + supersededOffset] = revision
+    block.words[2 * place + nextAddressOffset] = next
+    if (block.numbers[place + createRevisionOffset] === 0) return
     block.superseded += block.unitsAt(place)
     this.#supersededSize += block.sizeAt(place)
   }
@@ -446,13 +456,14 @@ export class Records {
   /** Adds a block for new records, with room for one of `units`. */
   #addBlock(units: number): Block {
     // Shrink the previous block if a long record that does not fit leaves much of it unused.
-    if (8 * this.#newest.used < 7 * this.#newest.units) this.#shrinkBlock(this.#order.length - 1)
-    this.#newest = this.#newBlock(Math.max(units, this.#blockUnits))
-    const before = this.#order.at(-1)
-    if (before !== undefined) before.followingId = this.#newest.id
-    this.#order.push(this.#newest)
+    if (8 * this.#newestBlock.used < 7 * this.#newestBlock.units)
+      this.#shrinkBlock(this.#orderedBlocks.length - 1)
+    this.#newestBlock = this.#newBlock(Math.max(units, this.#blockUnits))
+    const before = this.#orderedBlocks.at(-1)
+    if (before !== undefined) before.followingId = this.#newestBlock.id
+    this.#orderedBlocks.push(this.#newestBlock)
     this.#hasGrown = true
-    return this.#newest
+    return this.#newestBlock
   }
 
   #newBlock(units: number): Block {
@@ -465,15 +476,15 @@ export class Records {
 
   /** Removes a block, after copying the necessary records. */
   #evacuateBlock(block: Block, compactRevision: number, index: KeyIndex): void {
-    this.#order.splice(this.#examinedUpTo, 1)
+    this.#orderedBlocks.splice(this.#examinedUpTo, 1)
     for (let place = 0, units = 0; place < block.used; place += units) {
       units = block.unitsAt(place)
-      const superseded = block.numbers[place + supersededAt] as number
+      const superseded = block.numbers[place + supersededOffset] as number
       const isNeeded = !block.isCompactedAt(place, compactRevision)
       const address = isNeeded ? this.#copy(block, place, units) : 0
       if (superseded > compactRevision) {
-        const next = block.words[2 * place + nextAt] as number
-        this.blockOf(next).words[2 * (next & placeMask) + previousAt] = address
+        const next = block.words[2 * place + nextAddressOffset] as number
+        this.blockOf(next).words[2 * (next & blockOffsetMask) + previousAddressOffset] = address
       } else if (superseded === 0) {
         const { key } = block.entryAt(place)
         if (address === 0) index.delete(key)
@@ -491,16 +502,16 @@ export class Records {
       this.#finishCopies()
       to = this.#newBlock(Math.max(units, this.#blockUnits))
       this.#copyTarget = to
-      this.#order.splice(this.#examinedUpTo, 0, to)
+      this.#orderedBlocks.splice(this.#examinedUpTo, 0, to)
       this.#examinedUpTo += 1
     }
     const copy = to.used
     to.numbers.set(from.numbers.subarray(place, place + units), copy)
     // Clear the link to the key's previous change, which is compacted.
-    to.words[2 * copy + previousAt] = 0
+    to.words[2 * copy + previousAddressOffset] = 0
     to.used += units
-    to.lastRevision = from.numbers[place + modRevisionAt] as number
-    if (from.numbers[place + supersededAt] !== 0) to.superseded += units
+    to.lastRevision = from.numbers[place + modRevisionOffset] as number
+    if (from.numbers[place + supersededOffset] !== 0) to.superseded += units
     return to.id * blockUnitsMax + copy
   }
 
@@ -512,7 +523,7 @@ export class Records {
 
   /** Frees the unused memory of a block. */
   #shrinkBlock(position: number): void {
-    const block = this.#order[position] as Block
+    const block = this.#orderedBlocks[position] as Block
     if (block.used === block.units) return
     if (this.#slabs.shorten(block.part, block.units, block.used)) block.units = block.used
     else this.#replaceBlock(position)
@@ -520,7 +531,7 @@ export class Records {
 
   /** Replaces a block by a copy without unused memory. The addresses remain valid. */
   #replaceBlock(position: number): void {
-    const block = this.#order[position] as Block
+    const block = this.#orderedBlocks[position] as Block
     const fitted = new Block(block.id, block.used, this.#slabs)
     fitted.numbers.set(block.numbers.subarray(0, block.used))
     fitted.used = block.used
@@ -528,13 +539,13 @@ export class Records {
     fitted.superseded = block.superseded
     fitted.followingId = block.followingId
     this.#blocks[block.id] = fitted
-    this.#order[position] = fitted
+    this.#orderedBlocks[position] = fitted
     this.#slabs.release(block.part, block.units)
   }
 }
 
 export function placeOf(address: Address): number {
-  return address & placeMask
+  return address & blockOffsetMask
 }
 
 /** Returns the size of a change for the quota: its bytes, plus a fixed overhead. */

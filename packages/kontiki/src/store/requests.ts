@@ -457,7 +457,7 @@ export function problemOf(
       if (hasTooManyParts(request)) return 'tooManyOperations'
       return (
         transactionProblem(request, transactionDepthMax, operationsMax) ??
-        (mayRepeatKeys(request) && ownWrites(request, request.isLax) === null
+        (mayRepeatKeys(request) && writesOfOperation(request, request.isLax) === null
           ? 'duplicateKey'
           : null)
       )
@@ -471,14 +471,14 @@ export function problemOf(
       if (request.key.length === 0) return 'keyEmpty'
       return Number.isSafeInteger(request.by) ? null : 'malformed'
     case 'compact':
-      return isWhole(request.revision) ? null : 'malformed'
+      return isWholeNumber(request.revision) ? null : 'malformed'
     case 'setQuota':
-      return isWhole(request.quotaBytes) ? null : 'malformed'
+      return isWholeNumber(request.quotaBytes) ? null : 'malformed'
     case 'changes':
       if (isEmpty(request.keys)) return 'keyEmpty'
-      return isWhole(request.from.revision) ? null : 'malformed'
+      return isWholeNumber(request.from.revision) ? null : 'malformed'
     case 'grantLease':
-      if (!isWhole(request.ttlSeconds) || request.leaseId === 0n) return 'malformed'
+      if (!isWholeNumber(request.ttlSeconds) || request.leaseId === 0n) return 'malformed'
       return request.ttlSeconds > ttlSecondsMax ? 'ttlTooLarge' : null
     default:
       return null
@@ -486,14 +486,14 @@ export function problemOf(
 }
 
 export function hasTooManyParts(transaction: TransactionRequest): boolean {
-  return partsIn(transaction) > transactionPartsMax
+  return countParts(transaction) > transactionPartsMax
 }
 
-function partsIn(operation: Operation): number {
+function countParts(operation: Operation): number {
   if (operation.kind !== 'transaction') return 0
   let parts = operation.conditions.length
-  for (const one of operation.success) parts += 1 + partsIn(one)
-  for (const one of operation.failure) parts += 1 + partsIn(one)
+  for (const one of operation.success) parts += 1 + countParts(one)
+  for (const one of operation.failure) parts += 1 + countParts(one)
   return parts
 }
 
@@ -527,7 +527,7 @@ function operationProblem(
   if (operation.kind === 'delete') return null
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = operation
   const numbers = [operation.revision, operation.limit, minModRevision, maxModRevision]
-  const areValid = [...numbers, minCreateRevision, maxCreateRevision].every(isWhole)
+  const areValid = [...numbers, minCreateRevision, maxCreateRevision].every(isWholeNumber)
   return areValid ? null : 'malformed'
 }
 
@@ -536,7 +536,7 @@ function isEmpty(keys: KeyRange): boolean {
   return keys.kind === 'key' && keys.key.length === 0
 }
 
-function isWhole(value: number): boolean {
+function isWholeNumber(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 0
 }
 
@@ -559,15 +559,15 @@ interface Writes {
  * another one changes as well. Two deletions may overlap, and so may the two branches of a
  * transaction, because only one of them is carried out.
  *
- * etcd's lax check ignores deletions without an end. It takes the operations in {@link laxOrder},
+ * etcd's lax check ignores deletions without an end. It takes the operations in `laxCheckOrder`,
  * and compares each put only with the changes before it.
  */
 function writesOf(operations: readonly Operation[], isLax: boolean): Writes | null {
   const all = noWrites()
   const [put, deleted] = [new Set<string>(), new Set<string>()]
   const ofKind = (kind: string) => operations.filter((one) => one.kind === kind)
-  for (const operation of isLax ? laxOrder.flatMap(ofKind) : operations) {
-    const own = ownWrites(operation, isLax)
+  for (const operation of isLax ? laxCheckOrder.flatMap(ofKind) : operations) {
+    const own = writesOfOperation(operation, isLax)
     if (own === null || own.puts.some((key) => put.has(key) || deleted.has(key))) return null
     if (isInRanges(own.puts, all.deletedRanges)) return null
     if (!isLax && own.deletedKeys.some((key) => put.has(key))) return null
@@ -579,9 +579,9 @@ function writesOf(operations: readonly Operation[], isLax: boolean): Writes | nu
   return all
 }
 
-const laxOrder = ['delete', 'transaction', 'put']
+const laxCheckOrder = ['delete', 'transaction', 'put']
 
-function ownWrites(operation: Operation, isLax = false): Writes | null {
+function writesOfOperation(operation: Operation, isLax = false): Writes | null {
   if (operation.kind === 'transaction') {
     const success = writesOf(operation.success, isLax)
     const failure = writesOf(operation.failure, isLax)

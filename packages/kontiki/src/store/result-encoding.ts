@@ -62,12 +62,12 @@ export const resultCodes = {
 
 /** Encodes the result of a command. Sessions keep it for repeated requests. */
 export function encodeStoreResult(result: ListedResult): Uint8Array {
-  return writtenResult(result).finish()
+  return writeToNewWriter(result).finish()
 }
 
 /** Encodes the result of a query, which is needed only for a short time. */
 export function encodeStoreAnswer(result: ListedResult): Uint8Array {
-  return writtenResult(result).finishIn(answerSlab)
+  return writeToNewWriter(result).finishIn(answerSlab)
 }
 
 /** Encodes a result that can have many keys. */
@@ -78,21 +78,21 @@ export function* encodeInSteps(result: ListedResult, pace: Pace): Steps<Uint8Arr
 }
 
 /** Results with at most this many keys or operations are encoded in one step. */
-const fewItems = 128
+const singleStepItemsMax = 128
 
 /** Whether a result is large enough to need {@link encodeInSteps}. */
 export function hasManyItems(result: ListedResult): boolean {
-  return itemsIn(result) > fewItems
+  return countItems(result) > singleStepItemsMax
 }
 
-function itemsIn(result: ListedResult): number {
+function countItems(result: ListedResult): number {
   switch (result.kind) {
     case 'range':
       return result.entries.length
     case 'delete':
       return result.previous.length
     case 'transaction':
-      return result.results.reduce((sum, one) => sum + 1 + itemsIn(one), 0)
+      return result.results.reduce((sum, one) => sum + 1 + countItems(one), 0)
     case 'lease':
       return result.keys.length
     case 'leases':
@@ -111,7 +111,7 @@ function writeAll<Item>(writer: ByteWriter, items: List<Item>, write: ItemWriter
   for (let at = 0; at < items.length; at++) write(writer, items.at(at) as Item)
 }
 
-function writtenResult(result: ListedResult): ByteWriter {
+function writeToNewWriter(result: ListedResult): ByteWriter {
   const writer = new ByteWriter().byte(formatVersion)
   writeResult(writer, result, writeAll)
   return writer

@@ -11,7 +11,7 @@ import type { KeyValue, List, SortTarget } from './requests.ts'
 
 export class Selection implements List<KeyValue> {
   readonly #blocks = new LongArray<Block>()
-  readonly #places = new LongArray<number>()
+  readonly #offsetsInBlocks = new LongArray<number>()
   readonly #keysOnly: boolean
   #bytes = 0
 
@@ -20,7 +20,7 @@ export class Selection implements List<KeyValue> {
   }
 
   get length(): number {
-    return this.#places.length
+    return this.#offsetsInBlocks.length
   }
 
   /** The total length of the keys and values. */
@@ -33,13 +33,13 @@ export class Selection implements List<KeyValue> {
   }
 
   removeLast(): void {
-    this.#bytes -= this.#bytesAt(this.#blocks.pop(), this.#places.pop())
+    this.#bytes -= this.#bytesAt(this.#blocks.pop(), this.#offsetsInBlocks.pop())
   }
 
   at(index: number): KeyValue | undefined {
     const at = index < 0 ? index + this.length : index
     if (at < 0 || at >= this.length) return undefined
-    const entry = this.#blocks.get(at).entryAt(this.#places.get(at))
+    const entry = this.#blocks.get(at).entryAt(this.#offsetsInBlocks.get(at))
     return this.#keysOnly ? { ...entry, value: noBytes } : entry
   }
 
@@ -52,7 +52,7 @@ export class Selection implements List<KeyValue> {
    * sort is stable.
    */
   *sortedBy(target: SortTarget, descending: boolean, wanted: number, pace: Pace): Steps<Selection> {
-    const [blocks, places] = [this.#blocks, this.#places]
+    const [blocks, places] = [this.#blocks, this.#offsetsInBlocks]
     let order: number[] = []
     const numbers = new Float64Array(target === 'key' || target === 'value' ? 0 : this.length)
     for (let at = 0; at < this.length; at++) {
@@ -82,7 +82,7 @@ export class Selection implements List<KeyValue> {
 
   #add(block: Block, place: number): void {
     this.#blocks.push(block)
-    this.#places.push(place)
+    this.#offsetsInBlocks.push(place)
     this.#bytes += this.#bytesAt(block, place)
   }
 

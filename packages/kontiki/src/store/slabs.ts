@@ -23,18 +23,18 @@ export interface Part {
 }
 
 /** V8 starts a garbage collection when it sees this much new memory outside of its heap. */
-const collectionBytes = 128 * 1024 * 1024
+const gcTriggerBytes = 128 * 1024 * 1024
 
 /** After a slab's release, these ticks trigger a GC. A reader may keep the slab for a while. */
-const collectionTicks = [1, 4, 16, 64, 256]
+const gcTriggerTicks = [1, 4, 16, 64, 256]
 
 export class Slabs {
   readonly #slabUnits: number
   /** The slab from which new blocks are taken. */
-  #open: Slab | null = null
+  #currentSlab: Slab | null = null
   #heldUnits = 0
   /** The number of calls of `collect` since a slab was last released. */
-  #ticks = Number.POSITIVE_INFINITY
+  #ticksSinceRelease = Number.POSITIVE_INFINITY
 
   constructor(units: number) {
     this.#slabUnits = units
@@ -47,9 +47,9 @@ export class Slabs {
   /** Returns zeroed memory for a block. In a small store, each block has a buffer of its own. */
   take(units: number): Part {
     const isAlone = this.#heldUnits < this.#slabUnits || 8 * units > this.#slabUnits
-    const hasRoom = this.#open !== null && this.#open.taken + units <= this.#slabUnits
-    if (!isAlone && !hasRoom) this.#open = slabOf(this.#slabUnits)
-    const slab = isAlone ? slabOf(units) : (this.#open as Slab)
+    const hasRoom = this.#currentSlab !== null && this.#currentSlab.taken + units <= this.#slabUnits
+    if (!isAlone && !hasRoom) this.#currentSlab = slabOf(this.#slabUnits)
+    const slab = isAlone ? slabOf(units) : (this.#currentSlab as Slab)
     const start = slab.taken
     slab.taken += units
     slab.held += units
@@ -59,7 +59,7 @@ export class Slabs {
 
   /** Shrinks the slab's most recent allocation in place. Returns false for any other allocation. */
   shorten({ slab, start }: Part, units: number, usedUnits: number): boolean {
-    if (slab !== this.#open || start + units !== slab.taken) return false
+    if (slab !== this.#currentSlab || start + units !== slab.taken) return false
     slab.taken -= units - usedUnits
     this.release({ slab, start }, units - usedUnits)
     return true
@@ -68,12 +68,12 @@ export class Slabs {
   release({ slab }: Part, units: number): void {
     slab.held -= units
     this.#heldUnits -= units
-    if (slab.held === 0 && slab.memory.byteLength === 8 * slabUnits) this.#ticks = 0
+    if (slab.held === 0 && slab.memory.byteLength === 8 * slabUnits) this.#ticksSinceRelease = 0
   }
 
   /** Whether over an eighth of a block's slab is released, so that the block should move out. */
   isSparse({ slab }: Part): boolean {
-    return slab !== this.#open && 8 * slab.held < 7 * slab.taken
+    return slab !== this.#currentSlab && 8 * slab.held < 7 * slab.taken
   }
 
   /**
@@ -81,9 +81,10 @@ export class Slabs {
    * regularly. It triggers the GC with a large buffer that is never touched, and takes no memory.
    */
   collect(): void {
-    this.#ticks += 1
+    this.#ticksSinceRelease += 1
     // Bundlers remove a `new ArrayBuffer` whose result is unused.
-    if (collectionTicks.includes(this.#ticks)) Reflect.construct(ArrayBuffer, [collectionBytes])
+    if (gcTriggerTicks.includes(this.#ticksSinceRelease))
+      Reflect.construct(ArrayBuffer, [gcTriggerBytes])
   }
 }
 

@@ -101,16 +101,16 @@ export interface StoreSizes {
 const alarmClearShare = 0.1
 
 /** The work of changing a key, as a multiple of the work of reading one. */
-const changeWork = 6
+const workPerKeyChange = 6
 
 /** The estimated memory of a lease, which counts for the quota. */
-const leaseBytes = 512
+const bytesPerLease = 512
 
 /** The approximate overhead of a change in a snapshot, in addition to its key and value. */
 const snapshotEntryBytes = 12
 
 /** The most expired keys that one revision deletes. etcd's API sends a revision as one message. */
-const expiredPerRevision = 1000
+const expiredPerRevisionMax = 1000
 
 const defaultSizes: StoreSizes = { blockUnits: blockUnitsMax, leafKeys: leafKeysMax }
 
@@ -151,12 +151,12 @@ export class StoreMachine implements ByteMachine {
   readonly expiryClock: ExpiryClock = this.#clocks.expiry
   readonly #largeResults = new LargeResults()
   readonly #sizes: StoreSizes
-  #space: KeySpace
+  #keySpace: KeySpace
   #bookmarks = new Bookmarks()
   #leases = new Leases()
   #expiries = new Expiries()
   /** The timestamp of the command that is being executed, if that command has one. */
-  #dateMs: Milliseconds = 0
+  #commandTimestampMs: Milliseconds = 0
   #clientUrls = new Map<string, readonly string[]>()
   #revision = firstRevision
   #compactRevision = -1
@@ -170,8 +170,8 @@ export class StoreMachine implements ByteMachine {
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(firstFeatures)
     this.#sizes = sizes
-    this.#space = new KeySpace(sizes.blockUnits, sizes.leafKeys)
-    this.watches = new Watches(this.#space.records)
+    this.#keySpace = new KeySpace(sizes.blockUnits, sizes.leafKeys)
+    this.watches = new Watches(this.#keySpace.records)
   }
 
   /** The URLs at which clients reach each server, as far as the servers have published them. */
@@ -186,7 +186,7 @@ export class StoreMachine implements ByteMachine {
 
   /** The last timestamp that this process has applied from the log; 0 if there was none. */
   get lastDateMs(): Milliseconds {
-    return this.#dateMs
+    return this.#commandTimestampMs
   }
 
   /** Whether a long command is partly executed. */
@@ -197,7 +197,7 @@ export class StoreMachine implements ByteMachine {
   /** Returns a client's command as it is written to the log. */
   stamped(bytes: Uint8Array): Uint8Array {
     const hasExpiry = this.features.has(expiryFeature)
-    return this.expiryClock.stamp(bytes, hasExpiry ? this.#dateMs : Infinity)
+    return this.expiryClock.stamp(bytes, hasExpiry ? this.#commandTimestampMs : Infinity)
   }
 
   /** Delays a linearizable read until its expired keys are deleted. */
@@ -213,7 +213,7 @@ export class StoreMachine implements ByteMachine {
     const isNamed = hasPrincipal(bytes) && this.features.has(accessFeature)
     const [by, rest] = isNamed ? splitPrincipal(bytes) : [anonymous, bytes]
     const command = decodeStoreCommand(rest)
-    const pace = this.#pace()
+    const pace = this.#createPace()
     let encoded: Uint8Array
     if (command === null) encoded = yield* this.#applyTransactions(rest, by, context, pace)
     else {
@@ -243,10 +243,10 @@ export class StoreMachine implements ByteMachine {
     const result =
       query === null
         ? refusal('malformed')
-        : (this.#getAtOnce(query, by) ?? (yield* this.answerInSteps(query, by)))
+        : (this.#tryFastGet(query, by) ?? (yield* this.answerInSteps(query, by)))
     const leastBytes = minimumSizeOf(result)
     if (leastBytes > bytesMax) throw new AnswerTooLarge(leastBytes, bytesMax)
-    if (hasManyItems(result)) return yield* encodeInSteps(result, this.#pace())
+    if (hasManyItems(result)) return yield* encodeInSteps(result, this.#createPace())
     return encodeStoreAnswer(result)
   }
 
@@ -260,7 +260,7 @@ export class StoreMachine implements ByteMachine {
     command: StoreCommand,
     term: Term,
     by: Principal,
-    pace: Pace = this.#pace(),
+    pace: Pace = this.#createPace(),
   ): Steps<ListedResult> {
     const needed = this.access.check(by, command)
     const denial = needed instanceof Map ? yield* this.access.checkLeases(needed, pace) : needed
@@ -279,8 +279,8 @@ export class StoreMachine implements ByteMachine {
         this.#expiries.beginPending()
         try {
           if (command.kind === 'revokeLease') return yield* this.#revoke(command, term, pace)
-          const result = yield* this.#executeOperation(command, this.#view(pace), true)
-          if (this.#space.records.pendingCount > 1) yield* this.watches.prepare(pace)
+          const result = yield* this.#executeOperation(command, this.#createView(pace), true)
+          if (this.#keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
           this.#publish()
           return result
         } finally {
@@ -294,19 +294,19 @@ export class StoreMachine implements ByteMachine {
 
   /** Answers a query at once, and without encoding. */
   answer(query: StoreQuery, by: Principal = anonymous): StoreResult {
-    return this.#getAtOnce(query, by) ?? finish(withArrays(finish(this.answerInSteps(query, by))))
+    return this.#tryFastGet(query, by) ?? finish(withArrays(finish(this.answerInSteps(query, by))))
   }
 
   /** Answers a query as of its first step. Call `return` if the steps are not run to their end. */
   *answerInSteps(query: StoreQuery, by: Principal): Steps<ListedResult> {
-    const found = this.#getAtOnce(query, by)
+    const found = this.#tryFastGet(query, by)
     if (found !== null) return found
-    const pace = this.#pace()
+    const pace = this.#createPace()
     const needed = this.access.check(by, query)
     if (typeof needed === 'string') return refusal(needed)
     if (query.kind === 'lease' && query.withoutKeys !== true) {
       const reader = this.#leaseWithKeys(query.leaseId, needed, pace)
-      return yield* this.#space.keeping(this.#compactRevision, reader)
+      return yield* this.#keySpace.keeping(this.#compactRevision, reader)
     }
     const denial = needed === null ? null : yield* this.access.checkLeases(needed, pace)
     if (denial !== null) return refusal(denial)
@@ -325,12 +325,12 @@ export class StoreMachine implements ByteMachine {
       case 'changes':
         return yield* this.#changesQuery(query, () => {}).takeAll()
       default: {
-        const view = this.#view(pace)
+        const view = this.#createView(pace)
         const problem = query.kind === 'page' ? revisionProblem(query.revision, view) : null
         if (problem !== null) return refusal(problem)
         const reader: Steps<ListedResult> =
           query.kind === 'page' ? readPage(view, query) : this.#executeOperation(query, view, false)
-        const result = yield* this.#space.keeping(this.#compactRevision, reader)
+        const result = yield* this.#keySpace.keeping(this.#compactRevision, reader)
         const isDated = query.kind === 'page' && query.withExpiries && result.kind === 'range'
         return isDated ? this.expiryClock.withExpiries(result) : result
       }
@@ -340,14 +340,14 @@ export class StoreMachine implements ByteMachine {
   /** Returns numbers for the status of the server. */
   describe(): StoreStats {
     if (this.#statsBeforeCommand !== null) return this.#statsBeforeCommand
-    const { heldBytes, currentSize } = this.#space.records
+    const { heldBytes, currentSize } = this.#keySpace.records
     const stats = {
       revision: this.#revision,
       compactRevision: this.#compactRevision,
-      keys: this.#space.count,
+      keys: this.#keySpace.count,
       leases: this.#leases.size,
       bytes: this.#size,
-      historyBytes: this.#space.records.size - this.#releasedSize - currentSize,
+      historyBytes: this.#keySpace.records.size - this.#releasedSize - currentSize,
       quotaBytes: this.#quotaBytes,
       isFull: this.#isFull,
       heldBytes,
@@ -357,23 +357,23 @@ export class StoreMachine implements ByteMachine {
 
   /** Returns the first keys of a range at once, as of a revision that is not compacted. */
   page(keys: KeyRange, revision: number, wanted: number): KeyValue[] {
-    const { records } = this.#space
+    const { records } = this.#keySpace
     const entries: KeyValue[] = []
     const visit = (address: Address) => entries.push(records.entry(address)) < wanted
-    if (wanted > 0) finish(this.#space.scan(keys, revision, visit, false, this.#pace()))
+    if (wanted > 0) finish(this.#keySpace.scan(keys, revision, visit, false, this.#createPace()))
     return entries
   }
 
   /** Frees the memory that compactions have released, without waiting for further changes. */
   defragment(): Steps<void> {
-    const space = this.#space
+    const space = this.#keySpace
     // If a snapshot has replaced this key space meanwhile, free nothing more in it.
-    return space.reclaimAll(() => (space === this.#space ? this.#compactRevision : -1))
+    return space.reclaimAll(() => (space === this.#keySpace ? this.#compactRevision : -1))
   }
 
   /** Returns freed memory to the system. Call it four times a second, between defragmentations. */
   collect(): void {
-    this.#space.records.collect()
+    this.#keySpace.records.collect()
   }
 
   /** A query for changes waits until there are some. Other queries do not wait. */
@@ -414,13 +414,13 @@ export class StoreMachine implements ByteMachine {
 
   nextSnapshotBytes(): number {
     // Most revisions have one change.
-    const changes = Math.max(this.#space.count, this.#revision - this.#compactRevision)
+    const changes = Math.max(this.#keySpace.count, this.#revision - this.#compactRevision)
     const size = this.#size - this.#expiries.size * (expiryBytes - snapshotEntryBytes)
     return Math.max(0, size - changes * (sizeOfChange(0, 0) - snapshotEntryBytes))
   }
 
   snapshot(): Iterable<Uint8Array> {
-    const records = this.#space.records.capture(this.#compactRevision)
+    const records = this.#keySpace.records.capture(this.#compactRevision)
     return writeStoreSnapshot(this.snapshotHeader(), records)
   }
 
@@ -448,7 +448,7 @@ export class StoreMachine implements ByteMachine {
 
   /** Builds the keys and leases separately, so readers see the old state until the last step. */
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
-    const pace = this.#pace()
+    const pace = this.#createPace()
     const next = new StoreMachine(this.#sizes)
     this.#clocks.isRestoring = true
     // Throws in the first step if this program is too old.
@@ -464,12 +464,12 @@ export class StoreMachine implements ByteMachine {
       if (pace.spend(4)) yield
     }
     for (const entry of entries) {
-      next.#append(entry, next.#space.latest(entry.key))
+      next.#append(entry, next.#keySpace.latest(entry.key))
       if (pace.spend(2 + workOfBytes(entry.key.length + entry.value.length))) yield
     }
     this.#clocks.isRestoring = false
     this.features.restore(header.features)
-    this.#space = next.#space
+    this.#keySpace = next.#keySpace
     this.#bookmarks = new Bookmarks()
     this.#leases = next.#leases
     this.#expiries = next.#expiries
@@ -481,7 +481,7 @@ export class StoreMachine implements ByteMachine {
     this.#quotaBytes = header.quotaBytes
     this.#isFull = header.isFull
     this.access.restore(header.access)
-    const { records } = this.#space
+    const { records } = this.#keySpace
     records.publish()
     this.#releasedSize = records.sizeReleasedAt(this.#compactRevision)
     this.watches.restored(records, this.#revision, this.#compactRevision)
@@ -498,9 +498,9 @@ export class StoreMachine implements ByteMachine {
     const isValid = hasTimestampPrefix(entry)
       ? yield* this.#applyTimestamp(entry, command, by)
       : !needsTimestamp(command)
-    if (!isValid || !this.#isActive(command, by)) return refusal('malformed')
+    if (!isValid || !this.#areFeaturesActive(command, by)) return refusal('malformed')
     const result =
-      this.#putAtOnce(command, by) ?? (yield* this.executeInSteps(command, term, by, pace))
+      this.#tryFastPut(command, by) ?? (yield* this.executeInSteps(command, term, by, pace))
     if (!isLarge(result)) return result
     this.#largeResults.add(index, result)
     return { kind: 'large', revision: this.#revision, index }
@@ -543,7 +543,7 @@ export class StoreMachine implements ByteMachine {
     return encodeTransactionResults(results)
   }
 
-  #isActive(command: StoreCommand, by: Principal): boolean {
+  #areFeaturesActive(command: StoreCommand, by: Principal): boolean {
     if (command.kind === 'checkpoint') return this.features.has(checkpointsFeature)
     return !needsEtcdRules(command) || this.#requestFeature(etcdRulesFeature, command, by)
   }
@@ -561,12 +561,16 @@ export class StoreMachine implements ByteMachine {
     return false
   }
 
-  #pace(): Pace {
+  #createPace(): Pace {
     return new Pace(this.#sizes.stepWork)
   }
 
-  #view(pace: Pace): View {
-    const [space, revision, compactRevision] = [this.#space, this.#revision, this.#compactRevision]
+  #createView(pace: Pace): View {
+    const [space, revision, compactRevision] = [
+      this.#keySpace,
+      this.#revision,
+      this.#compactRevision,
+    ]
     return {
       space,
       revision,
@@ -578,14 +582,14 @@ export class StoreMachine implements ByteMachine {
 
   #changesQuery(query: ChangesRequest, ready: () => void): ChangesQuery {
     const { watches } = this
-    const parts = { watches, pace: this.#pace(), bytesMax: this.#sizes.changesBytes }
+    const parts = { watches, pace: this.#createPace(), bytesMax: this.#sizes.changesBytes }
     return new ChangesQuery({ ...parts, bookmarks: () => this.#bookmarks }, query, ready)
   }
 
   /* The most frequent requests need no steps. */
 
   /** Executes a put. Returns null for another command, or if a lease's keys must be checked. */
-  #putAtOnce(command: StoreCommand, by: Principal): StoreResult | null {
+  #tryFastPut(command: StoreCommand, by: Principal): StoreResult | null {
     if (command.kind !== 'put') return null
     const denial = this.access.check(by, command)
     if (denial === null) return this.#putAndPublish(command)
@@ -602,28 +606,29 @@ export class StoreMachine implements ByteMachine {
   }
 
   /** Reads the current value of one key. Returns null for any other query. */
-  #getAtOnce(query: StoreQuery, by: Principal): StoreResult | null {
-    if (query.kind !== 'range' || query.keys.kind !== 'key' || !readsCurrent(query)) return null
+  #tryFastGet(query: StoreQuery, by: Principal): StoreResult | null {
+    if (query.kind !== 'range' || query.keys.kind !== 'key' || !isPlainCurrentRead(query))
+      return null
     if (this.access.check(by, query) !== null) return null
     const revision = this.#revision
-    const result = this.#rangeOf(this.#space.published(query.keys.key, revision), revision)
+    const result = this.#rangeOf(this.#keySpace.published(query.keys.key, revision), revision)
     return query.withExpiries ? this.expiryClock.withExpiries(result) : result
   }
 
   /** Executes a put, or a plain read or deletion of one key, without steps. Otherwise null. */
-  #carryOutAtOnce(part: Action | Branch): StoreResult | null {
+  #tryFastAction(part: Action | Branch): StoreResult | null {
     if (part.kind === 'put') return this.#put(part)
     if (part.kind === 'branch' || part.keys.kind !== 'key') return null
-    if (part.kind === 'range' ? !readsCurrent(part) : part.withPrevious) return null
-    const current = this.#space.existing(this.#space.latest(part.keys.key))
-    if (part.kind === 'range') return this.#rangeOf(current, this.#ownRevision)
+    if (part.kind === 'range' ? !isPlainCurrentRead(part) : part.withPrevious) return null
+    const current = this.#keySpace.existing(this.#keySpace.latest(part.keys.key))
+    if (part.kind === 'range') return this.#rangeOf(current, this.#commandRevision)
     if (current !== 0) this.#deleteKey(part.keys.key, current)
     this.executed.deletions += 1
-    return { kind: 'delete', revision: this.#ownRevision, deleted: current && 1, previous: [] }
+    return { kind: 'delete', revision: this.#commandRevision, deleted: current && 1, previous: [] }
   }
 
   #rangeOf(address: Address, revision: number): RangeResult {
-    const entries = address === 0 ? [] : [this.#space.records.entry(address)]
+    const entries = address === 0 ? [] : [this.#keySpace.records.entry(address)]
     return { kind: 'range', revision, entries, count: entries.length, more: false }
   }
 
@@ -632,7 +637,7 @@ export class StoreMachine implements ByteMachine {
   *#putAll(puts: readonly PutRequest[], by: Principal, pace: Pace): Steps<StoreResult> {
     const outcomes: PutOutcome[] = []
     let checked: CheckedLeases | undefined
-    const { records } = this.#space
+    const { records } = this.#keySpace
     let size = records.size
     for (const put of puts) {
       // Count the bytes written: a put that keeps its value copies far more than its own size.
@@ -650,9 +655,9 @@ export class StoreMachine implements ByteMachine {
   }
 
   #increment({ key, by, ttlMs, ifExists }: IncrementRequest): StoreResult {
-    const current = this.#space.existing(this.#space.latest(key))
+    const current = this.#keySpace.existing(this.#keySpace.latest(key))
     if (current === 0 && ifExists) return refusal('keyNotFound')
-    const sum = addToCounter(current === 0 ? null : this.#space.records.entry(current).value, by)
+    const sum = addToCounter(current === 0 ? null : this.#keySpace.records.entry(current).value, by)
     if (typeof sum === 'string') return refusal(sum)
     const end = current === 0 ? { leaseId: 0n, ...(ttlMs && { ttlMs }) } : { leaseId: null }
     const value = encodeCounter(sum)
@@ -672,12 +677,12 @@ export class StoreMachine implements ByteMachine {
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
     if (!this.#requestFeature(feature, command, by)) return false
-    this.#dateMs = dateMs
+    this.#commandTimestampMs = dateMs
     if (this.#expiries.nextDateMs > dateMs) return true
-    const pace = this.#pace()
+    const pace = this.#createPace()
     this.#clocks.isExpiring = true
     try {
-      while (this.#expiries.nextDateMs <= dateMs) yield* this.#expireSome(dateMs, pace)
+      while (this.#expiries.nextDateMs <= dateMs) yield* this.#expireOverdueKeys(dateMs, pace)
     } finally {
       this.#clocks.isExpiring = false
       this.#statsBeforeCommand = null
@@ -686,16 +691,16 @@ export class StoreMachine implements ByteMachine {
   }
 
   /** Deletes the earliest overdue keys, as one revision. */
-  *#expireSome(dateMs: Milliseconds, pace: Pace): Steps<void> {
+  *#expireOverdueKeys(dateMs: Milliseconds, pace: Pace): Steps<void> {
     this.#statsBeforeCommand = this.describe()
     this.#expiries.beginPending()
-    for (let left = expiredPerRevision; left > 0; left--) {
+    for (let left = expiredPerRevisionMax; left > 0; left--) {
       const key = this.#expiries.takeOverdue(dateMs)
       if (key === null) break
-      this.#append(this.#deletionOf(key), this.#space.latest(key))
-      if (pace.spend(2 * changeWork + workOfBytes(key.length))) yield
+      this.#append(this.#deletionOf(key), this.#keySpace.latest(key))
+      if (pace.spend(2 * workPerKeyChange + workOfBytes(key.length))) yield
     }
-    if (this.#space.records.pendingCount > 1) yield* this.watches.prepare(pace)
+    if (this.#keySpace.records.pendingCount > 1) yield* this.watches.prepare(pace)
     this.#statsBeforeCommand = null
     this.#expiries.publish()
     this.#clearAlarmIfFree()
@@ -710,19 +715,19 @@ export class StoreMachine implements ByteMachine {
     const lease = this.#leases.get(command.leaseId)
     if (lease === undefined) return refusal('leaseNotFound')
     if (command.term !== null && command.term !== term) return refusal('notLeader')
-    const { records } = this.#space
-    yield* visitKeys(lease, this.#space, this.#revision, pace, (address) => {
+    const { records } = this.#keySpace
+    yield* visitKeys(lease, this.#keySpace, this.#revision, pace, (address) => {
       const key = records.key(address)
       // Bypass `#append`: the lease's set of keys need not be updated, as the lease is deleted.
-      this.#space.append(this.#deletionOf(key), address)
-      pace.add(changeWork + workOfBytes(key.length))
+      this.#keySpace.append(this.#deletionOf(key), address)
+      pace.add(workPerKeyChange + workOfBytes(key.length))
     })
     if (records.pendingCount > 1) yield* this.watches.prepare(pace)
     this.#leases.delete(lease)
     this.#clocks.leases.ended(lease)
     this.#clearAlarmIfFree()
     this.#publish()
-    return this.#done()
+    return this.#doneResult()
   }
 
   /** Executes a command that changes no key. */
@@ -736,53 +741,53 @@ export class StoreMachine implements ByteMachine {
         if (command.revision <= this.#compactRevision) return refusal('compacted')
         if (command.revision > this.#revision) return refusal('futureRevision')
         this.#compactRevision = command.revision
-        this.#releasedSize = this.#space.records.sizeReleasedAt(command.revision)
+        this.#releasedSize = this.#keySpace.records.sizeReleasedAt(command.revision)
         this.#clearAlarmIfFree()
         this.watches.compacted(command.revision)
-        return this.#done()
+        return this.#doneResult()
       case 'grantLease': {
         const { leaseId, ttlSeconds } = command
         // 0n means that a key has no lease.
         if (leaseId === 0n) return refusal('malformed')
         if (this.#leases.get(leaseId) !== undefined) return refusal('leaseExists')
-        if (!this.#hasSpaceFor(leaseBytes)) return refusal('noSpace')
+        if (!this.#hasSpaceFor(bytesPerLease)) return refusal('noSpace')
         this.#clocks.leases.granted(
           this.#leases.add(leaseId, ttlSeconds, this.#clocks.checkpoints.round),
         )
-        return this.#done()
+        return this.#doneResult()
       }
       case 'checkpoint':
         this.#clocks.checkpoints.apply(command, term, this.#leases)
-        return this.#done()
+        return this.#doneResult()
       case 'access': {
         if (!this.#requestFeature(accessFeature, command, by)) return refusal('malformed')
         const problem = this.access.change(command.change, by)
-        return problem === null ? this.#done() : refusal(problem)
+        return problem === null ? this.#doneResult() : refusal(problem)
       }
       case 'expire':
-        return this.#done()
+        return this.#doneResult()
       case 'setQuota':
         this.#quotaBytes = command.quotaBytes
         this.#clearAlarmIfFree()
-        return this.#done()
+        return this.#doneResult()
       case 'setAlarm':
         this.#isFull = command.isFull
-        return this.#done()
+        return this.#doneResult()
       case 'publish':
         this.#clientUrls.set(command.serverId, command.urls)
-        return this.#done()
+        return this.#doneResult()
     }
   }
 
   /** Makes the pending changes visible, as the next revision. */
   #publish(): void {
-    const { records } = this.#space
+    const { records } = this.#keySpace
     const firstChange = records.firstPending
     if (firstChange === 0) return
     this.#revision += 1
     records.publish()
     this.watches.changed(firstChange, this.#revision)
-    this.#space.reclaim(this.#compactRevision)
+    this.#keySpace.reclaim(this.#compactRevision)
   }
 
   /* Leases. */
@@ -792,7 +797,7 @@ export class StoreMachine implements ByteMachine {
     const lease = this.#leases.get(leaseId)
     const result = this.#clocks.describeLease(leaseId, this.#revision)
     if (lease === undefined || result.kind !== 'lease') return result
-    const keys = yield* attachedKeys(lease, this.#space.records, pace)
+    const keys = yield* attachedKeys(lease, this.#keySpace.records, pace)
     const denial = needed && (yield* this.access.checkLeases(needed, pace, new Map(), () => keys))
     return denial === null ? { ...result, keys } : refusal(denial)
   }
@@ -813,13 +818,13 @@ export class StoreMachine implements ByteMachine {
       if (view.pace.spend(1)) yield
     }
     if (!this.#hasSpaceFor(size)) return refusal('noSpace')
-    return yield* this.#carryOut(part, view, isCommand)
+    return yield* this.#executeAction(part, view, isCommand)
   }
 
   /** Size of the keys, the values, their history, the leases and the expiries. */
   get #size(): number {
-    const ends = leaseBytes * this.#leases.size + this.#expiries.bytes
-    return this.#space.records.size - this.#releasedSize + ends
+    const ends = bytesPerLease * this.#leases.size + this.#expiries.bytes
+    return this.#keySpace.records.size - this.#releasedSize + ends
   }
 
   /**
@@ -845,8 +850,8 @@ export class StoreMachine implements ByteMachine {
   }
 
   #valueOf(key: Uint8Array): Uint8Array {
-    const current = this.#space.existing(this.#space.latest(key))
-    return current === 0 ? noBytes : this.#space.records.entry(current).value
+    const current = this.#keySpace.existing(this.#keySpace.latest(key))
+    return current === 0 ? noBytes : this.#keySpace.records.entry(current).value
   }
 
   #problemOf(action: Action, view: View): StoreErrorCode | null {
@@ -860,17 +865,17 @@ export class StoreMachine implements ByteMachine {
     const hasLease = leaseId !== null && leaseId !== 0n
     if (hasLease && this.#leases.get(leaseId) === undefined) return 'leaseNotFound'
     if (value !== null && leaseId !== null) return null
-    return this.#space.existing(this.#space.latest(key)) === 0 ? 'keyNotFound' : null
+    return this.#keySpace.existing(this.#keySpace.latest(key)) === 0 ? 'keyNotFound' : null
   }
 
-  *#carryOut(part: Action | Branch, view: View, isCommand: boolean): Steps<ListedResult> {
+  *#executeAction(part: Action | Branch, view: View, isCommand: boolean): Steps<ListedResult> {
     switch (part.kind) {
       case 'range':
-        return yield* readRange(view, part, isCommand ? this.#ownRevision : view.revision)
+        return yield* readRange(view, part, isCommand ? this.#commandRevision : view.revision)
       case 'put': {
         const before = view.space.records.size
         const result = this.#put(part)
-        if (view.pace.spend(changeWork + workOfBytes(view.space.records.size - before))) yield
+        if (view.pace.spend(workPerKeyChange + workOfBytes(view.space.records.size - before))) yield
         return result
       }
       case 'delete':
@@ -879,36 +884,36 @@ export class StoreMachine implements ByteMachine {
         const results: ListedResult[] = []
         for (const one of part.parts) {
           const before = view.space.records.size
-          const result = isCommand ? this.#carryOutAtOnce(one) : null
-          results.push(result ?? (yield* this.#carryOut(one, view, isCommand)))
-          const work = changeWork + workOfBytes(view.space.records.size - before)
+          const result = isCommand ? this.#tryFastAction(one) : null
+          results.push(result ?? (yield* this.#executeAction(one, view, isCommand)))
+          const work = workPerKeyChange + workOfBytes(view.space.records.size - before)
           if (result !== null && view.pace.spend(work)) yield
         }
-        const revision = isCommand ? this.#ownRevision : view.revision
+        const revision = isCommand ? this.#commandRevision : view.revision
         return { kind: 'transaction', revision, succeeded: part.succeeded, results }
       }
     }
   }
 
   *#delete({ keys, withPrevious }: DeleteRequest, pace: Pace): Steps<ListedResult> {
-    const { records } = this.#space
+    const { records } = this.#keySpace
     const previous = new Selection()
     const visit = (address: Address): boolean => {
       const key = records.key(address)
       if (withPrevious) previous.add(records, address)
       this.#deleteKey(key, address)
-      pace.add(changeWork + workOfBytes(key.length))
+      pace.add(workPerKeyChange + workOfBytes(key.length))
       return true
     }
-    const deleted = yield* this.#space.scan(keys, this.#revision + 1, visit, true, pace)
+    const deleted = yield* this.#keySpace.scan(keys, this.#revision + 1, visit, true, pace)
     this.executed.deletions += 1
-    return { kind: 'delete', revision: this.#ownRevision, deleted, previous }
+    return { kind: 'delete', revision: this.#commandRevision, deleted, previous }
   }
 
   #put({ key, value, leaseId, withPrevious, ttlMs }: PutRequest): StoreResult {
-    const { records } = this.#space
-    const latest = this.#space.latest(key)
-    const current = this.#space.existing(latest)
+    const { records } = this.#keySpace
+    const latest = this.#keySpace.latest(key)
+    const current = this.#keySpace.existing(latest)
     const modRevision = this.#revision + 1
     const previous =
       current !== 0 && (withPrevious || value === null) ? records.entry(current) : null
@@ -923,7 +928,7 @@ export class StoreMachine implements ByteMachine {
     this.#append(entry, latest)
     if (current !== 0 && leaseId !== null) this.#expiries.delete(key)
     if (ttlMs !== undefined) {
-      this.#expiries.add({ key: latin1Decode(key), dateMs: this.#dateMs + ttlMs })
+      this.#expiries.add({ key: latin1Decode(key), dateMs: this.#commandTimestampMs + ttlMs })
     }
     this.executed.puts += 1
     return { kind: 'put', revision: modRevision, previous: withPrevious ? previous : null }
@@ -941,23 +946,23 @@ export class StoreMachine implements ByteMachine {
 
   /** Records a change. `latest` is the key's latest record; 0 if there is none. */
   #append(entry: KeyValue, latest: Address): void {
-    const leaseBefore = latest === 0 ? 0n : this.#space.records.leaseId(latest)
-    this.#space.append(entry, latest)
+    const leaseBefore = latest === 0 ? 0n : this.#keySpace.records.leaseId(latest)
+    this.#keySpace.append(entry, latest)
     if (leaseBefore !== entry.leaseId) this.#leases.move(entry.key, leaseBefore, entry.leaseId)
   }
 
   /** The revision that the running command sees: one higher once it has made a change. */
-  get #ownRevision(): number {
-    return this.#space.records.firstPending === 0 ? this.#revision : this.#revision + 1
+  get #commandRevision(): number {
+    return this.#keySpace.records.firstPending === 0 ? this.#revision : this.#revision + 1
   }
 
-  #done(): StoreResult {
+  #doneResult(): StoreResult {
     return { kind: 'done', revision: this.#revision }
   }
 }
 
 /** Whether a range asks for the current keys with their values, and for nothing else. */
-function readsCurrent(range: RangeRequest): boolean {
+function isPlainCurrentRead(range: RangeRequest): boolean {
   return range.revision === 0 && !range.keysOnly && isPlainRange(range)
 }
 

@@ -22,13 +22,13 @@ export const batchResultsBytesMax: number = 8 * batchBytesMax
 export function encodeTransactions(transactions: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter()
   if (transactions[0] && hasTimestampPrefix(transactions[0])) writer.raw(timestampRequest)
-  return withParts(writer, codes.transactionBatch, transactions)
+  return encodeParts(writer, codes.transactionBatch, transactions)
 }
 
 /** Splits a batch, without its sender prefix, into transactions. Null if it is invalid. */
 export function decodeTransactions(command: Uint8Array): Uint8Array[] | null {
   const [, batch] = splitTimestamp(command)
-  const parts = batch.length > batchBytesMax ? null : partsOf(batch, codes.transactionBatch)
+  const parts = batch.length > batchBytesMax ? null : decodeParts(batch, codes.transactionBatch)
   // Check each part, because a put of the old key-value machine can look like a batch.
   return parts?.every(beginsAsTransaction) ? parts : null
 }
@@ -40,21 +40,21 @@ function beginsAsTransaction(part: Uint8Array): boolean {
 }
 
 export function encodeTransactionResults(results: readonly Uint8Array[]): Uint8Array {
-  return withParts(new ByteWriter(), resultCodes.transactionBatch, results)
+  return encodeParts(new ByteWriter(), resultCodes.transactionBatch, results)
 }
 
 /** Returns the results of the executed transactions; null if the whole batch was refused. */
 export function decodeTransactionResults(response: Uint8Array): Uint8Array[] | null {
-  return partsOf(splitPrincipal(response)[1], resultCodes.transactionBatch)
+  return decodeParts(splitPrincipal(response)[1], resultCodes.transactionBatch)
 }
 
-function withParts(writer: ByteWriter, code: number, parts: readonly Uint8Array[]): Uint8Array {
+function encodeParts(writer: ByteWriter, code: number, parts: readonly Uint8Array[]): Uint8Array {
   writer.byte(formatVersion).byte(code)
   for (const part of parts) writer.bytes(part)
   return writer.finish()
 }
 
-function partsOf(bytes: Uint8Array, code: number): Uint8Array[] | null {
+function decodeParts(bytes: Uint8Array, code: number): Uint8Array[] | null {
   if (bytes[0] !== formatVersion || bytes[1] !== code) return null
   const reader = new ByteReader(bytes.subarray(2))
   const parts: Uint8Array[] = []

@@ -10,7 +10,7 @@ import type { StoreCommand, StoreStats } from './requests.ts'
 import type { StoreMachine } from './store-machine.ts'
 
 /** The history is compacted this many times within its retention time. */
-const compactionSteps = 10
+const compactionsPerRetention = 10
 
 /** How often a server checks for expired leases and history. */
 const tickMs: Milliseconds = 250
@@ -19,8 +19,8 @@ const tickMs: Milliseconds = 250
 const revocationsMax = 512
 
 /** Memory is freed after a compaction in slices of at most this time, and this many steps. */
-const freeingMs: Milliseconds = 4
-const freeingStepsMax = 256
+const reclaimSliceMs: Milliseconds = 4
+const reclaimStepsMax = 256
 
 /** What the upkeep needs from the process of its server. */
 interface UpkeepHost {
@@ -63,7 +63,7 @@ export class StoreUpkeep {
     let waiting = 0
     let tickedAt = host.now()
     const expire = this.#startExpiry(host)
-    const free = this.#startFreeing(host)
+    const free = this.#startReclaiming(host)
     const next = (isExtra: boolean = false): void => {
       const [now, wanted] = [host.now(), revocationsMax - waiting]
       const isTick = !isExtra || now >= tickedAt + everyMs
@@ -86,7 +86,7 @@ export class StoreUpkeep {
    * Returns the function that frees some memory of the last compaction, on any server. That
    * function returns true if there is more to free.
    */
-  #startFreeing(host: UpkeepHost): () => boolean {
+  #startReclaiming(host: UpkeepHost): () => boolean {
     let freedRevision = -1
     let steps: Steps<void> | null = null
     return () => {
@@ -96,8 +96,8 @@ export class StoreUpkeep {
         steps = this.#machine.defragment()
       }
       if (steps === null) this.#machine.collect()
-      const end = host.now() + freeingMs
-      for (let step = 0; steps !== null && step < freeingStepsMax && host.now() < end; step++) {
+      const end = host.now() + reclaimSliceMs
+      for (let step = 0; steps !== null && step < reclaimStepsMax && host.now() < end; step++) {
         if (steps.next().done === true) steps = null
       }
       return steps !== null
@@ -152,8 +152,8 @@ export class StoreUpkeep {
 }
 
 export class PeriodicCompaction {
-  readonly #keptMs: Milliseconds
-  readonly #keptRevisions: number
+  readonly #retentionMs: Milliseconds
+  readonly #retainedRevisions: number
   /** Samples of the store's revision over time, oldest first. */
   readonly #revisionSamples: { readonly timeMs: Milliseconds; readonly revision: number }[] = []
 
@@ -162,8 +162,8 @@ export class PeriodicCompaction {
    * would otherwise reach its quota. With a time of Infinity, it never compacts.
    */
   constructor(keptMs: Milliseconds, keptRevisions = 0) {
-    this.#keptRevisions = keptRevisions
-    this.#keptMs = keptMs
+    this.#retainedRevisions = keptRevisions
+    this.#retentionMs = keptMs
   }
 
   /**
@@ -171,18 +171,22 @@ export class PeriodicCompaction {
    * server, and propose the compaction on the leader.
    */
   tick(nowMs: Milliseconds, stats: StoreStats): number | null {
-    const isShort = isShortOfSpace(stats) && this.#keptMs !== Infinity
+    const isShort = isShortOfSpace(stats) && this.#retentionMs !== Infinity
     const last = this.#revisionSamples.at(-1)
-    if (last === undefined || isShort || nowMs - last.timeMs >= this.#keptMs / compactionSteps) {
+    if (
+      last === undefined ||
+      isShort ||
+      nowMs - last.timeMs >= this.#retentionMs / compactionsPerRetention
+    ) {
       this.#revisionSamples.push({ timeMs: nowMs, revision: stats.revision })
     }
-    const old = this.#revisionSamples.findIndex(({ timeMs }) => nowMs - timeMs < this.#keptMs)
+    const old = this.#revisionSamples.findIndex(({ timeMs }) => nowMs - timeMs < this.#retentionMs)
     const olderHalf = isShort ? Math.ceil(this.#revisionSamples.length / 2) : 0
     const aged = this.#revisionSamples.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
     // A practically infinite retention takes no samples, so compact half of the history instead.
-    const isUnmarked = this.#keptMs >= Number.MAX_SAFE_INTEGER && !stats.isFull
+    const isUnmarked = this.#retentionMs >= Number.MAX_SAFE_INTEGER && !stats.isFull
     const middle = isUnmarked ? Math.ceil((stats.compactRevision + stats.revision) / 2) : Infinity
-    const due = Math.min(aged, isShort ? middle : stats.revision - this.#keptRevisions)
+    const due = Math.min(aged, isShort ? middle : stats.revision - this.#retainedRevisions)
     // An idle store must not fill the log with compactions.
     return due > stats.compactRevision ? due : null
   }

@@ -69,20 +69,20 @@ export type WatchMessage<Changes = readonly Change[]> =
   /** Many changes were examined, and no message is complete. Call `take` again in a later turn. */
   | { readonly kind: 'searching' }
 
-const searching = { kind: 'searching' } as const
+const stillSearching = { kind: 'searching' } as const
 
 /** How many changes one call of `take` examines: about a millisecond. */
 export const examinedMax = 10_000
 
 /** The value of `#nextRevision` while a watch has nothing to report. */
-const upToDate = Infinity
+const upToDateRevision = Infinity
 
 /** The changes of a message, as references to their records. */
 class ChangeList implements List<Change> {
   readonly #entries = new Selection()
   readonly #previous = new Selection()
   /** For each change: the position of its previous record; -1 if there is none. */
-  readonly #previousAt = new LongArray<number>()
+  readonly #previousPositions = new LongArray<number>()
   /** The revision of the last change. */
   revision = 0
 
@@ -99,14 +99,14 @@ class ChangeList implements List<Change> {
   add(records: Records, address: Address, previous: Address): void {
     this.revision = records.modRevision(address)
     this.#entries.add(records, address)
-    this.#previousAt.push(previous === 0 ? -1 : this.#previous.length)
+    this.#previousPositions.push(previous === 0 ? -1 : this.#previous.length)
     if (previous !== 0) this.#previous.add(records, previous)
   }
 
   at(index: number): Change | undefined {
     const entry = this.#entries.at(index)
     if (entry === undefined) return undefined
-    const at = this.#previousAt.get(index < 0 ? index + this.length : index)
+    const at = this.#previousPositions.get(index < 0 ? index + this.length : index)
     const previous = at < 0 ? null : (this.#previous.at(at) as KeyValue)
     return { kind: entry.createRevision === 0 ? 'delete' : 'put', entry, previous }
   }
@@ -119,13 +119,13 @@ class ChangeList implements List<Change> {
 export class Watch {
   readonly request: WatchRequest
   readonly #watches: Watches
-  readonly #ready: () => void
+  readonly #onReady: () => void
   /** The lowest revision that may be reported; Infinity if the watch has ended. */
   #firstRevision: number
   /** All revisions before this one have been reported or skipped. */
   #nextRevision: number
   /** The next change to examine. Only valid if its revision is not before the last compaction. */
-  #next: Address = 0
+  #nextAddress: Address = 0
   /** The changes collected so far from a revision that is only partly examined. */
   #partialChanges: ChangeList | null = null
 
@@ -133,10 +133,10 @@ export class Watch {
   constructor(watches: Watches, request: WatchRequest, ready: () => void) {
     this.#watches = watches
     this.request = request
-    this.#ready = ready
+    this.#onReady = ready
     this.#firstRevision = request.fromRevision ?? watches.revision + 1
     this.#nextRevision = this.#firstRevision
-    this.#locate()
+    this.#locateNextChange()
   }
 
   /**
@@ -144,7 +144,7 @@ export class Watch {
    * be sent to the client as the progress of the watch.
    */
   get isUpToDate(): boolean {
-    return this.#nextRevision === upToDate
+    return this.#nextRevision === upToDateRevision
   }
 
   /** The first revision that may have changes to report; Infinity if the watch is up to date. */
@@ -170,24 +170,26 @@ export class Watch {
       return { kind: 'compacted', compactRevision }
     }
     const changes = this.#partialChanges ?? new ChangeList()
-    let revision = this.#partialChanges === null ? 0 : records.modRevision(this.#next)
+    let revision = this.#partialChanges === null ? 0 : records.modRevision(this.#nextAddress)
     this.#partialChanges = null
-    for (let examined = 0; this.#next !== 0; examined++) {
-      const itsRevision = records.modRevision(this.#next)
+    for (let examined = 0; this.#nextAddress !== 0; examined++) {
+      const itsRevision = records.modRevision(this.#nextAddress)
       const isEnough = changes.bytes > bytesWanted || examined >= examinedMax
       if (itsRevision !== revision && isEnough) break
       if (examined >= examinedMax) {
         if (changes.length === 0) this.#nextRevision = revision
         this.#partialChanges = changes
-        return searching
+        return stillSearching
       }
       revision = itsRevision
-      if (this.#isWanted(this.#next)) changes.add(records, this.#next, this.#previous(this.#next))
-      this.#next = records.published(records.after(this.#next))
+      if (this.#isWanted(this.#nextAddress))
+        changes.add(records, this.#nextAddress, this.#previous(this.#nextAddress))
+      this.#nextAddress = records.published(records.after(this.#nextAddress))
     }
-    this.#nextRevision = this.#next === 0 ? upToDate : records.modRevision(this.#next)
+    this.#nextRevision =
+      this.#nextAddress === 0 ? upToDateRevision : records.modRevision(this.#nextAddress)
     if (changes.length > 0) return { kind: 'changes', revision: changes.revision, changes }
-    return this.isUpToDate ? null : searching
+    return this.isUpToDate ? null : stillSearching
   }
 
   /**
@@ -198,9 +200,10 @@ export class Watch {
     const { records, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) return true
     for (let examined = 0; examined < examinedMax && !this.isUpToDate; examined++) {
-      if (this.#isWanted(this.#next)) break
-      this.#next = records.published(records.after(this.#next))
-      this.#nextRevision = this.#next === 0 ? upToDate : records.modRevision(this.#next)
+      if (this.#isWanted(this.#nextAddress)) break
+      this.#nextAddress = records.published(records.after(this.#nextAddress))
+      this.#nextRevision =
+        this.#nextAddress === 0 ? upToDateRevision : records.modRevision(this.#nextAddress)
     }
     return !this.isUpToDate
   }
@@ -209,13 +212,13 @@ export class Watch {
   skipTo(nextRevision: number): void {
     this.#nextRevision = nextRevision
     this.#partialChanges = null
-    this.#locate()
+    this.#locateNextChange()
   }
 
   /** Ends the watch. `ready` is not called any more. */
   close(): void {
     this.#firstRevision = Infinity
-    this.#nextRevision = upToDate
+    this.#nextRevision = upToDateRevision
     this.#partialChanges = null
     this.#watches.remove(this)
   }
@@ -224,8 +227,8 @@ export class Watch {
   changed(address: Address, revision: number): void {
     if (!this.isUpToDate || revision < this.#firstRevision) return
     this.#nextRevision = revision
-    this.#next = address
-    this.#ready()
+    this.#nextAddress = address
+    this.#onReady()
   }
 
   /** Called when a snapshot has replaced the store, which was at `revision` before. */
@@ -234,16 +237,16 @@ export class Watch {
     if (this.isUpToDate) this.#nextRevision = Math.max(revision + 1, this.#firstRevision)
     // The revision can decrease when the store is rebuilt. No revision may be reported twice.
     this.#firstRevision = this.#nextRevision
-    this.#locate()
-    if (!this.isUpToDate) this.#ready()
+    this.#locateNextChange()
+    if (!this.isUpToDate) this.#onReady()
   }
 
-  #locate(): void {
+  #locateNextChange(): void {
     const { records, revision, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) return
-    this.#next =
+    this.#nextAddress =
       this.#nextRevision > revision ? 0 : records.published(records.locate(this.#nextRevision))
-    if (this.#next === 0) this.#nextRevision = upToDate
+    if (this.#nextAddress === 0) this.#nextRevision = upToDateRevision
   }
 
   /** Whether a change is to be reported. */
@@ -278,9 +281,9 @@ export class Watches {
   readonly #prefixWatches = new WatchTable()
   readonly #rangeWatches = new Set<Watch>()
   /** During `prepare`: each affected set of watches, with the first change that affects it. */
-  #affected: Map<Set<Watch> | Watch, Address> | null = null
+  #affectedWatches: Map<Set<Watch> | Watch, Address> | null = null
   /** The watches that were opened during `prepare`, which may have missed them. */
-  readonly #openedInSearch = new Set<Watch>()
+  readonly #openedDuringPrepare = new Set<Watch>()
   /** Called at each compaction. During that call, watches can still take the changes before it. */
   readonly onCompaction: Set<() => void> = new Set()
 
@@ -318,7 +321,7 @@ export class Watches {
     else if (prefix !== null) this.#prefixWatches.add(prefix, watch)
     else this.#rangeWatches.add(watch)
     // A running `prepare` may already have passed the keys of this watch.
-    if (this.#affected !== null) this.#openedInSearch.add(watch)
+    if (this.#affectedWatches !== null) this.#openedDuringPrepare.add(watch)
     return watch
   }
 
@@ -336,7 +339,7 @@ export class Watches {
   *prepare(pace: Pace): Steps<void> {
     const records = this.#records
     const affected = new Map<Set<Watch> | Watch, Address>()
-    this.#affected = affected
+    this.#affectedWatches = affected
     let address = records.firstPending
     const note = (watches: Set<Watch> | Watch): void => {
       if (!affected.has(watches)) affected.set(watches, address)
@@ -344,9 +347,9 @@ export class Watches {
     const groups = this.#keyWatches.size + this.#prefixWatches.size + this.#rangeWatches.size
     for (; address !== 0; address = records.after(address)) {
       // The search ends when it has found all watches.
-      if (affected.size === groups && this.#openedInSearch.size === 0) return
+      if (affected.size === groups && this.#openedDuringPrepare.size === 0) return
       const key = records.key(address)
-      this.#find(key, note)
+      this.#visitWatchesOf(key, note)
       const lookups = 4 + this.#prefixWatches.lengths.size + this.#rangeWatches.size
       if (pace.spend(lookups * (1 + workOfBytes(key.length)))) yield
     }
@@ -354,21 +357,21 @@ export class Watches {
 
   /** Notifies the watches of a new revision. If it has several changes, call `prepare` first. */
   changed(first: Address, revision: number): void {
-    const affected = this.#affected
+    const affected = this.#affectedWatches
     this.#revision = revision
-    this.#affected = null
+    this.#affectedWatches = null
     if (affected === null) {
       if (this.#size === 0) return
-      this.#find(this.#records.key(first), (watches) => notify(watches, first, revision))
+      this.#visitWatchesOf(this.#records.key(first), (watches) => notify(watches, first, revision))
       return
     }
-    notify(this.#openedInSearch, first, revision)
-    this.#openedInSearch.clear()
+    notify(this.#openedDuringPrepare, first, revision)
+    this.#openedDuringPrepare.clear()
     for (const [watches, address] of affected) notify(watches, address, revision)
   }
 
   /** Visits the watches of a key. */
-  #find(key: Uint8Array, found: (watches: Set<Watch> | Watch) => void): void {
+  #visitWatchesOf(key: Uint8Array, found: (watches: Set<Watch> | Watch) => void): void {
     const text = latin1Decode(key)
     this.#keyWatches.find(text, found)
     for (const length of this.#prefixWatches.lengths.keys()) {
@@ -386,8 +389,8 @@ export class Watches {
   /** Called when a snapshot has replaced the store. */
   restored(records: Records, revision: number, compactRevision: number): void {
     const before = this.#revision
-    this.#affected = null
-    this.#openedInSearch.clear()
+    this.#affectedWatches = null
+    this.#openedDuringPrepare.clear()
     const isCompacted = compactRevision > this.#compactRevision
     this.#records = records
     this.#revision = revision

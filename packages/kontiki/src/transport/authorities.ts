@@ -56,20 +56,21 @@ export function systemAuthorities(): string {
   if (systemCache !== undefined) return systemCache
   const { SSL_CERT_FILE, SSL_CERT_DIR, NODE_EXTRA_CA_CERTS } = process.env
   const inFolders = (SSL_CERT_DIR ? SSL_CERT_DIR.split(delimiter) : systemFolders).flatMap((path) =>
-    orEmpty(() => readdirSync(path).map((name) => join(path, name))),
+    emptyIfThrows(() => readdirSync(path).map((name) => join(path, name))),
   )
-  const blocksIn = (path: string) => orEmpty(() => certificateBlocks(readFileSync(path, 'latin1')))
+  const blocksIn = (path: string) =>
+    emptyIfThrows(() => certificateBlocks(readFileSync(path, 'latin1')))
   const found = [...(SSL_CERT_FILE ? [SSL_CERT_FILE] : systemFiles), ...inFolders].flatMap(blocksIn)
   if (found.length > 0 && NODE_EXTRA_CA_CERTS) found.push(...blocksIn(NODE_EXTRA_CA_CERTS))
   const authorities = [...new Set(found)].flatMap((one) =>
-    orEmpty(() => [new X509Certificate(one)]),
+    emptyIfThrows(() => [new X509Certificate(one)]),
   )
   systemCache = trustedText(authorities.join(''), authorities)
   return systemCache
 }
 
 /** Returns [] if `read` throws: the usual paths may be missing, or contain other files. */
-function orEmpty<T>(read: () => T[]): T[] {
+function emptyIfThrows<T>(read: () => T[]): T[] {
   try {
     return read()
   } catch {

@@ -55,7 +55,7 @@ export class FramedSocket implements ServerConnection, Swept {
   readonly #owner: FramedSocketOwner
   readonly #reader: FrameReader
   readonly #queue = new SendQueue()
-  readonly #watch: ConnectionWatch
+  readonly #timeoutWatch: ConnectionWatch
   #limits: ConnectionLimits
   #state: 'connecting' | 'open' | 'closing' | 'ended' | 'closed'
   #error: ConnectionError | null = null
@@ -65,8 +65,8 @@ export class FramedSocket implements ServerConnection, Swept {
    * The memory of this connection: its incomplete frame, the send queue, and the bytes that are
    * being written.
    */
-  readonly #account: ByteAccount
-  /** The bytes of outgoing frames that are charged to `#account`. */
+  readonly #memoryAccount: ByteAccount
+  /** The bytes of outgoing frames that are charged to `#memoryAccount`. */
   #accountedBytes = 0
   #isFlushDue = false
   #isPongDue = false
@@ -75,14 +75,14 @@ export class FramedSocket implements ServerConnection, Swept {
   #onPong: ((durationMs: number) => void) | null = null
   #bytesSincePing = 0
   /** When a frame was last completed, or progress on an incomplete frame was last reported. */
-  #progressAt = 0
+  #lastProgressAt = 0
   /** Whether the other end supports pongs. A client of another implementation may not. */
   #supportsPongs = false
   /** The other end has sent its last byte. Some of its frames may still be held back. */
   #isInputComplete = false
   readonly #onFlush = (): void => this.#flush()
-  readonly #onWritten = (): void => this.#written()
-  readonly #onTurn = (): void => this.#guard(() => this.#resumeReading())
+  readonly #onWritten = (): void => this.#onBatchWritten()
+  readonly #onTurn = (): void => this.#runGuarded(() => this.#resumeReading())
 
   constructor(
     socket: Socket,
@@ -97,25 +97,29 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#shared = shared
     this.#owner = owner
     this.#state = socket.connecting ? 'connecting' : 'open'
-    this.#watch = new ConnectionWatch(shared.sweeper, this.#state)
-    this.#account = new ByteAccount(shared.budget)
-    this.#reader = new FrameReader(limits.frameBytesMax, this.#account, (frame, isControl) => {
-      if (isControl) this.#onControlFrame(frame)
-      else owner.frame(frame)
-      if (this.#isOutputBacklogged || this.#shared.turns.isOver) this.#reader.pause()
-    })
+    this.#timeoutWatch = new ConnectionWatch(shared.sweeper, this.#state)
+    this.#memoryAccount = new ByteAccount(shared.budget)
+    this.#reader = new FrameReader(
+      limits.frameBytesMax,
+      this.#memoryAccount,
+      (frame, isControl) => {
+        if (isControl) this.#onControlFrame(frame)
+        else owner.frame(frame)
+        if (this.#isOutputBacklogged || this.#shared.turns.isOver) this.#reader.pause()
+      },
+    )
     // Otherwise Node.js closes the socket at the end of its input, before all frames are handled.
     socket.allowHalfOpen = true
     socket.setNoDelay(true)
     socket.setKeepAlive(true, limits.keepAliveMs)
     if (this.#state === 'connecting') {
       const event = 'encrypted' in socket ? 'secureConnect' : 'connect'
-      socket.once(event, () => this.#guard(() => this.#connected()))
+      socket.once(event, () => this.#runGuarded(() => this.#onConnect()))
     }
-    socket.on('data', (chunk) => this.#guard(() => this.#read(chunk)))
-    socket.on('end', () => this.#ended())
-    socket.on('error', (error) => this.#failed(error))
-    socket.on('close', () => this.#closed())
+    socket.on('data', (chunk) => this.#runGuarded(() => this.#read(chunk)))
+    socket.on('end', () => this.#onInputEnd())
+    socket.on('error', (error) => this.#onError(error))
+    socket.on('close', () => this.#onClose())
     shared.sweeper.add(this)
   }
 
@@ -135,14 +139,14 @@ export class FramedSocket implements ServerConnection, Swept {
 
   /** The number of consecutive sweeps (periodic timeout checks) without input. */
   get sweepsSilent(): number {
-    return this.#watch.sweepsSilent
+    return this.#timeoutWatch.sweepsSilent
   }
 
   /** Switches to other limits and another memory budget, once the other end is identified. */
   setLimits(limits: ConnectionLimits, shared: Omit<SharedByConnections, 'sweeper'>): void {
     this.#limits = limits
     this.#shared = { ...shared, sweeper: this.#shared.sweeper }
-    this.#account.budget = shared.budget
+    this.#memoryAccount.budget = shared.budget
     this.#reader.frameBytesMax = limits.frameBytesMax
   }
 
@@ -153,7 +157,7 @@ export class FramedSocket implements ServerConnection, Swept {
       !this.isOpen ||
       frame.length > frameBytesMax ||
       this.sendBufferBytes + bytes > sendBufferBytesMax ||
-      !this.#account.take(bytes)
+      !this.#memoryAccount.take(bytes)
     ) {
       this.framesNotTaken++
       return false
@@ -180,13 +184,13 @@ export class FramedSocket implements ServerConnection, Swept {
   measureRoundTrip(answered: (durationMs: number) => void): void {
     this.#onPong = answered
     // A pong does not identify its ping, so measure a pending ping instead of sending another.
-    if (this.#pingedAt === null) this.#ping()
+    if (this.#pingedAt === null) this.#sendPing()
   }
 
   close(): void {
     if (!this.isOpen) return
     const isConnected = this.#state === 'open'
-    this.#enter('closing')
+    this.#setState('closing')
     this.#reader.stop()
     // Discard further input. Closing with unread input could reset TCP, and lose the refusal.
     this.#socket.resume()
@@ -221,10 +225,10 @@ export class FramedSocket implements ServerConnection, Swept {
   sweep(): void {
     const { frames, isMidFrame, partBytes } = this.#reader
     const waiting = this.sendBufferBytes
-    this.#watch.received(partBytes)
-    const finding = this.#watch.sweep(this.#limits, frames, isMidFrame, waiting)
+    this.#timeoutWatch.received(partBytes)
+    const finding = this.#timeoutWatch.sweep(this.#limits, frames, isMidFrame, waiting)
     if (finding === null) return
-    if (finding === 'pingDue') this.#ping()
+    if (finding === 'pingDue') this.#sendPing()
     else if (finding === 'lingered') this.#socket.destroy()
     else {
       const [code, what] = timeoutErrors[finding]
@@ -232,16 +236,16 @@ export class FramedSocket implements ServerConnection, Swept {
     }
   }
 
-  #enter(state: 'open' | 'closing' | 'ended' | 'closed'): void {
+  #setState(state: 'open' | 'closing' | 'ended' | 'closed'): void {
     this.#state = state
-    this.#watch.enter(state === 'open' ? 'open' : 'ending')
+    this.#timeoutWatch.enter(state === 'open' ? 'open' : 'ending')
   }
 
   /**
    * Runs an action, and ends the connection if it throws. Input from the other end can thus harm
    * only this connection.
    */
-  #guard(action: () => void): void {
+  #runGuarded(action: () => void): void {
     try {
       action()
     } catch (error) {
@@ -250,23 +254,23 @@ export class FramedSocket implements ServerConnection, Swept {
     }
   }
 
-  #connected(): void {
+  #onConnect(): void {
     if (this.#state !== 'connecting') return
-    this.#enter('open')
+    this.#setState('open')
     this.#flushSoon()
     this.#owner.opened()
   }
 
   #read(chunk: Uint8Array): void {
-    this.#watch.heard()
+    this.#timeoutWatch.heard()
     const now = this.#shared.turns.begin()
     const { frames } = this.#reader
     this.#afterRead(this.#reader.read(chunk))
-    if (this.#reader.isMidFrame && now >= this.#progressAt + receiptMs) {
-      this.#progressAt = now
-      if (this.#supportsPongs || this.#limits.pingAfterMs > 0) this.#pong()
+    if (this.#reader.isMidFrame && now >= this.#lastProgressAt + receiptMs) {
+      this.#lastProgressAt = now
+      if (this.#supportsPongs || this.#limits.pingAfterMs > 0) this.#sendPong()
       this.#owner.arriving?.('here')
-    } else if (this.#reader.frames > frames) this.#progressAt = now
+    } else if (this.#reader.frames > frames) this.#lastProgressAt = now
   }
 
   /** Resumes reading after a pause, unless too much output still waits for the other end. */
@@ -276,7 +280,7 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#afterRead(this.#reader.resume())
     if (this.#reader.isPaused) return
     if (!this.#isInputComplete) this.#socket.resume()
-    else if (this.isOpen) this.#ended()
+    else if (this.isOpen) this.#onInputEnd()
   }
 
   #afterRead(problem: FrameProblem | null): void {
@@ -305,17 +309,17 @@ export class FramedSocket implements ServerConnection, Swept {
     else if (frame?.kind !== 'ping') this.#owner.control(frame)
     else {
       this.#supportsPongs = true
-      this.#pong()
+      this.#sendPong()
     }
   }
 
-  #pong(): void {
+  #sendPong(): void {
     // One pong answers all pings that arrive before it is sent.
     if (!this.#isPongDue) this.sendControl(pong)
     this.#isPongDue = true
   }
 
-  #ping(): void {
+  #sendPing(): void {
     this.#pingedAt ??= performance.now()
     this.sendControl(ping)
   }
@@ -324,7 +328,7 @@ export class FramedSocket implements ServerConnection, Swept {
     if (this.#pingedAt !== null) this.#onPong?.(performance.now() - this.#pingedAt)
     else if (this.#limits.pingAfterMs > 0) {
       // An unsolicited pong confirms sent data. That is progress, even if the OS accepts no output.
-      this.#watch.wrote()
+      this.#timeoutWatch.wrote()
       this.#owner.arriving?.('there')
     }
     this.#pingedAt = null
@@ -356,8 +360,8 @@ export class FramedSocket implements ServerConnection, Swept {
   }
 
   /** Called when the operating system has accepted the batch, or the connection has ended. */
-  #written(): void {
-    this.#watch.wrote()
+  #onBatchWritten(): void {
+    this.#timeoutWatch.wrote()
     const isAll = this.#queue.bytes === 0
     const written = isAll ? this.#accountedBytes : this.#writingBytes
     this.#releaseBytes(Math.min(written, this.#accountedBytes))
@@ -368,11 +372,11 @@ export class FramedSocket implements ServerConnection, Swept {
 
   #releaseBytes(bytes: number): void {
     this.#accountedBytes -= bytes
-    this.#account.give(bytes)
+    this.#memoryAccount.give(bytes)
   }
 
   /** Handles the end of the input, once the frames that were held back have been handled. */
-  #ended(): void {
+  #onInputEnd(): void {
     this.#isInputComplete = true
     if (this.#reader.isPaused) return
     if (this.#reader.isMidFrame) {
@@ -382,11 +386,11 @@ export class FramedSocket implements ServerConnection, Swept {
       )
     }
     this.#reader.stop()
-    this.#enter('ended')
+    this.#setState('ended')
     this.#socket.end()
   }
 
-  #failed(error: Error): void {
+  #onError(error: Error): void {
     const isNew = this.#state === 'connecting'
     const what = isNew
       ? `cannot connect to ${this.remote}`
@@ -395,8 +399,8 @@ export class FramedSocket implements ServerConnection, Swept {
     this.#error ??= new ConnectionError(code, `${what} (${systemCode(error)})`, systemCode(error))
   }
 
-  #closed(): void {
-    this.#enter('closed')
+  #onClose(): void {
+    this.#setState('closed')
     this.#shared.sweeper.delete(this)
     this.#reader.stop()
     this.#queue.clear()
@@ -444,7 +448,7 @@ export class ConnectionWatch {
   /** Whether anything was received or written since the last sweep. */
   #hasReceived = false
   #hasWritten = false
-  #frames = 0
+  #frameCount = 0
   /** The number of complete parts (`framePartBytes`) of the current frame that have arrived. */
   #frameParts = 0
   /** The number of sweeps since the current frame began, and since bytes were last written. */
@@ -490,34 +494,37 @@ export class ConnectionWatch {
   ): SweepFinding | null {
     this.#sweepsInState++
     if (this.#state === 'connecting') {
-      return this.#isOver(this.#sweepsInState, limits.connectTimeoutMs) ? 'notConnected' : null
+      return this.#hasElapsed(this.#sweepsInState, limits.connectTimeoutMs) ? 'notConnected' : null
     }
     if (this.#state === 'ending') {
-      return this.#isOver(this.#sweepsInState, limits.lingerMs) ? 'lingered' : null
+      return this.#hasElapsed(this.#sweepsInState, limits.lingerMs) ? 'lingered' : null
     }
     this.sweepsSilent = this.#hasReceived ? 0 : this.sweepsSilent + 1
-    this.#sweepsInFrame = isMidFrame && frames === this.#frames ? this.#sweepsInFrame + 1 : 0
+    this.#sweepsInFrame = isMidFrame && frames === this.#frameCount ? this.#sweepsInFrame + 1 : 0
     this.#sweepsStalled = this.#hasWritten || waitingBytes === 0 ? 0 : this.#sweepsStalled + 1
-    this.#frames = frames
+    this.#frameCount = frames
     this.#hasReceived = false
     this.#hasWritten = false
-    return this.#findingOf(limits)
+    return this.#sweepFinding(limits)
   }
 
-  #findingOf(limits: ConnectionLimits): SweepFinding | null {
-    if (this.#isOver(this.#sweepsStalled, limits.stallTimeoutMs)) return 'stalled'
-    if (this.#isOver(this.#sweepsInFrame, limits.frameTimeoutMs)) return 'frameNotEnded'
-    if (this.#frames === 0 && this.#isOver(this.#sweepsInState, limits.firstFrameTimeoutMs)) {
+  #sweepFinding(limits: ConnectionLimits): SweepFinding | null {
+    if (this.#hasElapsed(this.#sweepsStalled, limits.stallTimeoutMs)) return 'stalled'
+    if (this.#hasElapsed(this.#sweepsInFrame, limits.frameTimeoutMs)) return 'frameNotEnded'
+    if (
+      this.#frameCount === 0 &&
+      this.#hasElapsed(this.#sweepsInState, limits.firstFrameTimeoutMs)
+    ) {
       return 'noFirstFrame'
     }
-    if (this.#isOver(this.sweepsSilent, limits.silenceMaxMs)) return 'silent'
+    if (this.#hasElapsed(this.sweepsSilent, limits.silenceMaxMs)) return 'silent'
     const { pingAfterMs } = limits
     if (pingAfterMs === 0 || this.sweepsSilent === 0) return null
     const every = Math.max(1, Math.ceil(pingAfterMs / this.#sweeper.sweepMs))
     return this.sweepsSilent % every === 0 ? 'pingDue' : null
   }
 
-  #isOver(sweeps: number, ms: number): boolean {
+  #hasElapsed(sweeps: number, ms: number): boolean {
     return sweeps > 0 && sweeps >= this.#sweeper.sweepsIn(ms)
   }
 }
@@ -534,12 +541,15 @@ export interface Swept {
 }
 
 /** One timer for each interval. All sweepers share them, because each timer wakes the process. */
-const timers = new Map<number, { readonly swept: Set<Swept>; readonly timer: NodeJS.Timeout }>()
+const timersByInterval = new Map<
+  number,
+  { readonly swept: Set<Swept>; readonly timer: NodeJS.Timeout }
+>()
 
 /** Calls `sweep` of all its objects at a fixed interval. */
 export class Sweeper {
   readonly sweepMs: number
-  readonly #swept = new Set<Swept>()
+  readonly #connections = new Set<Swept>()
 
   constructor(sweepMs: number) {
     this.sweepMs = sweepMs
@@ -547,7 +557,7 @@ export class Sweeper {
 
   /** The number of objects that this sweeper checks. */
   get size(): number {
-    return this.#swept.size
+    return this.#connections.size
   }
 
   /**
@@ -559,23 +569,23 @@ export class Sweeper {
   }
 
   add(swept: Swept): void {
-    this.#swept.add(swept)
-    if (!timers.has(this.sweepMs)) {
+    this.#connections.add(swept)
+    if (!timersByInterval.has(this.sweepMs)) {
       const all = new Set<Swept>()
       const timer = setInterval(() => {
         for (const one of all) one.sweep()
       }, this.sweepMs)
-      timers.set(this.sweepMs, { swept: all, timer })
+      timersByInterval.set(this.sweepMs, { swept: all, timer })
     }
-    timers.get(this.sweepMs)?.swept.add(swept)
+    timersByInterval.get(this.sweepMs)?.swept.add(swept)
   }
 
   delete(swept: Swept): void {
-    this.#swept.delete(swept)
-    const round = timers.get(this.sweepMs)
+    this.#connections.delete(swept)
+    const round = timersByInterval.get(this.sweepMs)
     if (round?.swept.delete(swept) !== true || round.swept.size > 0) return
     clearInterval(round.timer)
-    timers.delete(this.sweepMs)
+    timersByInterval.delete(this.sweepMs)
   }
 }
 

@@ -43,8 +43,8 @@ export class FrameReader {
   #header = 0
   #headerFilled = 0
   /** The buffer of the incomplete frame, and the number of bytes received. */
-  #part: Uint8Array | null = null
-  #partFilled = 0
+  #partialFrame: Uint8Array | null = null
+  #partialFrameBytes = 0
   #length = 0
   #isControl = false
   #isStopped = false
@@ -60,12 +60,12 @@ export class FrameReader {
 
   /** True while a frame is incomplete. */
   get isMidFrame(): boolean {
-    return this.#headerFilled > 0 || this.#part !== null
+    return this.#headerFilled > 0 || this.#partialFrame !== null
   }
 
   /** The number of bytes of the incomplete frame that have arrived. */
   get partBytes(): number {
-    return this.#part === null ? 0 : this.#partFilled
+    return this.#partialFrame === null ? 0 : this.#partialFrameBytes
   }
 
   get isPaused(): boolean {
@@ -91,13 +91,13 @@ export class FrameReader {
     assert(this.#pausedBytes === null, 'nothing is read while the reader is paused')
     let at = 0
     while (!this.#isStopped) {
-      if (this.#isPausing) return this.#holdBack(chunk.subarray(at))
-      if (this.#part !== null) {
-        const end = Math.min(chunk.length, at + this.#length - this.#partFilled)
-        if (!this.#fill(chunk, at, end)) return this.#stopFor('noRoom')
+      if (this.#isPausing) return this.#bufferUntilResume(chunk.subarray(at))
+      if (this.#partialFrame !== null) {
+        const end = Math.min(chunk.length, at + this.#length - this.#partialFrameBytes)
+        if (!this.#fillPartialFrame(chunk, at, end)) return this.#stopWithProblem('noRoom')
         at = end
-        if (this.#partFilled < this.#length) return null
-        this.#completePart()
+        if (this.#partialFrameBytes < this.#length) return null
+        this.#completePartialFrame()
         continue
       }
       at = this.#readHeader(chunk, at)
@@ -106,13 +106,13 @@ export class FrameReader {
       this.#isControl = this.#header >= controlBit
       this.#length = this.#isControl ? this.#header - controlBit : this.#header
       const lengthMax = this.#isControl ? controlFrameBytesMax : this.frameBytesMax
-      if (this.#length > lengthMax) return this.#stopFor('frameTooLarge')
+      if (this.#length > lengthMax) return this.#stopWithProblem('frameTooLarge')
       const end = at + this.#length
       if (end <= chunk.length) {
         this.frames++
         this.#onFrame(chunk.subarray(at, end), this.#isControl)
         at = end
-      } else if (!this.#begin(chunk.length - at)) return this.#stopFor('noRoom')
+      } else if (!this.#beginPartialFrame(chunk.length - at)) return this.#stopWithProblem('noRoom')
     }
     return null
   }
@@ -120,22 +120,22 @@ export class FrameReader {
   /** Stops reading, and releases the incomplete frame. The frame callback may call this. */
   stop(): void {
     this.#isStopped = true
-    if (this.#part !== null) this.#budget.give(this.#part.length)
-    this.#part = null
+    if (this.#partialFrame !== null) this.#budget.give(this.#partialFrame.length)
+    this.#partialFrame = null
     if (this.#pausedBytes !== null) this.#budget.give(this.#pausedBytes.length)
     this.#pausedBytes = null
     this.#headerFilled = 0
   }
 
-  #holdBack(rest: Uint8Array): FrameProblem | null {
+  #bufferUntilResume(rest: Uint8Array): FrameProblem | null {
     this.#isPausing = false
-    if (!this.#budget.take(rest.length)) return this.#stopFor('noRoom')
+    if (!this.#budget.take(rest.length)) return this.#stopWithProblem('noRoom')
     // Copied, because the chunk may be much longer.
     this.#pausedBytes = new Uint8Array(rest)
     return null
   }
 
-  #stopFor(problem: FrameProblem): FrameProblem {
+  #stopWithProblem(problem: FrameProblem): FrameProblem {
     this.stop()
     return problem
   }
@@ -152,11 +152,11 @@ export class FrameReader {
   }
 
   /** Allocates the buffer for a frame of which `arrived` bytes have been received. */
-  #begin(arrived: number): boolean {
+  #beginPartialFrame(arrived: number): boolean {
     const size = Math.min(this.#length, Math.max(initialBufferBytes, arrived * 2))
     if (!this.#budget.take(size)) return false
-    this.#part = new Uint8Array(size)
-    this.#partFilled = 0
+    this.#partialFrame = new Uint8Array(size)
+    this.#partialFrameBytes = 0
     return true
   }
 
@@ -164,24 +164,27 @@ export class FrameReader {
    * Adds the bytes of `chunk` from `at` to `end` to the incomplete frame, and enlarges its buffer
    * if necessary.
    */
-  #fill(chunk: Uint8Array, at: number, end: number): boolean {
-    let part = this.#part as Uint8Array
-    const needed = this.#partFilled + end - at
+  #fillPartialFrame(chunk: Uint8Array, at: number, end: number): boolean {
+    let part = this.#partialFrame as Uint8Array
+    const needed = this.#partialFrameBytes + end - at
     if (needed > part.length) {
       const size = Math.min(this.#length, Math.max(needed, part.length * 2))
       if (!this.#budget.take(size - part.length)) return false
       const larger = new Uint8Array(size)
-      larger.set(part.subarray(0, this.#partFilled))
-      this.#part = part = larger
+      larger.set(part.subarray(0, this.#partialFrameBytes))
+      this.#partialFrame = part = larger
     }
-    part.set(at === 0 && end === chunk.length ? chunk : chunk.subarray(at, end), this.#partFilled)
-    this.#partFilled = needed
+    part.set(
+      at === 0 && end === chunk.length ? chunk : chunk.subarray(at, end),
+      this.#partialFrameBytes,
+    )
+    this.#partialFrameBytes = needed
     return true
   }
 
-  #completePart(): void {
-    const part = this.#part as Uint8Array
-    this.#part = null
+  #completePartialFrame(): void {
+    const part = this.#partialFrame as Uint8Array
+    this.#partialFrame = null
     this.#budget.give(part.length)
     this.frames++
     this.#onFrame(part, this.#isControl)
@@ -208,14 +211,14 @@ export class SendQueue {
   /** The size of all waiting frames with their headers. */
   bytes = 0
   readonly #frames: Uint8Array[] = []
-  readonly #controls: boolean[] = []
+  readonly #controlFlags: boolean[] = []
   /** The index of the first frame that is not completely sent, and the bytes sent of that frame. */
-  #first = 0
+  #firstUnsent = 0
   #firstSentBytes = 0
 
   add(frame: Uint8Array, isControl: boolean): void {
     this.#frames.push(frame)
-    this.#controls.push(isControl)
+    this.#controlFlags.push(isControl)
     this.bytes += frameHeaderBytes + frame.length
   }
 
@@ -226,10 +229,10 @@ export class SendQueue {
     const pieces: Uint8Array[] = []
     const copies = Buffer.allocUnsafe(this.#bytesToCopy())
     let [from, to, taken] = [0, 0, 0]
-    while (this.#fits(this.#first, batchBytesMax - taken)) {
-      const frame = this.#frames[this.#first] as Uint8Array
+    while (this.#fits(this.#firstUnsent, batchBytesMax - taken)) {
+      const frame = this.#frames[this.#firstUnsent] as Uint8Array
       if (this.#firstSentBytes === 0) {
-        const flag = this.#controls[this.#first] === true ? controlBit : 0
+        const flag = this.#controlFlags[this.#firstUnsent] === true ? controlBit : 0
         to = copies.writeUInt32BE(frame.length + flag, to)
         taken += frameHeaderBytes
       }
@@ -245,7 +248,7 @@ export class SendQueue {
       }
       taken += end - start
       this.#firstSentBytes = end
-      if (end === frame.length) this.#next()
+      if (end === frame.length) this.#advanceToNextFrame()
     }
     if (to > from) pieces.push(copies.subarray(from, to))
     this.bytes -= taken
@@ -256,8 +259,8 @@ export class SendQueue {
   /** Discards all waiting frames. */
   clear(): void {
     this.#frames.length = 0
-    this.#controls.length = 0
-    this.#first = 0
+    this.#controlFlags.length = 0
+    this.#firstUnsent = 0
     this.#firstSentBytes = 0
     this.bytes = 0
   }
@@ -272,9 +275,9 @@ export class SendQueue {
   /** Returns the number of bytes that the next batch copies: all headers, and the small frames. */
   #bytesToCopy(): number {
     let [bytes, room] = [0, batchBytesMax]
-    for (let i = this.#first; this.#fits(i, room); i++) {
+    for (let i = this.#firstUnsent; this.#fits(i, room); i++) {
       const { length } = this.#frames[i] as Uint8Array
-      const taken = i === this.#first ? this.#firstSentBytes : 0
+      const taken = i === this.#firstUnsent ? this.#firstSentBytes : 0
       const header = taken === 0 ? frameHeaderBytes : 0
       bytes += header + (length <= copyBytesMax ? length : 0)
       room -= header + length - taken
@@ -282,19 +285,19 @@ export class SendQueue {
     return bytes
   }
 
-  #next(): void {
+  #advanceToNextFrame(): void {
     // Releases the bytes at once. The list itself is shortened later.
-    this.#frames[this.#first] = empty
-    this.#first++
+    this.#frames[this.#firstUnsent] = emptyFrame
+    this.#firstUnsent++
     this.#firstSentBytes = 0
   }
 
   #compact(): void {
-    if (this.#first < this.#frames.length && this.#first < compactAfterFrames) return
-    this.#frames.splice(0, this.#first)
-    this.#controls.splice(0, this.#first)
-    this.#first = 0
+    if (this.#firstUnsent < this.#frames.length && this.#firstUnsent < compactAfterFrames) return
+    this.#frames.splice(0, this.#firstUnsent)
+    this.#controlFlags.splice(0, this.#firstUnsent)
+    this.#firstUnsent = 0
   }
 }
 
-const empty = new Uint8Array(0)
+const emptyFrame = new Uint8Array(0)

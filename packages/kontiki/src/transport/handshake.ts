@@ -30,13 +30,13 @@ export type ControlFrame =
   | { readonly kind: 'pong' }
 
 /** The kinds of control frames. The index is the first byte of the frame. */
-const kinds = ['', 'ping', 'pong', 'hello', 'welcome', 'refusal'] as const
+const controlFrameKinds = ['', 'ping', 'pong', 'hello', 'welcome', 'refusal'] as const
 
 /** The two kinds of connections between servers. The index is the code in a hello. */
 const lanes: readonly Lane[] = ['normal', 'bulk']
 
 /** A server's stages of membership. The index is the code on the wire. */
-const standings: readonly Standing[] = ['member', 'founding', 'joining']
+const membershipStages: readonly Standing[] = ['member', 'founding', 'joining']
 
 /** The flag bits of an identity. Releases that cannot read a migrated log reject `migratedFlag`. */
 const [memberFlag, migratedFlag] = [1, 2]
@@ -44,17 +44,17 @@ const [memberFlag, migratedFlag] = [1, 2]
 /** The fields of a boot record, in their order on the wire. */
 const bootFields = ['start', 'startId', 'term', 'lastIndex', 'rebuildTerm'] as const
 
-export const ping: Uint8Array = Uint8Array.of(kinds.indexOf('ping'))
-export const pong: Uint8Array = Uint8Array.of(kinds.indexOf('pong'))
+export const ping: Uint8Array = Uint8Array.of(controlFrameKinds.indexOf('ping'))
+export const pong: Uint8Array = Uint8Array.of(controlFrameKinds.indexOf('pong'))
 
 export function encodeHello({ lane, from, address, to, toIncarnation }: Hello): Uint8Array {
-  const writer = new ByteWriter().byte(kinds.indexOf('hello')).byte(protocolVersion)
+  const writer = new ByteWriter().byte(controlFrameKinds.indexOf('hello')).byte(protocolVersion)
   writeIdentity(writer.byte(lanes.indexOf(lane)), from)
   return writeName(writeName(writer, address), to).uint(toIncarnation, 8).finish()
 }
 
 export function encodeWelcome(identity: ServerIdentity): Uint8Array {
-  const writer = new ByteWriter().byte(kinds.indexOf('welcome')).byte(protocolVersion)
+  const writer = new ByteWriter().byte(controlFrameKinds.indexOf('welcome')).byte(protocolVersion)
   return writeName(writeIdentity(writer, identity), identity.joinToken ?? '').finish()
 }
 
@@ -62,7 +62,9 @@ export function encodeWelcome(identity: ServerIdentity): Uint8Array {
 export function encodeRefusal(code: RefusalCode, text: string): Uint8Array {
   const whole = utf8Encode(text)
   const said = whole.subarray(0, truncatedLength(whole))
-  const writer = new ByteWriter().byte(kinds.indexOf('refusal')).byte(refusalCodes.indexOf(code))
+  const writer = new ByteWriter()
+    .byte(controlFrameKinds.indexOf('refusal'))
+    .byte(refusalCodes.indexOf(code))
   return writer.byte(said.length).raw(said).finish()
 }
 
@@ -84,7 +86,7 @@ export function decodeControlFrame(bytes: Uint8Array): ControlFrame | null {
 }
 
 function decode(reader: ByteReader): ControlFrame | null {
-  const kind = kinds[reader.byte()] ?? ''
+  const kind = controlFrameKinds[reader.byte()] ?? ''
   switch (kind) {
     case '':
       return null
@@ -93,7 +95,7 @@ function decode(reader: ByteReader): ControlFrame | null {
       return { kind }
     case 'hello': {
       const version = reader.byte()
-      if (version !== protocolVersion) return readOtherHello(reader, version)
+      if (version !== protocolVersion) return readOtherVersionHello(reader, version)
       const lane = lanes[reader.byte()]
       const [from, address] = [readIdentity(reader), readName(reader)]
       const [to, toIncarnation] = [readName(reader), reader.uint(8)]
@@ -113,7 +115,7 @@ function decode(reader: ByteReader): ControlFrame | null {
 }
 
 /** Reads a hello of another protocol version: only its beginning, which all versions share. */
-function readOtherHello(reader: ByteReader, otherVersion: number): Hello {
+function readOtherVersionHello(reader: ByteReader, otherVersion: number): Hello {
   const [_lane, clusterId, serverId] = [reader.byte(), readName(reader), readName(reader)]
   reader.bytes(reader.remaining)
   const from: ServerIdentity = {
@@ -142,7 +144,7 @@ function writeIdentity(writer: ByteWriter, identity: ServerIdentity): ByteWriter
     boot,
   } = identity
   writeName(writeName(writer, clusterId), serverId).uint(incarnation, 8)
-  writer.byte(standings.indexOf(standing))
+  writer.byte(membershipStages.indexOf(standing))
   if (standing === 'founding') writeName(writer, identity.founders ?? '')
   const flags = (isCurrentMember ? memberFlag : 0) | (identity.isMigrated ? migratedFlag : 0)
   writer.uint(committedConfigurationIndex, 8).byte(flags)
@@ -158,7 +160,7 @@ function writeName(writer: ByteWriter, name: string): ByteWriter {
 
 function readIdentity(reader: ByteReader): ServerIdentity {
   const [clusterId, serverId, incarnation] = [readName(reader), readName(reader), reader.uint(8)]
-  const standing = standings[reader.byte()]
+  const standing = membershipStages[reader.byte()]
   const founders = standing === 'founding' ? readName(reader) : ''
   const committedConfigurationIndex = reader.uint(8)
   const flags = reader.byte()

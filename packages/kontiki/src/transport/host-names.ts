@@ -24,7 +24,7 @@ export const slowLookupMs = 100
 /** The size of the cache of host names. The oldest name is dropped first. */
 const namesMax = 1000
 
-interface Name {
+interface HostNameEntry {
   /** The cached addresses; null before the first answer, and after the name has ceased to exist. */
   known: Addresses | null
   /** Whether the last look-up was slow. */
@@ -34,9 +34,9 @@ interface Name {
 
 export class HostNames {
   readonly #resolvers: Resolvers
-  readonly #names = new Map<string, Name>()
+  readonly #names = new Map<string, HostNameEntry>()
   /** Resolves when all look-ups that were queued for the pool have ended. */
-  #poolIsFree: Promise<unknown> = Promise.resolve()
+  #poolDrained: Promise<unknown> = Promise.resolve()
 
   constructor(resolvers: Resolvers) {
     this.#resolvers = resolvers
@@ -47,12 +47,12 @@ export class HostNames {
     const name = this.#names.get(host) ?? { known: null, wasSlow: false, running: null }
     this.#names.set(host, name)
     if (this.#names.size > namesMax) this.#names.delete(this.#names.keys().next().value as string)
-    name.running ??= { answer: this.#refresh(host, name), late: whenSlow() }
+    name.running ??= { answer: this.#refresh(host, name), late: slowLookupTimeout() }
     const { answer, late } = name.running
     return Promise.race([answer, late.then(() => name.known ?? answer)])
   }
 
-  async #refresh(host: string, name: Name): Promise<Addresses> {
+  async #refresh(host: string, name: HostNameEntry): Promise<Addresses> {
     try {
       name.known = await this.#lookUp(host, name)
     } catch (error) {
@@ -66,7 +66,7 @@ export class HostNames {
   }
 
   /** Looks up in the thread pool, one name at a time, or in a child process if the pool is slow. */
-  async #lookUp(host: string, name: Name): Promise<Addresses> {
+  async #lookUp(host: string, name: HostNameEntry): Promise<Addresses> {
     const timed = (lookup: Promise<Addresses>): Promise<Addresses> => {
       const start = performance.now()
       return lookup.finally(() => {
@@ -74,7 +74,7 @@ export class HostNames {
       })
     }
     const inPool = (): Promise<Addresses> => timed(this.#resolvers.inPool(host))
-    const early = name.wasSlow ? null : await this.#enqueueLookUp(inPool, whenSlow())
+    const early = name.wasSlow ? null : await this.#enqueueLookUp(inPool, slowLookupTimeout())
     if (early !== null) return early
     const addresses = await timed(this.#resolvers.inProcess(host))
     if (addresses.length > 0) return addresses
@@ -88,22 +88,22 @@ export class HostNames {
     lookUp: () => Promise<Addresses>,
     deadline?: Promise<void>,
   ): Promise<Addresses | null> {
-    const before = this.#poolIsFree
+    const before = this.#poolDrained
     const isFree = before.then(() => true)
     const answer = Promise.race(deadline === undefined ? [isFree] : [isFree, deadline]).then(
       (hasTurn) => (hasTurn === true ? lookUp() : null),
     )
-    this.#poolIsFree = Promise.allSettled([before, answer]).then(() => {})
+    this.#poolDrained = Promise.allSettled([before, answer]).then(() => {})
     return answer
   }
 }
 
 /** Resolves after `slowLookupMs` and one more turn, so that answers that have arrived are read. */
-function whenSlow(): Promise<void> {
+function slowLookupTimeout(): Promise<void> {
   return new Promise((resolve) => setTimeout(() => setImmediate(resolve), slowLookupMs).unref())
 }
 
-const systemNames = new HostNames({
+const systemHostNames = new HostNames({
   inPool: (name) =>
     new Promise((resolve, reject) => {
       const hints = process.platform === 'win32' ? 0 : dns.ADDRCONFIG
@@ -127,7 +127,7 @@ export function addressesIn(output: string): Addresses {
 
 /** The option `lookup` of `net.connect` and `tls.connect`. */
 export const lookup: LookupFunction = (host, { all }, done) => {
-  systemNames.addressesOf(host).then(
+  systemHostNames.addressesOf(host).then(
     (addresses) => {
       const { address, family } = addresses[0] as LookupAddress
       return all === true ? done(null, [...addresses]) : done(null, address, family)

@@ -16,7 +16,7 @@ const limits = {
   pingAfterMs: 0,
 }
 
-const shared = {
+const sharedByConnections = {
   sweeper: new Sweeper(defaultTcpDialerOptions.sweepMs),
   budget: new ByteBudget(defaultTcpDialerOptions.buffersBytesMax),
   turns: new Turns(),
@@ -28,7 +28,7 @@ export function framedLocally(
   remote: string,
   events: ConnectionEvents,
 ): Connection {
-  return new FramedSocket(socket, remote, limits, shared, {
+  return new FramedSocket(socket, remote, limits, sharedByConnections, {
     ...events,
     control: () => socket.destroy(),
   })

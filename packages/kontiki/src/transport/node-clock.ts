@@ -52,7 +52,7 @@ const RealDate = Date
 
 /** The wall clock minus the monotonic clock at the last reading, as an upper bound. */
 let clockOffsetMaxMs = Number.POSITIVE_INFINITY
-let missedMs = 0
+let totalSuspendedMs = 0
 
 /**
  * Returns the total time that `performance.now()` has missed since the first call. That clock and
@@ -64,9 +64,9 @@ export function suspendedMs(): number {
   const wallMs = RealDate.now()
   // Count only what is certain: the process may be interrupted between the readings, and the wall
   // clock has only whole milliseconds.
-  missedMs += Math.max(0, wallMs - performance.now() - clockOffsetMaxMs)
+  totalSuspendedMs += Math.max(0, wallMs - performance.now() - clockOffsetMaxMs)
   clockOffsetMaxMs = wallMs + 1 - before
-  return missedMs
+  return totalSuspendedMs
 }
 
 export class NodeClock implements Clock {
@@ -74,7 +74,7 @@ export class NodeClock implements Clock {
   /** Callbacks run in this context, so that they do not inherit a caller's `AsyncLocalStorage`. */
   readonly #context = new AsyncResource('kontiki.clock')
   #deadline: number | null = null
-  #wake: (() => void) | null = null
+  #onWake: (() => void) | null = null
   #timer: NodeJS.Timeout | null = null
   #timerDeadline = 0
   #immediate: NodeJS.Immediate | null = null
@@ -93,7 +93,7 @@ export class NodeClock implements Clock {
 
   wakeAt(deadline: number, wake: () => void): void {
     this.#deadline = deadline
-    this.#wake = wake
+    this.#onWake = wake
     if (this.#immediate !== null) return // It will check the new deadline.
     // Keep a timer that fires earlier than needed, because most messages postpone the deadline.
     if (this.#timer !== null && this.#timerDeadline <= deadline) return
@@ -109,7 +109,7 @@ export class NodeClock implements Clock {
 
   cancel(): void {
     this.#deadline = null
-    this.#wake = null
+    this.#onWake = null
     if (this.#timer !== null) clearTimeout(this.#timer)
     if (this.#immediate !== null) clearImmediate(this.#immediate)
     this.#timer = null
@@ -149,9 +149,9 @@ export class NodeClock implements Clock {
 
   #fire(): void {
     this.#options.beforeWork()
-    const wake = this.#wake
+    const wake = this.#onWake
     this.#deadline = null
-    this.#wake = null
+    this.#onWake = null
     if (wake !== null) this.#context.runInAsyncScope(wake)
   }
 }

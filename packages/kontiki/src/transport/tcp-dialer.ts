@@ -67,7 +67,7 @@ export class TcpDialer implements Dialer, ServerDialer {
       opened: () => events.opened(),
       frame: (bytes) => events.frame(bytes),
       arriving: (where) => events.arriving?.(where),
-      control: (frame) => abandonFor(connection, frame),
+      control: (frame) => abandonOnControlFrame(connection, frame),
       closed: (error) => events.closed(error),
     })
     return connection
@@ -112,7 +112,7 @@ export class TcpDialer implements Dialer, ServerDialer {
 }
 
 /** Ends a client's connection after a control frame, of which only a refusal is valid. */
-function abandonFor(connection: ServerConnection, frame: ControlFrame | null): void {
+function abandonOnControlFrame(connection: ServerConnection, frame: ControlFrame | null): void {
   if (frame?.kind === 'refusal') {
     connection.abandon(frame.code, `${connection.remote} refused the connection: ${frame.text}`)
   } else

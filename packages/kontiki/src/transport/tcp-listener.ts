@@ -62,19 +62,19 @@ interface SlotHolder {
 }
 
 /** A connection that this listener has accepted. */
-interface Incoming extends SlotHolder {
+interface IncomingConnection extends SlotHolder {
   readonly socket: FramedSocket
   handlers: ConnectionHandlers | null
 }
 
 /** The default fraction of the connection slots that one remote address may use. */
-const sharePerAddress = 3 / 4
+const slotSharePerAddress = 3 / 4
 
 /**
  * The fraction of the client slots that other ports can fill. The rest is reserved for operators,
  * and for members that forward requests to their leader.
  */
-const shareOfOtherPorts = 15 / 16
+const slotShareOfOtherPorts = 15 / 16
 
 export class TcpListener {
   readonly counters: TcpListenerCounters = {
@@ -88,7 +88,7 @@ export class TcpListener {
   readonly #options: TcpListenerOptions
   readonly #shared: SharedByConnections
   readonly #sharedByServers: SharedByConnections
-  readonly #slots: Readonly<Record<Incoming['role'], Places<SlotHolder>>>
+  readonly #slots: Readonly<Record<IncomingConnection['role'], Places<SlotHolder>>>
   readonly sharedPlaces: SharedSlots = this.#shareSlots()
   /**
    * A warning if the limit of open files allows fewer clients than configured; otherwise null.
@@ -113,7 +113,7 @@ export class TcpListener {
     const clientsMax = Math.min(this.#options.clientsMax, Math.floor(filesMax / 2))
     const undecidedMax = Math.min(this.#options.undecidedMax, Math.floor(filesMax / 4))
     const { clientsPerAddressMax } = this.#options
-    const shareOf = (places: number): number => Math.ceil(places * sharePerAddress)
+    const shareOf = (places: number): number => Math.ceil(places * slotSharePerAddress)
     this.#slots = {
       undecided: new Places(undecidedMax, shareOf(undecidedMax)),
       client: new Places(clientsMax, clientsPerAddressMax ?? shareOf(clientsMax)),
@@ -203,8 +203,9 @@ export class TcpListener {
       admit: (socket) => {
         const occupant = occupants.get(socket)
         if (occupant === undefined || socket.destroyed) return
-        const others = this.#slots.client.evictable(occupant.address, shareOfOtherPorts)
-        if (others === null || this.#evict(ofOtherPorts(others))) this.#move(occupant, 'client')
+        const others = this.#slots.client.evictable(occupant.address, slotShareOfOtherPorts)
+        if (others === null || this.#evict(holdersFromOtherPorts(others)))
+          this.#moveToRole(occupant, 'client')
         else this.#dismiss(occupant)
       },
     }
@@ -225,9 +226,14 @@ export class TcpListener {
         if (problem === null) this.#onControlFrame(incoming, frame)
         else framed.refuse('OTHER_SERVER', problem)
       },
-      closed: (error) => this.#closed(incoming, error),
+      closed: (error) => this.#onClose(incoming, error),
     })
-    const incoming: Incoming = { socket: framed, address, role: 'undecided', handlers: null }
+    const incoming: IncomingConnection = {
+      socket: framed,
+      address,
+      role: 'undecided',
+      handlers: null,
+    }
     this.#addUndecided(incoming)
     if (this.#server === null) framed.refuse('STOPPING', 'this server is stopping')
   }
@@ -251,23 +257,27 @@ export class TcpListener {
     this.#slots[incoming.role].delete(incoming)
   }
 
-  #assignRole(incoming: Incoming, role: 'client' | 'server', handlers: ConnectionHandlers): void {
-    this.#move(incoming, role)
+  #assignRole(
+    incoming: IncomingConnection,
+    role: 'client' | 'server',
+    handlers: ConnectionHandlers,
+  ): void {
+    this.#moveToRole(incoming, role)
     incoming.handlers = handlers
   }
 
-  #move(incoming: SlotHolder, role: SlotHolder['role']): void {
+  #moveToRole(incoming: SlotHolder, role: SlotHolder['role']): void {
     this.#freeSlot(incoming)
     incoming.role = role
     this.#slots[role].add(incoming)
   }
 
-  #onFrame(incoming: Incoming, bytes: Uint8Array): void {
+  #onFrame(incoming: IncomingConnection, bytes: Uint8Array): void {
     if (incoming.role === 'undecided') this.#admitClient(incoming)
     if (incoming.socket.isOpen) incoming.handlers?.frame(bytes)
   }
 
-  #admitClient(incoming: Incoming): void {
+  #admitClient(incoming: IncomingConnection): void {
     const { client } = this.#slots
     const others = client.evictable(incoming.address)
     if (others !== null && !this.#evict(others)) {
@@ -296,7 +306,7 @@ export class TcpListener {
     return true
   }
 
-  #onControlFrame(incoming: Incoming, frame: ControlFrame | null): void {
+  #onControlFrame(incoming: IncomingConnection, frame: ControlFrame | null): void {
     const { socket } = incoming
     const { server } = this.#slots
     const listener = this.#acceptors?.server ?? null
@@ -311,7 +321,7 @@ export class TcpListener {
     } else this.#handleHello(incoming, listener, frame)
   }
 
-  #handleHello(incoming: Incoming, listener: ServerListener, hello: Hello): void {
+  #handleHello(incoming: IncomingConnection, listener: ServerListener, hello: Hello): void {
     const { socket } = incoming
     const verdict = listener(socket, hello)
     if ('code' in verdict) {
@@ -324,7 +334,7 @@ export class TcpListener {
     socket.sendControl(encodeWelcome(verdict.welcome))
   }
 
-  #closed(incoming: Incoming, error: ConnectionError | null): void {
+  #onClose(incoming: IncomingConnection, error: ConnectionError | null): void {
     this.#freeSlot(incoming)
     this.counters.framesNotTaken += incoming.socket.framesNotTaken
     if (error !== null) this.#countFailure(error.code)
@@ -378,7 +388,7 @@ class OtherPortSocket {
   }
 }
 
-function ofOtherPorts(occupants: Iterable<SlotHolder>): SlotHolder[] {
+function holdersFromOtherPorts(occupants: Iterable<SlotHolder>): SlotHolder[] {
   return [...occupants].filter(({ socket }) => socket instanceof OtherPortSocket)
 }
 
@@ -434,14 +444,14 @@ function endpointsOf({ localAddress, remoteAddress, remotePort }: Socket): strin
 
 /** Limits the number of connections of one kind, in total and per remote address. */
 export class Places<Item extends { readonly address: string }> {
-  readonly #max: number
+  readonly #capacity: number
   readonly #perAddressMax: number
   /** All connections, and those of each remote address, oldest first. */
   readonly #all = new Set<Item>()
   readonly #byAddress = new Map<string, Set<Item>>()
 
   constructor(max: number, perAddressMax: number) {
-    this.#max = max
+    this.#capacity = max
     this.#perAddressMax = perAddressMax
   }
 
@@ -461,7 +471,7 @@ export class Places<Item extends { readonly address: string }> {
     const neighbours = this.#byAddress.get(address)
     if (neighbours !== undefined && neighbours.size >= share * this.#perAddressMax)
       return neighbours
-    return this.#all.size >= share * this.#max ? this.#all : null
+    return this.#all.size >= share * this.#capacity ? this.#all : null
   }
 
   add(item: Item): void {

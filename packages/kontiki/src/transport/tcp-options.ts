@@ -40,7 +40,7 @@ export interface ConnectionLimits {
 
 const kibi = 1024
 const mebi = 1024 * kibi
-const never = Number.POSITIVE_INFINITY
+const noTimeout = Number.POSITIVE_INFINITY
 
 /** The limits of the server's end of a client connection. */
 const defaultClientLimits: ConnectionLimits = {
@@ -50,7 +50,7 @@ const defaultClientLimits: ConnectionLimits = {
   sendBufferBytesMax: 8 * mebi,
   // Leaves room for a client that sends many requests before it reads.
   unreadBytesMax: mebi,
-  connectTimeoutMs: never,
+  connectTimeoutMs: noTimeout,
   firstFrameTimeoutMs: 10_000,
   // Requires at least 17 KB a second: 512 KiB in 30 s.
   frameTimeoutMs: 30_000,
@@ -67,9 +67,9 @@ const defaultClientLimits: ConnectionLimits = {
 const defaultDialerLimits: ConnectionLimits = {
   ...defaultClientLimits,
   // Unlimited: otherwise both ends could wait for each other.
-  unreadBytesMax: never,
+  unreadBytesMax: noTimeout,
   connectTimeoutMs: 3000,
-  firstFrameTimeoutMs: never,
+  firstFrameTimeoutMs: noTimeout,
   // The connection is closed after three unanswered pings.
   pingAfterMs: 5000,
   silenceMaxMs: 15_000,
@@ -82,7 +82,7 @@ export const defaultServerLimits: ConnectionLimits = {
   frameBytesMax: 16 * mebi,
   // Raft repeats messages that were not sent, so a longer queue would only hold older ones.
   sendBufferBytesMax: 32 * mebi,
-  unreadBytesMax: never,
+  unreadBytesMax: noTimeout,
   connectTimeoutMs: 2000,
   firstFrameTimeoutMs: 10_000,
   frameTimeoutMs: 30_000,
@@ -210,8 +210,10 @@ export function withDefaults<Options extends object>(
   const options = { ...defaults } as Record<string, unknown>
   for (const [name, value] of Object.entries(given)) {
     const before = options[name]
-    options[name] = isLimits(before) ? limits(before, value as Partial<ConnectionLimits>) : value
-    if (typeof before === 'number') requireAmount(name, value)
+    options[name] = isLimits(before)
+      ? mergeLimits(before, value as Partial<ConnectionLimits>)
+      : value
+    if (typeof before === 'number') requireNonNegative(name, value)
   }
   return options as Options
 }
@@ -220,9 +222,12 @@ function isLimits(value: unknown): value is ConnectionLimits {
   return typeof value === 'object' && value !== null && 'frameBytesMax' in value
 }
 
-function limits(defaults: ConnectionLimits, given: Partial<ConnectionLimits>): ConnectionLimits {
+function mergeLimits(
+  defaults: ConnectionLimits,
+  given: Partial<ConnectionLimits>,
+): ConnectionLimits {
   const all = { ...defaults, ...given }
-  for (const [name, value] of Object.entries(all)) requireAmount(name, value)
+  for (const [name, value] of Object.entries(all)) requireNonNegative(name, value)
   if (all.frameBytesMax > frameBytesLimit) {
     throw new TransportError('INVALID_OPTION', `frameBytesMax must be ${frameBytesLimit} at most`)
   }
@@ -237,7 +242,7 @@ function limits(defaults: ConnectionLimits, given: Partial<ConnectionLimits>): C
 /** The largest length that a frame header can hold. Its highest bit marks control frames. */
 const frameBytesLimit = 2 ** 31 - 1
 
-function requireAmount(name: string, value: unknown): void {
+function requireNonNegative(name: string, value: unknown): void {
   if (typeof value === 'number' && value >= 0) return
   throw new TransportError('INVALID_OPTION', `${name} must be a number from 0; it is ${value}`)
 }

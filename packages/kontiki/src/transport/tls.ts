@@ -85,7 +85,7 @@ export const dayMs: number = 24 * 60 * 60 * 1000
 const expiryWarningMs = 30 * dayMs
 const expiryCheckMs = 60_000
 
-const otherSecret = 'it has another secret'
+const wrongSecretText = 'it has another secret'
 
 interface LoadedFiles {
   readonly clusterId: string
@@ -105,10 +105,10 @@ export class Credentials {
   readonly #files: TlsFiles
   readonly #serverId: string | null
   readonly #dialCredentials: Credentials = this
-  #loaded: LoadedFiles | null = null
-  #readAt: number = performance.now()
+  #loadedFiles: LoadedFiles | null = null
+  #filesReadAt: number = performance.now()
   #problem = ''
-  readonly #quietUntil = { accepted: 0, dialled: 0 }
+  readonly #nextWarningAt = { accepted: 0, dialled: 0 }
 
   /** `serverId` is null for a client. Throws a {@link TransportError} if a file is not usable. */
   constructor(files: TlsFiles, serverId: string | null) {
@@ -123,12 +123,12 @@ export class Credentials {
 
   /** Options for a server of `node:tls`. It is the same object until the files change. */
   get serverOptions(): TlsOptions {
-    return this.#current.options
+    return this.#currentFiles.options
   }
 
   /** The id of the cluster that this process's certificate is for; '' for any cluster. */
   get clusterId(): string {
-    return this.#current.clusterId
+    return this.#currentFiles.clusterId
   }
 
   /** Warns daily while a certificate is about to expire. Returns a function that stops this. */
@@ -136,7 +136,10 @@ export class Credentials {
     let warnedAt = -Infinity
     const check = (): void => {
       timer = setTimeout(check, expiryCheckMs).unref()
-      const needed = new Set([...this.#current.needed, ...this.#dialCredentials.#current.needed])
+      const needed = new Set([
+        ...this.#currentFiles.needed,
+        ...this.#dialCredentials.#currentFiles.needed,
+      ])
       const expiring = [...needed].filter(([, one]) => expiresSoon(one))
       if (expiring.length === 0) warnedAt = -Infinity
       if (Date.now() < warnedAt + dayMs) return
@@ -171,7 +174,7 @@ export class Credentials {
       ALPNCallback(this: TLSSocket, { protocols }) {
         const [ours = '', theirs = ''] = [own[0], protocols[0]]
         if (own.includes(theirs) && protocols.includes(ours)) return ours
-        report(`refused a connection${sourceOf(this)}: ${otherSecret}`)
+        report(`refused a connection${fromAddressText(this)}: ${wrongSecretText}`)
         return undefined
       },
     }
@@ -182,7 +185,7 @@ export class Credentials {
     const { problemOf, checksIssuers = false } = this.#files.rules ?? {}
     if (problemOf === undefined && this.clusterId === '') return true
     const problem = this.#ruleProblem(socket.getPeerCertificate(checksIssuers))
-    if (problem !== null) this.#refused(socket, problem)
+    if (problem !== null) this.#reportRefusedClient(socket, problem)
     return problem === null
   }
 
@@ -192,7 +195,7 @@ export class Credentials {
     const certificate = allowsSource && socket.getPeerX509Certificate()
     if (allowsSource === undefined || certificate === undefined) return null
     return allowsSource(certificate, plainAddress(socket.remoteAddress ?? '')).then((isAllowed) => {
-      if (!isAllowed) this.#refused(socket, 'is not for the address of its sender')
+      if (!isAllowed) this.#reportRefusedClient(socket, 'is not for the address of its sender')
       return isAllowed
     })
   }
@@ -204,19 +207,20 @@ export class Credentials {
     if (reason === 'ECONNRESET') return
     const proof = this.#usesSecret ? 'the same secret' : 'a certificate of a trusted authority'
     const needed = this.serverOptions.requestCert ? `, and ${proof}` : ''
-    const text = `refused a connection (${reason})${sourceOf(socket)}: this port needs TLS${needed}`
+    const from = fromAddressText(socket)
+    const text = `refused a connection (${reason})${from}: this port needs TLS${needed}`
     this.#report('accepted', text)
   }
 
-  #refused(socket: TLSSocket, problem: string): void {
-    const text = `client certificate authentication failed${sourceOf(socket)}: it ${problem}`
+  #reportRefusedClient(socket: TLSSocket, problem: string): void {
+    const text = `client certificate authentication failed${fromAddressText(socket)}: it ${problem}`
     this.#report('accepted', text)
   }
 
   /** Reports a failed connection, unless another one in this direction was reported recently. */
   #report(direction: 'accepted' | 'dialled', text: string): void {
-    if (performance.now() < this.#quietUntil[direction]) return
-    this.#quietUntil[direction] = performance.now() + reportEveryMs
+    if (performance.now() < this.#nextWarningAt[direction]) return
+    this.#nextWarningAt[direction] = performance.now() + reportEveryMs
     this.warn(text)
   }
 
@@ -241,7 +245,7 @@ export class Credentials {
       const problem = otherMember ?? this.#ruleProblem(certificate)
       return otherHost ?? (problem === null ? undefined : new Error(`its certificate ${problem}`))
     }
-    const loaded = this.#dialCredentials.#current
+    const loaded = this.#dialCredentials.#currentFiles
     loaded.context ??= createSecureContext({ ...loaded.options, ca: systemAuthorities() })
     const rejectUnauthorized = this.#files.rules?.checksServers ?? true
     const checks = { secureContext: loaded.context, checkServerIdentity, rejectUnauthorized }
@@ -253,7 +257,7 @@ export class Credentials {
     return socket.on('error', (error) => {
       if (this.#usesSecret && /no.application.protocol/i.test(error.message)) {
         // Change the error in place, because later listeners report it to their callers.
-        Object.assign(error, { code: undefined, message: otherSecret, reason: otherSecret })
+        Object.assign(error, { code: undefined, message: wrongSecretText, reason: wrongSecretText })
       } else if ('syscall' in error || 'errors' in error || systemCode(error) === 'ECONNRESET') {
         // Not a TLS problem: the other end is not running, or is not reachable.
         return
@@ -263,13 +267,13 @@ export class Credentials {
     })
   }
 
-  get #current(): LoadedFiles {
-    if (performance.now() >= this.#readAt + reloadMs) this.#reload()
-    return this.#loaded as LoadedFiles
+  get #currentFiles(): LoadedFiles {
+    if (performance.now() >= this.#filesReadAt + reloadMs) this.#reload()
+    return this.#loadedFiles as LoadedFiles
   }
 
   #reload(): void {
-    this.#readAt = performance.now()
+    this.#filesReadAt = performance.now()
     try {
       this.#load()
       this.#problem = ''
@@ -282,15 +286,16 @@ export class Credentials {
 
   #load(): void {
     const { caFile, certFile, keyFile, rules } = this.#files
-    const textOf = (path: string) => (path === '' && rules !== undefined ? undefined : read(path))
+    const textOf = (path: string) =>
+      path === '' && rules !== undefined ? undefined : readPemFile(path)
     const texts = { ca: textOf(caFile), cert: textOf(certFile), key: textOf(keyFile) }
     const requestCert = texts.ca !== undefined
     const strict = { minVersion: 'TLSv1.3', requestCert, rejectUnauthorized: true } as const
-    const chain = texts.cert === undefined ? [] : parse(certFile, texts.cert)
+    const chain = texts.cert === undefined ? [] : parseCertificates(certFile, texts.cert)
     if (chain[0] !== undefined) requireValid(certFile, chain[0])
     const content = Object.values(texts).join('\0')
-    if (content === this.#loaded?.content) return
-    const authorities = texts.ca === undefined ? [] : parse(caFile, texts.ca)
+    if (content === this.#loadedFiles?.content) return
+    const authorities = texts.ca === undefined ? [] : parseCertificates(caFile, texts.ca)
     if (this.provesNames) this.#checkClusterCertificate(chain, authorities)
     const ca = texts.ca && trustedText(texts.ca, authorities)
     const options = { ...texts, ca, ...strict, ...rules?.options }
@@ -302,9 +307,15 @@ export class Credentials {
       const clusterId = this.provesNames ? clusterOf(chain[0]?.toLegacyObject() ?? {}) : ''
       const context = createSecureContext(options)
       const usesSystem = options.ca === undefined && rules?.checksServers === true
-      this.#loaded = { clusterId, needed, content, options, context: usesSystem ? null : context }
+      this.#loadedFiles = {
+        clusterId,
+        needed,
+        content,
+        options,
+        context: usesSystem ? null : context,
+      }
     } catch (error) {
-      throw unusable(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
+      throw certificateError(`${keyFile} must be the key of ${certFile} (${systemCode(error)})`)
     }
   }
 
@@ -312,11 +323,11 @@ export class Credentials {
     const { caFile, certFile } = this.#files
     const own = chain[0] as X509Certificate
     if (latestIssuer(chain, authorities).length === 0) {
-      throw unusable(`the certificate ${certFile} must be of an authority in ${caFile}`)
+      throw certificateError(`the certificate ${certFile} must be of an authority in ${caFile}`)
     }
     const id = this.#serverId
     const problem = id === null ? null : memberProblem(own.toLegacyObject(), id)
-    if (problem !== null) throw unusable(`the certificate ${certFile} ${problem}`)
+    if (problem !== null) throw certificateError(`the certificate ${certFile} ${problem}`)
   }
 }
 
@@ -335,39 +346,41 @@ function latestIssuer(chain: X509Certificate[], authorities: X509Certificate[]):
 
 function requireValid(path: string, { validFrom, validTo }: X509Certificate): void {
   if (Date.parse(validFrom) > Date.now()) {
-    throw unusable(`the certificate ${path} is valid from ${validFrom}; check the clock`)
+    throw certificateError(`the certificate ${path} is valid from ${validFrom}; check the clock`)
   }
   if (Date.parse(validTo) < Date.now()) {
-    throw unusable(`the certificate ${path} expired on ${validTo}; renew it`)
+    throw certificateError(`the certificate ${path} expired on ${validTo}; renew it`)
   }
 }
 
-function read(path: string): string {
+function readPemFile(path: string): string {
   try {
     const text = readTextFile(path)
     if (text === '') throw new Error('it is empty')
     return text
   } catch (error) {
-    throw unusable(`cannot read ${path} (${systemCode(error)}); kontiki certs creates such files`)
+    throw certificateError(
+      `cannot read ${path} (${systemCode(error)}); kontiki certs creates such files`,
+    )
   }
 }
 
 /** Returns the certificates in a file, at least one. */
-function parse(path: string, text: string): X509Certificate[] {
+function parseCertificates(path: string, text: string): X509Certificate[] {
   const [first = '', ...others] = certificateBlocks(text)
   try {
     return [first, ...others].map((block) => new X509Certificate(block))
   } catch {
-    throw unusable(`${path} must contain a certificate in the format PEM`)
+    throw certificateError(`${path} must contain a certificate in the format PEM`)
   }
 }
 
 /** Returns ` from <address>` for a message, or '' if the socket has already closed. */
-function sourceOf({ remoteAddress }: Socket): string {
+function fromAddressText({ remoteAddress }: Socket): string {
   return remoteAddress === undefined ? '' : ` from ${plainAddress(remoteAddress)}`
 }
 
-function unusable(problem: string): TransportError {
+function certificateError(problem: string): TransportError {
   return new TransportError('INVALID_CERTIFICATE', problem)
 }
 

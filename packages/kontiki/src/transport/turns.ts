@@ -10,46 +10,46 @@ import { performance } from 'node:perf_hooks'
 const turnMs = 10
 
 /** The time for one connection, before the next one is served. */
-const shareMs = 5
+const timeSliceMs = 5
 
 export class Turns {
   #turnEndsAt: number | null = null
-  #shareEndsAt = 0
-  #waiting: (() => void)[] = []
+  #sliceEndsAt = 0
+  #waitingCallbacks: (() => void)[] = []
   #immediate: NodeJS.Immediate | null = null
-  readonly #onTurn = (): void => this.#next()
+  readonly #onTurn = (): void => this.#runNextTurn()
 
   /** Starts a connection's time slice in this turn. Returns the current time. */
   begin(): number {
     const now = performance.now()
     this.#turnEndsAt ??= now + turnMs
-    this.#shareEndsAt = Math.min(this.#turnEndsAt, now + shareMs)
+    this.#sliceEndsAt = Math.min(this.#turnEndsAt, now + timeSliceMs)
     this.#immediate ??= setImmediate(this.#onTurn)
     return now
   }
 
   /** True if the current connection has used up its time slice. */
   get isOver(): boolean {
-    return performance.now() >= this.#shareEndsAt
+    return performance.now() >= this.#sliceEndsAt
   }
 
   /** Calls `goOn` in a later turn. */
   wait(goOn: () => void): void {
-    this.#waiting.push(goOn)
+    this.#waitingCallbacks.push(goOn)
     this.#immediate ??= setImmediate(this.#onTurn)
   }
 
-  #next(): void {
+  #runNextTurn(): void {
     this.#immediate = null
     this.#turnEndsAt = performance.now() + turnMs
-    const waiting = this.#waiting
-    this.#waiting = []
+    const waiting = this.#waitingCallbacks
+    this.#waitingCallbacks = []
     let served = 0
     while (served < waiting.length && performance.now() < this.#turnEndsAt) waiting[served++]?.()
     // Connections that were served and have more to do wait behind the others.
-    this.#waiting = [...waiting.slice(served), ...this.#waiting]
+    this.#waitingCallbacks = [...waiting.slice(served), ...this.#waitingCallbacks]
     // Input that arrives after this point starts a new time budget.
     this.#turnEndsAt = null
-    if (this.#waiting.length > 0) this.#immediate ??= setImmediate(this.#onTurn)
+    if (this.#waitingCallbacks.length > 0) this.#immediate ??= setImmediate(this.#onTurn)
   }
 }

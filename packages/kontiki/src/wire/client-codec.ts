@@ -77,21 +77,21 @@ const statuses: readonly (Status | null)[] = [
   'denied',
 ]
 
-const number: FieldCodec = { read: numberOf, write: (value) => value }
-const text: FieldCodec = { read: (field: string | null) => field ?? '', write: wellFormed }
+const numberCodec: FieldCodec = { read: numberOf, write: (value) => value }
+const textCodec: FieldCodec = { read: (field: string | null) => field ?? '', write: toWellFormed }
 
 const codecs: { readonly [Type in FieldType]: FieldCodec } = {
-  number,
-  session: number,
+  number: numberCodec,
+  session: numberCodec,
   bytes: { read: bytesOf, write: (value) => value },
-  text,
-  details: text,
+  text: textCodec,
+  details: textCodec,
   flag: { read: (field: boolean | null) => field === true, write: (value) => value },
   consistency: enumOf(consistencies),
   status: enumOf(statuses),
   explanation: {
-    read: text.read,
-    write: (value: string) => wellFormed(value.slice(0, explanationLengthMax)),
+    read: textCodec.read,
+    write: (value: string) => toWellFormed(value.slice(0, explanationLengthMax)),
   },
   leaderHint: {
     read: (hint: generated.LeaderHint.$Properties | null | undefined) => {
@@ -112,7 +112,7 @@ function enumOf(names: readonly (string | null)[]): FieldCodec {
  * Replaces half a surrogate pair by U+FFFD. Any text may contain one, and cutting a text may leave
  * one. It has no UTF-8 encoding, and protobufjs would write bytes that a strict reader rejects.
  */
-function wellFormed(value: string): string {
+function toWellFormed(value: string): string {
   return value === '' ? '' : (utf8Decode(utf8Encode(value)) as string)
 }
 

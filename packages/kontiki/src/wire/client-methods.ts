@@ -236,18 +236,18 @@ export interface Failure {
 
 /* The types of the messages. They follow from the table. */
 
-type Row<M extends ClientMethod> = (typeof clientMethods)[M]
+type MethodRow<M extends ClientMethod> = (typeof clientMethods)[M]
 type ValuesOf<Fields> = {
   readonly [Name in keyof Fields]: FieldValues[Fields[Name] & keyof FieldValues]
 }
 
 /** The fields of a request that its sender chooses. Those of `status` are optional. */
 export type RequestFields<M extends ClientMethod> = M extends 'status'
-  ? Partial<ValuesOf<Row<M>['request']>>
-  : ValuesOf<Row<M>['request']>
+  ? Partial<ValuesOf<MethodRow<M>['request']>>
+  : ValuesOf<MethodRow<M>['request']>
 
 /** The fields of a response that contain the result. */
-export type ResultFields<M extends ClientMethod> = ValuesOf<Row<M>['response']>
+export type ResultFields<M extends ClientMethod> = ValuesOf<MethodRow<M>['response']>
 
 interface RequestHead<Kind> {
   readonly kind: Kind
@@ -261,18 +261,18 @@ interface ResponseHead<Kind> extends RequestHead<Kind> {
   readonly message: string
 }
 
-type Redirect<M extends ClientMethod> = Row<M>['answeredBy'] extends 'server'
+type Redirect<M extends ClientMethod> = MethodRow<M>['answeredBy'] extends 'server'
   ? unknown
   : { readonly leaderHint: LeaderHint | null }
 
 /** The request of a method. */
 export type RequestOf<M extends ClientMethod> = {
-  [K in M]: RequestHead<`${Uncapitalize<Row<K>['messages']>}Request`> & RequestFields<K>
+  [K in M]: RequestHead<`${Uncapitalize<MethodRow<K>['messages']>}Request`> & RequestFields<K>
 }[M]
 
 /** The response of a method. */
 export type ResponseOf<M extends ClientMethod> = {
-  [K in M]: ResponseHead<`${Uncapitalize<Row<K>['messages']>}Response`> &
+  [K in M]: ResponseHead<`${Uncapitalize<MethodRow<K>['messages']>}Response`> &
     Redirect<K> &
     ResultFields<K>
 }[M]
@@ -287,7 +287,7 @@ export type ClientMessage = ClientRequestMessage | ClientResponseMessage
 
 /** The requests that go through the log. */
 export type LoggedRequest = RequestOf<
-  { [M in ClientMethod]: Row<M>['answeredBy'] extends 'log' ? M : never }[ClientMethod]
+  { [M in ClientMethod]: MethodRow<M>['answeredBy'] extends 'log' ? M : never }[ClientMethod]
 >
 
 /*

@@ -33,7 +33,7 @@ export function readAppendEntries(
 
 class Reader {
   readonly #bytes: Uint8Array
-  #at = 1
+  #offset = 1
   #hasFailed = false
 
   constructor(bytes: Uint8Array) {
@@ -43,18 +43,18 @@ class Reader {
   read(from: ServerId, to: ServerId): AppendEntriesRequest | null {
     const bytes = this.#bytes
     const length = this.#varint()
-    if (this.#hasFailed || this.#at + length !== bytes.length) return null
+    if (this.#hasFailed || this.#offset + length !== bytes.length) return null
     const term = this.#number(0x08)
     const prevLogIndex = this.#number(0x10)
     const prevLogTerm = this.#number(0x18)
     const leaderCommit = this.#number(0x20)
     this.#skipLeaderId()
-    const entries = this.#entries()
+    const entries = this.#readEntries()
     const requestId = this.#numberField16(bytes.length)
-    const isAnnouncement = tags.isAnnouncement.every((byte, i) => bytes[this.#at + i] === byte)
-    if (isAnnouncement) this.#at += tags.isAnnouncement.length
-    const offer = this.#offer()
-    if (this.#hasFailed || this.#at !== bytes.length) return null
+    const isAnnouncement = tags.isAnnouncement.every((byte, i) => bytes[this.#offset + i] === byte)
+    if (isAnnouncement) this.#offset += tags.isAnnouncement.length
+    const offer = this.#readOffer()
+    if (this.#hasFailed || this.#offset !== bytes.length) return null
     return appendEntriesRequest(
       from,
       to,
@@ -70,16 +70,16 @@ class Reader {
   }
 
   /** Reads the last field, `offer`: the log indexes of commands that this follower forwarded. */
-  #offer(): Receipt[] | undefined {
+  #readOffer(): Receipt[] | undefined {
     const bytes = this.#bytes
-    if (bytes[this.#at] !== 0x92 || bytes[this.#at + 1] !== 0x01) return undefined
-    this.#at += 2
-    if (this.#varint() + this.#at !== bytes.length) this.#hasFailed = true
+    if (bytes[this.#offset] !== 0x92 || bytes[this.#offset + 1] !== 0x01) return undefined
+    this.#offset += 2
+    if (this.#varint() + this.#offset !== bytes.length) this.#hasFailed = true
     const receipts: Receipt[] = []
-    while (bytes[this.#at] === 0x0a && !this.#hasFailed) {
-      const end = this.#number(0x0a) + this.#at
+    while (bytes[this.#offset] === 0x0a && !this.#hasFailed) {
+      const end = this.#number(0x0a) + this.#offset
       receipts.push({ ticket: this.#number(0x08), index: this.#number(0x10) })
-      if (this.#at !== end) this.#hasFailed = true
+      if (this.#offset !== end) this.#hasFailed = true
     }
     return receipts
   }
@@ -88,51 +88,51 @@ class Reader {
    * Skips LeaderId, which is not trusted. The generated code reads the message if it is not ASCII.
    */
   #skipLeaderId(): void {
-    if (this.#bytes[this.#at] !== 0x2a) return
-    this.#at += 1
-    const end = this.#varint() + this.#at
+    if (this.#bytes[this.#offset] !== 0x2a) return
+    this.#offset += 1
+    const end = this.#varint() + this.#offset
     if (end > this.#bytes.length) this.#hasFailed = true
-    for (; !this.#hasFailed && this.#at < end; this.#at++) {
-      if ((this.#bytes[this.#at] as number) >= 0x80) this.#hasFailed = true
+    for (; !this.#hasFailed && this.#offset < end; this.#offset++) {
+      if ((this.#bytes[this.#offset] as number) >= 0x80) this.#hasFailed = true
     }
   }
 
-  #entries(): readonly Entry[] {
-    if (this.#bytes[this.#at] !== 0x32 || this.#hasFailed) return noEntries
+  #readEntries(): readonly Entry[] {
+    if (this.#bytes[this.#offset] !== 0x32 || this.#hasFailed) return noEntries
     const entries: Entry[] = []
     // Commands are views that keep this buffer alive, so copy the message out of a larger buffer.
     const { buffer, length: bytes } = this.#bytes
     const own = 8 * bytes >= 7 * buffer.byteLength ? this.#bytes : new Uint8Array(this.#bytes)
     const { buffer: memory, byteOffset } = own
-    while (this.#bytes[this.#at] === 0x32) {
-      this.#at += 1
+    while (this.#bytes[this.#offset] === 0x32) {
+      this.#offset += 1
       const length = this.#varint()
-      const end = this.#at + length
+      const end = this.#offset + length
       if (this.#hasFailed || end > this.#bytes.length) return this.#fail()
-      const read = this.#entry(end, memory, byteOffset)
+      const read = this.#readEntry(end, memory, byteOffset)
       if (read === null) return this.#fail()
       entries.push(read)
     }
     return entries
   }
 
-  #entry(end: number, memory: ArrayBufferLike, byteOffset: number): Entry | null {
+  #readEntry(end: number, memory: ArrayBufferLike, byteOffset: number): Entry | null {
     const bytes = this.#bytes
     const index = this.#number(0x08)
     const term = this.#number(0x10)
-    if (this.#at === end) return entry(index, term, 'noop', noBytes)
-    const isName = bytes[this.#at] === 0x1a
+    if (this.#offset === end) return entry(index, term, 'noop', noBytes)
+    const isName = bytes[this.#offset] === 0x1a
     const kind = isName ? 'command' : kindOfBytes(this.#numberField16(end))
     if (kind === null || this.#hasFailed) return null
-    if (this.#at === end) return entry(index, term, kind, noBytes)
-    if (isName) this.#at += 1
-    else if (bytes[this.#at] === 0x8a && bytes[this.#at + 1] === 0x01) this.#at += 2
+    if (this.#offset === end) return entry(index, term, kind, noBytes)
+    if (isName) this.#offset += 1
+    else if (bytes[this.#offset] === 0x8a && bytes[this.#offset + 1] === 0x01) this.#offset += 2
     else return null
     const length = this.#varint()
-    if (this.#hasFailed || length === 0 || this.#at + length !== end) return null
-    const command = new Uint8Array(memory, byteOffset + this.#at, length)
+    if (this.#hasFailed || length === 0 || this.#offset + length !== end) return null
+    const command = new Uint8Array(memory, byteOffset + this.#offset, length)
     if (isName && !isText(command)) return null
-    this.#at = end
+    this.#offset = end
     return entry(index, term, kind, command)
   }
 
@@ -143,16 +143,16 @@ class Reader {
 
   /** Reads the number field with this tag. Returns 0 if another field is next. */
   #number(tag: number): number {
-    if (this.#bytes[this.#at] !== tag) return 0
-    this.#at += 1
+    if (this.#bytes[this.#offset] !== tag) return 0
+    this.#offset += 1
     return this.#varint()
   }
 
   /** Reads field 16, whose tag has two bytes. Returns 0 if another field is next. */
   #numberField16(end: number): number {
-    const at = this.#at
+    const at = this.#offset
     if (at + 2 > end || this.#bytes[at] !== 0x80 || this.#bytes[at + 1] !== 0x01) return 0
-    this.#at += 2
+    this.#offset += 2
     return this.#varint()
   }
 
@@ -161,7 +161,7 @@ class Reader {
     let value = 0
     let weight = 1
     for (let i = 0; i < varintBytesMax; i++) {
-      const byte = bytes[this.#at++]
+      const byte = bytes[this.#offset++]
       if (byte === undefined) break
       value += (byte & 0x7f) * weight
       if (byte < 0x80) {
@@ -206,9 +206,9 @@ const tags = {
 
 export class AppendEntriesWriter {
   /** The encoded entries of the last message, reused if the next message has the same entries. */
-  #encoded: Uint8Array = noBytes
-  #first: Entry | null = null
-  #last: Entry | null = null
+  #cachedEntryBytes: Uint8Array = noBytes
+  #firstCachedEntry: Entry | null = null
+  #lastCachedEntry: Entry | null = null
   /** The leader's name that was encoded last, and its bytes. */
   #leaderId = ''
   #leaderIdBytes: Uint8Array = new Uint8Array(0)
@@ -217,8 +217,9 @@ export class AppendEntriesWriter {
   write(message: AppendEntriesRequest): Uint8Array {
     const { term, prevLogIndex, prevLogTerm, leaderCommit, from, requestId, entries } = message
     // Entries never change and have one predecessor, so the first and the last identify a batch.
-    const isKnown = entries[0] === this.#first && entries.at(-1) === this.#last
-    let entriesLength = isKnown ? this.#encoded.length : 0
+    const isKnown =
+      entries[0] === this.#firstCachedEntry && entries.at(-1) === this.#lastCachedEntry
+    let entriesLength = isKnown ? this.#cachedEntryBytes.length : 0
     if (!isKnown) for (const one of entries) entriesLength += bytesFieldLength(6, lengthOf(one))
     this.#cacheLeaderId(from)
     const body =
@@ -238,7 +239,7 @@ export class AppendEntriesWriter {
     at = putNumber(bytes, at, tags.prevLogTerm, prevLogTerm)
     at = putNumber(bytes, at, tags.leaderCommit, leaderCommit)
     at = putBytes(bytes, at, tags.leaderId, this.#leaderIdBytes)
-    if (isKnown) bytes.set(this.#encoded, at)
+    if (isKnown) bytes.set(this.#cachedEntryBytes, at)
     else if (entries.length > 0) this.#putEntries(bytes, at, entries)
     at = putNumber(bytes, at + entriesLength, tags.requestId, requestId)
     if (message.isAnnouncement === true) {
@@ -252,9 +253,9 @@ export class AppendEntriesWriter {
   #putEntries(bytes: Uint8Array, start: number, entries: readonly Entry[]): void {
     let at = start
     for (const one of entries) at = putEntry(bytes, at, one)
-    this.#encoded = bytes.subarray(start, at)
-    this.#first = entries[0] ?? null
-    this.#last = entries.at(-1) ?? null
+    this.#cachedEntryBytes = bytes.subarray(start, at)
+    this.#firstCachedEntry = entries[0] ?? null
+    this.#lastCachedEntry = entries.at(-1) ?? null
   }
 
   #cacheLeaderId(leaderId: string): void {

@@ -26,30 +26,30 @@ import {
 export const consistencies: readonly Consistency[] = ['linearizable', 'lease', 'stale']
 
 /** Status.OK. */
-const ok = 1
+const statusOk = 1
 
 /** A tag: the field's number and its type, which is a varint, or a length and bytes. */
-const varintOf = (field: number): number => field * 8
-const bytesOf = (field: number): number => field * 8 + 2
+const varintTagOf = (field: number): number => field * 8
+const bytesTagOf = (field: number): number => field * 8 + 2
 
 /** Fields of Raft, with tags of two bytes. */
 const tags = {
-  clientRequest: bytesOf(34),
-  clientResponse: bytesOf(35),
-  clientQueryRequest: bytesOf(36),
-  clientQueryResponse: bytesOf(37),
+  clientRequest: bytesTagOf(34),
+  clientResponse: bytesTagOf(35),
+  clientQueryRequest: bytesTagOf(36),
+  clientQueryResponse: bytesTagOf(37),
 } as const
 const tagBytes = 2
 
-const tag1 = varintOf(1)
-const tag2 = varintOf(2)
-const tag3 = varintOf(3)
-const tag4 = varintOf(4)
-const tag6 = varintOf(6)
-const tag7 = varintOf(7)
-const bytes3 = bytesOf(3)
-const bytes5 = bytesOf(5)
-const bytes6 = bytesOf(6)
+const varintTag1 = varintTagOf(1)
+const varintTag2 = varintTagOf(2)
+const varintTag3 = varintTagOf(3)
+const varintTag4 = varintTagOf(4)
+const varintTag6 = varintTagOf(6)
+const varintTag7 = varintTagOf(7)
+const bytesTag3 = bytesTagOf(3)
+const bytesTag5 = bytesTagOf(5)
+const bytesTag6 = bytesTagOf(6)
 
 const writer = new DirectWriter()
 const reader = new DirectReader()
@@ -69,44 +69,47 @@ export function encodeDirectly(message: ClientMessage): Uint8Array | null {
         numberLength(lowestUnanswered) +
         bytesLength(command) +
         originLength(message.origin, message.ticket)
-      begin(tags.clientRequest, length)
-      writer.number(tag1, requestId)
-      writer.number(tag2, clientId)
-      writer.number(tag3, sequenceNum)
-      writer.number(tag4, lowestUnanswered)
-      writer.bytes(bytes5, command)
+      beginMessage(tags.clientRequest, length)
+      writer.number(varintTag1, requestId)
+      writer.number(varintTag2, clientId)
+      writer.number(varintTag3, sequenceNum)
+      writer.number(varintTag4, lowestUnanswered)
+      writer.bytes(bytesTag5, command)
       writeOrigin(message.origin, message.ticket)
-      return finish()
+      return finishMessage()
     }
     case 'clientQueryRequest': {
       const { requestId, query } = message
       const consistency = consistencies.indexOf(message.consistency)
-      begin(
+      beginMessage(
         tags.clientQueryRequest,
         numberLength(requestId) +
           numberLength(consistency) +
           bytesLength(query) +
           originLength(message.origin, message.originTerm),
       )
-      writer.number(tag1, requestId)
-      writer.number(tag2, consistency)
-      writer.bytes(bytes3, query)
+      writer.number(varintTag1, requestId)
+      writer.number(varintTag2, consistency)
+      writer.bytes(bytesTag3, query)
       writeOrigin(message.origin, message.originTerm)
-      return finish()
+      return finishMessage()
     }
     case 'clientResponse':
     case 'clientQueryResponse': {
       const { requestId, status, response, index } = message
       if (status !== 'ok' || message.message !== '' || message.leaderHint !== null) return null
-      begin(
+      beginMessage(
         tags[message.kind],
-        numberLength(requestId) + numberLength(ok) + bytesLength(response) + numberLength(index),
+        numberLength(requestId) +
+          numberLength(statusOk) +
+          bytesLength(response) +
+          numberLength(index),
       )
-      writer.number(tag1, requestId)
-      writer.number(tag2, ok)
-      writer.bytes(bytes5, response)
-      writer.number(tag6, index)
-      return finish()
+      writer.number(varintTag1, requestId)
+      writer.number(varintTag2, statusOk)
+      writer.bytes(bytesTag5, response)
+      writer.number(varintTag6, index)
+      return finishMessage()
     }
     default:
       return null
@@ -127,13 +130,13 @@ function originLength(name: string, ticketOrTerm: number): number {
 }
 
 function writeOrigin(name: string, ticketOrTerm: number): void {
-  writer.bytes(bytes6, bytesOfOrigin(name))
-  writer.number(tag7, ticketOrTerm)
+  writer.bytes(bytesTag6, bytesOfOrigin(name))
+  writer.number(varintTag7, ticketOrTerm)
 }
 
 /** Reads the name of the forwarding follower. Returns null if it is not valid UTF-8. */
 function readOrigin(): string | null {
-  const length = reader.bytes(bytes6)
+  const length = reader.bytes(bytesTag6)
   if (length === 0) return ''
   const bytes = reader.view(length)
   if (bytesEqual(bytes, lastOrigin.bytes)) return lastOrigin.name
@@ -142,13 +145,13 @@ function readOrigin(): string | null {
   return name
 }
 
-function begin(tag: number, length: number): void {
+function beginMessage(tag: number, length: number): void {
   writer.begin(tagBytes + varintLength(length) + length)
   writer.varint(tag)
   writer.varint(length)
 }
 
-function finish(): Uint8Array {
+function finishMessage(): Uint8Array {
   if (!writer.isWhole) broken('a message has the calculated length')
   return writer.finish()
 }
@@ -171,31 +174,31 @@ export function decodeDirectly(bytes: Uint8Array, keeps: 'views' | 'copies'): Cl
 function decodeFields(tag: number, keeps: 'views' | 'copies'): ClientMessage | null {
   switch (tag) {
     case tags.clientRequest: {
-      const requestId = reader.number(tag1)
-      const clientId = reader.number(tag2)
-      const sequenceNum = reader.number(tag3)
-      const lowest = reader.number(tag4)
-      const length = reader.bytes(bytes5)
+      const requestId = reader.number(varintTag1)
+      const clientId = reader.number(varintTag2)
+      const sequenceNum = reader.number(varintTag3)
+      const lowest = reader.number(varintTag4)
+      const length = reader.bytes(bytesTag5)
       const command = keeps === 'views' ? reader.view(length) : reader.copy(length)
       const origin = readOrigin()
       if (origin === null) return null
-      const ticket = reader.number(tag7)
+      const ticket = reader.number(varintTag7)
       return clientRequest(requestId, clientId, sequenceNum, lowest, command, origin, ticket)
     }
     case tags.clientQueryRequest: {
-      const requestId = reader.number(tag1)
-      const consistency = consistencies[reader.number(tag2)]
-      const query = reader.copy(reader.bytes(bytes3))
+      const requestId = reader.number(varintTag1)
+      const consistency = consistencies[reader.number(varintTag2)]
+      const query = reader.copy(reader.bytes(bytesTag3))
       const origin = readOrigin()
       if (consistency === undefined || origin === null) return null
-      return clientQueryRequest(requestId, consistency, query, origin, reader.number(tag7))
+      return clientQueryRequest(requestId, consistency, query, origin, reader.number(varintTag7))
     }
     case tags.clientResponse:
     case tags.clientQueryResponse: {
-      const requestId = reader.number(tag1)
-      if (reader.number(tag2) !== ok) return null
-      const response = reader.copy(reader.bytes(bytes5))
-      const index = reader.number(tag6)
+      const requestId = reader.number(varintTag1)
+      if (reader.number(varintTag2) !== statusOk) return null
+      const response = reader.copy(reader.bytes(bytesTag5))
+      const index = reader.number(varintTag6)
       return tag === tags.clientResponse
         ? clientResponse(requestId, 'ok', response, index)
         : clientQueryResponse(requestId, 'ok', response, index)

@@ -11,28 +11,28 @@ const loopCopyBytesMax = 64
 
 export class DirectReader {
   #bytes: Uint8Array = noBytes
-  #at = 0
+  #offset = 0
   #isCanonical = false
 
   begin(bytes: Uint8Array, at: number): void {
     this.#bytes = bytes
-    this.#at = at
+    this.#offset = at
     this.#isCanonical = true
   }
 
   /** True if everything was read, and all of it had the expected form. */
   get isWhole(): boolean {
-    return this.#isCanonical && this.#at === this.#bytes.length
+    return this.#isCanonical && this.#offset === this.#bytes.length
   }
 
   /** Returns true if exactly `length` bytes are left. */
   hasRemaining(length: number): boolean {
-    return this.#isCanonical && length === this.#bytes.length - this.#at
+    return this.#isCanonical && length === this.#bytes.length - this.#offset
   }
 
   varint(): number {
     const bytes = this.#bytes
-    let at = this.#at
+    let at = this.#offset
     let byte = at < bytes.length ? (bytes[at++] as number) : 0x80
     let value = byte & 0x7f
     for (let weight = 128; byte >= 0x80; weight *= 128) {
@@ -44,14 +44,14 @@ export class DirectReader {
         return 0
       }
     }
-    this.#at = at
+    this.#offset = at
     return value
   }
 
   /** Reads a number field. Returns 0 if it is absent. */
   number(tag: number): number {
-    if (this.#bytes[this.#at] !== tag) return 0
-    this.#at++
+    if (this.#bytes[this.#offset] !== tag) return 0
+    this.#offset++
     const value = this.varint()
     if (value === 0) this.#isCanonical = false
     return value
@@ -62,14 +62,14 @@ export class DirectReader {
    * the bytes.
    */
   bytes(tag: number): number {
-    if (this.#bytes[this.#at] !== tag) return 0
-    this.#at++
+    if (this.#bytes[this.#offset] !== tag) return 0
+    this.#offset++
     const length = this.varint()
-    if (length === 0 || length > this.#bytes.length - this.#at) {
+    if (length === 0 || length > this.#bytes.length - this.#offset) {
       this.#isCanonical = false
       return 0
     }
-    this.#at += length
+    this.#offset += length
     return length
   }
 
@@ -77,7 +77,7 @@ export class DirectReader {
   view(length: number): Uint8Array {
     if (length === 0) return noBytes
     const { buffer, byteOffset } = this.#bytes
-    return new Uint8Array(buffer, byteOffset + this.#at - length, length)
+    return new Uint8Array(buffer, byteOffset + this.#offset - length, length)
   }
 
   /** Returns a copy of the last `length` bytes that were read. */
@@ -85,7 +85,7 @@ export class DirectReader {
     if (length === 0) return noBytes
     if (length > loopCopyBytesMax) return this.view(length).slice()
     const copy = new Uint8Array(length)
-    const start = this.#at - length
+    const start = this.#offset - length
     for (let i = 0; i < length; i++) copy[i] = this.#bytes[start + i] as number
     return copy
   }
@@ -105,38 +105,38 @@ export class DirectWriter {
   /** Memory for outgoing messages, which are sent in the same turn or copied. */
   readonly #slab = new Slab()
   #bytes: Uint8Array = noBytes
-  #at = 0
+  #offset = 0
 
   /** Begins a message of `length` bytes, in memory that must not be kept for long. */
   begin(length: number): void {
     this.#bytes = this.#slab.piece(length)
-    this.#at = 0
+    this.#offset = 0
   }
 
   /** Writes a tag or a length. */
   varint(value: number): void {
-    this.#at = putVarint(this.#bytes, this.#at, value)
+    this.#offset = putVarint(this.#bytes, this.#offset, value)
   }
 
   /** Writes a number field; proto3 omits a 0. */
   number(tag: number, value: number): void {
     if (value === 0) return
-    this.#bytes[this.#at++] = tag
+    this.#bytes[this.#offset++] = tag
     this.varint(value)
   }
 
   /** Writes a field of bytes; proto3 omits an empty one. */
   bytes(tag: number, value: Uint8Array): void {
     if (value.length === 0) return
-    this.#bytes[this.#at++] = tag
+    this.#bytes[this.#offset++] = tag
     this.varint(value.length)
-    this.#bytes.set(value, this.#at)
-    this.#at += value.length
+    this.#bytes.set(value, this.#offset)
+    this.#offset += value.length
   }
 
   /** True if the message has exactly the length that was calculated. */
   get isWhole(): boolean {
-    return this.#at === this.#bytes.length
+    return this.#offset === this.#bytes.length
   }
 
   /** Returns the message, and drops the writer's reference to it. */

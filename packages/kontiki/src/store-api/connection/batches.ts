@@ -20,29 +20,29 @@ const waitingBatchesMax = 8
 
 /** The batches of a connection that wait for the end of the turn, in the order of their calls. */
 export class Batches {
-  readonly #soon: (send: () => void) => void
+  readonly #schedule: (send: () => void) => void
   /** The unsent batches. Full ones wait too, so that all share network messages and one fsync. */
-  readonly #waiting: Batch[] = []
+  readonly #unsentBatches: Batch[] = []
   #isScheduled = false
 
   /** `soon` defers its callback until the other calls of this turn have been made. */
   constructor(soon: (send: () => void) => void) {
-    this.#soon = soon
+    this.#schedule = soon
   }
 
   /** Returns the last batch, if a call with these settings may join it. */
   lastWith({ timeoutMs, signal, session }: ProposeSettings): Batch | null {
-    const last = this.#waiting.at(-1)
+    const last = this.#unsentBatches.at(-1)
     if (last === undefined || last.settings.timeoutMs !== timeoutMs) return null
     return last.settings.signal === signal && last.settings.session === session ? last : null
   }
 
   add(batch: Batch): void {
-    if (this.#waiting.length === waitingBatchesMax) this.send()
-    this.#waiting.push(batch)
+    if (this.#unsentBatches.length === waitingBatchesMax) this.send()
+    this.#unsentBatches.push(batch)
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.#soon(() => {
+    this.#schedule(() => {
       this.#isScheduled = false
       this.send()
     })
@@ -50,6 +50,6 @@ export class Batches {
 
   /** Sends the waiting batches. Call it before any other command, to keep the order of calls. */
   send(): void {
-    while (this.#waiting.length > 0) this.#waiting.shift()?.send()
+    while (this.#unsentBatches.length > 0) this.#unsentBatches.shift()?.send()
   }
 }

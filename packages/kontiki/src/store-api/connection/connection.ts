@@ -52,7 +52,7 @@ import { WatchBeginnings } from './watch-beginnings.ts'
 export const requestBytesMax: number = 1.5 * 1024 * 1024
 
 /** If an earlier release rejects a read `withExpiries`, reads omit that option for this long. */
-const noExpiriesMs = 1000
+const omitExpiriesForMs = 1000
 
 /** The clocks and random numbers of a store's client. Simulated clusters have their own. */
 export interface StoreRuntime extends CallClock {
@@ -89,7 +89,7 @@ export abstract class StoreConnection {
   readonly runtime: StoreRuntime
   /** Maximum number of conditions, and of operations in each branch, of a transaction. */
   readonly operationsMax: number
-  #givenTimeoutMs: number | null = null
+  #configuredTimeoutMs: number | null = null
   /** Adds a span to the caller's trace for a request that it shares. Null without telemetry. */
   reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
   /** The time at which a leader last answered a call of this store. */
@@ -130,9 +130,9 @@ export abstract class StoreConnection {
   protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
   readonly leases: Leases = new Leases(this, this.beginnings)
   readonly ownDeletions: OwnDeletions = new OwnDeletions()
-  readonly #steps = new StepQueue((step) => this.soon(step))
+  readonly #stepQueue = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
-  #noExpiriesUntilMs: number | null = null
+  #omitExpiriesUntilMs: number | null = null
   #closing: Promise<void> | null = null
 
   constructor(
@@ -147,16 +147,16 @@ export abstract class StoreConnection {
 
   /** The default timeout of a request. It also limits calls that make several requests. */
   get timeoutMs(): number {
-    return this.#givenTimeoutMs ?? defaultClientOptions.timeoutMs
+    return this.#configuredTimeoutMs ?? defaultClientOptions.timeoutMs
   }
 
   set timeoutMs(ms: number) {
-    this.#givenTimeoutMs = ms
+    this.#configuredTimeoutMs = ms
   }
 
   /** The default time limit of an `update` that keeps conflicting with other writes. */
   get conflictsMs(): number {
-    return this.#givenTimeoutMs ?? 3 * defaultClientOptions.timeoutMs
+    return this.#configuredTimeoutMs ?? 3 * defaultClientOptions.timeoutMs
   }
 
   /** Returns the first revision that a watch reports if it begins now. */
@@ -249,7 +249,7 @@ export abstract class StoreConnection {
   inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
     const first = steps.next()
     if (first.done === true) return first.value
-    return new Promise((resolve, reject) => this.#steps.add(steps, resolve, reject))
+    return new Promise((resolve, reject) => this.#stepQueue.add(steps, resolve, reject))
   }
 
   #propose<Large extends ListedResult>(
@@ -328,7 +328,7 @@ export abstract class StoreConnection {
   }
 
   async range(query: RangeRequest | PageRequest, settings?: QuerySettings): Promise<RangeResult> {
-    const untilMs = this.#noExpiriesUntilMs
+    const untilMs = this.#omitExpiriesUntilMs
     const isRefused = query.withExpiries && untilMs !== null && this.runtime.now() < untilMs
     try {
       const result = await this.ask(isRefused ? { ...query, withExpiries: false } : query, settings)
@@ -337,7 +337,7 @@ export abstract class StoreConnection {
       const isMalformed = error instanceof StoreError && error.code === 'malformed'
       if (!isMalformed || !query.withExpiries || isRefused) throw error
       const result = await this.range({ ...query, withExpiries: false }, settings)
-      this.#noExpiriesUntilMs = this.runtime.now() + noExpiriesMs
+      this.#omitExpiriesUntilMs = this.runtime.now() + omitExpiriesForMs
       return result
     }
   }

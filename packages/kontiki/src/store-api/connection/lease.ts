@@ -27,11 +27,11 @@ export class Lease {
   /** Created on first use, because a signal is costly and most short locks never read theirs. */
   #controller: AbortController | null = null
   /** Why the lease has ended; null until then. */
-  #end: { readonly reason: unknown } | null = null
+  #endReason: { readonly reason: unknown } | null = null
   /** By the clock of this process, the lease cannot end before this time. */
   #validUntil = 0
   #isLost = false
-  #revoked: Promise<void> | null = null
+  #revocation: Promise<void> | null = null
   #cancelDeadline = (): void => {}
   #cancelRenewal = (): void => {}
   #removeCloseListener = (): void => {}
@@ -55,7 +55,7 @@ export class Lease {
   get signal(): AbortSignal {
     if (this.#controller === null) {
       this.#controller = new AbortController()
-      if (this.#end !== null) this.#controller.abort(this.#end.reason)
+      if (this.#endReason !== null) this.#controller.abort(this.#endReason.reason)
     }
     return this.#controller.signal
   }
@@ -65,19 +65,20 @@ export class Lease {
    * pause of the process or a suspend of the host, when the timer of the signal has yet to fire.
    */
   get isValid(): boolean {
-    if (this.#end === null && this.#actions.runtime.now() >= this.#validUntil) this.#markLost()
-    return this.#end === null
+    if (this.#endReason === null && this.#actions.runtime.now() >= this.#validUntil)
+      this.#markLost()
+    return this.#endReason === null
   }
 
   /** Ends the lease and deletes its keys. If the cluster cannot be reached, it ends by itself. */
   async close(): Promise<void> {
     this.#stop(closedByOwner)
-    this.#revoked ??= this.#actions
+    this.#revocation ??= this.#actions
       .revoke()
       .catch(() => {})
       .then(this.#actions.ended)
     // Do not wait for the revocation of a lost lease, since the cluster may be unreachable.
-    if (!this.#isLost) await this.#revoked
+    if (!this.#isLost) await this.#revocation
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -89,9 +90,9 @@ export class Lease {
     try {
       // Allow a third of the TTL even past `#validUntil`, as the wall clock may only have jumped.
       await this.#actions.renew(Math.max(this.#ttlMs / 3, this.#validUntil - sentAt))
-      if (this.#end === null) this.#extend(sentAt)
+      if (this.#endReason === null) this.#extend(sentAt)
     } catch (error) {
-      if (this.#end !== null) return
+      if (this.#endReason !== null) return
       if (error instanceof StoreError && error.code === 'leaseNotFound') this.#markLost()
       else this.#renewAfter(this.#ttlMs / 20)
     }
@@ -121,8 +122,8 @@ export class Lease {
     this.#cancelDeadline()
     this.#cancelRenewal()
     this.#removeCloseListener()
-    if (this.#end !== null) return
-    this.#end = { reason }
+    if (this.#endReason !== null) return
+    this.#endReason = { reason }
     this.#actions.stopped?.()
     this.#controller?.abort(reason)
   }

@@ -37,12 +37,12 @@ export interface LockOfLease {
 
 export class Leases {
   readonly #connection: StoreConnection
-  readonly #beginnings: WatchBeginnings
+  readonly #watchBeginnings: WatchBeginnings
   /** The leases that may still exist, each with a promise for the end of its lock's action. */
   readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
   /** The leases with a pending grant or renewal, for which a lock has already sent its keys. */
-  readonly #requested = new Set<Grant>()
-  readonly #spares = new SpareLeases()
+  readonly #pendingGrants = new Set<Grant>()
+  readonly #spareLeases = new SpareLeases()
   /** This clock includes the suspends of the host, because a lease also ages during those. */
   readonly #clock: CallClock = {
     now: () => this.#connection.runtime.now() + this.suspendedMs,
@@ -51,12 +51,12 @@ export class Leases {
 
   constructor(connection: StoreConnection, beginnings: WatchBeginnings) {
     this.#connection = connection
-    this.#beginnings = beginnings
+    this.#watchBeginnings = beginnings
   }
 
   /** Whether `close` has nothing to revoke. */
   get isEmpty(): boolean {
-    return this.#leases.size + this.#requested.size === 0 && this.#spares.isEmpty
+    return this.#leases.size + this.#pendingGrants.size === 0 && this.#spareLeases.isEmpty
   }
 
   /** The total time of the host's suspends. A wall clock that is set forward counts too. */
@@ -113,7 +113,7 @@ export class Leases {
   ): Promise<void> {
     if (lock?.requested === undefined) return void (await request)
     lock.requested(grant.id)
-    this.#requested.add(grant)
+    this.#pendingGrants.add(grant)
     try {
       await request
     } catch (error) {
@@ -124,7 +124,7 @@ export class Leases {
       )
       throw error
     } finally {
-      this.#requested.delete(grant)
+      this.#pendingGrants.delete(grant)
     }
   }
 
@@ -139,7 +139,7 @@ export class Leases {
     lock: LockOfLease,
     settings?: OperationSettings,
   ): Promise<Grant | null> {
-    const grant = this.#spares.take(ttlSeconds, this.#clock.now())
+    const grant = this.#spareLeases.take(ttlSeconds, this.#clock.now())
     if (grant === null || !needsRenewal(grant, this.#clock.now())) return grant
     try {
       await this.#awaitWhilePuttingKeys(grant, lock, this.#renew(grant, settings))
@@ -158,7 +158,7 @@ export class Leases {
       if (
         hasNoKeys &&
         !this.#connection.closed.aborted &&
-        this.#spares.add(grant, this.#clock.now())
+        this.#spareLeases.add(grant, this.#clock.now())
       )
         return
     }
@@ -168,7 +168,7 @@ export class Leases {
   async #revoke({ id: leaseId }: Grant): Promise<void> {
     // A watch that is beginning must report the deleted keys. The result of a revocation does not
     // show whether it has deleted any, so the watch first gets the revision before it.
-    if (this.#beginnings.isWaiting) await this.#connection.ask({ kind: 'stats' })
+    if (this.#watchBeginnings.isWaiting) await this.#connection.ask({ kind: 'stats' })
     await this.#connection.propose({ kind: 'revokeLease', leaseId, term: null })
   }
 
@@ -189,7 +189,7 @@ export class Leases {
 
   /** Revokes all leases. Waits are limited: an action may ignore its signal, or await this. */
   async close(): Promise<void> {
-    const unused = [...this.#spares.takeAll(this.#clock.now()), ...this.#requested]
+    const unused = [...this.#spareLeases.takeAll(this.#clock.now()), ...this.#pendingGrants]
     const leases = this.#leases.entries()
     const revocations = unused.map((grant) => this.#revoke(grant).catch(() => {}))
     const released = leases.map(async ([lease, used]) => {

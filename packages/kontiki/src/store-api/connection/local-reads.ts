@@ -25,31 +25,31 @@ import { clientQueryRequest } from '../../wire/index.ts'
 export const confirmationMsMax = 200
 
 /** `guess` searches this many unapplied entries for a change of the key. */
-const searchedEntries = 16
+const searchedEntriesMax = 16
 
-const barrier = clientQueryRequest(1, 'linearizable', readBarrier)
+const readBarrierRequest = clientQueryRequest(1, 'linearizable', readBarrier)
 
 /** Shared buffers for copies of returned keys and values, which are short-lived. */
-const copies = new Slab()
+const resultSlab = new Slab()
 
 export type ReadingMember = Pick<ClusterMember, 'handleClient' | 'replica'>
-type After = (ms: number, action: () => void) => () => void
+type SetTimer = (ms: number, action: () => void) => () => void
 
 export class LocalReads {
   readonly #member: ReadingMember
   readonly #machine: StoreMachine
-  readonly #after: After
+  readonly #setTimer: SetTimer
   /** The next read index request, not sent yet. New reads join it, as a sent one may be too old. */
-  #next: Promise<boolean> | null = null
+  #nextReadIndex: Promise<boolean> | null = null
   /** Set after a read index has timed out. Reads go to the leader until one arrives in time. */
-  #isSlow = false
+  #isReadIndexSlow = false
   /** The number of read index requests that have neither an answer nor a timeout. */
-  #pending = 0
+  #pendingReadIndexes = 0
 
-  constructor(member: ReadingMember, machine: StoreMachine, after: After) {
+  constructor(member: ReadingMember, machine: StoreMachine, after: SetTimer) {
     this.#member = member
     this.#machine = machine
-    this.#after = after
+    this.#setTimer = after
   }
 
   /** Returns null, or resolves with null, if the query must be sent to the leader instead. */
@@ -61,9 +61,9 @@ export class LocalReads {
     if (query.kind !== 'range' || query.keys.kind !== 'key' || problemOf(query) !== null)
       return null
     if (signal !== undefined && (!signal?.addEventListener || signal.aborted)) return null
-    if (this.#isSlow) {
+    if (this.#isReadIndexSlow) {
       // Request a read index only to find out whether the member has recovered.
-      if (this.#pending === 0) void this.#awaitReadIndex()
+      if (this.#pendingReadIndexes === 0) void this.#awaitReadIndex()
       return null
     }
     return this.#awaitReadIndexOrAbort(signal).then((isCurrent) => {
@@ -76,11 +76,15 @@ export class LocalReads {
   /** Reads a key without a read index. Returns null if the local value is probably stale. */
   guess(query: RangeRequest): RangeResult | null {
     const { replica } = this.#member
-    if (query.keys.kind !== 'key' || problemOf(query) !== null || this.#isSlow) return null
+    if (query.keys.kind !== 'key' || problemOf(query) !== null || this.#isReadIndexSlow) return null
     if (replica === null || leaderIdOf(replica.state) === null || this.#isExpired(query))
       return null
     const { log } = replica.state
-    const first = Math.max(replica.lastApplied + 1, log.tailIndex, log.lastIndex - searchedEntries)
+    const first = Math.max(
+      replica.lastApplied + 1,
+      log.tailIndex,
+      log.lastIndex - searchedEntriesMax,
+    )
     for (let index = first; index <= log.lastIndex; index++) {
       const { buffer, byteOffset, length } = log.entryAt(index).command
       if (Buffer.from(buffer, byteOffset, length).indexOf(query.keys.key) >= 0) return null
@@ -98,32 +102,32 @@ export class LocalReads {
   }
 
   #awaitReadIndex(): Promise<boolean> {
-    if (this.#next !== null) return this.#next
-    this.#pending += 1
-    this.#next = new Promise((resolve) => {
+    if (this.#nextReadIndex !== null) return this.#nextReadIndex
+    this.#pendingReadIndexes += 1
+    this.#nextReadIndex = new Promise((resolve) => {
       void Promise.resolve().then(() => {
-        this.#next = null
+        this.#nextReadIndex = null
         this.#askForIndex(resolve)
       })
     })
-    return this.#next
+    return this.#nextReadIndex
   }
 
   #askForIndex(done: (isCurrent: boolean) => void): void {
     let isLate = false
     let isAnswered = false
-    const cancel = this.#after(confirmationMsMax, () => {
-      this.#isSlow = isLate = true
-      this.#pending -= 1
+    const cancel = this.#setTimer(confirmationMsMax, () => {
+      this.#isReadIndexSlow = isLate = true
+      this.#pendingReadIndexes -= 1
       done(false)
     })
-    this.#member.handleClient(barrier, ({ status }) => {
+    this.#member.handleClient(readBarrierRequest, ({ status }) => {
       assert(!isAnswered, 'the member answers a request for a read index once')
       isAnswered = true
       if (isLate) return
       cancel()
-      this.#pending -= 1
-      if (status === 'ok') this.#isSlow = false
+      this.#pendingReadIndexes -= 1
+      if (status === 'ok') this.#isReadIndexSlow = false
       done(status === 'ok')
     })
   }
@@ -140,7 +144,7 @@ export class LocalReads {
     if (result.kind !== 'range') return null
     // The bytes are copied, because the program may change what it receives.
     const entries = result.entries.map((entry) => {
-      return { ...entry, key: copies.copy(entry.key), value: copies.copy(entry.value) }
+      return { ...entry, key: resultSlab.copy(entry.key), value: resultSlab.copy(entry.value) }
     })
     return { ...result, entries }
   }

@@ -20,23 +20,23 @@ export interface HeldKeys {
 }
 
 export class OwnDeletions {
-  readonly #held = new BusyMap<HeldKeys, null>()
+  readonly #heldKeys = new BusyMap<HeldKeys, null>()
 
   /** Keeps `deletedAt` up to date while an action runs. */
   async during<Result>(held: HeldKeys, action: () => Promise<Result> | Result): Promise<Result> {
-    this.#held.set(held, null)
+    this.#heldKeys.set(held, null)
     try {
       return await action()
     } finally {
-      this.#held.delete(held)
+      this.#heldKeys.delete(held)
     }
   }
 
   /** Records whether an applied command of this connection has deleted the keys of a held lock. */
   note(command: StoreCommand, result: StoreResult & { readonly revision: number }): void {
-    if (this.#held.size === 0) return
+    if (this.#heldKeys.size === 0) return
     for (const range of deletedRanges(command, result)) {
-      for (const [held] of this.#held.entries()) {
+      for (const [held] of this.#heldKeys.entries()) {
         if (held.prefixes.some((one) => contains(range, one))) held.deletedAt ??= result.revision
       }
     }

@@ -26,7 +26,7 @@ export class SpareLeases {
 
   /** Keeps a lease for the next lock. Returns false if the caller must revoke the lease. */
   add(grant: Grant, now: number): boolean {
-    if (this.#grants.length >= sparesMax) this.#grants = this.#usable(now)
+    if (this.#grants.length >= sparesMax) this.#grants = this.#usableGrants(now)
     if (this.#grants.length >= sparesMax || !isUsable(grant, now)) return false
     this.#grants.push(grant)
     return true
@@ -42,12 +42,12 @@ export class SpareLeases {
 
   /** Removes all spare leases, and returns those that are still within their first TTL. */
   takeAll(now: number): Grant[] {
-    const grants = this.#usable(now)
+    const grants = this.#usableGrants(now)
     this.#grants = []
     return grants
   }
 
-  #usable(now: number): Grant[] {
+  #usableGrants(now: number): Grant[] {
     return this.#grants.filter((grant) => isUsable(grant, now))
   }
 }

@@ -41,12 +41,12 @@ export class TransactionBatches {
   readonly #batches: Batches
   readonly #sender: TransactionSender
   /** The number of transactions that wait for their response. */
-  #pending = 0
+  #pendingCount = 0
   /** Whether the cluster accepts batches. A refused batch would reorder commands. */
-  #isActive = false
+  #isBatchingActive = false
   #nextProbeAt = -Infinity
   /** Counts the transactions that could have been batched, in the second that ends at `endsAt`. */
-  #unbatched = { count: 0, endsAt: -Infinity }
+  #unbatchedCounter = { count: 0, endsAt: -Infinity }
 
   constructor(batches: Batches, sender: TransactionSender) {
     this.#batches = batches
@@ -59,29 +59,30 @@ export class TransactionBatches {
     bytes: Uint8Array,
     settings: ProposeSettings = {},
   ): Promise<Uint8Array> {
-    const reads = this.#pending > 0 && bytes.length <= batchBytesMax / 2 ? readsOf(command) : null
-    this.#pending += 1
+    const reads =
+      this.#pendingCount > 0 && bytes.length <= batchBytesMax / 2 ? readsOf(command) : null
+    this.#pendingCount += 1
     let response: Promise<Uint8Array>
     if (reads === null || reads === 'unlimited') {
       this.#batches.send()
       response = this.#sender.propose(bytes, settings)
     } else response = new Promise((resolve) => this.#add({ bytes, resolve }, reads, settings))
-    response.then(this.#answered, this.#answered)
+    response.then(this.#onResponse, this.#onResponse)
     return response
   }
 
-  readonly #answered = (): void => {
-    this.#pending -= 1
+  readonly #onResponse = (): void => {
+    this.#pendingCount -= 1
   }
 
-  #add(call: Call, reads: Reads, settings: ProposeSettings): void {
+  #add(call: Call, reads: ReadExtent, settings: ProposeSettings): void {
     const last = this.#batches.lastWith(settings)
     if (last instanceof TransactionBatch && last.add(call, reads)) return
     this.#batches.add(new TransactionBatch(this.#send, settings, call, reads))
   }
 
   readonly #send = (calls: readonly Call[], settings: ProposeSettings): void => {
-    if (calls.length > 1 && this.#isActive) {
+    if (calls.length > 1 && this.#isBatchingActive) {
       this.#sendBatch(calls, settings).catch((error) => {
         for (const { resolve } of calls) resolve(Promise.reject(error))
       })
@@ -90,7 +91,7 @@ export class TransactionBatches {
     const isWorthAsking = calls.length > 1 && this.#countUnbatched(calls.length)
     for (const [at, { bytes, resolve }] of calls.entries()) {
       const response = this.#sender.propose(bytes, settings)
-      if (at === 1 && isWorthAsking) response.then(this.#probe, () => {})
+      if (at === 1 && isWorthAsking) response.then(this.#probeBatching, () => {})
       resolve(response)
     }
   }
@@ -98,9 +99,10 @@ export class TransactionBatches {
   /** Counts unbatched transactions. True if the load is worth activating the batch feature. */
   #countUnbatched(count: number): boolean {
     const now = this.#sender.now()
-    if (now >= this.#unbatched.endsAt) this.#unbatched = { count: 0, endsAt: now + 1000 }
-    this.#unbatched.count += count
-    return this.#unbatched.count >= this.#sender.sharingMin()
+    if (now >= this.#unbatchedCounter.endsAt)
+      this.#unbatchedCounter = { count: 0, endsAt: now + 1000 }
+    this.#unbatchedCounter.count += count
+    return this.#unbatchedCounter.count >= this.#sender.sharingMin()
   }
 
   /** Sends a batch. Each transaction that was not executed is sent again, in the time left. */
@@ -110,7 +112,7 @@ export class TransactionBatches {
       .propose(encodeTransactions(calls.map(({ bytes }) => bytes)), settings)
       .then(decodeTransactionResults, noneIfTooLarge)
     // The cluster has refused the batch, for example after a restore from an older backup.
-    if (results === null) this.#isActive = false
+    if (results === null) this.#isBatchingActive = false
     const again = (bytes: Uint8Array): Promise<Uint8Array> => {
       const response = this.#sender.propose(bytes, { ...settings, ...deadline.settings })
       return response.catch((error) => deadline.rethrow(error))
@@ -122,12 +124,12 @@ export class TransactionBatches {
    * Sends an empty batch to find out whether batches are active. The first one requests their
    * activation, which prevents a rollback, so no probe follows a refused transaction.
    */
-  readonly #probe = (after: Uint8Array): void => {
-    if (this.#isActive || this.#sender.now() < this.#nextProbeAt) return
+  readonly #probeBatching = (after: Uint8Array): void => {
+    if (this.#isBatchingActive || this.#sender.now() < this.#nextProbeAt) return
     if (decodeStoreResult(after)?.kind !== 'transaction') return
     this.#nextProbeAt = Infinity
     const done = (response?: Uint8Array): void => {
-      this.#isActive = response !== undefined && decodeTransactionResults(response) !== null
+      this.#isBatchingActive = response !== undefined && decodeTransactionResults(response) !== null
       this.#nextProbeAt = this.#sender.now() + probeEveryMs
     }
     this.#sender.propose(encodeTransactions([]), { session: false }).then(done, () => done())
@@ -139,10 +141,10 @@ type Send = (calls: readonly Call[], settings: ProposeSettings) => void
 class TransactionBatch extends Batch {
   readonly #send: Send
   readonly #calls: [Call, ...Call[]]
-  readonly #reads: Reads
+  readonly #reads: ReadExtent
   #bytes: number
 
-  constructor(send: Send, settings: ProposeSettings, first: Call, reads: Reads) {
+  constructor(send: Send, settings: ProposeSettings, first: Call, reads: ReadExtent) {
     super(settings)
     this.#send = send
     this.#calls = [first]
@@ -151,7 +153,7 @@ class TransactionBatch extends Batch {
   }
 
   /** Returns false if the transaction needs another batch. */
-  add(call: Call, reads: Reads): boolean {
+  add(call: Call, reads: ReadExtent): boolean {
     const bytes = this.#bytes + framingBytes + call.bytes.length
     if (bytes > batchBytesMax || reads !== this.#reads) return false
     if (hasTimestampPrefix(call.bytes) !== hasTimestampPrefix(this.#calls[0].bytes)) return false
@@ -165,10 +167,10 @@ class TransactionBatch extends Batch {
   }
 }
 
-type Reads = 'none' | 'limited' | 'unlimited'
+type ReadExtent = 'none' | 'limited' | 'unlimited'
 
 /** Returns whether the result of an operation can contain keys. */
-function readsOf(operation: Operation): Reads {
+function readsOf(operation: Operation): ReadExtent {
   if (operation.kind === 'range') return operation.limit > 0 ? 'limited' : 'unlimited'
   if (operation.kind !== 'transaction') return operation.withPrevious ? 'unlimited' : 'none'
   const all = [...operation.success, ...operation.failure].map(readsOf)

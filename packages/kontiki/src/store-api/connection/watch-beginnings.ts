@@ -9,29 +9,31 @@ import type { StoreResult } from '../../store/index.ts'
 type Answer = StoreResult | { readonly revision: number }
 
 /** A node in a linked list of upper bounds for the start revisions of waiting watches. */
-interface Limit {
+interface RevisionBound {
   revision: number | Promise<number>
-  next: Limit | null
+  next: RevisionBound | null
 }
 
 export class WatchBeginnings {
   /** The number of watches that wait for the current revision. */
-  #waiting = 0
+  #waitingWatchCount = 0
   /** The empty tail of the list. A waiting watch keeps the node that was the tail at its start. */
-  #tail: Limit = { revision: Infinity, next: null }
+  #tail: RevisionBound = { revision: Infinity, next: null }
 
   /** Whether a watch waits for the answer to its query. */
   get isWaiting(): boolean {
-    return this.#waiting > 0
+    return this.#waitingWatchCount > 0
   }
 
   /** Resolves with a watch's start revision, at least `least`. `ask` sends a linearizable query. */
   add(least: number, ask: () => Promise<StoreResult>): Promise<number> {
     const first = this.#tail
-    this.#waiting += 1
+    this.#waitingWatchCount += 1
     const beginning = ask()
-      .finally(() => this.#waiting--)
-      .then(async (answer) => Math.max(least, await lower(boundOf(answer), this.#lowest(first))))
+      .finally(() => this.#waitingWatchCount--)
+      .then(async (answer) =>
+        Math.max(least, await lowerRevision(revisionBoundOf(answer), this.#lowestBound(first))),
+      )
     // The caller may never iterate over the watch, so the rejection must be handled here.
     beginning.catch(() => {})
     return beginning
@@ -47,29 +49,32 @@ export class WatchBeginnings {
 
   /** Lets a request's answer limit the start of waiting watches. Call it for each new request. */
   follow<Result extends Answer>(request: Promise<Result>): Promise<Result> {
-    if (this.isWaiting) this.limit(request.then(boundOf, () => Infinity))
+    if (this.isWaiting) this.limit(request.then(revisionBoundOf, () => Infinity))
     return request
   }
 
   /** Returns the lowest bound from `first` on, and caches it in the nodes for other watches. */
-  #lowest(first: Limit): Limit['revision'] {
-    const links: Limit[] = []
+  #lowestBound(first: RevisionBound): RevisionBound['revision'] {
+    const links: RevisionBound[] = []
     for (let link = first; link.next !== null; link = link.next) links.push(link)
-    let lowest: Limit['revision'] = Infinity
+    let lowest: RevisionBound['revision'] = Infinity
     for (const link of links.reverse()) {
-      lowest = lower(link.revision, lowest)
+      lowest = lowerRevision(link.revision, lowest)
       Object.assign(link, { revision: lowest, next: this.#tail })
     }
     return lowest
   }
 }
 
-async function lower(one: Limit['revision'], other: Limit['revision']): Promise<number> {
+async function lowerRevision(
+  one: RevisionBound['revision'],
+  other: RevisionBound['revision'],
+): Promise<number> {
   return Math.min(await one, await other)
 }
 
 /** Returns the revision of a request's change, or the next revision if it changed nothing. */
-function boundOf(answer: Answer): number {
+function revisionBoundOf(answer: Answer): number {
   if (!('revision' in answer)) return Infinity
   return !('kind' in answer) || hasChanged(answer) ? answer.revision : answer.revision + 1
 }

@@ -14,12 +14,12 @@ const pageSize = 10_000
 export class DataChanges {
   readonly #connection: StoreConnection
   readonly #keys: KeyRange
-  readonly #values: Codec<unknown>
+  readonly #valueCodec: Codec<unknown>
   readonly #signal: AbortSignal | undefined
   /** The existing keys of locks and elections. A deletion alone does not show the kind of key. */
-  readonly #candidates = new Set<string>()
-  /** Whether `#candidates` includes the keys from before the watch began. */
-  #isComplete = false
+  readonly #lockKeys = new Set<string>()
+  /** Whether `#lockKeys` includes the keys from before the watch began. */
+  #hasAllLockKeys = false
 
   constructor(
     connection: StoreConnection,
@@ -29,7 +29,7 @@ export class DataChanges {
   ) {
     this.#connection = connection
     this.#keys = keys
-    this.#values = values
+    this.#valueCodec = values
     this.#signal = signal
   }
 
@@ -37,32 +37,32 @@ export class DataChanges {
   isData(change: KeyValue): boolean | Promise<boolean> {
     const { key, createRevision, modRevision } = change
     if (isReserved(key)) return false
-    if (createRevision !== 0 && isInternal(change, this.#values)) {
-      this.#candidates.add(latin1Decode(key))
+    if (createRevision !== 0 && isInternal(change, this.#valueCodec)) {
+      this.#lockKeys.add(latin1Decode(key))
       return false
     }
     const wasCandidate = (): boolean => {
-      return this.#candidates.size > 0 && this.#candidates.delete(latin1Decode(key))
+      return this.#lockKeys.size > 0 && this.#lockKeys.delete(latin1Decode(key))
     }
     if (wasCandidate()) return createRevision !== 0
-    if (createRevision !== 0 || this.#isComplete || !mayBeCandidate(key)) return true
-    return this.#findCandidates(modRevision - 1).then(() => !wasCandidate())
+    if (createRevision !== 0 || this.#hasAllLockKeys || !mayBeCandidate(key)) return true
+    return this.#loadLockKeys(modRevision - 1).then(() => !wasCandidate())
   }
 
   /** Finds all lock keys in one scan. A read per deletion would be slow for data with hex ids. */
-  #findCandidates(revision: number): Promise<void> {
+  #loadLockKeys(revision: number): Promise<void> {
     const connection = this.#connection
     const range = { ...wholeRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }
     return patiently(connection, this.#signal, async (signal) => {
       try {
         for await (const { key, leaseId } of connection.entries(range, () => ({ signal }))) {
-          if (isReserved(key) || !isInternal({ key, leaseId, value: noBytes }, this.#values))
+          if (isReserved(key) || !isInternal({ key, leaseId, value: noBytes }, this.#valueCodec))
             continue
           const whole = { ...wholeRange, keys: { kind: 'key', key }, revision } as const
           const [entry] = (await connection.range(whole, { signal })).entries
-          if (entry && isInternal(entry, this.#values)) this.#candidates.add(latin1Decode(key))
+          if (entry && isInternal(entry, this.#valueCodec)) this.#lockKeys.add(latin1Decode(key))
         }
-        this.#isComplete = true
+        this.#hasAllLockKeys = true
       } catch (error) {
         // Without the history, the deletion is reported, since the key may have been user data.
         if (!(error instanceof StoreError && error.code === 'compacted')) throw error

@@ -56,13 +56,13 @@ export function endOfTtl(ttl: number | string | null): EndOfPut {
 }
 
 /** Returns the settings for the next request of a call, with the remaining timeout. */
-type NextSettings = () => ProposeSettings
+type NextRequestSettings = () => ProposeSettings
 
 export class ExpiringWrites {
   readonly #connection: StoreConnection
   readonly #updates: Updates
   /** When a command was first refused for lack of each feature. */
-  readonly #refusedAtMs: { expiringKeys?: number; refunds?: number } = {}
+  readonly #firstRefusedAtMs: { expiringKeys?: number; refunds?: number } = {}
 
   constructor(connection: StoreConnection, updates: Updates) {
     this.#connection = connection
@@ -70,37 +70,37 @@ export class ExpiringWrites {
   }
 
   put(put: PutRequest, settings: ProposeSettings): Promise<{ revision: number }> {
-    const send = (left: NextSettings) => this.#connection.put(put, left())
-    const withLease = async (left: NextSettings) => {
+    const send = (left: NextRequestSettings) => this.#connection.put(put, left())
+    const withLease = async (left: NextRequestSettings) => {
       return this.#connection.put(await this.#withLease(put, left()), left())
     }
     return this.#tryWithFallback(send, withLease, settings)
   }
 
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
-    const send = (left: NextSettings) => this.#connection.propose(command, left())
+    const send = (left: NextRequestSettings) => this.#connection.propose(command, left())
     // Send an invalid transaction directly, or its `malformed` would look like an inactive feature.
     if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
     return this.#tryWithFallback(send, (left) => this.#transactWithLeases(command, left), settings)
   }
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
-    const send = (left: NextSettings) => this.#connection.increment(command, left())
-    const byUpdate = (left: NextSettings) => this.#incrementByUpdate(command, left())
+    const send = (left: NextRequestSettings) => this.#connection.increment(command, left())
+    const byUpdate = (left: NextRequestSettings) => this.#incrementByUpdate(command, left())
     return this.#tryWithFallback(send, byUpdate, settings, command.ifExists && 'refunds')
   }
 
   /** Makes an attempt, and calls `fallback` if the cluster refuses it for lack of the feature. */
   async #tryWithFallback<Result>(
-    attempt: (left: NextSettings) => Promise<Result>,
-    fallback: (left: NextSettings) => Promise<Result>,
+    attempt: (left: NextRequestSettings) => Promise<Result>,
+    fallback: (left: NextRequestSettings) => Promise<Result>,
     settings: ProposeSettings,
     feature: 'expiringKeys' | 'refunds' = 'expiringKeys',
   ): Promise<Result> {
     const { runtime, timeoutMs } = this.#connection
     const deadline = Deadline.start(settings, runtime, timeoutMs)
     // The first attempt keeps the caller's settings, because only equal settings share a batch.
-    let left: NextSettings = () => settings
+    let left: NextRequestSettings = () => settings
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
       try {
         return await attempt(left)
@@ -108,8 +108,8 @@ export class ExpiringWrites {
         if (!(error instanceof StoreError && error.code === 'malformed')) deadline.rethrow(error)
       }
       left = () => ({ ...settings, ...deadline.settings })
-      this.#refusedAtMs[feature] ??= runtime.now()
-      const waitedMs = runtime.now() + pauseMs - this.#refusedAtMs[feature]
+      this.#firstRefusedAtMs[feature] ??= runtime.now()
+      const waitedMs = runtime.now() + pauseMs - this.#firstRefusedAtMs[feature]
       if (waitedMs > Math.min(activationWaitMs, deadline.timeoutMs / 2)) {
         return await fallback(left).catch((error) => deadline.rethrow(error))
       }
@@ -129,7 +129,10 @@ export class ExpiringWrites {
     return leaseId
   }
 
-  async #transactWithLeases(command: TransactionRequest, left: NextSettings): Promise<StoreResult> {
+  async #transactWithLeases(
+    command: TransactionRequest,
+    left: NextRequestSettings,
+  ): Promise<StoreResult> {
     const leased = (operations: readonly Operation[]): Promise<Operation[]> => {
       return Promise.all(
         operations.map((one) => (one.kind === 'put' ? this.#withLease(one, left()) : one)),

@@ -181,7 +181,7 @@ function leaseIdOf(lease: Lease | undefined): bigint {
 }
 
 /** Throws if the callback of `update` has returned nothing or a promise, to keep the old value. */
-function checkChanged(value: unknown): void {
+function checkUpdateResult(value: unknown): void {
   if (value === undefined) {
     const advice = 'return the new value, or call delete to remove the key'
     throw new OptionError('change', `has returned nothing: ${advice}`)
@@ -239,7 +239,7 @@ export let transactionPartsOf: <Value>(keyspace: Keyspace<Value>) => Transaction
 export class Keyspace<Value = unknown> {
   readonly #connection: StoreConnection
   readonly #prefix: string
-  readonly #values: Codec<Value>
+  readonly #valueCodec: Codec<Value>
   readonly #writers: Writers
 
   static {
@@ -260,7 +260,7 @@ export class Keyspace<Value = unknown> {
   ) {
     this.#connection = connection
     this.#prefix = prefix
-    this.#values = values
+    this.#valueCodec = values
     this.#writers = writers
   }
 
@@ -283,7 +283,7 @@ export class Keyspace<Value = unknown> {
   typed<Other>(
     prefix: string,
     values: Codec<Other> | ((value: unknown) => Other) = this
-      .#values as Codec<unknown> as Codec<Other>,
+      .#valueCodec as Codec<unknown> as Codec<Other>,
   ): Keyspace<Other> {
     bytesOf(prefix)
     checkValues(values)
@@ -309,7 +309,9 @@ export class Keyspace<Value = unknown> {
       throw this.#withCallName(error, 'get', key)
     }
     if (entry === undefined) return null
-    return typeof key === 'string' ? decodeEntry(this.#values, key, entry) : this.#entryOf(entry)
+    return typeof key === 'string'
+      ? decodeEntry(this.#valueCodec, key, entry)
+      : this.#entryOf(entry)
   }
 
   /**
@@ -331,7 +333,7 @@ export class Keyspace<Value = unknown> {
     const isDataOnly = this.#isDataOnly(keys, internal)
     try {
       for await (const entry of this.#connection.entries(range, () => querySettings)) {
-        if (!isDataOnly || !isInternal(entry, this.#values)) yield this.#entryOf(entry)
+        if (!isDataOnly || !isInternal(entry, this.#valueCodec)) yield this.#entryOf(entry)
       }
     } catch (error) {
       throw this.#withCallName(error, 'entries', keys)
@@ -397,7 +399,7 @@ export class Keyspace<Value = unknown> {
     try {
       const put = {
         kind: 'put',
-        key: this.#bytesOf(key),
+        key: this.#encodeKey(key),
         value: null,
         withPrevious: false,
       } as const
@@ -427,7 +429,7 @@ export class Keyspace<Value = unknown> {
         throw new OptionError('by', `must be a safe integer; it is ${quoted(by)}`)
       }
       const end = known.ttl === undefined ? {} : { ttlMs: parseTtl(known.ttl) }
-      const command = { kind: 'increment', key: this.#bytesOf(key), by, ...end } as const
+      const command = { kind: 'increment', key: this.#encodeKey(key), by, ...end } as const
       if (known.create === false) Object.assign(command, { ifExists: true })
       return await this.#writers.expiring.increment(command, pick(known, proposeOptions))
     } catch (error) {
@@ -481,10 +483,10 @@ export class Keyspace<Value = unknown> {
     let value: Value | undefined
     let thrown: unknown
     try {
-      const bytes = this.#bytesOf(key)
+      const bytes = this.#encodeKey(key)
       checkFunction('change', change ?? null)
       const changeBytes = (stored: Uint8Array | null): Uint8Array | null => {
-        const before = stored === null ? undefined : decodeValue(this.#values, bytes, stored)
+        const before = stored === null ? undefined : decodeValue(this.#valueCodec, bytes, stored)
         try {
           value = change(before)
         } catch (error) {
@@ -492,8 +494,8 @@ export class Keyspace<Value = unknown> {
           throw error
         }
         if (value === undefined && before === undefined) return null
-        checkChanged(value)
-        return encodeStored(this.#values, value)
+        checkUpdateResult(value)
+        return encodeStored(this.#valueCodec, value)
       }
       const end = known.ttl === undefined ? undefined : endOfTtl(known.ttl)
       await this.#writers.updates.run(bytes, { change: changeBytes, end }, known)
@@ -569,7 +571,7 @@ export class Keyspace<Value = unknown> {
     const { signal, fromRevision = connection.nextRevision(signal) } = known
     const changes = connection.changes(range, fromRevision, signal, (change) => change)
     const isDataOnly = this.#isDataOnly(keys, known.internal)
-    const filter = isDataOnly ? new DataChanges(connection, range, this.#values, signal) : null
+    const filter = isDataOnly ? new DataChanges(connection, range, this.#valueCodec, signal) : null
     return this.#decodeChanges(changes, filter, known.onError)
   }
 
@@ -581,12 +583,12 @@ export class Keyspace<Value = unknown> {
     for await (const change of changes) {
       const isData = filter?.isData(change) ?? true
       if (isData !== true && !(await isData)) continue
-      const [key, revision] = [this.#nameOf(change.key), change.modRevision]
+      const [key, revision] = [this.#decodeKey(change.key), change.modRevision]
       if (change.createRevision === 0) {
         yield { kind: 'delete', revision, key }
         continue
       }
-      const entry = tryDecodeEntry(this.#values, key, change, onError)
+      const entry = tryDecodeEntry(this.#valueCodec, key, change, onError)
       if (entry !== null) yield { kind: 'put', revision, entry }
     }
   }
@@ -617,7 +619,7 @@ export class Keyspace<Value = unknown> {
       const { revision } = await connection.range({ ...range, countOnly: true }, { signal })
       const found: KeyValue[] = []
       for await (const entry of connection.entries({ ...range, revision }, () => ({ signal }))) {
-        if (!isDataOnly || !isInternal(entry, this.#values)) found.push(entry)
+        if (!isDataOnly || !isInternal(entry, this.#valueCodec)) found.push(entry)
       }
       return { revision, found }
     }
@@ -630,7 +632,7 @@ export class Keyspace<Value = unknown> {
         yield found.flatMap((entry) => {
           // A bad value is reported once, not again with each change of another key.
           const report = isNew(entry) ? onError : () => {}
-          return tryDecodeEntry(this.#values, this.#nameOf(entry.key), entry, report) ?? []
+          return tryDecodeEntry(this.#valueCodec, this.#decodeKey(entry.key), entry, report) ?? []
         })
       }
       last = { revision, state }
@@ -670,7 +672,7 @@ export class Keyspace<Value = unknown> {
       keys,
       comparison,
       target: 'value',
-      operand: encodeStored(this.#values, condition.value),
+      operand: encodeStored(this.#valueCodec, condition.value),
     }
   }
 
@@ -693,7 +695,7 @@ export class Keyspace<Value = unknown> {
     value: Value,
     { lease, ttl }: Pick<PutSettings, 'lease' | 'ttl'>,
   ): PutRequest {
-    const put = putOf(this.#bytesOf(key), encodeStored(this.#values, value), leaseIdOf(lease))
+    const put = putOf(this.#encodeKey(key), encodeStored(this.#valueCodec, value), leaseIdOf(lease))
     if (ttl === undefined) return put
     if (put.leaseId === 0n) return Object.assign(put, { ttlMs: parseTtl(ttl) })
     warnOfIgnored('put ignores ttl if it has a lease')
@@ -701,7 +703,7 @@ export class Keyspace<Value = unknown> {
   }
 
   #entryOf(entry: KeyValue): StoreEntry<Value> {
-    return decodeEntry(this.#values, this.#nameOf(entry.key), entry)
+    return decodeEntry(this.#valueCodec, this.#decodeKey(entry.key), entry)
   }
 
   /** Whether internal keys are filtered out. Never for a single key, or below a reserved prefix. */
@@ -718,19 +720,19 @@ export class Keyspace<Value = unknown> {
     return withSubject(error, keys === undefined ? call : `${call} ${name}`)
   }
 
-  #nameOf(key: Uint8Array): string {
+  #decodeKey(key: Uint8Array): string {
     return textOf(key).slice(this.#prefix.length)
   }
 
-  #bytesOf(key: string): Uint8Array {
+  #encodeKey(key: string): Uint8Array {
     return bytesOf(key, this.#prefix)
   }
 
   #rangeOf(keys: Keys): KeyRange {
-    if (typeof keys === 'string') return { kind: 'key', key: this.#bytesOf(keys) }
+    if (typeof keys === 'string') return { kind: 'key', key: this.#encodeKey(keys) }
     if (typeof keys?.prefix !== 'string') {
       throw new OptionError('key', `must be a string or { prefix }; it is ${quoted(keys)}`)
     }
-    return keysWithPrefix(this.#bytesOf(knownOptions('a range of keys', keys, ['prefix']).prefix))
+    return keysWithPrefix(this.#encodeKey(knownOptions('a range of keys', keys, ['prefix']).prefix))
   }
 }

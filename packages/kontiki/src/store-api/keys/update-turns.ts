@@ -8,22 +8,22 @@ import { createHash } from 'node:crypto'
 import type { StoreConnection } from '../connection/connection.ts'
 
 /** The TTL of the priority lease, which ends it if its program crashes. */
-const turnSeconds = 2
+const priorityTtlSeconds = 2
 
 /** How often a frequent updater checks whether another program has priority for the key. */
 const checkEveryMs = 100
 
 /** The polling interval while another program has priority. */
-const pauseMs = 20
+const pollIntervalMs = 20
 
 /** Updated keys are forgotten after this time, so rare updates never check for priority. */
-const recentMs = 1000
+const forgetKeysAfterMs = 1000
 
 export class UpdateTurns {
   readonly #connection: StoreConnection
   /** For each recently updated key: when to check next whether another program has priority. */
   readonly #nextCheckAtMs = new Map<string, number>()
-  #forgetAtMs = 0
+  #forgetKeysAtMs = 0
 
   constructor(connection: StoreConnection) {
     this.#connection = connection
@@ -32,9 +32,9 @@ export class UpdateTurns {
   /** Records an update of a key. Returns true if that update must call `yieldToOthers` first. */
   isTimeToLook(name: string): boolean {
     const now = this.#connection.runtime.now()
-    if (now >= this.#forgetAtMs) {
+    if (now >= this.#forgetKeysAtMs) {
       this.#nextCheckAtMs.clear()
-      this.#forgetAtMs = now + recentMs
+      this.#forgetKeysAtMs = now + forgetKeysAfterMs
     }
     const lookAtMs = this.#nextCheckAtMs.get(name)
     if (lookAtMs !== undefined && now < lookAtMs) return false
@@ -46,11 +46,11 @@ export class UpdateTurns {
   async yieldToOthers(name: string, endMs: () => number, signal: AbortSignal): Promise<void> {
     const connection = this.#connection
     const query = { kind: 'lease', leaseId: leaseIdOf(name), withoutKeys: true } as const
-    const leftMs = (): number => endMs() - connection.runtime.now() - pauseMs
+    const leftMs = (): number => endMs() - connection.runtime.now() - pollIntervalMs
     try {
       for (let timeoutMs = leftMs(); timeoutMs > 0; timeoutMs = leftMs()) {
         await connection.askQuietly(query, { timeoutMs, signal })
-        await connection.sleep(pauseMs, signal)
+        await connection.sleep(pollIntervalMs, signal)
       }
     } catch {
       // Usually the lease does not exist. The update's own requests report any other problem.
@@ -59,7 +59,11 @@ export class UpdateTurns {
 
   /** Requests priority for a key. False if another program has it, or the lease is refused. */
   take(name: string): Promise<boolean> {
-    const grant = { kind: 'grantLease', leaseId: leaseIdOf(name), ttlSeconds: turnSeconds } as const
+    const grant = {
+      kind: 'grantLease',
+      leaseId: leaseIdOf(name),
+      ttlSeconds: priorityTtlSeconds,
+    } as const
     return this.#connection.propose(grant).then(
       () => true,
       () => false,

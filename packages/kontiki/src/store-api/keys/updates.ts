@@ -81,12 +81,12 @@ interface UpdateRound {
 }
 
 /** The errors that the `change` callbacks have thrown, by call. */
-type Failures = ReadonlyMap<Call, { readonly error: unknown }>
+type ErrorsByCall = ReadonlyMap<Call, { readonly error: unknown }>
 
 /** The result of one attempt of a round. `entry` is the base of the next attempt. */
 type Attempt =
-  | { readonly kind: 'stored'; readonly failures: Failures; readonly end: EndOfPut }
-  | { readonly kind: 'unchanged'; readonly failures: Failures }
+  | { readonly kind: 'stored'; readonly failures: ErrorsByCall; readonly end: EndOfPut }
+  | { readonly kind: 'unchanged'; readonly failures: ErrorsByCall }
   | { readonly kind: 'conflict'; readonly entry: KeyValue | undefined }
   | { readonly kind: 'again'; readonly entry: KeyValue | undefined }
 
@@ -94,10 +94,10 @@ type Attempt =
 const roundCallsMax = 1000
 
 /** A call's timer waits this much longer, so that its request can time out first. */
-const requestLagMs = 50
+const timeoutGraceMs = 50
 
 /** The default timeout is rounded up to this step, so that rounds can share a command. */
-const timeoutStepMs = requestLagMs / 2
+const timeoutStepMs = timeoutGraceMs / 2
 
 /** After conflicts for this long, a round requests priority for its key: see update-turns.ts. */
 const priorityAfterMs = 250
@@ -158,14 +158,16 @@ export class Updates {
       const checkDeadline = (): void => {
         const leftMs = deadlineMs() - runtime.now()
         // Let the request time out first, because its error names the servers.
-        const waitMs = call.round?.deadlineMs === deadlineMs() ? leftMs + requestLagMs : leftMs
+        const waitMs = call.round?.deadlineMs === deadlineMs() ? leftMs + timeoutGraceMs : leftMs
         const problem = `it timed out after ${Math.round(deadlineMs() - startedAtMs)} ms`
         if (waitMs >= 1) cancellations.push(runtime.after(waitMs, checkDeadline))
-        else giveUp(call, { code: 'TIMEOUT', problem })
+        else abortCall(call, { code: 'TIMEOUT', problem })
       }
       queue.calls.add(call)
       if (timeoutMs !== Infinity) cancellations.push(runtime.after(timeoutMs, checkDeadline))
-      cancellations.push(onAbort(signal, () => giveUp(call, { ...aborted, cause: signal?.reason })))
+      cancellations.push(
+        onAbort(signal, () => abortCall(call, { ...abortedReason, cause: signal?.reason })),
+      )
       if (!this.#queues.has(name)) void this.#drainQueue(queue)
     })
   }
@@ -224,7 +226,7 @@ export class Updates {
     if (attempt?.kind === 'stored') {
       // Only calls that are already queued may inherit the expiry from the pending read.
       if (laterCalls.size === 0) round.queue.end = new KeyEnd()
-      settle(round, attempt.failures)
+      settleCalls(round, attempt.failures)
     }
     const current = await reading
     end.read(current, connection.runtime.now())
@@ -237,7 +239,7 @@ export class Updates {
       attempt = await this.#attempt(round, attempt.entry)
     }
     if (attempt.kind === 'stored') end.stored(attempt.end, connection.runtime.now())
-    settle(round, attempt.failures)
+    settleCalls(round, attempt.failures)
   }
 
   /**
@@ -276,10 +278,10 @@ export class Updates {
     const { queue, calls } = round
     const session = [...calls].some((call) => call.session !== false)
     const callsBefore = calls.size
-    const { value, changes, failures } = compute(calls, entry)
-    let end = value === null ? null : this.#endOf(queue, changes, entry)
+    const { value, changes, failures } = applyChanges(calls, entry)
+    let end = value === null ? null : this.#leaseOrExpiryOf(queue, changes, entry)
     if (entry === undefined && changes[0]?.update.leaseOfNewKey !== undefined && !end?.ttlMs) {
-      end = { leaseId: await changes[0].update.leaseOfNewKey(this.#limitsOf(round)) }
+      end = { leaseId: await changes[0].update.leaseOfNewKey(this.#requestSettingsOf(round)) }
     }
     if (value === null || end === null) return { kind: 'unchanged', failures }
     // Recompute if a call has timed out or aborted meanwhile: its change must not be written.
@@ -317,7 +319,11 @@ export class Updates {
   }
 
   /** Returns the lease or the expiry for the new value; null if that value would expire at once. */
-  #endOf(queue: Queue, changes: readonly Call[], entry: KeyValue | undefined): EndOfPut | null {
+  #leaseOrExpiryOf(
+    queue: Queue,
+    changes: readonly Call[],
+    entry: KeyValue | undefined,
+  ): EndOfPut | null {
     const given = changes.findLast(({ update }) => update.end !== undefined)?.update.end
     if (given !== undefined || entry !== undefined) return given ?? { leaseId: null }
     return queue.end.ofNewKey((changes.at(-1) as Call).startedAtMs, this.#connection.runtime.now())
@@ -329,7 +335,7 @@ export class Updates {
     kind: string,
     send: (limits: ProposeSettings) => Promise<Result>,
   ): Promise<Result> {
-    const limits = this.#limitsOf(round)
+    const limits = this.#requestSettingsOf(round)
     const { reportShared } = this.#connection
     if (reportShared === null) return send(limits)
     const [first, ...others] = round.calls
@@ -354,7 +360,7 @@ export class Updates {
   }
 
   /** Returns the settings for the next request of a round. Throws if its time is over. */
-  #limitsOf(round: UpdateRound): ProposeSettings {
+  #requestSettingsOf(round: UpdateRound): ProposeSettings {
     const calls = [...round.calls]
     round.deadlineMs = Math.max(...calls.map((call) => call.deadlineMs()))
     const leftMs = round.deadlineMs - this.#connection.runtime.now()
@@ -369,7 +375,7 @@ export class Updates {
 }
 
 /** Settles a round's calls. Errors come only now, as an earlier call's change may cause them. */
-function settle({ calls }: UpdateRound, failures: Failures): void {
+function settleCalls({ calls }: UpdateRound, failures: ErrorsByCall): void {
   for (const call of calls) call.settle(failures.get(call))
 }
 
@@ -381,7 +387,7 @@ function emptyQueue(key: Uint8Array, name: string): Queue {
  * Applies the changes of calls in their order. `value` is null if no function has made a change.
  * `changes` has the calls that have made one.
  */
-function compute(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
+function applyChanges(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
   const failures = new Map<Call, { readonly error: unknown }>()
   let value: Uint8Array | null = null
   const changes: Call[] = []
@@ -407,10 +413,10 @@ interface AbortReason {
   readonly cause?: unknown
 }
 
-const aborted: AbortReason = { code: 'ABORTED', problem: 'it was aborted' }
+const abortedReason: AbortReason = { code: 'ABORTED', problem: 'it was aborted' }
 
 /** Rejects one call on its timeout or abort. The other calls of its round continue. */
-function giveUp(call: Call, { code, problem, cause }: AbortReason): void {
+function abortCall(call: Call, { code, problem, cause }: AbortReason): void {
   const { round } = call
   const [outcome, effect] = round?.isWriting
     ? (['unknown', 'may have taken effect'] as const)

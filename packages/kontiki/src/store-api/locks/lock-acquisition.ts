@@ -63,7 +63,7 @@ const firstRequeueMs = 1000
 const watchDelayMs = 10
 
 /** A warning is emitted if a lock waits this long for an action of the same program. */
-const selfWaitMs = 10_000
+const nestedLockWarningMs = 10_000
 
 /** The locks of one connection, by name. */
 interface OwnLocks {
@@ -98,7 +98,7 @@ export async function acquire(
   const request = { names, queues, value, ttl, signal, waitMs, deadline, sharesLease }
   for (let patienceMs = firstRequeueMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
     signal?.throwIfAborted()
-    const held = await new Attempt(connection, request, patienceMs).run()
+    const held = await new LockAttempt(connection, request, patienceMs).run()
     if (held !== null) return held
   }
 }
@@ -122,21 +122,21 @@ interface LockRequest {
   readonly sharesLease: boolean
 }
 
-type Entered = ReturnType<typeof LockQueue.enterAll>
+type EnqueueResult = ReturnType<typeof LockQueue.enterAll>
 
 /** One attempt to acquire all requested locks with one lease. */
-class Attempt {
+class LockAttempt {
   readonly #connection: StoreConnection
   readonly #request: LockRequest
   readonly #requeueAfterMs: number
-  readonly #own: OwnLocks
-  #places = new Map<LockQueue, EnteredPlace>()
+  readonly #ownLocks: OwnLocks
+  #queuePlaces = new Map<LockQueue, EnteredPlace>()
   /** The queues in which another candidate is ahead. */
-  readonly #waiting = new Set<LockQueue>()
+  readonly #blockedQueues = new Set<LockQueue>()
   /** The lease that holds the locks; null until all of them are acquired. */
   #holdingLease: Lease | null = null
   /** The request that puts the keys, if it was sent together with the request for the lease. */
-  #earlyKeys: Entered | null = null
+  #earlyPutRequest: EnqueueResult | null = null
   #wasGoneAtRelease = false
   #cancelWatch = (): void => {}
 
@@ -144,18 +144,18 @@ class Attempt {
     this.#connection = connection
     this.#request = request
     this.#requeueAfterMs = patienceMs
-    this.#own = ownLocks.get(connection) ?? { held: new BusyMap(), requested: new BusyMap() }
-    ownLocks.set(connection, this.#own)
+    this.#ownLocks = ownLocks.get(connection) ?? { held: new BusyMap(), requested: new BusyMap() }
+    ownLocks.set(connection, this.#ownLocks)
   }
 
   /** Resolves with null if a key or the lease was lost while waiting. The caller then requeues. */
   async run(): Promise<Holding | null> {
     const connection = this.#connection
     const { signal } = this.#request
-    const lease = await this.#lease()
+    const lease = await this.#obtainLease()
     try {
-      await this.#enter(lease)
-      if (this.#waiting.size > 0) {
+      await this.#enterQueues(lease)
+      if (this.#blockedQueues.size > 0) {
         await withFirstOf([lease.signal, signal], (ended) => this.#waitForTurns(ended))
       }
       if (!lease.isValid) throw new StoreError('leaseNotFound')
@@ -170,16 +170,16 @@ class Attempt {
   }
 
   /** Gets a lease, after earlier calls for the same locks have theirs, to keep the order. */
-  #lease(): Promise<Lease> {
+  #obtainLease(): Promise<Lease> {
     const { names, ttl, signal, sharesLease } = this.#request
-    const { requested } = this.#own
+    const { requested } = this.#ownLocks
     const earlier = names.filter((name) => requested.has(name)).map((name) => requested.get(name))
-    const own = this.#connection.leases.open(ttl, this.#settings(signal), {
+    const own = this.#connection.leases.open(ttl, this.#requestSettings(signal), {
       // Each renewal also reads the keys, because their watch can be on a server that is behind.
-      confirm: (timeoutMs) => this.#confirm(timeoutMs),
+      confirm: (timeoutMs) => this.#confirmKeysExist(timeoutMs),
       release: sharesLease ? () => this.#release() : undefined,
       requested: earlier.length === 0 ? (leaseId) => this.#putKeysEarly(leaseId) : undefined,
-      stopped: () => this.#stopped(),
+      stopped: () => this.#onLeaseStopped(),
       // A grant of its own makes this call fail by its own timeout, not that of an earlier call.
       needsGrant: earlier.length > 0,
     })
@@ -202,7 +202,7 @@ class Attempt {
   }
 
   /** A limited `wait` also limits each request, so an outage does not extend it. */
-  #settings(signal: AbortSignal | undefined): OperationSettings {
+  #requestSettings(signal: AbortSignal | undefined): OperationSettings {
     const { waitMs, deadline } = this.#request
     const leftMs = Math.ceil(deadline - this.#connection.runtime.now())
     const isLimited = waitMs > 0 && waitMs < Infinity
@@ -212,42 +212,44 @@ class Attempt {
     }
   }
 
-  #putKeys(leaseId: bigint): Entered {
+  #putKeys(leaseId: bigint): EnqueueResult {
     const { queues, value, waitMs, signal } = this.#request
     const { closed } = this.#connection
     const candidate = { leaseId, value, ifFree: waitMs === 0 }
-    const put = (ended: AbortSignal) => LockQueue.enterAll(queues, candidate, this.#settings(ended))
+    const put = (ended: AbortSignal) =>
+      LockQueue.enterAll(queues, candidate, this.#requestSettings(ended))
     return signal ? withFirstOf([closed, signal], put) : put(closed)
   }
 
   #putKeysEarly(leaseId: bigint): void {
-    this.#earlyKeys = this.#putKeys(leaseId)
+    this.#earlyPutRequest = this.#putKeys(leaseId)
     // Avoid an unhandled rejection: if the lease request fails, its error is reported instead.
-    this.#earlyKeys.catch(() => {})
+    this.#earlyPutRequest.catch(() => {})
   }
 
-  async #enter(lease: Lease): Promise<void> {
+  async #enterQueues(lease: Lease): Promise<void> {
     const { waitMs } = this.#request
     // Retry once, because after a leader change the put can arrive before its lease's grant.
     const again = (error: unknown) =>
       isLeaseNotFound(error) ? this.#putKeys(lease.id) : Promise.reject(error)
-    const entered = await (this.#earlyKeys?.catch(again) ?? this.#putKeys(lease.id))
+    const entered = await (this.#earlyPutRequest?.catch(again) ?? this.#putKeys(lease.id))
     if (entered instanceof LockQueue) throw new LockBusyError(entered.name)
     if (!lease.isValid) throw new StoreError('leaseNotFound')
-    this.#places = entered
+    this.#queuePlaces = entered
     for (const [queue, place] of entered) {
       if (!place.isFirst && waitMs === 0) throw new LockBusyError(queue.name)
-      if (!place.isFirst) this.#waiting.add(queue)
+      if (!place.isFirst) this.#blockedQueues.add(queue)
     }
     const watch = (): void => {
-      for (const [queue, place] of entered) void guard(this.#connection, queue, place, lease)
+      for (const [queue, place] of entered)
+        void endLeaseOnKeyLoss(this.#connection, queue, place, lease)
     }
     this.#cancelWatch = this.#connection.runtime.after(watchDelayMs, watch)
   }
 
-  #stopped(): void {
+  #onLeaseStopped(): void {
     this.#cancelWatch()
-    const { held } = this.#own
+    const { held } = this.#ownLocks
     for (const name of this.#request.names)
       if (held.get(name) === this.#holdingLease) held.delete(name)
   }
@@ -255,14 +257,17 @@ class Attempt {
   #waitForTurns(ended: AbortSignal): Promise<unknown> {
     const over = new AbortController()
     return withFirstOf([ended, over.signal], (signal) => {
-      const turns = [...this.#waiting].map(async (queue) => {
-        const revision = await queue.waitForTurn(this.#places.get(queue) as EnteredPlace, signal)
+      const turns = [...this.#blockedQueues].map(async (queue) => {
+        const revision = await queue.waitForTurn(
+          this.#queuePlaces.get(queue) as EnteredPlace,
+          signal,
+        )
         if (revision === null) throw new StoreError('leaseNotFound')
-        this.#waiting.delete(queue)
+        this.#blockedQueues.delete(queue)
       })
       const outcomes: Promise<unknown>[] = [Promise.all(turns), this.#warnOfNestedLock(signal)]
       if (this.#request.deadline < Infinity) outcomes.push(this.#failAtDeadline(signal))
-      if (this.#places.size > 1) outcomes.push(this.#yieldToOthers(signal))
+      if (this.#queuePlaces.size > 1) outcomes.push(this.#yieldToOthers(signal))
       return Promise.race(outcomes)
         .catch((error) => Promise.reject(ended.aborted ? ended.reason : error))
         .finally(() => over.abort())
@@ -272,7 +277,7 @@ class Attempt {
   async #failAtDeadline(signal: AbortSignal): Promise<never> {
     const leftMs = this.#request.deadline - this.#connection.runtime.now()
     await this.#connection.sleep(Math.max(0, leftMs), signal)
-    const [queue = this.#request.queues[0] as LockQueue] = this.#waiting
+    const [queue = this.#request.queues[0] as LockQueue] = this.#blockedQueues
     throw new LockBusyError(queue.name)
   }
 
@@ -284,11 +289,11 @@ class Attempt {
    */
   async #yieldToOthers(signal: AbortSignal): Promise<never> {
     for (;;) {
-      const waitingBefore = this.#waiting.size
+      const waitingBefore = this.#blockedQueues.size
       await this.#connection.sleep(this.#requeueAfterMs, signal)
-      if (this.#waiting.size < waitingBefore) continue
-      for (const [queue, place] of this.#places) {
-        if (this.#waiting.has(queue)) continue
+      if (this.#blockedQueues.size < waitingBefore) continue
+      for (const [queue, place] of this.#queuePlaces) {
+        if (this.#blockedQueues.has(queue)) continue
         const holdsUp = await queue.hasWaiterBehind(place, { signal, timeoutMs: Infinity })
         if (holdsUp) throw new StoreError('leaseNotFound')
       }
@@ -298,45 +303,48 @@ class Attempt {
   /** Warns of a nested lock: an action that waits for its own lock never ends. */
   async #warnOfNestedLock(signal: AbortSignal): Promise<never> {
     for (;;) {
-      const holders = [...this.#waiting].map(
-        ({ name }) => [name, this.#own.held.get(name)] as const,
+      const holders = [...this.#blockedQueues].map(
+        ({ name }) => [name, this.#ownLocks.held.get(name)] as const,
       )
-      await this.#connection.sleep(selfWaitMs, signal)
+      await this.#connection.sleep(nestedLockWarningMs, signal)
       for (const [name, lease] of holders) {
         if (lease === undefined || lease.signal.aborted) continue
         warnOnce(
           'KONTIKI_LOCK_NESTED',
-          `the lock or election ${quoted(name)} has waited ${selfWaitMs / 1000} s for an action ` +
-            'of the same program. If that action awaits this call, neither will end: lock once, ' +
-            'in the outer function, and pass a list for several names',
+          `the lock or election ${quoted(name)} has waited ${nestedLockWarningMs / 1000} s for ` +
+            'an action of the same program. If that action awaits this call, neither will end: ' +
+            'lock once, in the outer function, and pass a list for several names',
         )
       }
     }
   }
 
   #createHolding(lease: Lease): Holding {
-    assert(this.#places.size === this.#request.queues.length, 'a holder has a key for each lock')
-    assert(this.#waiting.size === 0, 'a holder is the first in the queue of each lock')
+    assert(
+      this.#queuePlaces.size === this.#request.queues.length,
+      'a holder has a key for each lock',
+    )
+    assert(this.#blockedQueues.size === 0, 'a holder is the first in the queue of each lock')
     this.#holdingLease = lease
-    for (const name of this.#request.names) this.#own.held.set(name, lease)
+    for (const name of this.#request.names) this.#ownLocks.held.set(name, lease)
     const { closed, leases } = this.#connection
     const { suspendedMs } = leases
     const hasJumped = (): boolean => leases.suspendedMs > suspendedMs
     const wasKept = async (): Promise<boolean> => {
       // The clock has jumped: the host was suspended, or its time was set. So ask the cluster.
       if (hasJumped() && !lease.signal.aborted) {
-        const [{ status }] = await Promise.allSettled([this.#confirm(requestTimeoutMinMs)])
+        const [{ status }] = await Promise.allSettled([this.#confirmKeysExist(requestTimeoutMinMs)])
         if (status === 'fulfilled') return true
       }
       // A lease that ended because the store was closed does not count as a lost lock.
       if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
       // The watch may not have reported a deletion yet, for example after a synchronous action.
-      return await this.#confirm(requestTimeoutMinMs).then(
+      return await this.#confirmKeysExist(requestTimeoutMinMs).then(
         () => true,
         (error) => !isLeaseNotFound(error),
       )
     }
-    const [{ key, revision }] = [...this.#places.values()] as [EnteredPlace]
+    const [{ key, revision }] = [...this.#queuePlaces.values()] as [EnteredPlace]
     return {
       key,
       revision,
@@ -351,7 +359,7 @@ class Attempt {
   }
 
   async #areUnusedSince(revision: number): Promise<boolean> {
-    const answers = [...this.#places].map(([queue, place]) => {
+    const answers = [...this.#queuePlaces].map(([queue, place]) => {
       return queue.isUnusedSince(place, revision).catch(() => false)
     })
     return !(await Promise.all(answers)).includes(false)
@@ -361,7 +369,7 @@ class Attempt {
     if (this.#holdingLease === null) return false
     const connection = this.#connection
     const sentAt = connection.runtime.now()
-    const places = [...this.#places.values()]
+    const places = [...this.#queuePlaces.values()]
     const hasLeft = await LockQueue.leaveAll(connection, places, this.#holdingLease.id)
     // A slow release does not count, as the lease may have expired after the action had ended.
     this.#wasGoneAtRelease = !hasLeft && connection.runtime.now() - sentAt <= requestTimeoutMinMs
@@ -369,8 +377,8 @@ class Attempt {
   }
 
   /** Rejects with the code `leaseNotFound` if one of the keys is gone. */
-  async #confirm(timeoutMs: number): Promise<void> {
-    const found = [...this.#places].map(([queue, place]) => queue.find(place, { timeoutMs }))
+  async #confirmKeysExist(timeoutMs: number): Promise<void> {
+    const found = [...this.#queuePlaces].map(([queue, place]) => queue.find(place, { timeoutMs }))
     if ((await Promise.all(found)).includes(null)) throw new StoreError('leaseNotFound')
   }
 }
@@ -380,7 +388,7 @@ function isLeaseNotFound(error: unknown): boolean {
 }
 
 /** Ends a lease when its key is gone, or cannot be read any more. */
-async function guard(
+async function endLeaseOnKeyLoss(
   connection: StoreConnection,
   queue: LockQueue,
   place: Place,

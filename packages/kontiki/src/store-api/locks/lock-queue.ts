@@ -220,10 +220,10 @@ export class LockQueue {
     const found = await this.#connection.range(queryWithoutValue(key), settings)
     const [entry] = found.entries
     // A key that was overwritten without its lease is ordinary data, and no longer a candidate.
-    return entry?.createRevision === revision && this.#blocks(entry) ? found.revision : null
+    return entry?.createRevision === revision && this.#isBlocker(entry) ? found.revision : null
   }
 
-  #blocks(entry: KeyValue): boolean {
+  #isBlocker(entry: KeyValue): boolean {
     return this.#blockers === 'allKeys' || this.isCandidate(entry)
   }
 
@@ -237,7 +237,7 @@ export class LockQueue {
     revision: number,
     settings: QuerySettings,
   ): Promise<KeyValue | undefined> {
-    if (found === undefined || this.#blocks(found)) return found
+    if (found === undefined || this.#isBlocker(found)) return found
     const { descending, minCreateRevision, maxCreateRevision } = query
     const all = { ...wholeRange, keys: this.keys, keysOnly: true, limit: searchPageKeys, revision }
     let first: KeyValue | undefined

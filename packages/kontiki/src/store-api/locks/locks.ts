@@ -83,7 +83,7 @@ interface HandleUsage {
  * The lazy `signal` property of all lock handles. V8 would allocate a getter per handle in the old
  * generation, where it would keep the lock's objects alive until a full garbage collection.
  */
-const lazySignal: PropertyDescriptor = {
+const lazySignalProperty: PropertyDescriptor = {
   get(this: { [usageKey]: HandleUsage }): AbortSignal {
     this[usageKey].isWatchful = true
     return this[usageKey].lease.signal
@@ -104,7 +104,7 @@ function handleFor(
     return lease.isValid
   }
   const handle = Object.defineProperty({ fencingToken: revision, isHeld }, usageKey, { value: use })
-  return Object.defineProperty(handle, 'signal', lazySignal) as LockHandle
+  return Object.defineProperty(handle, 'signal', lazySignalProperty) as LockHandle
 }
 
 /** Implements `store.lock`. It rejects if the lock was lost before the action returned. */
@@ -259,7 +259,7 @@ export class Election {
    * ```
    */
   async leader(settings: QuerySettings = {}): Promise<ElectedLeader | null> {
-    return (await this.#read(knownOptions('leader', settings, queryOptions))).leader
+    return (await this.#readLeader(knownOptions('leader', settings, queryOptions))).leader
   }
 
   /**
@@ -279,7 +279,7 @@ export class Election {
     const { signal } = knownOptions('observe', settings, ['signal'])
     let reported: number | null = null
     for (;;) {
-      const read = (ended: AbortSignal) => this.#read({ signal: ended })
+      const read = (ended: AbortSignal) => this.#readLeader({ signal: ended })
       const { leader, key, revision, modRevision } = await patiently(this.#connection, signal, read)
       if (modRevision !== reported) yield leader
       reported = modRevision
@@ -305,7 +305,7 @@ export class Election {
     }
   }
 
-  async #read(settings: QuerySettings) {
+  async #readLeader(settings: QuerySettings) {
     const { entry, revision } = await this.#queue.holder(settings)
     if (entry === undefined) return { leader: null, key: null, revision, modRevision: 0 }
     const { key, createRevision: fencingToken, modRevision } = entry

@@ -53,17 +53,17 @@ export type Outcome =
 
 export class Attempt {
   readonly #lease: Lease
-  readonly #stopped: AbortSignal
+  readonly #stopSignal: AbortSignal
   /** The controller of the handler's signal; null until the handler reads `signal`. */
   #controller: AbortController | null = null
   /** Whether the handler has read `signal` or called `isHeld`, and so may have stopped early. */
-  #isWatchful = false
+  #handlerChecksAbort = false
   #interruption: Setback | null = null
-  #end: ((outcome: Outcome) => void) | null = null
+  #resolveOutcome: ((outcome: Outcome) => void) | null = null
 
   constructor(lease: Lease, stopped: AbortSignal) {
     this.#lease = lease
-    this.#stopped = stopped
+    this.#stopSignal = stopped
   }
 
   /** Aborts the signal. `setback` is the outcome, unless the handler ignores it and succeeds. */
@@ -74,7 +74,7 @@ export class Attempt {
 
   /** Ends an interrupted attempt without waiting for its handler. */
   abandon(): void {
-    if (this.#interruption !== null) this.#end?.(this.#interruption)
+    if (this.#interruption !== null) this.#resolveOutcome?.(this.#interruption)
   }
 
   async run(
@@ -91,34 +91,38 @@ export class Attempt {
     }
     const cancel = timeLimitMs === null ? null : clock.after(timeLimitMs, exceed)
     const outcome = await new Promise<Outcome>((resolve) => {
-      this.#end = resolve
-      void this.#call(handle, this.#runOf(facts)).then(resolve)
+      this.#resolveOutcome = resolve
+      void this.#callHandler(handle, this.#createJobRun(facts)).then(resolve)
     })
-    this.#end = null
+    this.#resolveOutcome = null
     cancel?.()
     return outcome
   }
 
-  async #call(handle: (run: JobRun) => unknown, run: JobRun): Promise<Outcome> {
+  async #callHandler(handle: (run: JobRun) => unknown, run: JobRun): Promise<Outcome> {
     try {
       const result = await handle(run)
       // A handler that has watched its signal may have returned early, so it has not succeeded.
-      if (this.#isWatchful && this.#interruption) return this.#interruption
+      if (this.#handlerChecksAbort && this.#interruption) return this.#interruption
       return { kind: 'done', result, changes: run.changes }
     } catch (error) {
       // An error after the worker's own signal has aborted does not count: it may be that abort.
-      const isExcused = this.#stopped.aborted && !(error instanceof PermanentError)
+      const isExcused = this.#stopSignal.aborted && !(error instanceof PermanentError)
       return this.#interruption ?? { kind: isExcused ? 'returned' : 'failed', error }
     }
   }
 
-  #runOf({ id, attempt, fencingToken }: Pick<JobRun, 'id' | 'attempt' | 'fencingToken'>): JobRun {
+  #createJobRun({
+    id,
+    attempt,
+    fencingToken,
+  }: Pick<JobRun, 'id' | 'attempt' | 'fencingToken'>): JobRun {
     const isHeld = (): boolean => {
-      this.#isWatchful = true
-      return this.#lease.isValid && this.#interruption === null && this.#end !== null
+      this.#handlerChecksAbort = true
+      return this.#lease.isValid && this.#interruption === null && this.#resolveOutcome !== null
     }
     const signalOf = (): AbortSignal => {
-      this.#isWatchful = true
+      this.#handlerChecksAbort = true
       this.#controller ??= new AbortController()
       if (this.#interruption) this.#controller.abort(this.#interruption.error)
       return this.#controller.signal

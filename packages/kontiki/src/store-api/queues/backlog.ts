@@ -14,7 +14,7 @@ import { lanes } from './layout.ts'
 import { readPage } from './requests.ts'
 
 /** The bounds of the delay unit for which a worker leaves a job to other workers. */
-const delayUnitMs = { min: 5, max: 100 }
+const delayUnitRangeMs = { min: 5, max: 100 }
 
 /** For at most this time, a worker prefers its assigned jobs to earlier jobs of other workers. */
 const reorderingMaxMs = 1000
@@ -45,7 +45,7 @@ export class Backlog {
   /** How many delay units a worker waits for a job, by its distance from the assigned worker. */
   #delaysByDistance: readonly number[] = []
   /** The moving average of the time that a claim takes. */
-  #claimMs = 10
+  #averageClaimMs = 10
   #wakeTimer: { readonly atMs: number; readonly cancel: () => void } | null = null
 
   constructor(queue: QueueAccess, worker: string, signal: AbortSignal, listener: BacklogListener) {
@@ -67,7 +67,7 @@ export class Backlog {
   }
 
   noteClaim(ms: number): void {
-    this.#claimMs += (Math.min(ms, delayUnitMs.max) - this.#claimMs) / 8
+    this.#averageClaimMs += (Math.min(ms, delayUnitRangeMs.max) - this.#averageClaimMs) / 8
   }
 
   /**
@@ -112,7 +112,7 @@ export class Backlog {
 
   #takeAt(lane: Lane, at: number): Candidate {
     const [candidate] = lane.candidates.splice(at, 1)
-    this.#refill(lane)
+    this.#refillLane(lane)
     return candidate as Candidate
   }
 
@@ -123,7 +123,7 @@ export class Backlog {
    */
   #claimDelayMs({ hash }: Candidate, rank: number): number {
     const turns = this.#delaysByDistance[(hash + rank) % this.#delaysByDistance.length] as number
-    return turns * Math.min(delayUnitMs.min + 2 * this.#claimMs, delayUnitMs.max)
+    return turns * Math.min(delayUnitRangeMs.min + 2 * this.#averageClaimMs, delayUnitRangeMs.max)
   }
 
   #wakeAt(atMs: number): void {
@@ -144,7 +144,7 @@ export class Backlog {
     const { entries, revision } = await readPage(connection, prefix, null, 0, { signal })
     this.#lanes = lanes.map(() => new Lane(keys))
     this.#setWorkers(entries.map(({ key }) => nameOf(key)))
-    for (const lane of this.#lanes) this.#refill(lane)
+    for (const lane of this.#lanes) this.#refillLane(lane)
     this.#listener.workerEnded(this.#workers)
     const watched = keysWithPrefix(keys.watched)
     for await (const change of connection.changes(watched, revision + 1, signal, (one) => one)) {
@@ -160,7 +160,7 @@ export class Backlog {
     const lane = this.#lanes[(change.key[this.#lanePrefix.length] ?? 0) - '0'.charCodeAt(0)]
     if (lane === undefined) return
     lane.apply(change)
-    this.#refill(lane)
+    this.#refillLane(lane)
   }
 
   #applyToWorker(name: string, { createRevision, value }: KeyValue): void {
@@ -176,7 +176,7 @@ export class Backlog {
     this.#delaysByDistance = this.#workers.map((_, distance) => Math.log2(1 + distance))
   }
 
-  #refill(lane: Lane): void {
+  #refillLane(lane: Lane): void {
     if (!lane.needsPage) return
     const { connection, keys } = this.#queue
     const prefix = keys.lane(this.#lanes.indexOf(lane))
@@ -186,7 +186,7 @@ export class Backlog {
       })
     }
     const extended = (): void => {
-      if (this.#lanes.includes(lane)) this.#refill(lane)
+      if (this.#lanes.includes(lane)) this.#refillLane(lane)
       this.#listener.changed()
     }
     lane.extend(read).then(extended, this.#listener.failed)

@@ -22,7 +22,7 @@ import type { Worker } from './worker.ts'
 const backoffMsMax = 600_000
 
 /** The limits of a stored error. The short length applies if the store is nearly full. */
-const errorMax = { length: 2000, shortLength: 40, parts: 10 }
+const storedErrorLimits = { length: 2000, shortLength: 40, parts: 10 }
 
 /** A failed job that is kept at most this long gets its expiry even if the store is nearly full. */
 const shortRetentionMs = 60_000
@@ -43,9 +43,10 @@ export function messageOf(error: unknown): string {
     for (const part of parts) {
       const { message, cause, errors } = typeof part === 'string' ? { message: part } : Object(part)
       if (typeof message === 'string' && !text.includes(message)) text += `: ${message}`
-      for (const inner of [cause, errors].flat()) if (parts.size < errorMax.parts) parts.add(inner)
+      for (const inner of [cause, errors].flat())
+        if (parts.size < storedErrorLimits.parts) parts.add(inner)
     }
-    return (text.slice(2) || quoted(error)).slice(0, errorMax.length)
+    return (text.slice(2) || quoted(error)).slice(0, storedErrorLimits.length)
   } catch {
     return 'an error that cannot be read'
   }
@@ -63,16 +64,16 @@ export class Endings {
     const { keys } = this.#worker
     if (outcome.kind === 'done') {
       try {
-        return await this.#done(job, record, outcome.result, outcome.changes)
+        return await this.#successTransaction(job, record, outcome.result, outcome.changes)
       } catch (error) {
         return this.refused(job, error)
       }
     }
     if (outcome.kind === 'returned') {
-      return this.#ending(job, [put(keys.waiting(record, job.id), noBytes)])
+      return this.#endingTransaction(job, [put(keys.waiting(record, job.id), noBytes)])
     }
     this.#worker.report(outcome.error, job.id)
-    return this.#failed(job, outcome.error, 1)
+    return this.#failureTransaction(job, outcome.error, 1)
   }
 
   /** Fails a job whose result or changes cannot be stored. A retry would repeat its effects. */
@@ -80,7 +81,7 @@ export class Endings {
     const problem = `the result or the changes cannot be stored: ${messageOf(cause)}`
     const error = new PermanentError(problem, { cause })
     this.#worker.report(error, job.id)
-    return this.#failed(job, error, 1)
+    return this.#failureTransaction(job, error, 1)
   }
 
   /**
@@ -89,17 +90,17 @@ export class Endings {
    */
   orphaned(job: ClaimedJob, error: unknown): Promise<TransactionRequest> {
     const share = Number(this.#worker.connection.runtime.leaseId() % 1001n) / 1000
-    return this.#failed(job, error, share)
+    return this.#failureTransaction(job, error, share)
   }
 
   /** Fails a job whose record cannot be decoded, and keeps the stored bytes. */
   invalid(job: ClaimedJob): TransactionRequest {
-    if (job.stored.length === 0) return this.#ending(job, [])
+    if (job.stored.length === 0) return this.#endingTransaction(job, [])
     this.#worker.report(new PermanentError(invalidRecord), job.id)
-    return this.#finished(job, 'failed', job.stored, this.#worker.retention.failed)
+    return this.#moveToFinalState(job, 'failed', job.stored, this.#worker.retention.failed)
   }
 
-  async #done(job: ClaimedJob, record: JobRecord, result: unknown, changes: unknown) {
+  async #successTransaction(job: ClaimedJob, record: JobRecord, result: unknown, changes: unknown) {
     const { connection, encodeChanges, keys, retention, space } = this.#worker
     checkValue('result', result)
     const operations = encodeChanges(changes)
@@ -114,10 +115,10 @@ export class Endings {
           `only ${keepMs / 1000} s: lower keep, delete keys, or raise the quota`,
       )
     }
-    return this.#finished(job, 'done', done, Math.min(keepMs, retention.done), operations)
+    return this.#moveToFinalState(job, 'done', done, Math.min(keepMs, retention.done), operations)
   }
 
-  async #failed(
+  async #failureTransaction(
     job: ClaimedJob,
     error: unknown,
     backoffShare: number,
@@ -129,24 +130,24 @@ export class Endings {
     const { storesError } = await space.allowanceFor(job.stored.length + record.error.length)
     const now = Math.floor(connection.runtime.wallClock())
     if (record.attempt >= rules.attempts || error instanceof PermanentError) {
-      if (!storesError) record.error = record.error.slice(0, errorMax.shortLength)
+      if (!storesError) record.error = record.error.slice(0, storedErrorLimits.shortLength)
       const failed = encodeRecord({ ...record, finishedAt: now })
       // An expiry takes space, so it is omitted when space is short: many could fill the store.
       const expires = storesError || retention.failed <= shortRetentionMs
-      return this.#finished(job, 'failed', failed, expires ? retention.failed : undefined)
+      return this.#moveToFinalState(job, 'failed', failed, expires ? retention.failed : undefined)
     }
     const doubled = rules.backoffMs * 2 ** Math.min(before.attempt, 30)
     const backoffMs = Math.min(doubled, Math.max(rules.backoffMs, backoffMsMax))
     const place = delayedPlace(priorityOf(record.lane), now + backoffShare * backoffMs)
     const waiting = { ...(storesError ? record : before), ...place, attempt: record.attempt }
-    return this.#ending(job, [
+    return this.#endingTransaction(job, [
       put(keys.of('jobs', job.id), encodeRecord(waiting)),
       put(keys.waiting(place, job.id), noBytes),
     ])
   }
 
   /** Moves a job to `done` or `failed`. It expires after `keepMs`, if that is set. */
-  #finished(
+  #moveToFinalState(
     job: ClaimedJob,
     state: 'done' | 'failed',
     record: Uint8Array,
@@ -155,10 +156,13 @@ export class Endings {
   ): TransactionRequest {
     const { keys } = this.#worker
     const kept = keepMs === 0 ? [] : [put(keys.of(state, job.id), record, keepMs)]
-    return this.#ending(job, [remove(keys.of('jobs', job.id)), ...kept, ...changes])
+    return this.#endingTransaction(job, [remove(keys.of('jobs', job.id)), ...kept, ...changes])
   }
 
-  #ending({ id, claim }: ClaimedJob, operations: readonly Operation[]): TransactionRequest {
+  #endingTransaction(
+    { id, claim }: ClaimedJob,
+    operations: readonly Operation[],
+  ): TransactionRequest {
     const running = this.#worker.keys.of('running', id)
     return when([hasValue(running, claim)], [remove(running), ...operations])
   }

@@ -12,7 +12,7 @@ import type { Worker } from './worker.ts'
 const groupSizeMax = 24
 
 /** The most pending flushes. Further transactions are collected for the next flush. */
-const flushesMax = 2
+const pendingFlushesMax = 2
 
 interface QueuedTransaction {
   /** Returns the operations. `isRepeated` is true if an earlier attempt may have been applied. */
@@ -24,8 +24,8 @@ export class Groups {
   readonly #worker: Worker
   readonly #conditions: readonly Condition[]
   readonly #signal: AbortSignal
-  readonly #waiting: QueuedTransaction[] = []
-  #flushes = 0
+  readonly #queuedTransactions: QueuedTransaction[] = []
+  #pendingFlushes = 0
 
   /** `conditions` are added to each transaction. `signal` stops the retries. */
   constructor(worker: Worker, conditions: readonly Condition[], signal: AbortSignal) {
@@ -37,7 +37,7 @@ export class Groups {
   /** Resolves with the result that the operations would have in a transaction of their own. */
   send(operationsOf: QueuedTransaction['operationsOf']): Promise<TransactionResult> {
     return new Promise((resolve) => {
-      if (this.#waiting.push({ operationsOf, resolve }) === 1) this.#flushSoon()
+      if (this.#queuedTransactions.push({ operationsOf, resolve }) === 1) this.#flushSoon()
     })
   }
 
@@ -46,16 +46,16 @@ export class Groups {
   }
 
   async #flush(): Promise<void> {
-    if (this.#flushes === flushesMax || this.#waiting.length === 0) return
+    if (this.#pendingFlushes === pendingFlushesMax || this.#queuedTransactions.length === 0) return
     const sent: Promise<void>[] = []
-    while (this.#waiting.length > 0) {
-      const parts = this.#waiting.splice(0, groupSizeMax)
+    while (this.#queuedTransactions.length > 0) {
+      const parts = this.#queuedTransactions.splice(0, groupSizeMax)
       sent.push(this.#sendTogether(parts).catch(() => this.#sendAlone(parts)))
     }
-    this.#flushes += 1
+    this.#pendingFlushes += 1
     await Promise.all(sent)
-    this.#flushes -= 1
-    if (this.#waiting.length > 0) this.#flushSoon()
+    this.#pendingFlushes -= 1
+    if (this.#queuedTransactions.length > 0) this.#flushSoon()
   }
 
   async #sendTogether(parts: readonly QueuedTransaction[]): Promise<void> {

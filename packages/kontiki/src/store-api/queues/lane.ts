@@ -29,8 +29,8 @@ export class Lane {
   readonly candidates: Candidate[] = []
   readonly #keys: QueueKeys
   /** The last key that the cache covers; null if it covers the whole lane. */
-  #end: string | null = ''
-  /** While a page is being read: the changes after `#end`, which that page may lack. */
+  #lastCoveredKey: string | null = ''
+  /** While a page is being read: the changes after `#lastCoveredKey`, which that page may lack. */
   #missedChanges: KeyValue[] | null = null
 
   constructor(keys: QueueKeys) {
@@ -39,20 +39,26 @@ export class Lane {
 
   /** Whether the cache is empty although the store may have more jobs in this lane. */
   get isUnknown(): boolean {
-    return this.#end !== null && this.candidates.length === 0
+    return this.#lastCoveredKey !== null && this.candidates.length === 0
   }
 
   get needsPage(): boolean {
-    return this.#end !== null && this.#missedChanges === null && this.candidates.length < pageSize
+    return (
+      this.#lastCoveredKey !== null &&
+      this.#missedChanges === null &&
+      this.candidates.length < pageSize
+    )
   }
 
   /** Reads the next page into the cache. `read` must be linearizable. */
   async extend(read: (after: Uint8Array | null) => Promise<RangeResult>): Promise<void> {
     const missed: KeyValue[] = []
     this.#missedChanges = missed
-    const { entries, more } = await read(this.#end ? latin1Encode(this.#end) : null)
+    const { entries, more } = await read(
+      this.#lastCoveredKey ? latin1Encode(this.#lastCoveredKey) : null,
+    )
     for (const entry of entries) this.candidates.push(this.#candidateOf(entry))
-    this.#end = more ? (this.candidates.at(-1) as Candidate).key : null
+    this.#lastCoveredKey = more ? (this.candidates.at(-1) as Candidate).key : null
     this.#missedChanges = null
     for (const change of missed) this.apply(change)
   }
@@ -61,7 +67,7 @@ export class Lane {
   apply(change: KeyValue): void {
     const { candidates } = this
     const key = latin1Decode(change.key)
-    if (this.#end !== null && key > this.#end) {
+    if (this.#lastCoveredKey !== null && key > this.#lastCoveredKey) {
       this.#missedChanges?.push({ ...change, key: latin1Encode(key) })
       return
     }
@@ -70,7 +76,7 @@ export class Lane {
     if (change.createRevision !== 0) candidates.splice(at, 0, this.#candidateOf(change))
     if (candidates.length > 2 * pageSize && this.#missedChanges === null) {
       candidates.length = 2 * pageSize
-      this.#end = (candidates.at(-1) as Candidate).key
+      this.#lastCoveredKey = (candidates.at(-1) as Candidate).key
     }
   }
 

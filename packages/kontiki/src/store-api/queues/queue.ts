@@ -119,7 +119,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       }
       checkNames('add', settings, addOptions)
       const deadline = Deadline.start(settings, connection.runtime, connection.timeoutMs)
-      const { id, command } = this.#adding(input, settings)
+      const { id, command } = this.#buildAddCommand(input, settings)
       const given: ProposeSettings = pick(settings, proposeOptions)
       const result = await space.admit(sizeOf(command.success), deadline, () => {
         // Keep the caller's settings after a short wait, because only equal settings share a batch.
@@ -259,7 +259,10 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     return await cancelJob(this.#access, id, settings)
   }
 
-  #adding(input: Input, settings: JobSettings<Value>): { id: string; command: TransactionRequest } {
+  #buildAddCommand(
+    input: Input,
+    settings: JobSettings<Value>,
+  ): { id: string; command: TransactionRequest } {
     const { connection, keys } = this.#access
     const { priority = 'normal', delay = 0, if: conditions = [], do: changes = [] } = settings
     checkValue('input', input)

@@ -25,17 +25,17 @@ export function recoverJobs(
     for await (const claims of readPages(connection, keys.of('running'), { signal })) {
       const recoveries = claims.map((claim) => {
         const name = workerOfClaim(claim.value)
-        if (hasEnded(claim.value)) return recoverIf([], worker, claim, signal)
+        if (hasEnded(claim.value)) return recoverIfOrphaned([], worker, claim, signal)
         if (living.includes(name)) return null
         // A deleted worker key is never recreated, so this claim cannot become valid again.
-        return recoverIf([absent(keys.of('workers', name))], worker, claim, signal)
+        return recoverIfOrphaned([absent(keys.of('workers', name))], worker, claim, signal)
       })
       await Promise.all(recoveries)
     }
   })
 }
 
-async function recoverIf(
+async function recoverIfOrphaned(
   isOrphaned: readonly Condition[],
   worker: Worker,
   { key, value: claim }: KeyValue,

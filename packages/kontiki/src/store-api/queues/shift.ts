@@ -31,11 +31,11 @@ import {
 import { isClosed } from './sending.ts'
 import type { Worker } from './worker.ts'
 
-/** How long a handler may run after its abort. `close` waits longer than this plus `outcomesMs`. */
+/** How long an aborted handler may run. `close` waits longer than this plus `outcomesTimeoutMs`. */
 const handlerStopMs = 3000
 
 /** How long a stopping worker waits for the transactions that store its last outcomes. */
-const outcomesMs = 1500
+const outcomesTimeoutMs = 1500
 
 /** The claim of one job, from the time at which it is sent until its handler has ended. */
 interface Claim {
@@ -55,19 +55,19 @@ interface PendingOutcome {
 export class Shift {
   readonly #worker: Worker
   readonly #lease: Lease
-  readonly #stopped: AbortSignal
-  readonly #name: string
-  readonly #key: Uint8Array
+  readonly #stopSignal: AbortSignal
+  readonly #workerName: string
+  readonly #workerKey: Uint8Array
   readonly #endings: Endings
-  readonly #groups: Groups
-  readonly #slots = new Set<Promise<void>>()
+  readonly #transactionGroups: Groups
+  readonly #runningSlots = new Set<Promise<void>>()
   readonly #claims = new Set<Claim>()
   /** The claims that may be in the store. Each is removed once its job's outcome is stored. */
   readonly #storedClaims = new Set<Uint8Array>()
   /** Aborts when the lease is lost, the store is closed, or the store refuses the worker. */
-  readonly #lost = new AbortController()
+  readonly #lossController = new AbortController()
   /** Aborts when the shift is over, and no further transaction may be sent. */
-  readonly #finished = new AbortController()
+  readonly #endController = new AbortController()
   /** The view of the waiting jobs; null before the shift starts, and once it stops claiming. */
   #backlog: Backlog | null = null
   #claimCount = 0
@@ -75,36 +75,42 @@ export class Shift {
   constructor(worker: Worker, lease: Lease, stopped: AbortSignal) {
     this.#worker = worker
     this.#lease = lease
-    this.#stopped = stopped
-    this.#name = lease.id.toString(36)
-    this.#key = worker.keys.of('workers', this.#name)
+    this.#stopSignal = stopped
+    this.#workerName = lease.id.toString(36)
+    this.#workerKey = worker.keys.of('workers', this.#workerName)
     this.#endings = new Endings(worker)
-    this.#groups = new Groups(worker, [present(this.#key)], this.#finished.signal)
+    this.#transactionGroups = new Groups(
+      worker,
+      [present(this.#workerKey)],
+      this.#endController.signal,
+    )
     onAbort(lease.signal, () => this.#abortShift(lease.signal.reason))
   }
 
   /** Runs jobs until the worker stops or loses its lease. Then it drains them, and rejects. */
   async run(): Promise<void> {
-    const stopped = this.#stopped
+    const stopped = this.#stopSignal
     // Interrupt at once, since a handler that uses the same signal throws before `#drain` runs.
     const forget = onAbort(stopped, () => {
       if (this.#worker.rules.graceMs === 0) this.#interrupt('returned', stopped.reason)
     })
     try {
-      await withFirstOf([stopped, this.#lost.signal], (signal) => this.#claimJobs(signal))
+      await withFirstOf([stopped, this.#lossController.signal], (signal) => this.#claimJobs(signal))
     } finally {
       await this.#drain(stopped)
       forget()
-      this.#finished.abort()
+      this.#endController.abort()
     }
   }
 
   async #claimJobs(signal: AbortSignal): Promise<void> {
-    await this.#worker.connection.propose(putOf(this.#key, noBytes, this.#lease.id), { signal })
+    await this.#worker.connection.propose(putOf(this.#workerKey, noBytes, this.#lease.id), {
+      signal,
+    })
     const failed = (error: unknown): void => {
       if (!signal.aborted) this.#abortShift(error)
     }
-    const backlog = new Backlog(this.#worker, this.#name, signal, {
+    const backlog = new Backlog(this.#worker, this.#workerName, signal, {
       changed: () => this.#fillSlots(),
       workerEnded: (living) => {
         recoverJobs(this.#worker, living, (claim) => this.#hasEnded(claim), signal).catch(failed)
@@ -122,30 +128,30 @@ export class Shift {
 
   /** Whether this shift has made the claim, and has already stored its outcome. */
   #hasEnded(claim: Uint8Array): boolean {
-    if (workerOfClaim(claim) !== this.#name) return false
+    if (workerOfClaim(claim) !== this.#workerName) return false
     return ![...this.#storedClaims].some((value) => bytesEqual(value, claim))
   }
 
   #fillSlots(): void {
     const { concurrency } = this.#worker.rules
-    while (this.#slots.size < concurrency) {
-      const claim = this.#nextClaim(this.#slots.size === concurrency - 1)
+    while (this.#runningSlots.size < concurrency) {
+      const claim = this.#nextClaim(this.#runningSlots.size === concurrency - 1)
       if (claim === null) return
       const slot: Promise<void> = this.#runSlot(claim)
         .catch((error) => this.#abortShift(error))
         .then(() => {
-          this.#slots.delete(slot)
+          this.#runningSlots.delete(slot)
           this.#fillSlots()
         })
-      this.#slots.add(slot)
+      this.#runningSlots.add(slot)
     }
   }
 
   #nextClaim(isLastSlot: boolean, exceptId?: string): Claim | null {
     const candidate = this.#backlog?.take(isLastSlot, exceptId)
     if (!candidate) return null
-    const value = encodeClaim(this.#name, ++this.#claimCount)
-    const claim = { candidate, value, attempt: new Attempt(this.#lease, this.#stopped) }
+    const value = encodeClaim(this.#workerName, ++this.#claimCount)
+    const claim = { candidate, value, attempt: new Attempt(this.#lease, this.#stopSignal) }
     this.#claims.add(claim)
     this.#storedClaims.add(value)
     return claim
@@ -159,9 +165,12 @@ export class Shift {
       const granted = await this.#finishAndClaim(ending, claim)
       if (ending !== null) this.#storedClaims.delete(ending.job.claim)
       if (claim !== null && granted === null) this.#storedClaims.delete(claim.value)
-      ending = claim && granted && (await this.#attempt(claim, granted.stored, granted.revision))
+      ending = claim && granted && (await this.#runAttempt(claim, granted.stored, granted.revision))
       if (claim !== null) this.#claims.delete(claim)
-      claim = this.#nextClaim(this.#slots.size === this.#worker.rules.concurrency, ending?.job.id)
+      claim = this.#nextClaim(
+        this.#runningSlots.size === this.#worker.rules.concurrency,
+        ending?.job.id,
+      )
     }
   }
 
@@ -180,9 +189,9 @@ export class Shift {
     const sentAtMs = runtime.now()
     let result: TransactionResult
     try {
-      result = await this.#groups.send(operationsOf)
+      result = await this.#transactionGroups.send(operationsOf)
     } catch (error) {
-      if (!ending?.isSuccess || this.#finished.signal.aborted || isClosed(error)) throw error
+      if (!ending?.isSuccess || this.#endController.signal.aborted || isClosed(error)) throw error
       const operation = await this.#endings.refused(ending.job, error)
       return this.#finishAndClaim({ ...ending, operation, isSuccess: false }, claim, true)
     }
@@ -204,7 +213,7 @@ export class Shift {
     )
   }
 
-  async #attempt(claim: Claim, stored: Uint8Array, revision: number): Promise<PendingOutcome> {
+  async #runAttempt(claim: Claim, stored: Uint8Array, revision: number): Promise<PendingOutcome> {
     const { connection, handle, rules } = this.#worker
     const job = { id: claim.candidate.id, claim: claim.value, stored }
     const record = decodeRecord(stored)
@@ -227,13 +236,15 @@ export class Shift {
       const error = new KontikiError('ABORTED', 'unknown', 'the job was cancelled')
       claim.attempt.interrupt({ kind: 'returned', error })
       const abandon = (): void => claim.attempt.abandon()
-      this.#worker.connection.sleep(handlerStopMs, this.#finished.signal).then(abandon, abandon)
+      this.#worker.connection
+        .sleep(handlerStopMs, this.#endController.signal)
+        .then(abandon, abandon)
     }
   }
 
   /** Ends the shift. Running attempts count as failed, as one may have blocked the renewals. */
   #abortShift(reason: unknown): void {
-    this.#lost.abort(reason)
+    this.#lossController.abort(reason)
     const hasExpired = reason instanceof StoreError && reason.code === 'leaseNotFound'
     const problem = 'the worker has lost its lease, through an outage or a pause longer than ttl'
     const error = hasExpired ? new KontikiError('WORKER_LOST', 'unknown', problem) : reason
@@ -248,15 +259,16 @@ export class Shift {
   async #drain(stopped: AbortSignal): Promise<void> {
     const { connection, rules } = this.#worker
     const wait = (ms: number, end: Promise<unknown>) => waitAtMost(connection.runtime, ms, end)
-    const idle = Promise.all(this.#slots)
-    if (rules.graceMs > 0) await wait(rules.graceMs, untilAborted(this.#lost.signal, idle))
+    const idle = Promise.all(this.#runningSlots)
+    if (rules.graceMs > 0)
+      await wait(rules.graceMs, untilAborted(this.#lossController.signal, idle))
     this.#interrupt('returned', stopped.reason)
     // Wait half the time to live at most, because a closed store does not renew the lease.
     await wait(Math.min(handlerStopMs, (1000 * rules.ttlSeconds) / 2), idle)
     for (const { attempt } of this.#claims) attempt.abandon()
     // Keep waiting in an outage: a new leader extends the lease, and accepts the outcomes.
     await untilAborted(stopped, idle)
-    await wait(outcomesMs, idle)
+    await wait(outcomesTimeoutMs, idle)
   }
 }
 

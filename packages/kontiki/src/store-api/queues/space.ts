@@ -9,7 +9,7 @@ import { StoreError } from '../connection/errors.ts'
 import { adviceOnSpace } from './survey.ts'
 
 /** No job is added above this share of the quota. The history does not count. */
-const addingShare = 0.8
+const quotaShareMax = 0.8
 
 /** How much of a job's outcome is kept once the store uses more than `share` of its quota. */
 export interface Allowance {
@@ -25,7 +25,7 @@ const fullAllowance: Allowance = { share: 0, keepMs: Infinity, storesError: true
 const reducedAllowances: readonly Allowance[] = [
   // Nearly full: keep very little, as the outcomes of a backlog can be larger than its inputs.
   { share: 0.85, keepMs: 1000, storesError: false },
-  // Close to `addingShare`: done jobs expire soon, to leave room for new jobs.
+  // Close to `quotaShareMax`: done jobs expire soon, to leave room for new jobs.
   { share: 0.7, keepMs: 10_000, storesError: true },
   // Under a steady load, the usage settles at this share.
   { share: 0.6, keepMs: 60_000, storesError: true },
@@ -35,10 +35,10 @@ const reducedAllowances: readonly Allowance[] = [
  * Jobs can fill a small store with history between two compactions. So if the size with the history
  * exceeds this share of the quota, queues pause until the compaction has run.
  */
-const compaction = { share: 0.95, pauseMs: 100, pausesMax: 10 }
+const compactionWait = { share: 0.95, pauseMs: 100, pausesMax: 10 }
 
 /** The estimated size of a job's keys and their history, without its input or result. */
-const jobBytes = 512
+const jobOverheadBytes = 512
 
 /** The store's size is read again after `ageMsMax`, or after writes of `share` of the quota. */
 const statsRefresh = { ageMsMax: 1000, share: 1 / 256 }
@@ -52,9 +52,9 @@ export class StoreSpace {
   #readAtMs = -Infinity
   /** The bytes that this connection has written since the size was last read. */
   #writtenBytes = 0
-  #reading: Promise<void> | null = null
+  #pendingStatsRead: Promise<void> | null = null
   #lastAdd: Promise<unknown> | null = null
-  #advice: { readonly atMs: number; readonly text: Promise<string> } | null = null
+  #cachedAdvice: { readonly atMs: number; readonly text: Promise<string> } | null = null
 
   constructor(connection: StoreConnection) {
     this.#connection = connection
@@ -66,18 +66,22 @@ export class StoreSpace {
     deadline: Deadline,
     add: () => Promise<Result>,
   ): Promise<Result> {
-    for (let hasRead = false; this.#isOutdated || !(hasRead || this.#fits(bytes)); hasRead = true) {
-      await deadline.within(this.#read(), 'the cluster has not answered')
+    for (
+      let hasRead = false;
+      this.#isOutdated || !(hasRead || this.#hasRoomFor(bytes));
+      hasRead = true
+    ) {
+      await deadline.within(this.#refreshStats(), 'the cluster has not answered')
     }
-    if (!this.#fits(bytes)) {
-      const problem = `the store would use more than ${100 * addingShare} % of its quota`
+    if (!this.#hasRoomFor(bytes)) {
+      const problem = `the store would use more than ${100 * quotaShareMax} % of its quota`
       // Fall back to general advice if there is no time or no permission to read all queues.
       const advice = await deadline
-        .within(this.#advise(), problem)
+        .within(this.#adviceText(), problem)
         .catch(() => 'let the workers catch up, retry or cancel failed jobs, delete keys')
       throw copyError(new StoreError('noSpace'), `${problem}: ${advice}, or raise the quota`)
     }
-    this.#writtenBytes += bytes + jobBytes
+    this.#writtenBytes += bytes + jobOverheadBytes
     const added = add()
     this.#lastAdd = added
     return added
@@ -86,66 +90,68 @@ export class StoreSpace {
   /** Counts an outcome of this size, and returns how much of it may be kept. It never refuses. */
   async allowanceFor(bytes: number): Promise<Allowance> {
     try {
-      while (this.#isOutdated) await this.#read()
+      while (this.#isOutdated) await this.#refreshStats()
     } catch {
       // The last known size is good enough. The worker's own request will report the error.
     }
-    this.#writtenBytes += bytes + jobBytes
+    this.#writtenBytes += bytes + jobOverheadBytes
     const share = (this.#stats.bytes - this.#stats.historyBytes) / this.#stats.quotaBytes
     return reducedAllowances.find((one) => share > one.share) ?? fullAllowance
   }
 
-  async #advise(): Promise<string> {
+  async #adviceText(): Promise<string> {
     if (this.#hasLongHistory) return 'the history takes much space: wait for its compaction'
     const atMs = this.#connection.runtime.now()
-    if (this.#advice === null || atMs - this.#advice.atMs > adviceCacheMs) {
+    if (this.#cachedAdvice === null || atMs - this.#cachedAdvice.atMs > adviceCacheMs) {
       const usedBytes = this.#stats.bytes - this.#stats.historyBytes
-      this.#advice = { atMs, text: adviceOnSpace(this.#connection, usedBytes) }
+      this.#cachedAdvice = { atMs, text: adviceOnSpace(this.#connection, usedBytes) }
     }
-    return this.#advice.text
+    return this.#cachedAdvice.text
   }
 
-  #fits(bytes: number): boolean {
+  #hasRoomFor(bytes: number): boolean {
     const { historyBytes, quotaBytes } = this.#stats
     const total = this.#stats.bytes + this.#writtenBytes + bytes
-    return total - historyBytes <= addingShare * quotaBytes && !this.#hasLongHistory
+    return total - historyBytes <= quotaShareMax * quotaBytes && !this.#hasLongHistory
   }
 
   get #hasLongHistory(): boolean {
     const { bytes, historyBytes, quotaBytes } = this.#stats
-    return bytes > compaction.share * quotaBytes && historyBytes > 2 * (quotaBytes - bytes)
+    return bytes > compactionWait.share * quotaBytes && historyBytes > 2 * (quotaBytes - bytes)
   }
 
-  get #hasWrittenMuch(): boolean {
+  get #isStaleFromWrites(): boolean {
     return this.#writtenBytes > statsRefresh.share * this.#stats.quotaBytes
   }
 
   get #isOutdated(): boolean {
     const ageMs = this.#connection.runtime.now() - this.#readAtMs
-    return this.#reading !== null || ageMs > statsRefresh.ageMsMax || this.#hasWrittenMuch
+    return (
+      this.#pendingStatsRead !== null || ageMs > statsRefresh.ageMsMax || this.#isStaleFromWrites
+    )
   }
 
   /** Reads the store's size, with one query for all callers. Callers retry after a timeout. */
-  #read(): Promise<void> {
-    this.#reading ??= this.#askForStats()
+  #refreshStats(): Promise<void> {
+    this.#pendingStatsRead ??= this.#askForStats()
       .catch((error) => {
         if (!(error instanceof KontikiError && error.code === 'TIMEOUT')) throw error
       })
       .finally(() => {
-        this.#reading = null
+        this.#pendingStatsRead = null
       })
-    return this.#reading
+    return this.#pendingStatsRead
   }
 
   async #askForStats(): Promise<void> {
     // Wait for the last `add`, because a query could overtake it and miss a burst of new jobs.
-    if (this.#hasWrittenMuch) await this.#lastAdd?.catch(() => {})
+    if (this.#isStaleFromWrites) await this.#lastAdd?.catch(() => {})
     const connection = this.#connection
     for (let pauses = 0; ; pauses++) {
       const stats = await connection.askQuietly({ kind: 'stats' })
       this.#stats = stats.kind === 'stats' ? stats : unexpected(stats)
-      if (!this.#hasLongHistory || pauses === compaction.pausesMax) break
-      await connection.sleep(compaction.pauseMs, connection.closed)
+      if (!this.#hasLongHistory || pauses === compactionWait.pausesMax) break
+      await connection.sleep(compactionWait.pauseMs, connection.closed)
     }
     this.#readAtMs = connection.runtime.now()
     this.#writtenBytes = 0

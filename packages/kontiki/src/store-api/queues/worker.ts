@@ -16,7 +16,7 @@ import type { StoreSpace } from './space.ts'
 const refusalPauseMs = 1000
 
 /** A worker waits this long for the revocation of its lease. Otherwise the lease expires. */
-const revocationMs = 1000
+const revocationTimeoutMs = 1000
 
 /** The same error of the worker itself is reported at most once in this time. */
 const reportIntervalMs = 60_000
@@ -42,7 +42,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
       const lease = await patiently(connection, stopped, (signal) => leases.open(ttl, { signal }))
       const shift = new Shift(worker, lease, stopped).run()
       const revoked = leases.holding(lease, () => shift)
-      await shift.finally(() => waitAtMost(connection.runtime, revocationMs, revoked))
+      await shift.finally(() => waitAtMost(connection.runtime, revocationTimeoutMs, revoked))
     } catch (error) {
       if (stopped.aborted || isClosed(error)) return
       const isDenied = error instanceof StoreError && error.code === 'permissionDenied'

@@ -83,7 +83,7 @@ const clockErrorMaxMs = 60_000
 const sleepMaxMs = 60_000
 
 /** A stopping task waits this long for a pending claim of a slot, and again to undo that claim. */
-const stopMs = 2000
+const stopTimeoutMs = 2000
 
 const timeCodec = jsonCodec<string>()
 
@@ -108,11 +108,11 @@ export class PeriodicTask {
   readonly #runner: TaskRunner
   readonly #attempts: TaskAttempts
   /** The earliest slot that is run if the task has no record yet. */
-  readonly #firstMs: number
+  readonly #firstSlotMs: number
   /** The first slot that can count as missed. Earlier ones predate this client, or had a run. */
-  #dueMs: number
+  #firstDueSlotMs: number
   /** The last slot that this client has tried to claim. */
-  #triedSlotMs = 0
+  #lastTriedSlotMs = 0
 
   constructor(
     connection: StoreConnection,
@@ -132,10 +132,10 @@ export class PeriodicTask {
     const { record, request, attempt } = taskKeys(name)
     this.#key = record
     this.#requestKey = request
-    this.#firstMs = schedule.firstAt(connection.runtime.wallClock())
-    this.#dueMs = this.#firstMs
+    this.#firstSlotMs = schedule.firstAt(connection.runtime.wallClock())
+    this.#firstDueSlotMs = this.#firstSlotMs
     const definition = { name, schedule, task, onError, attempts, timeLimitMs }
-    this.#runner = new TaskRunner(connection, definition, this.#firstMs)
+    this.#runner = new TaskRunner(connection, definition, this.#firstSlotMs)
     this.#attempts = new TaskAttempts(connection, attempt, attempts)
   }
 
@@ -154,7 +154,7 @@ export class PeriodicTask {
       return this.#runOnce(lock, held, ended)
     }
     while (!ended.aborted) {
-      this.#triedSlotMs = this.#schedule.slotAt(connection.runtime.wallClock())
+      this.#lastTriedSlotMs = this.#schedule.slotAt(connection.runtime.wallClock())
       try {
         await patiently(connection, ended, () => {
           return holdLock(connection, this.#key, runOnce, { signal: ended })
@@ -169,7 +169,7 @@ export class PeriodicTask {
         this.#attempts.postpone()
       }
       // Wait only for the slot that was tried, so that a slot that has begun since is not skipped.
-      await this.#waitForNextAttempt(this.#triedSlotMs, ended)
+      await this.#waitForNextAttempt(this.#lastTriedSlotMs, ended)
     }
   }
 
@@ -212,7 +212,7 @@ export class PeriodicTask {
     await withFirstOf([lock.signal, ended], async (signal) => {
       if (!held.lease.isValid || signal.aborted) return
       const slot = { time: new Date(slotMs), fencingToken: claim.revision, signal }
-      await this.#runner.run(slot, held, true, ended).finally(() => release(held))
+      await this.#runner.run(slot, held, true, ended).finally(() => releaseLock(held))
     })
   }
 
@@ -234,16 +234,16 @@ export class PeriodicTask {
     // Read the clock after the record, or a new record could seem to be in the future.
     const now = this.#connection.runtime.wallClock()
     const slotMs = this.#schedule.slotAt(now)
-    this.#triedSlotMs = slotMs
+    this.#lastTriedSlotMs = slotMs
     const lastMs = last === undefined ? Number.NaN : recordedTime(last.value)
     const nextMs = this.#schedule.after(now)
-    const isBeforeFirst = last === undefined && slotMs < this.#firstMs
+    const isBeforeFirst = last === undefined && slotMs < this.#firstSlotMs
     const isTaken = isBeforeFirst || (lastMs >= slotMs && lastMs <= now + clockErrorMaxMs)
     let attempt = isTaken ? null : this.#attempts.first()
     if (last !== undefined && lastMs === slotMs) attempt = await this.#attempts.after(last)
     else this.#attempts.forget()
     if (attempt === null) {
-      this.#dueMs = nextMs
+      this.#firstDueSlotMs = nextMs
       void this.#runner.status.noteLock(held.revision)
       return
     }
@@ -252,12 +252,12 @@ export class PeriodicTask {
     const afterLastMs = lastMs < slotMs ? this.#schedule.after(lastMs) : 0
     // A slot that is being retried does not count as missed.
     const ownMs = isTaken ? nextMs : slotMs
-    const dueMs = isTaken ? nextMs : Math.min(slotMs, Math.max(afterLastMs, this.#dueMs))
+    const dueMs = isTaken ? nextMs : Math.min(slotMs, Math.max(afterLastMs, this.#firstDueSlotMs))
     const conditions = [exists(held), isUnchanged]
     const fencingToken = await this.#claim(dueMs, slotMs, conditions, attempt, ended)
     this.#attempts.forget()
     if (ended.aborted && (await this.#undoClaim(fencingToken, last, attempt))) return
-    this.#dueMs = nextMs
+    this.#firstDueSlotMs = nextMs
     const why = 'the store was not available, a run took longer, or its instance has crashed'
     this.#reportMissed(dueMs, ownMs, why)
     await withFirstOf([lock.signal, ended], async (signal) => {
@@ -268,7 +268,7 @@ export class PeriodicTask {
         return
       }
       const slot = { time: new Date(slotMs), fencingToken, signal }
-      await this.#runAttempt(slot, attempt, held, ended).finally(() => release(held))
+      await this.#runAttempt(slot, attempt, held, ended).finally(() => releaseLock(held))
     })
   }
 
@@ -321,7 +321,9 @@ export class PeriodicTask {
   ): Promise<boolean> {
     const key = bytesOf(this.#key)
     const undo = ifWrittenAt(key, claimedAt, [restoring(key, last), ...attempt.undo])
-    const result = await this.#connection.propose(undo, { timeoutMs: stopMs }).catch(() => null)
+    const result = await this.#connection
+      .propose(undo, { timeoutMs: stopTimeoutMs })
+      .catch(() => null)
     return result?.kind === 'transaction' && result.succeeded
   }
 
@@ -330,7 +332,7 @@ export class PeriodicTask {
     const late = new AbortController()
     let cancel = (): void => {}
     const forget = onAbort(ended, () => {
-      cancel = this.#connection.runtime.after(stopMs, () => late.abort(ended.reason))
+      cancel = this.#connection.runtime.after(stopTimeoutMs, () => late.abort(ended.reason))
     })
     try {
       return await this.#connection.propose(claim, { timeoutMs: Infinity, signal: late.signal })
@@ -349,7 +351,7 @@ export class PeriodicTask {
 }
 
 /** Releases the lock. That aborts the run's signal, which stops any work left running. */
-function release(held: Holding): void {
+function releaseLock(held: Holding): void {
   void held.lease.close()
 }
 

@@ -61,7 +61,7 @@ export class TaskAttempts {
 
   /** Returns the first attempt at a slot. */
   first(): Attempt {
-    return this.#attempt(1, undefined)
+    return this.#createAttempt(1, undefined)
   }
 
   /** Returns the retry of the attempt that wrote `record`; null if no retry is due. */
@@ -73,7 +73,7 @@ export class TaskAttempts {
       entry?.modRevision === record.modRevision ? Number(textOf(entry.value)) : Number.NaN
     if (!(made < this.#attemptsMax)) this.forget()
     else if (this.#backoff?.revision !== record.modRevision) this.failed(made, record.modRevision)
-    return this.leftMs > 0 ? null : this.#attempt(made + 1, entry)
+    return this.leftMs > 0 ? null : this.#createAttempt(made + 1, entry)
   }
 
   /** Starts the backoff after a failed attempt that was claimed at this revision. */
@@ -98,7 +98,7 @@ export class TaskAttempts {
     return this.#attemptsMax === 1 ? null : ifWrittenAt(key, revision, [restoring(key, undefined)])
   }
 
-  #attempt(number: number, before: KeyValue | undefined): Attempt {
+  #createAttempt(number: number, before: KeyValue | undefined): Attempt {
     if (this.#attemptsMax === 1) return { number, claim: [], undo: [] }
     const key = bytesOf(this.#key)
     return { number, claim: [putOf(key, bytesOf(`${number}`), 0n)], undo: [restoring(key, before)] }

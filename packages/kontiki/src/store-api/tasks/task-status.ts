@@ -138,12 +138,12 @@ export class StatusWriter {
 
   /** Writes the schedule, so that the task is visible before its first run. */
   announce(): Promise<void> {
-    return this.#change((status) => status)
+    return this.#updateStatus((status) => status)
   }
 
   /** Marks the running run as lost if its lock is older than `lock`. Never rejects. */
   async noteLock(lock: number): Promise<void> {
-    await this.#change((status) => {
+    await this.#updateStatus((status) => {
       const { running } = status
       if (running === null || running.lock >= lock) return null
       return { ...status, running: null, last: lostRun(running) }
@@ -157,16 +157,16 @@ export class StatusWriter {
     const { runtime } = this.#connection
     const run = { ...given, beganAt: runtime.wallClock(), instance: ownHolder(this.#connection) }
     const beganMs = runtime.now()
-    const begun = this.#change((status) => withBeginning(status, run)).catch(() => {})
+    const begun = this.#updateStatus((status) => withRunStarted(status, run)).catch(() => {})
     return async (outcome, value) => {
       const tookMs = Math.round(runtime.now() - beganMs)
       const ended = { ...run, outcome, tookMs, text: summarize(value, outcome !== 'ok') }
       await begun
-      await this.#change((status) => withEnd(status, ended)).catch(() => {})
+      await this.#updateStatus((status) => withRunEnded(status, ended)).catch(() => {})
     }
   }
 
-  async #change(change: (status: TaskStatus) => TaskStatus | null): Promise<void> {
+  async #updateStatus(change: (status: TaskStatus) => TaskStatus | null): Promise<void> {
     const keys = { kind: 'key', key: bytesOf(this.#key) } as const
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { entry } = await readKey(this.#connection, this.#key)
@@ -191,13 +191,13 @@ export class StatusWriter {
 }
 
 /** Records the start of a run, unless a later run is recorded: a paused instance reports late. */
-function withBeginning(status: TaskStatus, run: TaskRun): TaskStatus {
+function withRunStarted(status: TaskStatus, run: TaskRun): TaskStatus {
   const { running, last } = status
   if (((running ?? last)?.lock ?? 0) > run.lock) return status
   return { ...status, running: run, last: running === null ? last : lostRun(running) }
 }
 
-function withEnd(status: TaskStatus, run: EndedRun): TaskStatus {
+function withRunEnded(status: TaskStatus, run: EndedRun): TaskStatus {
   const { running, last } = status
   if (last !== null && last.lock > run.lock) return status
   const failures = run.outcome === 'ok' ? 0 : status.failures + Number(run.outcome === 'failed')
