@@ -1,9 +1,17 @@
 /** The drawing and the judgement of random mutants, with checks whose results the test gives. */
-import { appendFileSync, mkdtempSync, rmSync } from 'node:fs'
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { draw, inChangedLines, isTarget, type Mutant } from '../../scripts/mutants/random/draw.ts'
+import { listChecks } from '../../scripts/mutants/random/checks.ts'
+import {
+  draw,
+  inChangedLines,
+  isTarget,
+  type Mutant,
+  withUniqueNames,
+} from '../../scripts/mutants/random/draw.ts'
+import { Experiment } from '../../scripts/mutants/random/experiment.ts'
 import { Journal } from '../../scripts/mutants/random/journal.ts'
 import { Judge, type Run, type Step } from '../../scripts/mutants/random/judge.ts'
 import type { Check } from '../../scripts/mutants/random/probes.ts'
@@ -40,6 +48,21 @@ describe('the sample', () => {
     ]
     const targets = files.filter((file) => isTarget(`packages/kontiki/src/${file}`))
     expect(targets).toEqual(['raft/reads.ts', 'store-api/connection/leases.ts'])
+  })
+
+  test.each([
+    'kontiki/src/storage/errors.ts',
+    'kontiki/src/store-api/connection/own-deletions.ts',
+    'kontiki/src/store-api/tasks/schedule.ts',
+    'sqlite/src/client/recorded-statement.ts',
+    'sqlite/src/member/request-server.ts',
+  ])('has %s', (file) => {
+    expect(isTarget(`packages/${file}`)).toBe(true)
+  })
+
+  test('has a different name for each mutant', () => {
+    const names = withUniqueNames([1, 2, 1].map((line) => mutantAt(line))).map(({ name }) => name)
+    expect(names).toEqual(['a.ts:1', 'a.ts:2', 'a.ts:1 #2'])
   })
 })
 
@@ -119,4 +142,22 @@ describe('the judge', () => {
     const passed = runs.filter((run) => !/^(2|none) costly/.test(run))
     expect(passed.sort()).toEqual(['1 7', '1 cheap', '1 costly', '2 cheap'])
   })
+})
+
+test('a continued measurement removes the mutant that an interruption has left', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'kontiki-experiment-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const append = (path: string, text: string): void => {
+    mkdirSync(dirname(join(folder, path)), { recursive: true })
+    appendFileSync(join(folder, path), text)
+  }
+  append('mutants.json', '[]')
+  append('steps.jsonl', '')
+  append('originals/course/a.ts', 'original')
+  append('tree/course/a.ts', 'mutant')
+  mkdirSync(join(folder, 'tree/packages'))
+  const coverage = new Journal(join(folder, 'coverage.jsonl'))
+  for (const check of listChecks(join(folder, 'tree'))) coverage.add({ check, ms: 1, probes: [] })
+  await (await Experiment.open(folder)).prepareJudge('', () => {})
+  expect(readFileSync(join(folder, 'tree/course/a.ts'), 'utf8')).toBe('original')
 })

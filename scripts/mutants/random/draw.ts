@@ -19,16 +19,28 @@ const targets = [
   /^packages\/kontiki\/src\/(raft|replica|storage|member|host)\//,
   /^packages\/kontiki\/src\/disk\/(directory-lock|lock-|takeover)/,
   /^packages\/kontiki\/src\/(state-machine|client)\/session/,
-  /\/src\/store-api\/\w+\/(lock|holder|lease|spare-leases|update|key-end|every|task-)/,
+  /\/src\/store-api\/\w+\/(lock|holder|own-deletions|lease|spare-leases|update|key-end)/,
+  /\/src\/store-api\/tasks\//,
   /\/src\/store-api\/queues\/(?!survey)/,
   /^packages\/sqlite\/src\/\w+\/([\w-]*(transaction|trial|write-lock)|early-write|held-entries)/,
+  /^packages\/sqlite\/src\/\w+\/(recorded-statement|outer-writes|request-server|session)\./,
 ]
 
-/** Files of messages and reports, and the assertions of the core. */
-const leftOut = /(describe|errors|notices|warnings|status|invariants|index)\.ts$/
+/** Messages, reports, and the core's assertions. The errors of the storage also decide retries. */
+const leftOut = /(describe|(?<!storage\/)errors|notices|warnings|status|invariants|index)\.ts$/
 
 export function isTarget(file: string): boolean {
   return file.endsWith('.ts') && targets.some((one) => one.test(file)) && !leftOut.test(file)
+}
+
+/** Numbers the mutants whose shortened names are equal, since verdicts are recorded by name. */
+export function withUniqueNames(mutants: readonly Mutant[]): Mutant[] {
+  const counts = new Map<string, number>()
+  return mutants.map((mutant) => {
+    const count = (counts.get(mutant.name) ?? 0) + 1
+    counts.set(mutant.name, count)
+    return count === 1 ? mutant : { ...mutant, name: `${mutant.name} #${count}` }
+  })
 }
 
 /** Draws `count` mutants. A larger sample of the same seed begins with the smaller one. */

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import ts from 'typescript'
 import { root } from '../workspace.ts'
-import type { Mutant } from './draw.ts'
+import { type Mutant, withUniqueNames } from './draw.ts'
 
 /** Lines and columns count from 0. */
 interface Position {
@@ -40,7 +40,7 @@ const folder = join(root, 'scripts/mutants/random/generator')
 
 /** Calls whose arguments only become a message, and functions that only compose one. */
 const messageCall = /(^|[.#])(assert\w*|warn|log|tell|describe\w*|counted)$/
-const messageFunction = /^(describe|wordsFor)|Text$/
+const messageFunction = /^(describe|wordsFor)|[rR]efusalText$/
 
 function reasonToIgnore(path: NodePath): string | undefined {
   const callee = (): string => path.get('callee').toString()
@@ -74,10 +74,7 @@ export async function generate(sources: ReadonlyMap<string, string>): Promise<Ge
   return {
     mutants: [...sources].flatMap(([file, source]) => {
       const own = listed.filter(({ fileName }) => fileName === file)
-      return widenStatic(
-        own.map((mutant) => convert(mutant, source)),
-        source,
-      )
+      return widenStatic(withUniqueNames(own.map((mutant) => convert(mutant, source))), source)
     }),
     probed: new Map(result.files.map(({ name, content }) => [name, withProbes(content, count)])),
   }
@@ -97,8 +94,10 @@ function convert(mutant: StrykerMutant, source: string): Mutant {
     return source.split('\n', line).reduce((sum, text) => sum + text.length + 1, column)
   }
   const [start, end] = [offsetOf(location.start), offsetOf(location.end)]
-  // Without parentheses, `a || b` in place of `a && b` would change how the code around it parses.
-  const needsParentheses = mutatorName === 'LogicalOperator'
+  // Without parentheses, `a || b` in place of `a && b` or `!(a || b)` would change how the code
+  // around it parses.
+  const isNegation = mutatorName === 'BooleanLiteral' && source.startsWith('!(', start)
+  const needsParentheses = mutatorName === 'LogicalOperator' || isNegation
   const replacement = needsParentheses ? `(${mutant.replacement})` : mutant.replacement
   const shorten = (code: string): string => code.replace(/\s+/g, ' ').slice(0, 100)
   const lines = [location.start.line + 1, location.end.line + 1] as const
