@@ -174,11 +174,19 @@ describe.each(['round', 'lease', 'forwarded', 'follower'] as const)('a read (%s)
     expect(grantedBy(reader)).toEqual([2])
   })
 
-  /** The origin reports a stalled disk, then commits the entry, but its acknowledgement is lost. */
+  /**
+   * The origin reports a stalled disk in its answer to the leader's latest request. Then it commits
+   * the entry, but its acknowledgement is lost.
+   */
   function forwardedThenSilent() {
     const made = offered('stalled', 'stalled')
     const { cluster, follower, other, leader } = made
     cluster.run(200)
+    const { role } = leader.state
+    const peer = role.kind === 'leader' ? role.peers.get(follower.id) : undefined
+    const hasReported = () => peer?.internal.durableAsOf === (peer?.nextRequestId ?? 0) - 1
+    for (let ms = 0; ms < 50 && !hasReported(); ms++) cluster.run(1)
+    expect(hasReported()).toBe(true)
     faults.down(follower)
     follower.save(follower.saves.length)
     cluster.servers = [leader, other]

@@ -2,6 +2,8 @@
 import { expect, test } from 'vitest'
 import { StoreError } from '../../src/store-api/connection/errors.ts'
 import { Lease } from '../../src/store-api/connection/lease.ts'
+import { Leases } from '../../src/store-api/connection/leases.ts'
+import { WatchBeginnings } from '../../src/store-api/connection/watch-beginnings.ts'
 import { manualClock } from './manual-clock.ts'
 
 /** The result of a renewal, and the time that it takes. */
@@ -35,4 +37,28 @@ test.each<[string, Renewal[], string[], number]>([
   expect([lease.signal.aborted, lease.isValid]).toEqual([true, false])
   await runtime.pass(20_000)
   expect(sent).toEqual(expected)
+})
+
+test.each([
+  ['a new lease', false],
+  ['the lease of a released lock', true],
+])('%s counts from its request, however late the answer is', async (_, isSpare) => {
+  const runtime = { ...manualClock(), leaseId: () => 1n }
+  const delaysMs = isSpare ? [0, 3000] : [3000]
+  const sent: string[] = []
+  const send = ({ kind }: { kind: string }) => {
+    sent.push(kind)
+    return new Promise<void>((resolve) => runtime.after(delaysMs.shift() ?? Infinity, resolve))
+  }
+  const connection = { runtime, closed: new AbortController().signal, ask: send, propose: send }
+  const leases = new Leases(connection as never, new WatchBeginnings())
+  const lock = { confirm: async () => {}, release: async () => true, stopped() {} }
+  const open = () => leases.open(9, {}, { ...lock, needsGrant: false })
+  if (isSpare) await Promise.all([open().then((lease) => lease.close()), runtime.pass(2000)])
+  const [lease] = await Promise.all([open(), runtime.pass(3000)])
+  expect(sent).toEqual(isSpare ? ['grantLease', 'renewLease'] : ['grantLease'])
+  await runtime.pass(5999)
+  expect(lease.isValid).toBe(true)
+  await runtime.pass(1)
+  expect(lease.isValid).toBe(false)
 })
