@@ -61,6 +61,16 @@ test('a second repair replaces the files that the first has quarantined', async 
   expect(ledgers.replaced.join()).toBe('c,c')
 })
 
+test('files with an entry that the log lacks are replaced at the start', async () => {
+  const ledgers = await Ledgers.start()
+  await ledgers.cluster.close('c')
+  ledgers.filesOf('c').lines.push([1000, 0])
+  await ledgers.open('c')
+  await ledgers.reach(3)
+  expect(ledgers.replaced).toEqual(['c'])
+  expect(ledgers.warnings.join()).toContain('have entry 1000, which the log lacks')
+})
+
 test('a copy is independent once all of it was compared', async () => {
   const ledgers = await withCopy(1)
   ledgers.filesOf('c').lines.shift()

@@ -44,6 +44,17 @@ describe('a server whose log was given up', () => {
     ).toContain('its own log was damaged, and is not filled again yet')
   })
 
+  test('at run time leaves its role, and reports why', () => {
+    const bench = new Bench().lead().step({ kind: 'resume', rebuildTerm })
+    expect(bench.notices.findLast(({ kind }) => kind === 'roleChanged')).toMatchObject({
+      role: 'follower',
+      term: rebuildTerm,
+      cause: 'termAdvanced',
+    })
+    bench.sent = []
+    expect(votes(bench, rebuildTerm + 1)).toBe(false)
+  })
+
   test('does not become candidate, neither by its timer nor by a transfer', () => {
     const bench = emptied().elapse(60_000)
     expect(bench.sent).toEqual([])

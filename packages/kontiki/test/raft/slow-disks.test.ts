@@ -1,5 +1,8 @@
 /** Leaders and elections while saves take longer than an election timeout. */
 import { describe, expect, it } from 'vitest'
+import type { Leader } from '../../src/raft/index.ts'
+import { Bench } from './harness.ts'
+import { acceptedBy } from './messages.ts'
 import { ledCluster, TimedCluster } from './timed-cluster.ts'
 
 const slowMs = 1300
@@ -69,4 +72,13 @@ describe('slow disks', () => {
       expect([leader.leads, cluster.term]).toEqual([true, term])
     }
   })
+})
+
+it("a lost heartbeat does not count into the time of a follower's save", () => {
+  const bench = new Bench().lead()
+  const answer = () => bench.receive(...acceptedBy('s2', bench.takeSent('appendEntriesRequest')))
+  answer().wake().takeSent('appendEntriesRequest')
+  bench.elapse(3).propose('x').elapse(2)
+  answer()
+  expect((bench.state.role as Leader).peers.get('s2')?.saveMs).toBe(2)
 })

@@ -274,7 +274,8 @@ describe('sending a snapshot', () => {
   })
 
   test('the log that is kept for the follower is limited in bytes', () => {
-    const bench = behind({ heldBytesMax: 100 })
+    // The limit has room for exactly two entries: 3 bytes of commands, and 32 bytes for each.
+    const bench = behind({ heldBytesMax: 67 })
     read(bench)
     const commit = (index: number): void => {
       const request = appendEntries('s1', { to: 's3', term: 3, prev: [index, 3], requestId: 1 })
@@ -283,7 +284,7 @@ describe('sending a snapshot', () => {
     }
     commit(7)
     expect(bench.state.log.baseIndex).toBe(5)
-    bench.propose('x'.repeat(50))
+    bench.propose('x')
     commit(8)
     expect(bench.state.log.baseIndex).toBe(8)
   })

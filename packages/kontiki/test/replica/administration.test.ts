@@ -1,5 +1,6 @@
 /** The requests of operators to a server, step by step, and its answers. */
 import { describe, expect, test, vi } from 'vitest'
+import { SnapshotFailures } from '../../src/replica/snapshot-failures.ts'
 import {
   type AdminAnswer,
   type AdminQuestion,
@@ -338,6 +339,23 @@ test('a snapshot that fails is tried once per request, and the reason is returne
     })
   }
   expect(server.events.filter((event) => event.startsWith('no snapshot'))).toHaveLength(1)
+  world.request(server, 'printable')
+  world.settle()
+  ask(world, server, { kind: 'snapshot', to: null })
+  expect(server.storage.snapshots.latest?.lastIndex).toBe(3)
+})
+
+test('a new backup is not refused for the failure of an earlier one', () => {
+  const world = new ReplicaWorld({ ids: ['a'], snapshots: {} })
+  const server = world.elect()
+  const lookUp = vi.spyOn(SnapshotFailures.prototype, 'of')
+  server.replica.status()
+  const failures = lookUp.mock.contexts[0] as SnapshotFailures
+  lookUp.mockRestore()
+  failures.record('full', new Error('EIO'), 0)
+  expect(server.replica.status().snapshotFailure).toContain('EIO')
+  ask(world, server, { kind: 'snapshot', to: null })
+  expect(server.replica.status().snapshotFailure).toBeUndefined()
 })
 
 test('only a leader without a change in progress records the incarnation of a member', () => {

@@ -21,3 +21,16 @@ test.each([
   }
   expect([0, pauseMs - 1, pauseMs].map(copiesFilesAt)).toEqual([true, false, true])
 })
+
+test.each([
+  ['b', true],
+  [null, false],
+])('a copy that %s waits for is confirmed for a member: %s', (peer, isForMember) => {
+  const state = { now: 1, role: { kind: 'follower' }, options: { electionTimeoutMinMs: 150 } }
+  const parts = { runners: new Map(), store: { latest: null }, state: () => state }
+  const disks = new DiskMachines(parts as unknown as Parts)
+  disks.offer(peer)
+  expect(disks.isCopyForMember).toBe(isForMember)
+  state.now += 60_000
+  expect(disks.isCopyForMember).toBe(false)
+})

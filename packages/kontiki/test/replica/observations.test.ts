@@ -1,7 +1,7 @@
 /** What a server reports to a page in another process, which asks for it again and again. */
 import { Random } from 'kontiki/internal/base/random.js'
-import { Raft } from 'kontiki/internal/raft'
-import { type Observation, Observations } from 'kontiki/internal/replica'
+import { configuration, encodeConfiguration, entry, Raft } from 'kontiki/internal/raft'
+import { type Observation, Observations, observedEntry } from 'kontiki/internal/replica'
 import { beforeEach, expect, test } from 'vitest'
 import { Bench } from '../raft/harness.ts'
 import { appendEntries } from '../raft/messages.ts'
@@ -94,4 +94,13 @@ test('the observations add up to the log, also when leaders replace its entries'
     }
     expect(shown).toEqual(bench.logTerms)
   }
+})
+
+test.each([
+  ['noop', new Uint8Array(), /^$/],
+  ['command', Uint8Array.of(1), /^described$/],
+  ['configuration', encodeConfiguration(configuration(['one', 'two'])), /one.+two/],
+] as const)('an entry of kind %s is shown with its index, term and text', (kind, bytes, text) => {
+  const shown = observedEntry(entry(7, 3, kind, bytes), () => 'described')
+  expect(shown).toEqual({ index: 7, term: 3, kind, text: expect.stringMatching(text) })
 })

@@ -44,6 +44,15 @@ describe('a leader with a lease', () => {
     expect(readsAtOnce(rig, 2)).toBe(true)
   })
 
+  test.each([
+    [0, true],
+    [1, false],
+  ])('whose alarm is a heartbeat and %i ms late reads by it: %s', (ms, reads) => {
+    const rig = leased()
+    rig.clock.time += 2 * heartbeatIntervalMs + ms
+    expect(readsAtOnce(rig, 2)).toBe(reads)
+  })
+
   test('does not read by it after a suspension that its clock has missed', () => {
     const rig = leased()
     rig.clock.time += 1

@@ -40,6 +40,20 @@ test.each([
   expect(close).toHaveBeenCalledTimes(call === 'read' && isRepaired ? 1 : 0)
 })
 
+test('a snapshot that could not be opened is opened for the next request', () => {
+  const read: SnapshotReader['read'] = (_offset, _bytesMax, done) => done(null, chunk)
+  const chunk = { data: content, checksum: latest.checksum }
+  const open = vi.fn(() => ({ snapshot: latest, read, close() {} }))
+  open.mockImplementationOnce(() => {
+    throw new StorageError('FULL', 'too many open files')
+  })
+  const { chunks, inputs } = chunksOf({ latest, open })
+  for (const _ of [1, 2]) {
+    chunks.perform({ kind: 'readChunk', peer: 'b', snapshot: latest, offset: 0, bytesMax: 10 })
+  }
+  expect(inputs).toMatchObject([{ data: null }, { data: content }])
+})
+
 describe('a received chunk', () => {
   const chunk = (offset: number, end: number, of: Snapshot = latest) => {
     const [data, checksum] = [content.slice(offset, end), crc32(content.slice(0, end), 0)]

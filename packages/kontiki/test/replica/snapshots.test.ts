@@ -385,3 +385,20 @@ describe('options of snapshots', () => {
     expect(() => snapshotOptions({ logEntriesMax: 0 })).toThrow(invalid)
   })
 })
+
+test('a failed snapshot is not repeated without a new entry, also if the state shrinks', () => {
+  let stateBytes = 10_000
+  const methods = () => ({ nextSnapshotBytes: () => stateBytes })
+  const world = new ReplicaWorld({ snapshots: { logBytesMin: 500 }, methods })
+  const leader = world.elect()
+  write(world, leader, 1)
+  failOnce(world, leader, 'finish')
+  leader.replica.takeSnapshot()
+  world.run(100)
+  stateBytes = 10
+  world.run(100)
+  expect(covered(leader)).toBe(0)
+  write(world, leader, 1)
+  world.run(100)
+  expect(covered(leader)).toBe(3)
+})
