@@ -34,7 +34,7 @@ export class Cluster<Command, Query, Result, Answer>
   readonly #time: SimulatedTime
   readonly #faults: RandomFaults | null
   /** Callbacks that reject the pending `run`, `until` and `settle` calls on a close or failure. */
-  readonly #waits = new Set<(error: Error) => void>()
+  readonly #pendingWaits = new Set<(error: Error) => void>()
   #failure: ClusterError | null = null
   #isClosed = false
 
@@ -126,7 +126,7 @@ export class Cluster<Command, Query, Result, Answer>
 
   run(ms: number): Promise<void> {
     checkTime('ms', ms)
-    return this.#wait((done) => this.#world.later(ms, () => done(null)))
+    return this.#waitInSimulatedTime((done) => this.#world.later(ms, () => done(null)))
   }
 
   until(condition: () => boolean, timeoutMs: number = clusterTimeoutMs): Promise<void> {
@@ -144,7 +144,7 @@ export class Cluster<Command, Query, Result, Answer>
         done(new KontikiError('TIMEOUT', 'notApplied', `${problem} ${this.#seedAndTime()}`))
       })
     }
-    return this.#wait(start)
+    return this.#waitInSimulatedTime(start)
   }
 
   async settle(): Promise<void> {
@@ -164,7 +164,7 @@ export class Cluster<Command, Query, Result, Answer>
     }
     await this.until(() => {
       const { leader } = this
-      return leader !== null && this.#haveSettled() && !this.#awaitsActivation(leader)
+      return leader !== null && this.#haveServersSettled() && !this.#awaitsActivation(leader)
     })
     for (const server of servers) server.look()
     this.#checkForFailure()
@@ -178,7 +178,7 @@ export class Cluster<Command, Query, Result, Answer>
       this.#world.client.fail('CLOSED', 'the cluster was closed')
       for (const { id } of this.#world.servers) this.#server(id).crash('kill')
       const closed = new KontikiError('CLOSED', 'notApplied', 'the cluster was closed')
-      for (const end of [...this.#waits]) end(closed)
+      for (const end of [...this.#pendingWaits]) end(closed)
     }
     for (const { closed } of this.#files.values()) await closed
   }
@@ -192,7 +192,7 @@ export class Cluster<Command, Query, Result, Answer>
     start: (world: TestCluster, time: SimulatedTime) => Result,
     end?: (error: Error) => void,
   ): Result {
-    if (end !== undefined) this.#waits.add(end)
+    if (end !== undefined) this.#pendingWaits.add(end)
     return start(this.#world, this.#time)
   }
 
@@ -223,7 +223,7 @@ export class Cluster<Command, Query, Result, Answer>
   }
 
   /** True if every server has applied its whole log, and all logs end at the same index. */
-  #haveSettled(): boolean {
+  #haveServersSettled(): boolean {
     const statuses = this.serverIds.map((id) => this.status(id))
     const [first] = statuses
     return statuses.every((status) => {
@@ -264,17 +264,17 @@ export class Cluster<Command, Query, Result, Answer>
     }
   }
 
-  #wait(start: (done: (error: Error | null) => void) => void): Promise<void> {
+  #waitInSimulatedTime(start: (done: (error: Error | null) => void) => void): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null) throw this.#failure
       if (this.#isClosed) throw new KontikiError('CLOSED', 'notApplied', 'the cluster was closed')
       const done = (error: Error | null): void => {
-        if (!this.#waits.delete(done)) return
+        if (!this.#pendingWaits.delete(done)) return
         this.#time.end()
         if (error === null) resolve()
         else reject(error)
       }
-      this.#waits.add(done)
+      this.#pendingWaits.add(done)
       this.#time.begin()
       start(done)
     })
@@ -290,7 +290,7 @@ export class Cluster<Command, Query, Result, Answer>
     if (failure === null || this.#failure !== null) return
     this.#failure = new ClusterError(failure.problem, this.seed, now, failure.cause)
     this.#world.client.fail('SERVER_FAILED', failure.problem)
-    for (const end of [...this.#waits]) end(this.#failure)
+    for (const end of [...this.#pendingWaits]) end(this.#failure)
   }
 
   #server(id: ServerId): TestCluster['servers'][number] {

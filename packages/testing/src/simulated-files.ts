@@ -11,10 +11,10 @@ import type { DiskPort, Done, Runner, StoredCommands } from 'kontiki/internal/st
 import type { CrashKind, SimHost } from './sim/index.ts'
 
 /** The contents of files, by their paths below a directory. */
-type Image = ReadonlyMap<string, Uint8Array>
+type DirectoryImage = ReadonlyMap<string, Uint8Array>
 
 /** The directories to delete if the process ends with an open cluster. */
-const directories = new Set<string>()
+const temporaryDirectories = new Set<string>()
 
 /** The free space that a batch of commands or a sync needs on the simulated disk. */
 const pageBytes = 4096
@@ -23,11 +23,11 @@ export class SimulatedFiles {
   /** Resolves when the files of all ended processes are closed and deleted. */
   closed: Promise<unknown> = Promise.resolve()
   readonly #disk: SimHost['disk']
-  /** The open databases. Null while the server is down: the files are then in `#written`. */
-  #open: { directory: string; states: DiskState[]; ending: AbortController } | null = null
-  #written: Image = new Map()
+  /** The open databases. Null while the server is down: the files are then in `#writtenFiles`. */
+  #openDatabases: { directory: string; states: DiskState[]; ending: AbortController } | null = null
+  #writtenFiles: DirectoryImage = new Map()
   /** The files as of the last sync. */
-  #durable: Image = new Map()
+  #durableFiles: DirectoryImage = new Map()
 
   constructor(disk: SimHost['disk']) {
     this.#disk = disk
@@ -36,15 +36,15 @@ export class SimulatedFiles {
   /** Opens the databases of a state machine. After an exception, call `close`. */
   open(machine: Runner, runtime: Runtime, adapt = (port: DiskPort): DiskPort => port): void {
     const ending = new AbortController()
-    const open = { directory: unpack(this.#written), states: [] as DiskState[], ending }
+    const open = { directory: unpackImage(this.#writtenFiles), states: [] as DiskState[], ending }
     const process = { runtime, ended: ending.signal, helperMs: () => this.#disk.syncMs() }
-    this.#open = open
+    this.#openDatabases = open
     for (const [name, runner] of machine.diskRunners() as Map<string, DefinedRunner>) {
       const directory = join(open.directory, name || 'main')
       mkdirSync(directory, { recursive: true })
       const state = openSimulated(runner, directory, process)
       open.states.push(state)
-      const port = adapt(this.#portOf(state, runtime, ending.signal))
+      const port = adapt(this.#diskPortOf(state, runtime, ending.signal))
       runner.open(port, state.stored() as StoredCommands)
       runner.opened(state)
     }
@@ -52,11 +52,11 @@ export class SimulatedFiles {
 
   /** Keeps the files as a crash leaves them. A power failure may undo all unsynced writes. */
   close(kind: CrashKind): void {
-    if (this.#open === null) return
-    const { directory, states, ending } = this.#open
+    if (this.#openDatabases === null) return
+    const { directory, states, ending } = this.#openDatabases
     const isUndone = kind === 'power' && this.#disk.random.chance(0.5)
-    this.#written = isUndone ? this.#durable : pack(directory)
-    this.#open = null
+    this.#writtenFiles = isUndone ? this.#durableFiles : packImage(directory)
+    this.#openDatabases = null
     ending.abort()
     const closings = [this.closed, ...states.map((state) => state.close())]
     this.closed = Promise.allSettled(closings).then(() => remove(directory))
@@ -64,30 +64,30 @@ export class SimulatedFiles {
 
   /** Throws if a database detects that its files were deleted. */
   check(): void {
-    for (const state of this.#open?.states ?? []) state.check?.()
+    for (const state of this.#openDatabases?.states ?? []) state.check?.()
   }
 
   /** Calls `action` with the paths of all files. Its changes survive a power failure. */
   change<Result>(action: (paths: readonly string[]) => Result): Result {
-    const directory = this.#open?.directory ?? unpack(this.#written)
-    const result = action(namesIn(directory).map((name) => join(directory, name)))
-    this.#written = this.#durable = pack(directory)
-    if (this.#open === null) remove(directory)
+    const directory = this.#openDatabases?.directory ?? unpackImage(this.#writtenFiles)
+    const result = action(fileNamesIn(directory).map((name) => join(directory, name)))
+    this.#writtenFiles = this.#durableFiles = packImage(directory)
+    if (this.#openDatabases === null) remove(directory)
     return result
   }
 
-  #portOf(state: DiskState, runtime: Runtime, ended: AbortSignal): DiskPort {
+  #diskPortOf(state: DiskState, runtime: Runtime, ended: AbortSignal): DiskPort {
     const disk = this.#disk
     // Delivers a result as an event of the simulated process, which may be paused or dead.
     const inProcess = <Value>(done: Done<Value>, isSync = false): Done<Value> => {
       return (end) => {
-        if (ended.aborted || this.#open === null) return
-        if (isSync && 'value' in end) this.#durable = pack(this.#open.directory)
+        if (ended.aborted || this.#openDatabases === null) return
+        if (isSync && 'value' in end) this.#durableFiles = packImage(this.#openDatabases.directory)
         runtime.soon(() => done(end))
       }
     }
     const fails = (done: Done<never>): boolean => {
-      const code = disk.lacks(pageBytes) ? 'ENOSPC' : disk.takeFailure() ? 'EIO' : null
+      const code = disk.lacksSpaceFor(pageBytes) ? 'ENOSPC' : disk.takeFailure() ? 'EIO' : null
       if (code !== null) done({ error: disk.error(code, 'in the database') })
       return code !== null
     }
@@ -108,20 +108,20 @@ export class SimulatedFiles {
 }
 
 /** Lists the files, except those of shared memory, which SQLite rebuilds from its WAL. */
-function namesIn(directory: string): string[] {
+function fileNamesIn(directory: string): string[] {
   const names = readdirSync(directory).flatMap((folder) => {
     return readdirSync(join(directory, folder)).map((name) => join(folder, name))
   })
   return names.filter((name) => !name.endsWith('-shm')).sort()
 }
 
-function pack(directory: string): Image {
-  return new Map(namesIn(directory).map((name) => [name, readFileSync(join(directory, name))]))
+function packImage(directory: string): DirectoryImage {
+  return new Map(fileNamesIn(directory).map((name) => [name, readFileSync(join(directory, name))]))
 }
 
-function unpack(image: Image): string {
+function unpackImage(image: DirectoryImage): string {
   const directory = mkdtempSync(join(tmpdir(), 'kontiki-simulated-'))
-  if (directories.add(directory).size === 1) process.on('exit', removeAll)
+  if (temporaryDirectories.add(directory).size === 1) process.on('exit', removeAll)
   for (const [name, bytes] of image) {
     mkdirSync(dirname(join(directory, name)), { recursive: true })
     writeFileSync(join(directory, name), bytes)
@@ -130,8 +130,8 @@ function unpack(image: Image): string {
 }
 
 function remove(directory: string): void {
-  directories.delete(directory)
-  if (directories.size === 0) process.off('exit', removeAll)
+  temporaryDirectories.delete(directory)
+  if (temporaryDirectories.size === 0) process.off('exit', removeAll)
   try {
     rmSync(directory, { recursive: true, force: true })
   } catch {
@@ -140,5 +140,5 @@ function remove(directory: string): void {
 }
 
 function removeAll(): void {
-  for (const directory of directories) remove(directory)
+  for (const directory of temporaryDirectories) remove(directory)
 }

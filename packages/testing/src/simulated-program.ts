@@ -29,10 +29,10 @@ import {
 import type { ClusterProcess, CrashKind, SimConnections, TestCluster } from './sim/index.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 
-type Waits = Pick<SimulatedTime, 'begin' | 'end'>
+type WaitTracker = Pick<SimulatedTime, 'begin' | 'end'>
 
 /** For a process whose waits do not decide whether simulated time passes. */
-export const background: Waits = { begin: () => {}, end: () => {} }
+export const background: WaitTracker = { begin: () => {}, end: () => {} }
 
 /** The parts of a simulation that a simulated program uses. */
 export interface ProgramWorld {
@@ -54,12 +54,12 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   /** How far this process's wall clock is ahead of the simulation's wall clock. */
   aheadMs = 0
   readonly #world: ProgramWorld
-  readonly #time: Waits
+  readonly #time: WaitTracker
   readonly #random: Random
-  readonly #waits = new Set<() => boolean>()
-  #turn = { at: -1, calls: 0, next: null as Promise<void> | null }
+  readonly #pendingWaits = new Set<() => boolean>()
+  #callsInTurn = { at: -1, calls: 0, next: null as Promise<void> | null }
 
-  constructor(world: ProgramWorld, time: Waits, process: ClusterProcess) {
+  constructor(world: ProgramWorld, time: WaitTracker, process: ClusterProcess) {
     this.process = process
     this.#world = world
     this.#time = time
@@ -77,7 +77,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   crash(kind: CrashKind = 'kill'): void {
     this.process.isGone = true
     this.#world.connections.ended(this.process, kind)
-    for (const end of this.#waits) end()
+    for (const end of this.#pendingWaits) end()
   }
 
   now(): number {
@@ -112,10 +112,10 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly pace = (): Promise<void> | null => {
     if (this.process.isGone) return realClock.pace?.() ?? null
     const now = this.now()
-    if (this.#turn.at !== now) this.#turn = { at: now, calls: 0, next: null }
-    if (++this.#turn.calls <= callsPerTurn) return null
-    this.#turn.next ??= sleep(this, 1)
-    return this.#turn.next
+    if (this.#callsInTurn.at !== now) this.#callsInTurn = { at: now, calls: 0, next: null }
+    if (++this.#callsInTurn.calls <= callsPerTurn) return null
+    this.#callsInTurn.next ??= sleep(this, 1)
+    return this.#callsInTurn.next
   }
 
   /** Returns the clock and the default timeout for the calls of a state machine. */
@@ -143,13 +143,13 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   protected beginWait(isBackground = false): () => boolean {
     if (this.process.isGone) return () => false
     const end = (): boolean => {
-      if (!this.#waits.delete(end)) return false
+      if (!this.#pendingWaits.delete(end)) return false
       // A background wait was not counted. Count it now, so that its end pauses time for a turn.
       if (isBackground) this.#time.begin()
       this.#time.end()
       return !this.process.isGone
     }
-    this.#waits.add(end)
+    this.#pendingWaits.add(end)
     if (!isBackground) this.#time.begin()
     return end
   }
@@ -161,7 +161,7 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
   readonly #operations: Operations<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
   /** Starts a program that connects to the servers of a test cluster. */
-  static connect(world: TestCluster, time: Waits, name: string): SimulatedProgram {
+  static connect(world: TestCluster, time: WaitTracker, name: string): SimulatedProgram {
     const process = world.makeProcess(name)
     return new SimulatedProgram(world, time, process, () =>
       world.makeClient(process, { requestBytesMax }),
@@ -170,7 +170,7 @@ export class SimulatedProgram extends ProcessRuntime implements WatchingClient {
 
   constructor(
     world: ProgramWorld,
-    time: Waits,
+    time: WaitTracker,
     process: ClusterProcess,
     openCore: () => ClientCore,
   ) {

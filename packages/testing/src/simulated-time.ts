@@ -10,19 +10,19 @@ import { setImmediate } from 'node:timers'
 /** The real event loop gets a turn after this many events, so that tests can time out. */
 const eventsAtOnceMax = 5000
 
-const neverNotified = new Int32Array(new SharedArrayBuffer(4))
+const sleepBuffer = new Int32Array(new SharedArrayBuffer(4))
 
 /** Whether a file system request is pending. If so, sleeps briefly to avoid a busy wait. */
 export function isUsingFiles(): boolean {
   const isUsing = process.getActiveResourcesInfo().some((kind) => /^FSReq|CloseReq$/.test(kind))
-  if (isUsing) Atomics.wait(neverNotified, 0, 0, 0.05)
+  if (isUsing) Atomics.wait(sleepBuffer, 0, 0, 0.05)
   return isUsing
 }
 
 export class SimulatedTime {
   /** If true, each event waits until the previous event's promises and file operations settle. */
   hasFiles = false
-  readonly #step: () => void
+  readonly #runNextEvent: () => void
   readonly #afterEventCallbacks = new Set<() => void>()
   #pendingWaits = 0
   #interruptions = 0
@@ -30,7 +30,7 @@ export class SimulatedTime {
 
   /** `step` executes the next event. If there are no more events, it must end all waits. */
   constructor(step: () => void) {
-    this.#step = step
+    this.#runNextEvent = step
   }
 
   /**
@@ -68,7 +68,7 @@ export class SimulatedTime {
     const eventsMax = this.hasFiles ? Number(!isUsingFiles()) : eventsAtOnceMax
     for (let events = 0; events < eventsMax; events++) {
       if (this.#pendingWaits === 0 || this.#interruptions !== before) break
-      this.#step()
+      this.#runNextEvent()
       for (const look of [...this.#afterEventCallbacks]) look()
     }
     if (this.#pendingWaits > 0) setImmediate(() => this.#advance())

@@ -82,9 +82,9 @@ export class StoreSimulation {
   /** The additional state machines of each started server, keyed by the server's state machine. */
   readonly #programs = new WeakMap<object, SimulatedMachines | undefined>()
   /** A client of each database. */
-  #databases: readonly Database[] = []
+  #databaseClients: readonly Database[] = []
   readonly #failedMigrations = new Map<ServerId, SqlError>()
-  #ended: Error | null = null
+  #endError: Error | null = null
 
   constructor(settings: StoreClusterSettings & Partial<StoreMachinesSettings<SimulatedMachines>>) {
     const {
@@ -151,7 +151,7 @@ export class StoreSimulation {
       const client = SimulatedProgram.connect(world, time, 'client')
       this.#connections.push(new SimulatedConnection(client))
       const { machines } = client.addMachines({}, client, Object.fromEntries(databases), timeoutMs)
-      this.#databases = Object.values(machines) as Database[]
+      this.#databaseClients = Object.values(machines) as Database[]
     }
     return (name, values = jsonCodec()) => this.#connect(world, time, name, values)
   }
@@ -161,13 +161,13 @@ export class StoreSimulation {
     // In the middle of a deploy, a new database has no contents yet.
     const unlessInactive = (error: { code?: string }) =>
       error.code === 'NOT_ACTIVE' || Promise.reject(error)
-    for (const db of this.#databases) await db.compare().catch(unlessInactive)
+    for (const db of this.#databaseClients) await db.compare().catch(unlessInactive)
     for (const error of this.#failedMigrations.values()) throw error
   }
 
   /** Ends all clients, because the cluster was closed or has failed. */
   end(error: Error): void {
-    this.#ended ??= error
+    this.#endError ??= error
     for (const connection of this.#connections) connection.end(error.message)
   }
 
@@ -177,7 +177,7 @@ export class StoreSimulation {
     name: string,
     values: Codec<Value>,
   ): SimulatedStore<Value> {
-    if (this.#ended !== null) throw this.#ended
+    if (this.#endError !== null) throw this.#endError
     checkName('name', name)
     if (world.clientHosts.includes(name) || world.server(name) !== null) {
       throw new OptionError('name', `must differ from those of servers and clients; it is ${name}`)

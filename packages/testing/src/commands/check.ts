@@ -120,7 +120,11 @@ export function checkCommand(world: CheckIo = processIo): Command {
       'limit of steps for each file; when it is reached, the verdict is unknown',
       wholeNumber(1, stepsLimit),
     )
-    .option('--html <out>', 'write an HTML page that shows the history (one file only)', pagePath)
+    .option(
+      '--html <out>',
+      'write an HTML page that shows the history (one file only)',
+      parsePagePath,
+    )
     .addHelpText(
       'after',
       '\nExit status: 0 ok, 1 illegal, 2 unknown (the worst of several files);\n' +
@@ -158,7 +162,7 @@ class VerdictCommand extends Command {
   }
 }
 
-function pagePath(path: string): string {
+function parsePagePath(path: string): string {
   if (path === '') throw new InvalidArgumentError('It must be the path of a file.')
   return path
 }
@@ -245,10 +249,10 @@ function checkFile(
   const result = check(model, history, {
     stepsMax: steps ?? Number.POSITIVE_INFINITY,
     memoryBytesMax: budgetMegabytes * bytesPerMegabyte,
-    shouldStop: stopAfter(budgetSeconds),
+    shouldStop: deadlineCheck(budgetSeconds),
   })
   // The diagnosis has the same time limit again: a verdict without its reason is of little use.
-  const diagnosis = diagnose(model, result, { shouldStop: stopAfter(budgetSeconds) })
+  const diagnosis = diagnose(model, result, { shouldStop: deadlineCheck(budgetSeconds) })
   const counts = [
     counted(history.operations.length, 'operation'),
     counted(result.partitions.length, 'partition'),
@@ -286,10 +290,10 @@ function writePage(path: string, page: string): void {
 const formatNames = ['json', 'jepsen', 'kv'] as const
 type FormatName = (typeof formatNames)[number]
 
-type ModelName = keyof typeof readers
+type ModelName = keyof typeof readersByModel
 
 /** Readers of the format `json`. */
-const readers = {
+const readersByModel = {
   register: readerOf(registerModel, registerCodec),
   'cas-register': readerOf(casRegisterModel, casRegisterCodec),
   kv: readerOf(keyValueModel, keyValueCodec),
@@ -299,7 +303,7 @@ const readers = {
   'growing-command-log': readerOf(commandLogModel('growing'), commandLogCodec),
 }
 
-const modelNames: readonly ModelName[] = Object.keys(readers) as ModelName[]
+const modelNames: readonly ModelName[] = Object.keys(readersByModel) as ModelName[]
 
 function readerOf<State, Input, Output>(
   model: Model<State, Input, Output>,
@@ -331,7 +335,7 @@ function readHistory(text: string, format: FormatName, model: ModelName | null):
     case 'kv':
       return { model: keyValueModel, history: parseKvLines(text) }
     default:
-      return readers[model ?? modelFromHeader(text)](text)
+      return readersByModel[model ?? modelFromHeader(text)](text)
   }
 }
 
@@ -361,7 +365,7 @@ function modelFromHeader(text: string): ModelName {
   throw new HistoryFormatError(1, problem)
 }
 
-function stopAfter(seconds: number): () => boolean {
+function deadlineCheck(seconds: number): () => boolean {
   const end = performance.now() + seconds * 1000
   return () => performance.now() >= end
 }

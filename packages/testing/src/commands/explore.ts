@@ -7,7 +7,7 @@ import { defaultScope, type Exploration, explore, type Scope } from '../sim/inde
  * The option for each bound: its flag, its description, its least and its largest value. A search
  * beyond the largest values would never finish.
  */
-const bounds: Readonly<Record<keyof Scope, readonly [string, string, number, number]>> = {
+const scopeOptions: Readonly<Record<keyof Scope, readonly [string, string, number, number]>> = {
   servers: ['--servers', 'number of servers', 1, 5],
   terms: ['--terms', 'highest term', 1, 6],
   candidates: ['--candidates', 'number of servers that may start elections', 1, 5],
@@ -28,7 +28,7 @@ export function exploreCommand(): Command {
         'guarantees of Raft in each state. Exit status: 0 if none is broken, 1 if one is (the ' +
         'steps are printed), 3 if the search stopped at --states-max.',
     )
-  for (const [name, [flag, what, least, most]] of Object.entries(bounds)) {
+  for (const [name, [flag, what, least, most]] of Object.entries(scopeOptions)) {
     const byDefault = defaultScope[name as keyof Scope]
     command.option(`${flag} <n>`, what, wholeNumber(least, most), byDefault)
   }
@@ -40,12 +40,14 @@ export function exploreCommand(): Command {
       const result = explore(scope, process.stderr.isTTY ? showProgress : undefined)
       const seconds = (performance.now() - startedAt) / 1000
       if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
-      console.log(json ? JSON.stringify({ scope, seconds, ...result }) : report(result, seconds))
-      process.exitCode = statusOf(result)
+      console.log(
+        json ? JSON.stringify({ scope, seconds, ...result }) : formatReport(result, seconds),
+      )
+      process.exitCode = exitStatusOf(result)
     })
 }
 
-function statusOf({ breach, isExhausted }: Exploration): number {
+function exitStatusOf({ breach, isExhausted }: Exploration): number {
   if (breach !== null) return 1
   return isExhausted ? 0 : 3
 }
@@ -58,7 +60,7 @@ function formatMissProbability({ missProbability }: Exploration): string {
   return missProbability.toExponential(0)
 }
 
-function report(result: Exploration, seconds: number): string {
+function formatReport(result: Exploration, seconds: number): string {
   const { states, transitions, depth, localStates, messages, breach } = result
   const number = (value: number) => value.toLocaleString('en')
   const lines = [

@@ -54,7 +54,7 @@ function logLine(line: string): void {
   complain('kontiki maelstrom', line)
 }
 
-function fatal(error: Error): void {
+function exitWithError(error: Error): void {
   logLine(error.message)
   process.exit(1)
 }
@@ -80,8 +80,8 @@ type Member = KontikiReplica<Uint8Array, Uint8Array, Uint8Array>
 class MaelstromNode {
   readonly #flags: MaelstromFlags
   #member: Member | null = null
-  #deliver: (message: Uint8Array) => void = () => {}
-  #lastId = 0
+  #deliverToMember: (message: Uint8Array) => void = () => {}
+  #lastMessageId = 0
 
   constructor(given: MaelstromFlags) {
     this.#flags = given
@@ -91,9 +91,12 @@ class MaelstromNode {
     const { type, data } = message.body
     if (type === 'init') this.#reply(message, await this.#init(message.body))
     else if (this.#member === null) {
-      this.#reply(message, refused('temporarilyUnavailable', 'this node has not received init yet'))
-    } else if (type === 'raft') this.#deliver(Buffer.from(String(data), 'base64'))
-    else void serve(this.#member, message.body).then((reply) => this.#reply(message, reply))
+      this.#reply(
+        message,
+        errorReply('temporarilyUnavailable', 'this node has not received init yet'),
+      )
+    } else if (type === 'raft') this.#deliverToMember(Buffer.from(String(data), 'base64'))
+    else void serveRequest(this.#member, message.body).then((reply) => this.#reply(message, reply))
   }
 
   async #init({ node_id: id, node_ids: voters }: Body): Promise<Body> {
@@ -112,7 +115,7 @@ class MaelstromNode {
             this.#send(to, { type: 'raft', data: Buffer.from(bytes).toString('base64') })
           },
           listen: (receive) => {
-            this.#deliver = receive
+            this.#deliverToMember = receive
           },
         },
         timeoutMs,
@@ -124,9 +127,9 @@ class MaelstromNode {
       })
     } catch (error) {
       const problem = 'init needs node_id, and node_ids that contain it'
-      return refused('malformedRequest', `${problem}: ${(error as Error).message}`)
+      return errorReply('malformedRequest', `${problem}: ${(error as Error).message}`)
     }
-    this.#member.on('error', fatal)
+    this.#member.on('error', exitWithError)
     this.#member.on('warning', ({ text }) => logLine(text))
     logLine(`node ${id} of ${(voters as string[]).join(', ')}`)
     return { type: 'init_ok' }
@@ -138,20 +141,20 @@ class MaelstromNode {
   }
 
   #send(dest: string, body: Body): void {
-    this.#lastId += 1
+    this.#lastMessageId += 1
     const src = this.#member?.id ?? dest
-    console.log(JSON.stringify({ src, dest, body: { ...body, msg_id: this.#lastId } }))
+    console.log(JSON.stringify({ src, dest, body: { ...body, msg_id: this.#lastMessageId } }))
   }
 }
 
-async function serve(member: Member, body: Body): Promise<Body> {
+async function serveRequest(member: Member, body: Body): Promise<Body> {
   const request = readRequest(body)
   if (request.type === 'error') return request
   const { kind, bytes } = request
   return (kind === 'query' ? member.query(bytes) : member.propose(bytes)).then(
     (response) => replyTo(request, response),
     ({ outcome, message }: KontikiError) => {
-      return refused(outcome === 'notApplied' ? 'temporarilyUnavailable' : 'timeout', message)
+      return errorReply(outcome === 'notApplied' ? 'temporarilyUnavailable' : 'timeout', message)
     },
   )
 }
@@ -222,23 +225,23 @@ export interface LinKvRequest {
   readonly bytes: Uint8Array
 }
 
-export function readRequest(body: Body): LinKvRequest | Refused {
+export function readRequest(body: Body): LinKvRequest | ErrorReply {
   const { type } = body
   if (type !== 'read' && type !== 'write' && type !== 'cas') {
-    return refused('notSupported', `the lin-kv workload has no operation ${type}`)
+    return errorReply('notSupported', `the lin-kv workload has no operation ${type}`)
   }
   const needed = { read: ['key'], write: ['key', 'value'], cas: ['key', 'from', 'to'] }[type]
   const missing = needed.find((field) => body[field] === undefined)
-  if (missing !== undefined) return refused('malformedRequest', `${type} needs a ${missing}`)
+  if (missing !== undefined) return errorReply('malformedRequest', `${type} needs a ${missing}`)
   const key = JSON.stringify(body.key)
   const keys = { kind: 'key', key: utf8Encode(key) } as const
   const read = { ...wholeRange, keys }
   if (type === 'read') return { kind: 'query', type, key, bytes: encodeStoreRequest(read) }
   const conditions: Condition[] = []
   if (type === 'cas') {
-    conditions.push({ keys, comparison: 'equal', target: 'value', operand: json(body.from) })
+    conditions.push({ keys, comparison: 'equal', target: 'value', operand: encodeJson(body.from) })
   }
-  const value = json(type === 'cas' ? body.to : body.value)
+  const value = encodeJson(type === 'cas' ? body.to : body.value)
   const put = { kind: 'put', key: keys.key, value, leaseId: 0n, withPrevious: false } as const
   const change = { kind: 'transaction', conditions, success: [put], failure: [read] } as const
   return { kind: 'command', type, key, bytes: encodeStoreRequest(change) }
@@ -249,22 +252,22 @@ function replyTo({ type, key }: LinKvRequest, response: Uint8Array): Body {
   const result = decodeStoreResult(response)
   if (result?.kind === 'transaction' && result.succeeded) return { type: `${type}_ok` }
   const found = result?.kind === 'transaction' ? result.results[0] : result
-  if (found?.kind !== 'range') return refused('malformedRequest', `the answer is ${found?.kind}`)
+  if (found?.kind !== 'range') return errorReply('malformedRequest', `the answer is ${found?.kind}`)
   const [entry] = found.entries
-  if (entry === undefined) return refused('keyDoesNotExist', `there is no key ${key}`)
+  if (entry === undefined) return errorReply('keyDoesNotExist', `there is no key ${key}`)
   if (type !== 'read') {
-    return refused('preconditionFailed', `the value of ${key} is not the expected one`)
+    return errorReply('preconditionFailed', `the value of ${key} is not the expected one`)
   }
   const value: unknown = JSON.parse(utf8Decode(entry.value) ?? 'null')
   return { type: 'read_ok', value }
 }
 
-type Refused = Body & { readonly type: 'error' }
+type ErrorReply = Body & { readonly type: 'error' }
 
-function refused(error: ErrorName, text: string): Refused {
+function errorReply(error: ErrorName, text: string): ErrorReply {
   return { type: 'error', code: errorCodes[error], text }
 }
 
-function json(value: unknown): Uint8Array {
+function encodeJson(value: unknown): Uint8Array {
   return utf8Encode(JSON.stringify(value))
 }

@@ -23,7 +23,7 @@ export function scenarioCommand(): Command {
       const { text, problem, failed } = performScenario(file)
       console.log(narrate({ file, text }, paintFor(process.stdout)).join('\n').trimEnd())
       if (update && !failed) {
-        record(file, text)
+        writeRecording(file, text)
         return
       }
       if (problem === null) return
@@ -33,7 +33,7 @@ export function scenarioCommand(): Command {
     })
 }
 
-function record(file: string, text: string): void {
+function writeRecording(file: string, text: string): void {
   try {
     writeFileSync(file, text)
   } catch (error) {
@@ -63,7 +63,8 @@ export function performScenario(
     throw new Error(`${file} has no commands; see docs/internals/scenarios.md`)
   }
   const { text, failure } = runScenario(scenario)
-  if (failure === null) return { file, text, problem: difference(scenario, text), failed: false }
+  if (failure === null)
+    return { file, text, problem: describeFirstDifference(scenario, text), failed: false }
   // Rerun without the recorded output, so that paragraphs that did not run show no stale output.
   const unrecorded = scenario.blocks.map((block) => ({ ...block, expected: null }))
   const upToFailure = runScenario({ ...scenario, blocks: unrecorded }).text
@@ -82,7 +83,7 @@ function readScenario(path: string): string {
  * Describes the first difference between the recorded and the current output, or returns null. A
  * last paragraph without `----` has no recorded output yet.
  */
-function difference({ file, text, blocks }: Scenario, now: string): string | null {
+function describeFirstDifference({ file, text, blocks }: Scenario, now: string): string | null {
   const recorded = text.trimEnd()
   if (now.trimEnd() === recorded) return null
   if (blocks.at(-1)?.expected === null && now.startsWith(recorded)) return null
@@ -112,7 +113,7 @@ function sourceLine(line: string, paint: Paint): string {
   return paint('dim', `> ${line}`)
 }
 
-const margin = '    '
+const outputIndent = '    '
 
 /** Indents the continuation lines of a long result, so that they start after the server's name. */
 const hangingIndent = '     '
@@ -120,19 +121,19 @@ const hangingIndent = '     '
 function singleColumn({ expected }: Block): string[] {
   return [...(expected?.values() ?? [])]
     .flat()
-    .flatMap((line) => wrapped(`${margin}${line}`, outputWidth, margin + hangingIndent))
+    .flatMap((line) => wrapped(`${outputIndent}${line}`, outputWidth, outputIndent + hangingIndent))
 }
 
 /** Shows ALPO and Raft in two columns of the same width. */
 function sideBySide({ expected }: Block, paint: Paint): string[] {
   const between = '  |  '
-  const width = Math.floor((outputWidth - margin.length - between.length) / 2)
+  const width = Math.floor((outputWidth - outputIndent.length - between.length) / 2)
   const [left, right] = (['alpo', 'raft'] as const).map((protocol) =>
     (expected?.get(protocol) ?? []).flatMap((line) => wrapped(line, width, hangingIndent)),
   ) as [string[], string[]]
   if (left.length + right.length === 0) return []
   const row = (a: string, b: string): string =>
-    `${margin}${a.padEnd(width)}${between}${b}`.trimEnd()
+    `${outputIndent}${a.padEnd(width)}${between}${b}`.trimEnd()
   const rows = Array.from({ length: Math.max(left.length, right.length) }, (_, i) =>
     row(left[i] ?? '', right[i] ?? ''),
   )

@@ -12,7 +12,7 @@ import { counted } from 'kontiki/internal/base/counted.js'
 import { parseDuration } from 'kontiki/internal/base/quantities.js'
 import { missingDriver, runWithPrograms } from '../programs/index.ts'
 import {
-  addedRuns,
+  extraSimulations,
   type FaultKind,
   faultNames,
   isFaultKind,
@@ -97,8 +97,8 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
         'clients with sessions and reads, or only commands as in the course (default: random)',
       ).choices(['sessions', 'commands']),
     )
-    .option('--minutes <minutes>', 'simulated time with faults for each seed', minutesOf, 0.5)
-    .option('--faults <list>', 'cause only these kinds of faults, or none', faultsOf)
+    .option('--minutes <minutes>', 'simulated time with faults for each seed', parseMinutes, 0.5)
+    .option('--faults <list>', 'cause only these kinds of faults, or none', parseFaults)
     .option(
       '--members',
       'test only membership and admission (default: in addition, for every fifth seed)',
@@ -126,10 +126,10 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
       checkOptions(options, alpo, command)
       process.exitCode = (await simulate(options, alpo)) ? 0 : 1
     })
-  return alpo === null ? command : withProtocols(command)
+  return alpo === null ? command : addProtocolOptions(command)
 }
 
-function withProtocols(command: Command): Command {
+function addProtocolOptions(command: Command): Command {
   return command
     .addOption(
       new Option('--protocol <name>', 'raft, or its faulty predecessor alpo (course/alpo.md)')
@@ -169,13 +169,13 @@ function checkForAlpo(
   if (jobs > 1) command.error('error: --jobs cannot be used with --protocol alpo')
 }
 
-function minutesOf(text: string): number {
+function parseMinutes(text: string): number {
   const minutes = Number(text) || (parseDuration(text, 60_000) ?? 0) / 60_000
   if (minutes >= 0.001 && minutes <= 1440) return minutes
   throw new InvalidArgumentError('It must be a number of minutes from 0.001 to 1440.')
 }
 
-function faultsOf(text: string): FaultKind[] {
+function parseFaults(text: string): FaultKind[] {
   if (text === 'none') return []
   return text.split(',').map((name) => {
     if (isFaultKind(name)) return name
@@ -202,14 +202,14 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
   const startedAt = performance.now()
   const seconds = (): number => (performance.now() - startedAt) / 1000
   if (alpo !== null && options.protocol === 'alpo') {
-    return alpo.simulate(seedsOf(options, seconds), overrides, options)
+    return alpo.simulate(seedsToRun(options, seconds), overrides, options)
   }
   const failed =
     options.jobs > 1
       ? await runInThreads(options, overrides, summary, seconds)
       : await runInThisThread(options, overrides, summary, seconds)
   if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
-  report(summary, failed, seconds(), options)
+  printReport(summary, failed, seconds(), options)
   return failed === null
 }
 
@@ -220,11 +220,11 @@ async function runInThisThread(
   summary: Summary,
   seconds: () => number,
 ): Promise<RunResult | null> {
-  for (const seed of seedsOf(options, seconds)) {
-    const result = await run(seed, overrides, options)
+  for (const seed of seedsToRun(options, seconds)) {
+    const result = await runAndTraceSeed(seed, overrides, options)
     summary.add(result)
     if (result.failure !== null) return result
-    progress(summary, seconds())
+    showProgress(summary, seconds())
   }
   return null
 }
@@ -239,7 +239,7 @@ async function runInThreads(
   summary: Summary,
   seconds: () => number,
 ): Promise<RunResult | null> {
-  const seeds = seedsOf(options, seconds)
+  const seeds = seedsToRun(options, seconds)
   let failedSeed = Number.POSITIVE_INFINITY
   const program = new URL('./sim-worker.js', import.meta.url)
   const workers = Array.from({ length: options.jobs }, () => {
@@ -251,7 +251,7 @@ async function runInThreads(
       worker.postMessage(next.value)
       const report = await nextReport(worker)
       summary.addCounts(report)
-      progress(summary, seconds())
+      showProgress(summary, seconds())
       if (report.hasFailed) failedSeed = Math.min(failedSeed, next.value)
       if (failedSeed !== Number.POSITIVE_INFINITY) break
     }
@@ -272,7 +272,7 @@ function freshSeed(): number {
   return Date.now() % 2 ** 30
 }
 
-function* seedsOf(options: SimOptions, seconds: () => number): Generator<number> {
+function* seedsToRun(options: SimOptions, seconds: () => number): Generator<number> {
   const { seed, from, seeds, soak } = options
   if (seed !== undefined) {
     yield seed
@@ -283,7 +283,7 @@ function* seedsOf(options: SimOptions, seconds: () => number): Generator<number>
   }
 }
 
-async function run(
+async function runAndTraceSeed(
   seed: number,
   overrides: Overrides,
   { trace, json }: SimOptions,
@@ -295,18 +295,19 @@ async function run(
     isFirst = false
     console.log(traceLine(event))
   })
-  for (const name of addedRuns) for (const line of result[name]?.told ?? []) console.log(line)
+  for (const name of extraSimulations)
+    for (const line of result[name]?.told ?? []) console.log(line)
   return result
 }
 
-function progress(summary: Summary, seconds: number): void {
+function showProgress(summary: Summary, seconds: number): void {
   if (!process.stderr.isTTY) return
   const hours = (summary.clusterMs / 3_600_000).toFixed(2)
   const seeds = counted(summary.seeds, 'seed')
   process.stderr.write(`\r${seeds}, ${hours} cluster hours, ${seconds.toFixed(0)} s`)
 }
 
-function report(
+function printReport(
   summary: Summary,
   failed: RunResult | null,
   seconds: number,
@@ -314,7 +315,7 @@ function report(
 ): void {
   const sqlLeftOut = missingDriver()
   if (json === undefined) {
-    if (failed !== null) console.log(`${tellStory(failed, commit())}\n`)
+    if (failed !== null) console.log(`${tellStory(failed, gitCommit())}\n`)
     for (const line of summary.lines(seconds)) console.log(line)
     if (sqlLeftOut !== null) console.log(`skipped    SQL (${sqlLeftOut})`)
     console.log(failed === null ? 'passed' : `FAILED at seed ${failed.seed}`)
@@ -324,13 +325,13 @@ function report(
   const failure =
     failed === null
       ? null
-      : { seed: failed.seed, ...failed.failure, replay: replayCommand(failed), commit: commit() }
+      : { seed: failed.seed, ...failed.failure, replay: replayCommand(failed), commit: gitCommit() }
   const hit = { hit: marks.hitNames, missed: marks.missedNames }
   console.log(JSON.stringify({ seconds, ...counts, marks: hit, sqlLeftOut, failure }))
 }
 
 /** Returns the commit that is checked out in this program's directory, or null if there is none. */
-function commit(): string | null {
+function gitCommit(): string | null {
   const directory = new URL('.', import.meta.url)
   const git = spawnSync('git', ['rev-parse', '--short', 'HEAD'], { cwd: directory })
   return git.status === 0 ? git.stdout.toString().trim() : null

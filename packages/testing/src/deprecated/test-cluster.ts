@@ -52,17 +52,17 @@ export class TestCluster extends sim.TestCluster {
         return cluster.now
       },
       get nextTime() {
-        return cluster.agenda.nextTime
+        return cluster.eventQueue.nextTime
       },
       get size() {
-        return cluster.agenda.size
+        return cluster.eventQueue.size
       },
       target: null,
       what: 0,
       payload: null,
       push: (time, target, what, payload) => cluster.at(time, () => target.happen(what, payload)),
       next() {
-        const event = cluster.agenda.pop()
+        const event = cluster.eventQueue.pop()
         if (event === undefined) return false
         cluster.now = event.time
         this.target = cluster

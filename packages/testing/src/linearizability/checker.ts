@@ -86,7 +86,7 @@ const initialStepsPerTurn = 4096
 /** Steps between two calls of shouldStop: a few milliseconds. */
 const stepsPerSliceMax = 16_384
 
-interface Task<State, Input, Output> {
+interface PartitionTask<State, Input, Output> {
   readonly key: string
   readonly operations: readonly RecordedOperation<Input, Output>[]
   readonly search: Search<State, Input, Output>
@@ -94,11 +94,11 @@ interface Task<State, Input, Output> {
 }
 
 class HistoryCheck<State, Input, Output> {
-  readonly #tasks: Task<State, Input, Output>[]
+  readonly #tasks: PartitionTask<State, Input, Output>[]
   readonly #shouldStop: () => boolean
   #stepsLeft: number
   #stepsTaken = 0
-  #exhausted: Exhausted | null = null
+  #exhaustedLimit: Exhausted | null = null
   #isIllegal = false
 
   constructor(
@@ -134,10 +134,10 @@ class HistoryCheck<State, Input, Output> {
   }
 
   #isDecided(): boolean {
-    return this.#isIllegal || this.#exhausted === 'steps' || this.#exhausted === 'stopped'
+    return this.#isIllegal || this.#exhaustedLimit === 'steps' || this.#exhaustedLimit === 'stopped'
   }
 
-  #runTask(task: Task<State, Input, Output>, share: number): void {
+  #runTask(task: PartitionTask<State, Input, Output>, share: number): void {
     let left = share
     while (left > 0 && task.status === 'paused') {
       const slice = Math.min(left, stepsPerSliceMax, this.#stepsLeft)
@@ -147,11 +147,11 @@ class HistoryCheck<State, Input, Output> {
       left -= slice
       this.#stepsLeft -= taken
       this.#stepsTaken += taken
-      if (task.status === 'full') this.#exhausted = 'memory'
+      if (task.status === 'full') this.#exhaustedLimit = 'memory'
       if (task.status === 'illegal') this.#isIllegal = true
       if (task.status !== 'paused') task.search.release()
-      else if (this.#stepsLeft <= 0) this.#exhausted = 'steps'
-      else if (this.#shouldStop()) this.#exhausted = 'stopped'
+      else if (this.#stepsLeft <= 0) this.#exhaustedLimit = 'steps'
+      else if (this.#shouldStop()) this.#exhaustedLimit = 'stopped'
       if (this.#isDecided()) return
     }
   }
@@ -162,7 +162,7 @@ class HistoryCheck<State, Input, Output> {
     const verdict = illegal ? 'illegal' : ok ? 'ok' : 'unknown'
     return {
       verdict,
-      exhausted: verdict === 'unknown' ? this.#exhausted : null,
+      exhausted: verdict === 'unknown' ? this.#exhaustedLimit : null,
       steps: this.#stepsTaken,
       partitions: this.#tasks.map((task) => partitionResult(task, illegal)),
     }
@@ -170,7 +170,7 @@ class HistoryCheck<State, Input, Output> {
 }
 
 function partitionResult<State, Input, Output>(
-  task: Task<State, Input, Output>,
+  task: PartitionTask<State, Input, Output>,
   isOtherIllegal: boolean,
 ): PartitionResult<State, Input, Output> {
   const { key, operations, search, status } = task

@@ -27,7 +27,7 @@ interface Event {
 }
 
 /** The parsing functions in which the two formats differ. */
-interface Notation<Input, Output> {
+interface FormatParsers<Input, Output> {
   /** Returns null for a line that is not about a client. */
   readonly parseLine: (line: Line) => Event | null
   readonly parseInput: (event: Event) => Input
@@ -36,9 +36,9 @@ interface Notation<Input, Output> {
   readonly refusalOf: (input: Input) => Output | null
 }
 
-function parse<Input extends { readonly kind: string; readonly key: string }, Output>(
+function parseHistory<Input extends { readonly kind: string; readonly key: string }, Output>(
   text: string,
-  { parseLine, parseInput, parseOutput, refusalOf }: Notation<Input, Output>,
+  { parseLine, parseInput, parseOutput, refusalOf }: FormatParsers<Input, Output>,
 ): History<Input, Output> {
   const builder = new HistoryBuilder<Input, Output>()
   const recorder = new ProcessRecorder(builder)
@@ -73,8 +73,8 @@ function parse<Input extends { readonly kind: string; readonly key: string }, Ou
  * spaces. Lines of other loggers and of the nemesis are skipped.
  */
 
-const clientLine = /\bjepsen\.util\s+-\s+(\S+)\s+(\S+)\s+(\S+)\s+(.+)$/
-const otherLogger = /^[A-Z]+\s+(?!jepsen\.util\s)\S+\s+-\s/
+const clientLinePattern = /\bjepsen\.util\s+-\s+(\S+)\s+(\S+)\s+(\S+)\s+(.+)$/
+const otherLoggerPattern = /^[A-Z]+\s+(?!jepsen\.util\s)\S+\s+-\s/
 
 /**
  * Parses a log. Throws {@link HistoryFormatError} for the first line that does not match the
@@ -87,7 +87,7 @@ const otherLogger = /^[A-Z]+\s+(?!jepsen\.util\s)\S+\s+-\s/
  * ```
  */
 export function parseJepsen(text: string): History<CasRegisterInput, CasRegisterOutput> {
-  return parse<CasRegisterInput, CasRegisterOutput>(text, {
+  return parseHistory<CasRegisterInput, CasRegisterOutput>(text, {
     parseLine: parseLogLine,
     parseInput: parseRegisterInput,
     parseOutput: (event, input) => {
@@ -103,8 +103,8 @@ export function parseJepsen(text: string): History<CasRegisterInput, CasRegister
 }
 
 function parseLogLine({ text, number: line }: Line): Event | null {
-  if (otherLogger.test(text)) return null
-  const parts = clientLine.exec(text)
+  if (otherLoggerPattern.test(text)) return null
+  const parts = clientLinePattern.exec(text)
   if (parts === null) {
     throw new HistoryFormatError(line, `not a line of a Jepsen log: ${quoted(text)}`)
   }
@@ -152,7 +152,7 @@ function parseValue(text: string | null, line: number): RegisterValue {
  */
 
 const text = String.raw`"(?:[^"\\]|\\.)*"`
-const mapLine = new RegExp(
+const mapLinePattern = new RegExp(
   String.raw`^\{:process (\d+), :type (:\w+), :f (:\w+), :key (${text}), :value (nil|${text})\}$`,
 )
 
@@ -167,7 +167,7 @@ const mapLine = new RegExp(
  * ```
  */
 export function parseKvLines(lines: string): History<KeyValueInput, KeyValueOutput> {
-  return parse<KeyValueInput, KeyValueOutput>(lines, {
+  return parseHistory<KeyValueInput, KeyValueOutput>(lines, {
     parseLine: parseMapLine,
     parseInput: parseKeyValueInput,
     parseOutput: ({ value, line }, input) => {
@@ -184,7 +184,7 @@ export function parseKvLines(lines: string): History<KeyValueInput, KeyValueOutp
 }
 
 function parseMapLine({ text, number: line }: Line): Event {
-  const parts = mapLine.exec(text)
+  const parts = mapLinePattern.exec(text)
   if (parts === null) {
     const problem = `not {:process N, :type :T, :f :F, :key "K", :value V}: ${quoted(text)}`
     throw new HistoryFormatError(line, problem)

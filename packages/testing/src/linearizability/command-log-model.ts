@@ -76,10 +76,10 @@ function logModel(
         : stepRead(log, output),
     key: (log) => log,
     readOnly: (input) => input.kind === 'read',
-    ...(places === null ? {} : { alike: (input) => alike(input, places) }),
+    ...(places === null ? {} : { alike: (input) => equivalenceClassOf(input, places) }),
     narrow: (operations) => logModel(indexes, new CommandPositions(operations, indexes)),
-    describe,
-    label,
+    describe: logDescribe,
+    label: logLabel,
     describeState,
   }
 }
@@ -95,7 +95,7 @@ function emptyLog(): CommandLog {
   }
 }
 
-function alike(input: CommandLogInput, places: CommandPositions): unknown {
+function equivalenceClassOf(input: CommandLogInput, places: CommandPositions): unknown {
   if (input.kind === 'read') return undefined
   return places.isUnseen(input.command) ? 'unseen' : undefined
 }
@@ -156,15 +156,15 @@ function stepRead(log: CommandLog, output: CommandLogOutput | undefined): Comman
 function startsWith(log: CommandLog, commands: readonly string[]): boolean {
   if (log.length < commands.length) return false
   let at = log
-  while (at.length > commands.length) at = previous(at)
+  while (at.length > commands.length) at = withoutLastCommand(at)
   // Compares from the end, where logs of unique commands are most likely to differ.
-  for (; at.length > 0; at = previous(at)) {
+  for (; at.length > 0; at = withoutLastCommand(at)) {
     if (at.command !== commands[at.length - 1]) return false
   }
   return true
 }
 
-function previous(log: CommandLog): CommandLog {
+function withoutLastCommand(log: CommandLog): CommandLog {
   assert(log.before !== null, 'only the empty log has none before it')
   return log.before
 }
@@ -185,7 +185,7 @@ export function logCommands(log: CommandLog): readonly string[] {
   return commands.reverse()
 }
 
-function describe(input: CommandLogInput, output: CommandLogOutput | undefined): string {
+function logDescribe(input: CommandLogInput, output: CommandLogOutput | undefined): string {
   if (input.kind === 'append') {
     const command = JSON.stringify(input.command)
     if (output === undefined) return `asked to append ${command}${noAnswer}`
@@ -206,7 +206,7 @@ function describe(input: CommandLogInput, output: CommandLogOutput | undefined):
   }
 }
 
-function label(input: CommandLogInput, output: CommandLogOutput | undefined): string {
+function logLabel(input: CommandLogInput, output: CommandLogOutput | undefined): string {
   if (input.kind === 'append') {
     return `${output?.kind === 'index' ? `${output.index}: ` : 'append '}${input.command}`
   }
@@ -241,7 +241,7 @@ class CommandPositions {
   readonly #positionOf = new Map<string, number>()
   readonly #commandAt = new Map<number, string>()
   /** Commands of unanswered appends that are in no read. */
-  readonly #unseen: Set<string>
+  readonly #unseenCommands: Set<string>
   readonly #canIgnoreUnseen: boolean
 
   /** Throws {@link HistoryError} `COMMAND_NOT_UNIQUE` if two appends have the same command. */
@@ -249,7 +249,7 @@ class CommandPositions {
     operations: readonly RecordedOperation<CommandLogInput, CommandLogOutput>[],
     indexes: CommandIndexes,
   ) {
-    this.#unseen = unansweredCommands(operations)
+    this.#unseenCommands = unansweredCommands(operations)
     let hasDigest = false
     for (const { input, output } of operations) {
       if (output === undefined) continue
@@ -258,25 +258,25 @@ class CommandPositions {
           this.#recordPosition(input.command, output.index)
       } else if (output.kind === 'all' || output.kind === 'prefix') {
         for (const [i, command] of output.commands.entries()) {
-          this.#unseen.delete(command)
+          this.#unseenCommands.delete(command)
           this.#recordPosition(command, i + 1)
         }
       } else if (output.kind === 'digest') hasDigest = true
     }
     // A digest does not reveal its commands, so it may include any unanswered one.
-    if (hasDigest) this.#unseen.clear()
+    if (hasDigest) this.#unseenCommands.clear()
     // With dense indexes, an unread command may be needed to fill a gap between known positions.
     this.#canIgnoreUnseen = indexes === 'growing'
   }
 
   /** Whether this command's append was unanswered, and no read contains the command. */
   isUnseen(command: string): boolean {
-    return this.#unseen.has(command)
+    return this.#unseenCommands.has(command)
   }
 
   /** Whether the search can ignore this unanswered append without changing the verdict. */
   canIgnore(command: string): boolean {
-    return this.#canIgnoreUnseen && this.#unseen.has(command)
+    return this.#canIgnoreUnseen && this.#unseenCommands.has(command)
   }
 
   /**

@@ -133,7 +133,7 @@ class Diagnoser<State, Input, Output> {
     let middle = low
     while (low < high) {
       const eventCount = (returns[middle] as number) + 1
-      const probe = this.#probe(operationsBefore(partition.operations, eventCount))
+      const probe = this.#searchSubset(operationsBefore(partition.operations, eventCount))
       if (probe?.status === 'ok') low = middle + 1
       else if (probe?.status === 'illegal') {
         high = middle
@@ -150,7 +150,7 @@ class Diagnoser<State, Input, Output> {
     prefix: FailingPrefix<State, Input, Output>,
   ): FailingPrefix<State, Input, Output> {
     const eventsMax = prefix.eventCount - 1
-    const probe = this.#probe(operationsBefore(partition.operations, eventsMax))
+    const probe = this.#searchSubset(operationsBefore(partition.operations, eventsMax))
     if (probe?.status === 'ok') return prefix
     if (probe?.status !== 'illegal') return { ...prefix, isShortest: false }
     const shorter = this.shortestPrefix(partition, eventsMax, probe.search)
@@ -169,7 +169,7 @@ class Diagnoser<State, Input, Output> {
       failure,
       isShortest,
       ...this.#statesBeforeFailure(partition, operations, position),
-      ...this.#conflict(operations, failure),
+      ...this.#minimizeConflict(operations, failure),
     }
   }
 
@@ -184,11 +184,14 @@ class Diagnoser<State, Input, Output> {
   > {
     // Narrow the model without the failing answer, which would make the search stop too early.
     const seen = operationsBefore(operations, position)
-    const wide = this.#probe(operations, { narrowed: this.#model, stepsMax: unnarrowedStepsMax })
+    const wide = this.#searchSubset(operations, {
+      narrowed: this.#model,
+      stepsMax: unnarrowedStepsMax,
+    })
     const isWideEnough = wide?.status === 'illegal'
     const probe = isWideEnough
       ? wide
-      : this.#probe(operations, { narrowed: this.#model.narrow?.(seen) })
+      : this.#searchSubset(operations, { narrowed: this.#model.narrow?.(seen) })
     if (probe?.search.furthestPosition === position) {
       const states = probe.search.furthestStates()
       return {
@@ -198,7 +201,7 @@ class Diagnoser<State, Input, Output> {
       }
     }
     // Either the failing operation must take effect earlier, or the budget ran out.
-    const before = this.#probe(seen)
+    const before = this.#searchSubset(seen)
     return {
       linearization: (before?.status === 'ok' ? before : partition).search.linearization(),
       possibleStates: [],
@@ -221,7 +224,7 @@ class Diagnoser<State, Input, Output> {
   /**
    * Removes answers, first many at a time and then one by one, as long as a contradiction remains.
    */
-  #conflict(
+  #minimizeConflict(
     operations: readonly RecordedOperation<Input, Output>[],
     failure: RecordedOperation<Input, Output>,
   ): Pick<Diagnosis<State, Input, Output>, 'conflict' | 'isConflictMinimal'> {
@@ -233,7 +236,7 @@ class Diagnoser<State, Input, Output> {
       const kept = answered.filter(({ id }) => !forgotten.has(id))
       for (let start = 0; start < kept.length; start += size) {
         const chunk = kept.slice(start, start + size)
-        const status = this.#probeWithoutAnswers(operations, forgotten, chunk)
+        const status = this.#searchWithoutAnswers(operations, forgotten, chunk)
         if (status === 'illegal') for (const { id } of chunk) forgotten.add(id)
         else if (status !== 'ok' && size === 1) isMinimal = false
       }
@@ -245,13 +248,13 @@ class Diagnoser<State, Input, Output> {
     return { conflict, isConflictMinimal: isMinimal }
   }
 
-  #probeWithoutAnswers(
+  #searchWithoutAnswers(
     operations: readonly RecordedOperation<Input, Output>[],
     forgotten: ReadonlySet<number>,
     chunk: readonly RecordedOperation<Input, Output>[],
   ): SearchStatus {
     const more = new Set(chunk.map(({ id }) => id))
-    const probe = this.#probe(
+    const probe = this.#searchSubset(
       operations.map((one) =>
         forgotten.has(one.id) || more.has(one.id) ? { ...one, output: undefined } : one,
       ),
@@ -264,7 +267,7 @@ class Diagnoser<State, Input, Output> {
    * Searches a part of the history, by default with half of the remaining steps. Returns null if no
    * steps are left.
    */
-  #probe(
+  #searchSubset(
     operations: readonly RecordedOperation<Input, Output>[],
     options: {
       readonly narrowed?: Model<State, Input, Output> | undefined

@@ -50,7 +50,7 @@ export class HistoryError extends Error {
 /** Identifies an operation that is being recorded. */
 export type OperationId = number
 
-type Draft<Input, Output> = {
+type OperationDraft<Input, Output> = {
   -readonly [Field in Exclude<keyof RecordedOperation<Input, Output>, 'id'>]: RecordedOperation<
     Input,
     Output
@@ -62,7 +62,7 @@ type Draft<Input, Output> = {
  * its source for messages; the default is `event N`, with N counted from 1.
  */
 export class HistoryBuilder<Input, Output> {
-  readonly #drafts: Draft<Input, Output>[] = []
+  readonly #drafts: OperationDraft<Input, Output>[] = []
   #eventCount = 0
 
   /** Records a call. A client may call again before it has received an answer. */
@@ -89,7 +89,7 @@ export class HistoryBuilder<Input, Output> {
     if (output === undefined) {
       throw new HistoryError('NO_ANSWER', `operation ${id} cannot return undefined`)
     }
-    const draft = this.#close(id, 'returned')
+    const draft = this.#endOperation(id, 'returned')
     draft.output = output
     draft.returnPosition = this.#eventCount++
     draft.returnWhere = where ?? `event ${draft.returnPosition + 1}`
@@ -97,7 +97,7 @@ export class HistoryBuilder<Input, Output> {
 
   /** Removes an operation that certainly has not taken effect, and never will. */
   fail(id: OperationId): void {
-    this.#close(id, 'failed')
+    this.#endOperation(id, 'failed')
     this.#eventCount++
   }
 
@@ -106,7 +106,7 @@ export class HistoryBuilder<Input, Output> {
    * open in the same way.
    */
   lose(id: OperationId): void {
-    this.#close(id, 'lost')
+    this.#endOperation(id, 'lost')
     this.#eventCount++
   }
 
@@ -119,7 +119,10 @@ export class HistoryBuilder<Input, Output> {
     return { operations, eventCount: this.#eventCount }
   }
 
-  #close(id: OperationId, status: 'returned' | 'failed' | 'lost'): Draft<Input, Output> {
+  #endOperation(
+    id: OperationId,
+    status: 'returned' | 'failed' | 'lost',
+  ): OperationDraft<Input, Output> {
     const draft = this.#drafts[id]
     if (draft === undefined || draft.status !== 'open') {
       const reason = draft === undefined ? 'was never called' : `has already ${draft.status}`
@@ -218,11 +221,11 @@ export function operationsBefore<Input, Output>(
 ): readonly RecordedOperation<Input, Output>[] {
   return operations
     .filter((operation) => operation.callPosition < cut)
-    .map((operation) => (operation.returnPosition < cut ? operation : beforeReturn(operation)))
+    .map((operation) => (operation.returnPosition < cut ? operation : withoutReturn(operation)))
 }
 
 /** Returns the operation without its return. */
-function beforeReturn<Input, Output>(
+function withoutReturn<Input, Output>(
   operation: RecordedOperation<Input, Output>,
 ): RecordedOperation<Input, Output> {
   return {

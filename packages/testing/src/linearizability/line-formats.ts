@@ -53,7 +53,7 @@ export function parseJsonLines<Input, Output>(
   const recorder = new ProcessRecorder(builder)
   const hasHeader = jsonLinesModel(text) !== null
   for (const line of jsonLinesOf(text).slice(hasHeader ? 1 : 0)) {
-    record(line, codec, builder, recorder)
+    recordLine(line, codec, builder, recorder)
   }
   recorder.assertCalls()
   return builder.build()
@@ -69,7 +69,7 @@ function isHeader(line: Line): boolean {
   return /^\{.*"history"\s*:/.test(line.text) && !/"event"\s*:/.test(line.text)
 }
 
-function record<Input, Output>(
+function recordLine<Input, Output>(
   line: Line,
   codec: OperationCodec<Input, Output>,
   builder: HistoryBuilder<Input, Output>,
@@ -175,45 +175,47 @@ export class Fields {
   }
 
   text(name: string): string {
-    const value = this.#take(name)
-    return typeof value === 'string' ? value : this.#refuse(name, 'a text')
+    const value = this.#takeField(name)
+    return typeof value === 'string' ? value : this.#failWrongType(name, 'a text')
   }
 
   /** Reads a field with a name, which may be a string or an integer. Returns it as a string. */
   name(name: string): string {
-    const value = this.#take(name)
+    const value = this.#takeField(name)
     if (typeof value === 'string') return value
-    return Number.isSafeInteger(value) ? String(value) : this.#refuse(name, 'a text or a number')
+    return Number.isSafeInteger(value)
+      ? String(value)
+      : this.#failWrongType(name, 'a text or a number')
   }
 
   texts(name: string): readonly string[] {
-    const value = this.#take(name)
+    const value = this.#takeField(name)
     const isList = Array.isArray(value) && value.every((one) => typeof one === 'string')
-    return isList ? (value as string[]) : this.#refuse(name, 'a list of texts')
+    return isList ? (value as string[]) : this.#failWrongType(name, 'a list of texts')
   }
 
   /** Reads a field that must be an integer >= `least`. */
   integer(name: string, least: number): number {
-    const value = this.#take(name)
+    const value = this.#takeField(name)
     if (typeof value === 'number' && Number.isSafeInteger(value) && value >= least) return value
-    return this.#refuse(name, `a whole number >= ${least}`)
+    return this.#failWrongType(name, `a whole number >= ${least}`)
   }
 
   number(name: string): number {
-    const value = this.#take(name)
-    return typeof value === 'number' ? value : this.#refuse(name, 'a number')
+    const value = this.#takeField(name)
+    return typeof value === 'number' ? value : this.#failWrongType(name, 'a number')
   }
 
   boolean(name: string): boolean {
-    const value = this.#take(name)
-    return typeof value === 'boolean' ? value : this.#refuse(name, 'true or false')
+    const value = this.#takeField(name)
+    return typeof value === 'boolean' ? value : this.#failWrongType(name, 'true or false')
   }
 
   registerValue(name: string): RegisterValue {
-    const value = this.#take(name)
+    const value = this.#takeField(name)
     if (value === null || typeof value === 'string') return value
     if (typeof value === 'number' || typeof value === 'boolean') return value
-    return this.#refuse(name, 'a text, a number, true, false or null')
+    return this.#failWrongType(name, 'a text, a number, true, false or null')
   }
 
   /** Throws if a field was never read, so that a misspelt field is reported and not ignored. */
@@ -225,14 +227,14 @@ export class Fields {
     throw new HistoryFormatError(this.line, problem)
   }
 
-  #take(name: string): unknown {
+  #takeField(name: string): unknown {
     if (!this.#values.has(name)) this.fail(`field ${quoted(name)} is missing`)
     const value = this.#values.get(name)
     this.#values.delete(name)
     return value
   }
 
-  #refuse(name: string, wanted: string): never {
+  #failWrongType(name: string, wanted: string): never {
     return this.fail(`field ${quoted(name)} is not ${wanted}`)
   }
 }
@@ -285,7 +287,7 @@ export function quoted(text: string): string {
 /** Matches each return to its call, for formats whose events name only the client process. */
 export class ProcessRecorder<Input, Output> {
   readonly #builder: HistoryBuilder<Input, Output>
-  readonly #open = new Map<string, { id: OperationId; input: Input; line: number }>()
+  readonly #openCalls = new Map<string, { id: OperationId; input: Input; line: number }>()
   #callCount = 0
 
   constructor(builder: HistoryBuilder<Input, Output>) {
@@ -293,26 +295,26 @@ export class ProcessRecorder<Input, Output> {
   }
 
   call(process: string, input: Input, line: number, where: string): void {
-    const open = this.#open.get(process)
+    const open = this.#openCalls.get(process)
     if (open !== undefined) {
       const calls = `process ${quoted(process)} calls again`
       throw new HistoryFormatError(line, `${calls} before its call in line ${open.line} ended`)
     }
     const id = this.#builder.call(process, input, where)
-    this.#open.set(process, { id, input, line })
+    this.#openCalls.set(process, { id, input, line })
     this.#callCount++
   }
 
   /** Closes and returns the open call of a process. */
   end(process: string, line: number): { readonly id: OperationId; readonly input: Input } {
-    const open = this.#open.get(process)
+    const open = this.#openCalls.get(process)
     if (open === undefined) {
       throw new HistoryFormatError(
         line,
         `process ${quoted(process)} ends a call, but has no open call`,
       )
     }
-    this.#open.delete(process)
+    this.#openCalls.delete(process)
     return open
   }
 

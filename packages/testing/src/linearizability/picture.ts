@@ -126,24 +126,24 @@ function headingOf<State, Input, Output>(
 }
 
 /** The point at which an operation of the linearization takes effect. */
-interface Point<State, Input, Output> extends LinearizedOperation<State, Input, Output> {
+interface EffectPoint<State, Input, Output> extends LinearizedOperation<State, Input, Output> {
   /** The position in the linearization, from 1. */
   readonly number: number
   readonly x: number
 }
 
-interface Bar<Input, Output> {
+interface OperationBar<Input, Output> {
   readonly operation: RecordedOperation<Input, Output>
   readonly left: number
   readonly width: number
   readonly top: number
 }
 
-interface Row<Input, Output> {
+interface ProcessRow<Input, Output> {
   readonly process: string
   readonly top: number
   readonly height: number
-  readonly bars: readonly Bar<Input, Output>[]
+  readonly bars: readonly OperationBar<Input, Output>[]
 }
 
 /** The distance between two adjacent events. All lengths are CSS pixels. */
@@ -155,8 +155,8 @@ const stateRowHeight = 48
 const laneHeight = 50
 
 /** Maximum length of texts in the picture. Tooltips and the table show more. */
-const textMax = 24
-const tableTextMax = 300
+const labelCharsMax = 24
+const tableCharsMax = 300
 /** Estimated widths in the page's fonts. The browser truncates a text that does not fit. */
 const characterWidth = 7
 const statePadding = 20
@@ -177,12 +177,12 @@ class Timeline<State, Input, Output> {
   /** The operation that fits into no order; null if no failure is known. */
   readonly #failure: RecordedOperation<Input, Output> | null
   /** The ids of the operations whose answers contradict each other. */
-  readonly #conflict: ReadonlySet<number>
+  readonly #conflictingIds: ReadonlySet<number>
   /** The ids of the operations in the linearization. */
-  readonly #placed: ReadonlySet<number>
+  readonly #linearizedIds: ReadonlySet<number>
   /** The x position of each drawn event, by its position in the history. */
-  readonly #xOf = new Map<number, number>()
-  readonly #points: Point<State, Input, Output>[] = []
+  readonly #xByPosition = new Map<number, number>()
+  readonly #points: EffectPoint<State, Input, Output>[] = []
   #width = 0
 
   constructor(
@@ -192,11 +192,11 @@ class Timeline<State, Input, Output> {
   ) {
     this.#model = model
     this.#failure = diagnosis?.failure ?? null
-    this.#conflict = new Set(diagnosis?.conflict.map(({ id }) => id))
-    this.#operations = drawnOperations(partition.operations, this.#failure, this.#conflict)
+    this.#conflictingIds = new Set(diagnosis?.conflict.map(({ id }) => id))
+    this.#operations = drawnOperations(partition.operations, this.#failure, this.#conflictingIds)
     this.#hiddenCount = partition.operations.length - this.#operations.length
     this.#linearization = diagnosis?.linearization ?? partition.search.linearization()
-    this.#placed = new Set(this.#linearization.map(({ operation }) => operation.id))
+    this.#linearizedIds = new Set(this.#linearization.map(({ operation }) => operation.id))
   }
 
   html(): string {
@@ -242,8 +242,9 @@ class Timeline<State, Input, Output> {
     }
     for (const { position, operation } of eventsOf(this.#operations)) {
       placePointsUpTo(position)
-      this.#xOf.set(position, x + eventWidth / 2)
-      const isOpenCall = position === operation.callPosition && !this.#placed.has(operation.id)
+      this.#xByPosition.set(position, x + eventWidth / 2)
+      const isOpenCall =
+        position === operation.callPosition && !this.#linearizedIds.has(operation.id)
       x += isOpenCall ? this.#labelWidth(operation) : eventWidth
     }
     placePointsUpTo(Number.POSITIVE_INFINITY)
@@ -251,7 +252,7 @@ class Timeline<State, Input, Output> {
   }
 
   /** Returns the points to place. Each must follow the event at the position `after`. */
-  #unplacedPoints(): (Omit<Point<State, Input, Output>, 'x'> & { readonly after: number })[] {
+  #unplacedPoints(): (Omit<EffectPoint<State, Input, Output>, 'x'> & { readonly after: number })[] {
     const drawn = new Set(this.#operations.map(({ id }) => id))
     let after = -1
     return this.#linearization.flatMap(({ operation, state }, i) => {
@@ -260,7 +261,7 @@ class Timeline<State, Input, Output> {
     })
   }
 
-  #rows(): readonly Row<Input, Output>[] {
+  #rows(): readonly ProcessRow<Input, Output>[] {
     const byProcess = new Map<string, RecordedOperation<Input, Output>[]>()
     for (const operation of this.#operations) {
       const own = byProcess.get(operation.process)
@@ -269,7 +270,7 @@ class Timeline<State, Input, Output> {
     }
     // Clients with contradicting answers come first, since they explain the failure.
     const rank = (operations: readonly RecordedOperation<Input, Output>[]): number =>
-      operations.some(({ id }) => this.#conflict.has(id)) ? 0 : 1
+      operations.some(({ id }) => this.#conflictingIds.has(id)) ? 0 : 1
     const sorted = [...byProcess].sort(
       ([a, ofA], [b, ofB]) => rank(ofA) - rank(ofB) || a.localeCompare(b, 'en', { numeric: true }),
     )
@@ -285,8 +286,9 @@ class Timeline<State, Input, Output> {
     process: string,
     operations: readonly RecordedOperation<Input, Output>[],
     top: number,
-  ): Row<Input, Output> {
-    const xOf = (position: number): number => this.#xOf.get(position) ?? this.#width - marginWidth
+  ): ProcessRow<Input, Output> {
+    const xOf = (position: number): number =>
+      this.#xByPosition.get(position) ?? this.#width - marginWidth
     const lanesFreeFrom: number[] = []
     const bars = operations.map((operation) => {
       const { callPosition, returnPosition } = operation
@@ -300,7 +302,7 @@ class Timeline<State, Input, Output> {
   }
 
   #stateText(state: State): string {
-    return shorten(this.#model.describeState(state), textMax)
+    return shorten(this.#model.describeState(state), labelCharsMax)
   }
 
   #stateWidth(state: State): number {
@@ -308,7 +310,7 @@ class Timeline<State, Input, Output> {
   }
 
   #labelText({ id, input, output }: RecordedOperation<Input, Output>): string {
-    const label = shorten(this.#model.label(input, output), textMax)
+    const label = shorten(this.#model.label(input, output), labelCharsMax)
     return id === this.#failure?.id ? `✗ ${label}` : label
   }
 
@@ -318,7 +320,7 @@ class Timeline<State, Input, Output> {
 
   #statesHtml(): string {
     const chip = (state: State, x: number, when: string): string => {
-      const title = `${when}: ${shorten(this.#model.describeState(state), tableTextMax)}`
+      const title = `${when}: ${shorten(this.#model.describeState(state), tableCharsMax)}`
       const text = escapeHtml(this.#stateText(state))
       return `<li class="state" style="left:${px(x)}" title="${escapeHtml(title)}">${text}</li>`
     }
@@ -328,17 +330,17 @@ class Timeline<State, Input, Output> {
     return `<ol class="states" aria-label="The state after each operation">${chips.join('')}</ol>`
   }
 
-  #rowHtml({ process, top, bars }: Row<Input, Output>): string {
+  #rowHtml({ process, top, bars }: ProcessRow<Input, Output>): string {
     const name = escapeHtml(`client ${process}`)
     const items = bars.map((bar) => this.#barHtml(bar)).join('')
     return `<ol class="row" style="--top:${px(top)}" aria-label="${name}">${items}</ol>`
   }
 
-  #barHtml({ operation, left, width, top }: Bar<Input, Output>): string {
+  #barHtml({ operation, left, width, top }: OperationBar<Input, Output>): string {
     const { id, output } = operation
-    const classes = ['bar', this.#placed.has(id) ? 'placed' : 'left-out']
+    const classes = ['bar', this.#linearizedIds.has(id) ? 'placed' : 'left-out']
     if (output === undefined) classes.push('unanswered')
-    if (this.#conflict.has(id)) classes.push('conflict')
+    if (this.#conflictingIds.has(id)) classes.push('conflict')
     if (id === this.#failure?.id) classes.push('failed')
     const title = describeOperation(this.#model, operation)
     const style = `left:${px(left)};top:${px(top + 6)};width:${px(Math.max(8, width))}`
@@ -350,7 +352,8 @@ class Timeline<State, Input, Output> {
   }
 
   #failureHtml(height: number): string {
-    const x = this.#failure === null ? undefined : this.#xOf.get(this.#failure.returnPosition)
+    const x =
+      this.#failure === null ? undefined : this.#xByPosition.get(this.#failure.returnPosition)
     if (x === undefined) return ''
     const style = `left:${px(x)};height:${px(height)}`
     const text = '<span>no order from here on</span>'
@@ -366,10 +369,10 @@ class Timeline<State, Input, Output> {
       [
         number,
         `client ${operation.process}`,
-        shorten(this.#model.describe(operation.input, operation.output), tableTextMax),
+        shorten(this.#model.describe(operation.input, operation.output), tableCharsMax),
         operation.callWhere,
         operation.returnWhere === '' ? 'never answered' : operation.returnWhere,
-        shorten(state, tableTextMax),
+        shorten(state, tableCharsMax),
       ]
         .map((text) => `<td>${escapeHtml(text)}</td>`)
         .join('')
@@ -401,7 +404,7 @@ function eventsOf<Input, Output>(
     .sort((a, b) => a.position - b.position)
 }
 
-function namesHtml(rows: readonly Row<unknown, unknown>[]): string {
+function namesHtml(rows: readonly ProcessRow<unknown, unknown>[]): string {
   const names = rows.map(({ process, height }) => {
     return `<div style="height:${px(height)}">${escapeHtml(`client ${process}`)}</div>`
   })
@@ -409,7 +412,7 @@ function namesHtml(rows: readonly Row<unknown, unknown>[]): string {
   return `<div class="names" aria-hidden="true">${states}${names.join('')}</div>`
 }
 
-function pointHtml({ x, number }: Point<unknown, unknown, unknown>, barTop: number): string {
+function pointHtml({ x, number }: EffectPoint<unknown, unknown, unknown>, barTop: number): string {
   const top = barTop + laneHeight - 22
   const threadTop = stateRowHeight - 12
   const thread = `left:${px(x)};top:${px(threadTop)};height:${px(top - threadTop)}`
@@ -430,7 +433,7 @@ function px(length: number): string {
  */
 const operationsDrawnMax = 400
 /** How many operations that were called after the point of failure are drawn. */
-const operationsDrawnAfter = 50
+const operationsDrawnAfterFailure = 50
 
 /** Returns the operations around the failure, or the first ones if there is no failure. */
 function drawnOperations<Input, Output>(
@@ -441,9 +444,9 @@ function drawnOperations<Input, Output>(
   if (operations.length <= operationsDrawnMax) return operations
   if (failure === null) return operations.slice(0, operationsDrawnMax)
   const end = operations.filter((one) => one.callPosition < failure.returnPosition).length
-  const first = Math.max(0, end - (operationsDrawnMax - operationsDrawnAfter))
+  const first = Math.max(0, end - (operationsDrawnMax - operationsDrawnAfterFailure))
   return operations.filter(
-    ({ id }, i) => (i >= first && i < end + operationsDrawnAfter) || conflict.has(id),
+    ({ id }, i) => (i >= first && i < end + operationsDrawnAfterFailure) || conflict.has(id),
   )
 }
 

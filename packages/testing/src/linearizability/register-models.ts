@@ -55,13 +55,13 @@ export const casRegisterModel: Model<RegisterValue, CasRegisterInput, CasRegiste
   name: 'cas-register',
   partition: (input) => input.key,
   init: () => null,
-  step,
+  step: registerStep,
   key: (state) => state,
   readOnly: (input) => input.kind === 'read',
   alike: ({ kind, key: _, ...values }) => (kind === 'read' ? undefined : JSON.stringify(values)),
   narrow: (operations) => narrowRegister(casRegisterModel, operations),
-  describe,
-  label,
+  describe: registerDescribe,
+  label: registerLabel,
   describeState: valueText,
 }
 
@@ -71,7 +71,7 @@ export const registerModel: Model<RegisterValue, RegisterInput, RegisterOutput> 
   name: 'register',
 }
 
-function step(
+function registerStep(
   state: RegisterValue,
   input: CasRegisterInput,
   output: CasRegisterOutput | undefined,
@@ -92,7 +92,7 @@ function step(
   }
 }
 
-function describe(input: CasRegisterInput, output: CasRegisterOutput | undefined): string {
+function registerDescribe(input: CasRegisterInput, output: CasRegisterOutput | undefined): string {
   const register = (preposition: string): string =>
     input.key === '' ? '' : `${preposition} register ${input.key}`
   switch (input.kind) {
@@ -116,7 +116,7 @@ function describe(input: CasRegisterInput, output: CasRegisterOutput | undefined
   }
 }
 
-function label(input: CasRegisterInput, output: CasRegisterOutput | undefined): string {
+function registerLabel(input: CasRegisterInput, output: CasRegisterOutput | undefined): string {
   if (input.kind === 'write') return `write ${valueText(input.value)}`
   if (input.kind === 'read') {
     return output?.kind === 'value' ? `read ${valueText(output.value)}` : 'read'
@@ -238,32 +238,32 @@ function unseenValues(
  */
 class ReadTexts {
   /** The values read, sorted by code unit, so that those with a common prefix are adjacent. */
-  readonly #sorted: readonly string[]
-  readonly #unreadable: string
+  readonly #sortedTexts: readonly string[]
+  readonly #neverReadText: string
 
   constructor(operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[]) {
     const texts = new Set<string>()
     for (const { output } of operations) if (output?.kind === 'value') texts.add(output.value)
-    this.#sorted = [...texts].sort()
+    this.#sortedTexts = [...texts].sort()
     let unreadable = '?'
     while (this.#isPrefixOfRead(unreadable)) unreadable += '?'
-    this.#unreadable = unreadable
+    this.#neverReadText = unreadable
   }
 
   /** Returns the text if a read value starts with it, and otherwise a shared placeholder. */
   canonical(text: string): string {
-    return this.#isPrefixOfRead(text) ? text : this.#unreadable
+    return this.#isPrefixOfRead(text) ? text : this.#neverReadText
   }
 
   #isPrefixOfRead(text: string): boolean {
     let low = 0
-    let high = this.#sorted.length
+    let high = this.#sortedTexts.length
     while (low < high) {
       const middle = (low + high) >> 1
-      if ((this.#sorted[middle] as string) < text) low = middle + 1
+      if ((this.#sortedTexts[middle] as string) < text) low = middle + 1
       else high = middle
     }
-    return this.#sorted[low]?.startsWith(text) ?? false
+    return this.#sortedTexts[low]?.startsWith(text) ?? false
   }
 }
 

@@ -27,7 +27,7 @@ export function explain<State, Input, Output>(
   if (result.verdict === 'ok') {
     return ['The operations can be put in an order that explains every answer.']
   }
-  const limit = result.exhausted === null ? 'A limit' : limits[result.exhausted]
+  const limit = result.exhausted === null ? 'A limit' : limitNames[result.exhausted]
   return [`${limit} was reached before an answer was found.`]
 }
 
@@ -36,7 +36,7 @@ export function explain<State, Input, Output>(
  */
 const conflictsShownMax = 20
 
-const limits: Readonly<Record<Exhausted, string>> = {
+const limitNames: Readonly<Record<Exhausted, string>> = {
   steps: 'The limit of steps',
   memory: 'The memory limit',
   stopped: 'The time limit',
@@ -83,7 +83,7 @@ function statesSentence<State, Input, Output>(
     const reason = 'Earlier answers show that it took effect, but with another result.'
     return areAllPossibleStates ? [reason] : []
   }
-  const states = listOf(possibleStates.map((state) => shorten(model.describeState(state), 200)))
+  const states = joinWithOr(possibleStates.map((state) => shorten(model.describeState(state), 200)))
   return areAllPossibleStates
     ? [`Right before that, in every order that explains the rest, the state is ${states}.`]
     : [`Right before that, the state may be ${states}, among others.`]
@@ -108,7 +108,7 @@ export function describeOperation<State, Input, Output>(
   return `client ${process} ${model.describe(input, output)} (${where})`
 }
 
-function listOf(texts: readonly string[]): string {
+function joinWithOr(texts: readonly string[]): string {
   const [first = ''] = texts
   return texts.length < 2 ? first : `${texts.slice(0, -1).join(', ')} or ${texts.at(-1)}`
 }

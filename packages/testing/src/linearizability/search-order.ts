@@ -29,7 +29,7 @@ export class SortedOperations<Input, Output> {
     const answered = byCall.filter((operation) => operation.output !== undefined)
     const unanswered = byCall
       .filter((operation) => operation.output === undefined && !model.readOnly(operation.input))
-      .sort((a, b) => compare(a.returnPosition, b.returnPosition))
+      .sort((a, b) => comparePositions(a.returnPosition, b.returnPosition))
     const deadlines = unanswered
       .map(({ returnPosition }) => returnPosition)
       .filter((position) => position !== Number.POSITIVE_INFINITY)
@@ -69,7 +69,7 @@ export class SortedOperations<Input, Output> {
 }
 
 /** Compares two positions. Subtracting them would give NaN if both are Infinity. */
-function compare(a: number, b: number): number {
+function comparePositions(a: number, b: number): number {
   return a < b ? -1 : a > b ? 1 : 0
 }
 

@@ -31,13 +31,13 @@ const wordsPerStep = 16
 export type SearchStatus = 'paused' | 'ok' | 'illegal' | 'full'
 
 /** The phases of a configuration: which operations are tried next. */
-const readsFirst = 0
+const readsPhase = 0
 /** Phase: try the answered operations except reads, because no read fits here. */
-const changes = 1
+const changesPhase = 1
 /** Phase: try all answered operations, because a read fits here but would have an effect. */
-const changesAndReads = 2
-const unanswered = 3
-const nothing = 4
+const changesAndReadsPhase = 2
+const unansweredPhase = 3
+const exhaustedPhase = 4
 
 export class Search<State, Input, Output> implements SearchFindings<State, Input, Output> {
   /** Number of steps. One step is a call of the model, or an equal amount of other work. */
@@ -45,26 +45,26 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   readonly #model: Model<State, Input, Output>
   /** The model before narrowing, for results. A narrowed model may merge several states. */
   readonly #unnarrowedModel: Model<State, Input, Output>
-  readonly #sorted: SortedOperations<Input, Output>
+  readonly #sortedOperations: SortedOperations<Input, Output>
   readonly #events: EventList
-  readonly #set: LinearizedSet
+  readonly #linearized: LinearizedSet
   readonly #cache: ConfigurationCache
-  readonly #furthest = new FurthestOrders()
+  readonly #furthestOrders = new FurthestOrders()
   readonly #states: StateTable<State>
   /** The linearization so far. The arrays below hold what backtracking restores at each depth. */
   readonly #stack: Int32Array
   readonly #stateBefore: Int32Array
-  readonly #barrierBefore: Int32Array
+  readonly #firstReturnBefore: Int32Array
   readonly #latestCallBefore: Float64Array
   readonly #phaseBefore: Uint8Array
   #depth = 0
   #state: number
-  #unplacedCount: number
-  #phase = readsFirst
+  #remainingCount: number
+  #phase = readsPhase
   /** The next event to examine, in the list of the current phase. */
   #cursor: number
   /** The node of the first return in the event list. Valid after the reads have been tried. */
-  #barrier: number
+  #firstReturn: number
   /** The position of the latest call in the linearization, or -1. */
   #latestCall = -1
 
@@ -73,32 +73,32 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     model: Model<State, Input, Output>,
     operations: readonly RecordedOperation<Input, Output>[],
     budget: MemoryBudget,
-    narrowed: Model<State, Input, Output> = narrow(model, operations),
+    narrowed: Model<State, Input, Output> = narrowModel(model, operations),
   ) {
     this.#unnarrowedModel = model
     this.#model = narrowed
-    this.#sorted = new SortedOperations(narrowed, operations)
-    this.#events = new EventList(this.#sorted)
-    const { answeredCount } = this.#sorted
-    const count = this.#sorted.operations.length
-    this.#set = new LinearizedSet(answeredCount, count - answeredCount)
+    this.#sortedOperations = new SortedOperations(narrowed, operations)
+    this.#events = new EventList(this.#sortedOperations)
+    const { answeredCount } = this.#sortedOperations
+    const count = this.#sortedOperations.operations.length
+    this.#linearized = new LinearizedSet(answeredCount, count - answeredCount)
     this.#cache = new ConfigurationCache(budget)
     this.#states = new StateTable((state) => narrowed.key(state), this.#cache)
     this.#stack = new Int32Array(count)
     this.#stateBefore = new Int32Array(count)
-    this.#barrierBefore = new Int32Array(count)
+    this.#firstReturnBefore = new Int32Array(count)
     this.#latestCallBefore = new Float64Array(count)
     this.#phaseBefore = new Uint8Array(count)
     this.#state = this.#states.numberOf(narrowed.init())
-    this.#unplacedCount = answeredCount
+    this.#remainingCount = answeredCount
     this.#cursor = this.#events.first
-    this.#barrier = this.#events.answeredHead
+    this.#firstReturn = this.#events.answeredHead
   }
 
   /** Continues for at most `steps` steps. */
   run(steps: number): SearchStatus {
     const limit = this.steps + steps
-    while (this.#unplacedCount > 0) {
+    while (this.#remainingCount > 0) {
       if (this.steps >= limit) return 'paused'
       if (this.#cache.isFull) return 'full'
       const operation = this.#nextCandidate()
@@ -114,47 +114,49 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   }
 
   get furthestPosition(): number {
-    return this.#furthest.position
+    return this.#furthestOrders.position
   }
 
   /**
    * Returns the states in which the search reached the furthest return, at most possibleStatesMax.
    */
   furthestStates(): readonly State[] {
-    return this.#furthest
+    return this.#furthestOrders
       .all()
       .map((order) => this.#replay(order).at(-1)?.state ?? this.#unnarrowedModel.init())
   }
 
   linearization(): readonly LinearizedOperation<State, Input, Output>[] {
-    const isFound = this.#unplacedCount === 0
-    return this.#replay(isFound ? this.#stack.subarray(0, this.#depth) : this.#furthest.longest())
+    const isFound = this.#remainingCount === 0
+    return this.#replay(
+      isFound ? this.#stack.subarray(0, this.#depth) : this.#furthestOrders.longest(),
+    )
   }
 
   #replay(order: Int32Array): readonly LinearizedOperation<State, Input, Output>[] {
-    return replay(this.#unnarrowedModel, this.#sorted.operations, order)
+    return replay(this.#unnarrowedModel, this.#sortedOperations.operations, order)
   }
 
   /** Returns the next operation to try in this configuration, or -1 if there is none. */
   #nextCandidate(): number {
-    if (this.#phase === nothing) return -1
-    if (this.#phase === readsFirst) {
+    if (this.#phase === exhaustedPhase) return -1
+    if (this.#phase === readsPhase) {
       const read = this.#nextAnswered(true)
       if (read >= 0) return read
-      this.#barrier = this.#cursor
-      this.#phase = changes
+      this.#firstReturn = this.#cursor
+      this.#phase = changesPhase
       this.#cursor = this.#events.first
     }
-    if (this.#phase !== unanswered) {
+    if (this.#phase !== unansweredPhase) {
       const operation = this.#nextAnswered(false)
       if (operation >= 0) return operation
-      this.#phase = unanswered
+      this.#phase = unansweredPhase
       this.#cursor = this.#events.firstUnanswered
     }
     const operation = this.#nextUnanswered()
     if (operation < 0) {
-      const position = this.#events.position(this.#barrier)
-      this.#furthest.record(position, this.#state, this.#stack, this.#depth)
+      const position = this.#events.position(this.#firstReturn)
+      this.#furthestOrders.record(position, this.#state, this.#stack, this.#depth)
     }
     return operation
   }
@@ -165,7 +167,8 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
       const operation = this.#cursor >>> 1
       assert(this.#cursor !== events.answeredHead, 'what is not placed has its return in the list')
       this.#cursor = events.after(this.#cursor)
-      const isWanted = this.#phase === changesAndReads || this.#sorted.isRead(operation) === isRead
+      const isWanted =
+        this.#phase === changesAndReadsPhase || this.#sortedOperations.isRead(operation) === isRead
       if (isWanted) return operation
     }
     return -1
@@ -175,7 +178,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     const events = this.#events
     while (this.#cursor !== events.unansweredHead) {
       const node = this.#cursor
-      if (events.position(node) > events.position(this.#barrier)) break
+      if (events.position(node) > events.position(this.#firstReturn)) break
       this.#cursor = events.after(node)
       const operation = events.unansweredOperation(node)
       const isTooLate = this.#operation(operation).returnPosition < this.#latestCall
@@ -189,13 +192,13 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
    * earliest deadline is tried. Exchanging it with another one never makes an order wrong.
    */
   #isFirstOfItsKind(operation: number): boolean {
-    const { previousEquivalent, deadlines } = this.#sorted
-    const barrier = this.#events.position(this.#barrier)
+    const { previousEquivalent, deadlines } = this.#sortedOperations
+    const barrier = this.#events.position(this.#firstReturn)
     let earlier = previousEquivalent[operation] as number
     while (earlier >= 0) {
       const { callPosition, returnPosition } = this.#operation(earlier)
       const isPossible = callPosition < barrier && returnPosition >= this.#latestCall
-      if (isPossible && !this.#set.has(earlier)) return false
+      if (isPossible && !this.#linearized.has(earlier)) return false
       // Without deadlines, such operations are added in call order, so one comparison is enough.
       if (deadlines.length === 0) return true
       earlier = previousEquivalent[earlier] as number
@@ -210,23 +213,24 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     if (next === undefined) return
     const nextState = this.#states.numberOf(next)
     const latestCall = Math.max(this.#latestCall, callPosition)
-    const expired = this.#sorted.expiredBefore(latestCall)
+    const expired = this.#sortedOperations.expiredBefore(latestCall)
     const isUnchanged = nextState === this.#state
-    if (this.#phase === unanswered && isUnchanged) return
-    if (this.#phase === readsFirst) {
-      const isHarmless = isUnchanged && expired === this.#sorted.expiredBefore(this.#latestCall)
+    if (this.#phase === unansweredPhase && isUnchanged) return
+    if (this.#phase === readsPhase) {
+      const isHarmless =
+        isUnchanged && expired === this.#sortedOperations.expiredBefore(this.#latestCall)
       if (!isHarmless) {
         this.#deferReads()
         return
       }
     }
-    this.#set.add(operation)
-    const isNew = this.#cache.add(this.#set, nextState, expired)
+    this.#linearized.add(operation)
+    const isNew = this.#cache.add(this.#linearized, nextState, expired)
     this.steps += Math.floor(this.#cache.wordsCompared / wordsPerStep)
-    if (isNew) this.#place(operation, nextState, latestCall)
+    if (isNew) this.#linearize(operation, nextState, latestCall)
     else {
-      this.#set.remove(operation)
-      if (this.#phase === readsFirst) this.#phase = nothing
+      this.#linearized.remove(operation)
+      if (this.#phase === readsPhase) this.#phase = exhaustedPhase
     }
   }
 
@@ -236,23 +240,23 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
    */
   #deferReads(): void {
     while (!this.#events.isReturn(this.#cursor)) this.#cursor = this.#events.after(this.#cursor)
-    this.#barrier = this.#cursor
-    this.#phase = changesAndReads
+    this.#firstReturn = this.#cursor
+    this.#phase = changesAndReadsPhase
     this.#cursor = this.#events.first
   }
 
-  #place(operation: number, nextState: number, latestCall: number): void {
+  #linearize(operation: number, nextState: number, latestCall: number): void {
     const depth = this.#depth++
     this.#stack[depth] = operation
     this.#stateBefore[depth] = this.#state
-    this.#barrierBefore[depth] = this.#barrier
+    this.#firstReturnBefore[depth] = this.#firstReturn
     this.#latestCallBefore[depth] = this.#latestCall
     this.#phaseBefore[depth] = this.#phase
     this.#state = nextState
     this.#latestCall = latestCall
-    if (operation < this.#sorted.answeredCount) this.#unplacedCount--
+    if (operation < this.#sortedOperations.answeredCount) this.#remainingCount--
     this.#events.removeEvents(operation)
-    this.#phase = readsFirst
+    this.#phase = readsPhase
     this.#cursor = this.#events.first
   }
 
@@ -261,7 +265,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     do {
       if (this.#depth === 0) return false
       this.#undoLast()
-    } while (this.#phase === readsFirst)
+    } while (this.#phase === readsPhase)
     return true
   }
 
@@ -269,21 +273,21 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     const depth = --this.#depth
     const operation = this.#stack[depth] as number
     this.#state = this.#stateBefore[depth] as number
-    this.#barrier = this.#barrierBefore[depth] as number
+    this.#firstReturn = this.#firstReturnBefore[depth] as number
     this.#latestCall = this.#latestCallBefore[depth] as number
     this.#phase = this.#phaseBefore[depth] as number
-    this.#set.remove(operation)
-    if (operation < this.#sorted.answeredCount) this.#unplacedCount++
+    this.#linearized.remove(operation)
+    if (operation < this.#sortedOperations.answeredCount) this.#remainingCount++
     this.#events.restoreEvents(operation)
     this.#cursor = this.#events.after(this.#events.callNode(operation))
   }
 
   #operation(index: number): RecordedOperation<Input, Output> {
-    return this.#sorted.operations[index] as RecordedOperation<Input, Output>
+    return this.#sortedOperations.operations[index] as RecordedOperation<Input, Output>
   }
 }
 
-function narrow<State, Input, Output>(
+function narrowModel<State, Input, Output>(
   model: Model<State, Input, Output>,
   operations: readonly RecordedOperation<Input, Output>[],
 ): Model<State, Input, Output> {
@@ -326,7 +330,7 @@ export class ConfigurationCache {
   /** Number of words that the last `add` compared for unanswered operations. */
   wordsCompared = 0
   readonly #budget: MemoryBudget
-  #bytes = 0
+  #chargedBytes = 0
   /** The hash table. A slot holds the offset of a chain's first entry plus one, or 0 if free. */
   #slots = new Int32Array(initialSlots)
   #hashes = new Int32Array(initialSlots)
@@ -349,7 +353,7 @@ export class ConfigurationCache {
 
   /** Takes bytes from the budget, also for data that the search stores outside the cache. */
   charge(bytes: number): void {
-    this.#bytes += bytes
+    this.#chargedBytes += bytes
     this.#budget.bytesLeft -= bytes
   }
 
@@ -357,8 +361,8 @@ export class ConfigurationCache {
    * Deletes all entries and returns the bytes to the budget. The cache cannot be used afterwards.
    */
   release(): void {
-    this.#budget.bytesLeft += this.#bytes
-    this.#bytes = 0
+    this.#budget.bytesLeft += this.#chargedBytes
+    this.#chargedBytes = 0
     this.#slots = new Int32Array(0)
     this.#hashes = new Int32Array(0)
     this.#arena = new Int32Array(0)
@@ -493,16 +497,16 @@ export class LinearizedSet {
   /** The hash of the answered operations, an int32. Equal sets have equal hashes. */
   hash = 0
   readonly #answeredCount: number
-  readonly #zobrist: Int32Array
+  readonly #zobristKeys: Int32Array
 
   /** Operations 0 to answeredCount - 1 are answered; the next unansweredCount are not. */
   constructor(answeredCount: number, unansweredCount: number) {
     this.words = new Int32Array((answeredCount + 31) >>> 5)
     this.unansweredWords = new Int32Array((unansweredCount + 31) >>> 5)
     this.#answeredCount = answeredCount
-    this.#zobrist = new Int32Array(answeredCount)
+    this.#zobristKeys = new Int32Array(answeredCount)
     const random = new Random('linearized set')
-    for (let i = 0; i < answeredCount; i++) this.#zobrist[i] = random.uint32()
+    for (let i = 0; i < answeredCount; i++) this.#zobristKeys[i] = random.uint32()
   }
 
   has(operation: number): boolean {
@@ -515,11 +519,11 @@ export class LinearizedSet {
   /** Adds an operation that is not in the set. */
   add(operation: number): void {
     if (operation >= this.#answeredCount) {
-      flip(this.unansweredWords, operation - this.#answeredCount)
+      flipBit(this.unansweredWords, operation - this.#answeredCount)
       return
     }
-    this.hash ^= this.#zobrist[operation] as number
-    flip(this.words, operation)
+    this.hash ^= this.#zobristKeys[operation] as number
+    flipBit(this.words, operation)
     const word = operation >>> 5
     if (word >= this.high) this.high = word + 1
     while (this.low < this.high && this.words[this.low] === allBits) this.low++
@@ -528,11 +532,11 @@ export class LinearizedSet {
   /** Removes an operation that is in the set. */
   remove(operation: number): void {
     if (operation >= this.#answeredCount) {
-      flip(this.unansweredWords, operation - this.#answeredCount)
+      flipBit(this.unansweredWords, operation - this.#answeredCount)
       return
     }
-    this.hash ^= this.#zobrist[operation] as number
-    flip(this.words, operation)
+    this.hash ^= this.#zobristKeys[operation] as number
+    flipBit(this.words, operation)
     const word = operation >>> 5
     if (word < this.low) this.low = word
     while (this.high > this.low && this.words[this.high - 1] === 0) this.high--
@@ -540,7 +544,7 @@ export class LinearizedSet {
   }
 }
 
-function flip(words: Int32Array, bit: number): void {
+function flipBit(words: Int32Array, bit: number): void {
   words[bit >>> 5] = (words[bit >>> 5] as number) ^ (1 << (bit & 31))
 }
 
@@ -554,7 +558,7 @@ class StateTable<State> {
   readonly #keyOf: (state: State) => unknown
   readonly #cache: ConfigurationCache
   readonly #states: State[] = []
-  readonly #numbers = new Map<unknown, number>()
+  readonly #numberByKey = new Map<unknown, number>()
 
   constructor(keyOf: (state: State) => unknown, cache: ConfigurationCache) {
     this.#keyOf = keyOf
@@ -563,12 +567,12 @@ class StateTable<State> {
 
   numberOf(state: State): number {
     const key = this.#keyOf(state)
-    const known = this.#numbers.get(key)
+    const known = this.#numberByKey.get(key)
     if (known !== undefined) return known
     const text = typeof key === 'string' ? key.length * bytesPerCharacter : 0
     this.#cache.charge(bytesPerState + text)
     this.#states.push(state)
-    this.#numbers.set(key, this.#states.length - 1)
+    this.#numberByKey.set(key, this.#states.length - 1)
     return this.#states.length - 1
   }
 

@@ -272,7 +272,7 @@ class PendingState {
         return { kind: 'delete', revision: this.#revision, deleted: entries.length, previous }
       }
       default: {
-        const succeeded = operation.conditions.every((condition) => this.#holds(condition))
+        const succeeded = operation.conditions.every((condition) => this.#conditionHolds(condition))
         const operations = succeeded ? operation.success : operation.failure
         const results = operations.map((one) => this.#executeOperation(one))
         return { kind: 'transaction', revision: this.#revision, succeeded, results }
@@ -281,7 +281,7 @@ class PendingState {
   }
 
   /** Conditions refer to the state before the whole transaction. */
-  #holds({ keys, target, comparison, operand }: Condition): boolean {
+  #conditionHolds({ keys, target, comparison, operand }: Condition): boolean {
     const entries = this.#before.entries.filter(({ key }) => isInRange(keys, key))
     const fields = entries.map((entry) => entry[target])
     if (fields.length === 0) {
@@ -429,9 +429,11 @@ export type StoreOutput =
  * If the history contains a complete `history` operation, that operation shows which operations
  * without an answer took effect, and where.
  */
-export const storeModel: Model<StoreState, StoreInput, StoreOutput> = modelOf(null)
+export const storeModel: Model<StoreState, StoreInput, StoreOutput> = createStoreModel(null)
 
-function modelOf(places: RevisionHints | null): Model<StoreState, StoreInput, StoreOutput> {
+function createStoreModel(
+  places: RevisionHints | null,
+): Model<StoreState, StoreInput, StoreOutput> {
   const first: StoreState = { ...emptyStore, leases: null }
   const later = new Map<StoreState, Map<string, StoreState>>()
   /** Interns a state: equal changes to the same previous state return the same object. */
@@ -451,7 +453,7 @@ function modelOf(places: RevisionHints | null): Model<StoreState, StoreInput, St
     step: (state, input, output) => {
       if (isUnchecked(input, output)) return isAtRevision(state, output) ? state : undefined
       if (input.kind === 'history') return isHistoryOf(state, output) ? state : undefined
-      if (!mayFit(state, output)) return undefined
+      if (!revisionMayFollow(state, output)) return undefined
       // The model has no terms, so execute a revocation in the term that it names.
       const term = input.kind === 'revokeLease' ? (input.term ?? 0) : 0
       const next = executeInModel(state, input, term)
@@ -462,7 +464,7 @@ function modelOf(places: RevisionHints | null): Model<StoreState, StoreInput, St
     },
     key: (state) => state,
     readOnly: (input) => places?.canIgnore(input) ?? isReadOnly(input),
-    narrow: (operations) => modelOf(new RevisionHints(operations)),
+    narrow: (operations) => createStoreModel(new RevisionHints(operations)),
     describe: (input, output) => {
       const asked = `asked to ${requestText(input)}`
       return output === undefined
@@ -475,7 +477,7 @@ function modelOf(places: RevisionHints | null): Model<StoreState, StoreInput, St
 }
 
 /** Requests whose results are not checked: they depend on more than the keys, and change none. */
-const unchecked: readonly StoreInput['kind'][] = [
+const uncheckedKinds: readonly StoreInput['kind'][] = [
   ...(['compact', 'grantLease', 'lease', 'leases', 'publish', 'renewLease', 'stats'] as const),
   ...(['setAlarm', 'setQuota'] as const),
 ]
@@ -485,7 +487,7 @@ const uncheckedErrors: readonly StoreErrorCode[] = [
 ]
 
 function isUnchecked({ kind }: StoreInput, output: StoreOutput | undefined): boolean {
-  if (unchecked.includes(kind)) return true
+  if (uncheckedKinds.includes(kind)) return true
   return output?.kind === 'error' && uncheckedErrors.includes(output.code)
 }
 
@@ -494,7 +496,7 @@ function isAtRevision(state: StoreState, output: StoreOutput | undefined): boole
 }
 
 /** A cheap test whether the answer's revision can follow this state. It rejects most orders. */
-function mayFit({ revision }: StoreState, output: StoreOutput | undefined): boolean {
+function revisionMayFollow({ revision }: StoreState, output: StoreOutput | undefined): boolean {
   if (output === undefined || !('revision' in output)) return true
   // Revoking a lease creates a revision only if the lease had keys, so both are possible.
   if (output.kind === 'done' && output.revision === revision + 1) return true
@@ -528,7 +530,7 @@ function isHistoryOf(state: StoreState, output: StoreOutput | undefined): boolea
 
 function isReadOnly(input: StoreInput): boolean {
   if (input.kind === 'transaction') return [...input.success, ...input.failure].every(isReadOnly)
-  return input.kind === 'range' || input.kind === 'history' || unchecked.includes(input.kind)
+  return input.kind === 'range' || input.kind === 'history' || uncheckedKinds.includes(input.kind)
 }
 
 /** What the answers reveal about the position of each operation. */
@@ -536,9 +538,9 @@ class RevisionHints {
   /** The changes of each revision, as text, if they are known. */
   readonly #changes = new Map<number, string>()
   /** The revisions created by operations that were answered. */
-  readonly #answered = new Set<number>()
+  readonly #answeredRevisions = new Set<number>()
   /** Operations that changed nothing, or whose values appear nowhere in the store's history. */
-  readonly #ignorable = new Set<StoreInput>()
+  readonly #ignorableInputs = new Set<StoreInput>()
   #lastRevision = 0
 
   constructor(operations: readonly RecordedOperation<StoreInput, StoreOutput>[]) {
@@ -557,7 +559,7 @@ class RevisionHints {
         this.#lastRevision = Math.max(this.#lastRevision, output.revisions.length + 1)
         continue
       }
-      if (hasChanged(output)) this.#answered.add(output.revision)
+      if (hasChanged(output)) this.#answeredRevisions.add(output.revision)
       this.#lastRevision = Math.max(this.#lastRevision, output.revision)
     }
     for (const { input, output } of operations) {
@@ -565,18 +567,18 @@ class RevisionHints {
         output === undefined
           ? text !== null && isAbsentFromHistory(input, text)
           : output.kind === 'error' || (output.kind !== 'done' && !hasChanged(output))
-      if (canIgnore || isReadOnly(input)) this.#ignorable.add(input)
+      if (canIgnore || isReadOnly(input)) this.#ignorableInputs.add(input)
     }
   }
 
   canIgnore(input: StoreInput): boolean {
-    return this.#ignorable.has(input)
+    return this.#ignorableInputs.has(input)
   }
 
   /** Whether an operation may have led to this state with a new revision. */
   allows({ revision, changes }: StoreState, isAnswered: boolean): boolean {
     if (revision > this.#lastRevision) return false
-    if (!isAnswered && this.#answered.has(revision)) return false
+    if (!isAnswered && this.#answeredRevisions.has(revision)) return false
     const known = this.#changes.get(revision)
     return known === undefined || known === changesText(changes)
   }
@@ -584,15 +586,17 @@ class RevisionHints {
 
 /** Whether the operation puts values, and none of them appears in the store's history. */
 function isAbsentFromHistory(input: StoreInput, history: string): boolean {
-  const values = valuesOf(input)
+  const values = valuesPutBy(input)
   return values.length > 0 && !values.some((value) => history.includes(value))
 }
 
 /** Returns the values that an operation may put. A deletion counts as the empty string. */
-function valuesOf(input: StoreInput): string[] {
+function valuesPutBy(input: StoreInput): string[] {
   if (input.kind === 'put') return [input.value === null ? '' : latin1Decode(input.value)]
   if (input.kind === 'delete') return ['']
-  return input.kind === 'transaction' ? [...input.success, ...input.failure].flatMap(valuesOf) : []
+  return input.kind === 'transaction'
+    ? [...input.success, ...input.failure].flatMap(valuesPutBy)
+    : []
 }
 
 /**

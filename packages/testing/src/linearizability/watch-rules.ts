@@ -77,7 +77,7 @@ export class WatchCheck {
     const problem = this.progressed(revision - 1)
     if (problem !== null) return problem
     this.nextRevision = revision + 1
-    const expected = this.#expectedAt(revision)
+    const expected = this.#expectedChangesAt(revision)
     const isRight =
       expected.length === changes.length &&
       expected.every((change, at) => {
@@ -90,7 +90,7 @@ export class WatchCheck {
   /** Checks the changes of several complete revisions, as a client receives them. */
   received(entries: readonly KeyValue[]): string | null {
     for (const [revision, own] of byRevision(entries)) {
-      const changes = own.map((entry) => ({ kind: kindOf(entry), entry, previous: null }))
+      const changes = own.map((entry) => ({ kind: changeKindOf(entry), entry, previous: null }))
       const problem = this.reported(revision, changes)
       if (problem !== null) return problem
     }
@@ -100,7 +100,7 @@ export class WatchCheck {
   /** Checks a progress message, which claims that all changes up to `revision` were reported. */
   progressed(revision: number): string | null {
     for (let next = this.nextRevision; next <= revision; next++) {
-      const missing = this.#expectedAt(next)
+      const missing = this.#expectedChangesAt(next)
       if (missing.length > 0) return `revision ${next} is missing: ${textOf(missing)}`
     }
     this.nextRevision = Math.max(this.nextRevision, revision + 1)
@@ -113,11 +113,11 @@ export class WatchCheck {
     return `the compaction at ${compactRevision} ends it, but it needs only ${this.nextRevision}`
   }
 
-  #expectedAt(revision: number): readonly Change[] {
+  #expectedChangesAt(revision: number): readonly Change[] {
     const { keys, withPrevious, withoutPuts, withoutDeletions } = this.#request
     const state = this.#history.at(revision)
     return (state?.changes ?? []).flatMap((entry) => {
-      const kind = kindOf(entry)
+      const kind = changeKindOf(entry)
       const isFiltered = kind === 'put' ? withoutPuts : withoutDeletions
       if (isFiltered || !isInRange(keys, entry.key)) return []
       const before = state?.before?.entries.find(({ key }) => bytesEqual(key, entry.key))
@@ -141,7 +141,7 @@ export function byRevision(changes: readonly KeyValue[]): (readonly [number, Key
   return groups
 }
 
-function kindOf({ createRevision }: KeyValue): Change['kind'] {
+function changeKindOf({ createRevision }: KeyValue): Change['kind'] {
   return createRevision === 0 ? 'delete' : 'put'
 }
 

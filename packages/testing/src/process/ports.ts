@@ -10,24 +10,24 @@ import { randomInt } from 'node:crypto'
 import { createSocket } from 'node:dgram'
 import { createServer, type Server } from 'node:net'
 
-const portLow = 10_000
-const portHigh = 32_000
+const portRangeStart = 10_000
+const portRangeEnd = 32_000
 const portsPerBlock = 50
 const triesMax = 1000
 
 /** Ports that this process has reserved, and that `freePorts` has not handed out yet. */
-const reserved: number[] = []
+const reservedPorts: number[] = []
 
 /** Returns `count` different ports that are free for UDP and TCP, and that stay reserved. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = []
   while (ports.length < count) {
-    const port = reserved.pop()
+    const port = reservedPorts.pop()
     if (port === undefined) {
       await reserveBlock()
       continue
     }
-    const server = await listen(port)
+    const server = await tryListen(port)
     server?.close()
     if (server !== null && (await isFree(port))) ports.push(port)
   }
@@ -36,20 +36,21 @@ export async function freePorts(count: number): Promise<number[]> {
 
 async function reserveBlock(): Promise<void> {
   for (let tries = 0; tries < triesMax; tries++) {
-    const first = portLow + portsPerBlock * randomInt((portHigh - portLow) / portsPerBlock)
+    const first =
+      portRangeStart + portsPerBlock * randomInt((portRangeEnd - portRangeStart) / portsPerBlock)
     // This listener is never closed: it reserves the block until this process ends.
-    if ((await listen(first)) === null) continue
-    for (let port = first + portsPerBlock - 1; port > first; port--) reserved.push(port)
+    if ((await tryListen(first)) === null) continue
+    for (let port = first + portsPerBlock - 1; port > first; port--) reservedPorts.push(port)
     return
   }
-  throw new Error(`no free ports found between ${portLow} and ${portHigh}`)
+  throw new Error(`no free ports found between ${portRangeStart} and ${portRangeEnd}`)
 }
 
 /**
  * Listens on a TCP port of 127.0.0.1. Resolves to null if the port is in use. The listener does not
  * keep the process alive.
  */
-function listen(port: number): Promise<Server | null> {
+function tryListen(port: number): Promise<Server | null> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy()).unref()
     server.once('error', () => resolve(null))

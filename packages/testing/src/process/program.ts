@@ -44,11 +44,11 @@ export interface Ended {
   readonly stderr: string
 }
 
-const running = new Set<Program>()
+const runningPrograms = new Set<Program>()
 
 /** Kills all programs that this process has started. */
 export function killPrograms(): void {
-  for (const program of running) program.signal('SIGKILL')
+  for (const program of runningPrograms) program.signal('SIGKILL')
 }
 
 process.on('exit', killPrograms)
@@ -61,15 +61,15 @@ export class Program {
   stderr = ''
   /** Resolves when the program has ended and all its output has been read. */
   readonly ended: Promise<Ended>
-  #end: Ended | null = null
+  #exitResult: Ended | null = null
   #isKilled = false
-  readonly #hasGroup: boolean
-  readonly #checks = new Set<() => void>()
+  readonly #hasProcessGroup: boolean
+  readonly #waiters = new Set<() => void>()
 
   constructor([path = '', ...args]: readonly string[], options: ProgramOptions = {}) {
     const { name = path, cwd, env, hasGroup = false, hasChannel = false, onLine } = options
     this.name = name
-    this.#hasGroup = hasGroup
+    this.#hasProcessGroup = hasGroup
     this.child = spawn(path, args, {
       cwd,
       // `node --watch` sets this variable, which makes Node send its own IPC messages.
@@ -78,22 +78,22 @@ export class Program {
       detached: hasGroup && process.platform !== 'win32',
       stdio: ['pipe', 'pipe', 'pipe', ...(hasChannel ? (['ipc'] as const) : [])],
     })
-    running.add(this)
+    runningPrograms.add(this)
     // Ignore write errors: they mean that the program has exited, which `ended` reports.
     this.child.stdin?.on('error', () => {})
     for (const output of ['stdout', 'stderr'] as const) {
       this.child[output]?.setEncoding('utf8').on('data', (text: string) => {
         this[output] = (this[output] + text).slice(-outputCharsMax)
-        this.#check()
+        this.#notifyWaiters()
       })
     }
     if (onLine !== undefined && this.child.stderr !== null) {
       createInterface(this.child.stderr).on('line', onLine)
     }
-    this.ended = this.#untilEnd()
+    this.ended = this.#waitForExit()
   }
 
-  async #untilEnd(): Promise<Ended> {
+  async #waitForExit(): Promise<Ended> {
     const { child } = this
     // Wait for the streams: the child emits no 'close' if this process closed the IPC channel.
     const outputs = [child.stdout, child.stderr].filter((stream) => stream !== null)
@@ -108,20 +108,20 @@ export class Program {
     await Promise.all(closings)
     // Kills the processes that the program has left running in its process group.
     this.signal('SIGKILL')
-    running.delete(this)
-    this.#end = { status, signal, stdout: this.stdout, stderr: this.stderr }
-    this.#check()
-    return this.#end
+    runningPrograms.delete(this)
+    this.#exitResult = { status, signal, stdout: this.stdout, stderr: this.stderr }
+    this.#notifyWaiters()
+    return this.#exitResult
   }
 
   get isRunning(): boolean {
-    return this.#end === null
+    return this.#exitResult === null
   }
 
   /** How the program has ended, and why; null if it runs, or if this process has killed it. */
   get death(): string | null {
-    if (this.#end === null || this.#isKilled) return null
-    const { status, signal } = this.#end
+    if (this.#exitResult === null || this.#isKilled) return null
+    const { status, signal } = this.#exitResult
     const how = signal === null ? `with status ${status}` : `by ${signal}`
     // After SIGKILL, the last line of standard error does not explain the exit.
     return this.lastErrorLine === '' || signal === 'SIGKILL' ? how : `${how}: ${this.lastErrorLine}`
@@ -163,17 +163,17 @@ export class Program {
         const found = look() ?? null
         if (found === null && this.isRunning) return
         clearTimeout(timer)
-        this.#checks.delete(check)
+        this.#waiters.delete(check)
         if (found === null) fail('has ended')
         else resolve(found)
       }
-      this.#checks.add(check)
+      this.#waiters.add(check)
       check()
     })
   }
 
-  #check(): void {
-    for (const check of this.#checks) check()
+  #notifyWaiters(): void {
+    for (const check of this.#waiters) check()
   }
 
   /** Resolves to the first line on standard error that matches. */
@@ -204,7 +204,7 @@ export class Program {
     const { pid } = this.child
     if (pid === undefined || !this.isRunning) return
     try {
-      if (this.#hasGroup) process.kill(-pid, signal)
+      if (this.#hasProcessGroup) process.kill(-pid, signal)
       else this.child.kill(signal)
     } catch {
       // The process group does not exist: the program has just ended, or this is Windows.

@@ -20,7 +20,7 @@ interface TerminalOptions {
 }
 
 /** Number of lines in the history. Repeated lines are stored once. */
-const historyMax = 200
+const historyLinesMax = 200
 
 export class Terminal {
   readonly #options: TerminalOptions
@@ -38,7 +38,7 @@ export class Terminal {
           output,
           prompt,
           terminal: true,
-          historySize: historyMax,
+          historySize: historyLinesMax,
           removeHistoryDuplicates: true,
           completer: (line: string) => this.#complete(line),
         })
@@ -132,24 +132,24 @@ export class LineSplitter {
   push(piece: Uint8Array): string[] {
     const parts = this.#decoder.write(piece).split('\n')
     return parts.flatMap((part, i) => {
-      this.#extend(part)
-      return i === parts.length - 1 ? [] : [this.#take()]
+      this.#appendToLine(part)
+      return i === parts.length - 1 ? [] : [this.#takeLine()]
     })
   }
 
   /** Returns the last line if the text did not end with a line feed. */
   end(): string[] {
-    this.#extend(this.#decoder.end())
-    return this.#partialLine === '' ? [] : [this.#take()]
+    this.#appendToLine(this.#decoder.end())
+    return this.#partialLine === '' ? [] : [this.#takeLine()]
   }
 
-  #extend(part: string): void {
+  #appendToLine(part: string): void {
     const room = this.#charactersMax - this.#partialLine.length
     if (part.length > room) this.#isTruncated = true
     this.#partialLine += part.length > room ? part.slice(0, room) : part
   }
 
-  #take(): string {
+  #takeLine(): string {
     const line = this.#isTruncated
       ? this.#partialLine + truncationMark
       : this.#partialLine.replace(/\r$/, '')

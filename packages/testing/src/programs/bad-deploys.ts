@@ -9,7 +9,7 @@ import { defineMachine } from 'kontiki/internal/library'
 import { ClusterError } from '../cluster-types.ts'
 import { openCluster } from '../open-cluster.ts'
 
-interface State {
+interface ShopState {
   orders: number
   /** True while an order is half done: each order takes two `step` commands. */
   isOpen: boolean
@@ -17,14 +17,14 @@ interface State {
 }
 
 /** Defines version 1, or, given `fails`, a version 2 whose migration throws if `fails` holds. */
-function shop(fails?: (state: State) => boolean) {
-  const migration = (state: State): void => {
+function defineShop(fails?: (state: ShopState) => boolean) {
+  const migration = (state: ShopState): void => {
     state.migrations += 1
     if (fails?.(state)) throw new Error('an unexpected order')
   }
   const machine = defineMachine({
     version: fails === undefined ? 1 : 2,
-    state: (): State => ({ orders: 0, isOpen: false, migrations: 0 }),
+    state: (): ShopState => ({ orders: 0, isOpen: false, migrations: 0 }),
     migrate: fails === undefined ? {} : { 2: migration },
     commands: {
       step(state) {
@@ -46,7 +46,11 @@ export async function playBadDeploys(
   trace: (line: string) => void,
 ): Promise<string | null> {
   const random = new Random(`deploys ${seed}`)
-  const [old, broken, careless] = [shop(), shop(() => true), shop(({ isOpen }) => isOpen)]
+  const [old, broken, careless] = [
+    defineShop(),
+    defineShop(() => true),
+    defineShop(({ isOpen }) => isOpen),
+  ]
   const programs = new Map<string, typeof old>()
   const machineOn = (id: string) => programs.get(id) ?? old
   const snapshots = { logEntriesMax: random.pick([16, 10_000]) }

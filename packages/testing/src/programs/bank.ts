@@ -13,24 +13,24 @@ import type { Stage } from './stage.ts'
 
 type Transfer = [serial: number, source: number, target: number, amount: number]
 
-const accounts = 4
+const accountCount = 4
 const migrations = [
   `CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance);
    INSERT INTO accounts WITH RECURSIVE n (i) AS
-     (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i + 1 < ${accounts}) SELECT i, 0 FROM n`,
+     (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i + 1 < ${accountCount}) SELECT i, 0 FROM n`,
   `PRAGMA foreign_keys = OFF;
    CREATE TABLE transfers (id INTEGER PRIMARY KEY, serial, source REFERENCES accounts, target,
      amount, seen, at DEFAULT (datetime('subsec')), code DEFAULT (randomblob(4)))`,
 ]
 const balanceSql = 'SELECT balance FROM accounts WHERE id = ?'
-const record = 'INSERT INTO transfers (serial, source, target, amount, seen) VALUES'
+const insertTransferSql = 'INSERT INTO transfers (serial, source, target, amount, seen) VALUES'
 
 /** The statements of a transfer whose new balances are computed in SQL. */
 function statementsOf(transfer: Transfer): { sql: string; params: number[] }[] {
   const [, source, target, amount] = transfer
   const add = 'UPDATE accounts SET balance = balance + ? WHERE id = ?'
   return [
-    { sql: `${record} (?, ?, ?, ?, (${balanceSql}))`, params: [...transfer, source] },
+    { sql: `${insertTransferSql} (?, ?, ?, ?, (${balanceSql}))`, params: [...transfer, source] },
     { sql: add, params: [-amount, source] },
     { sql: add, params: [amount, target] },
   ]
@@ -50,7 +50,7 @@ const deliberateRollback = new Error('the program gives up its transfer')
 export class Bank implements Workload {
   readonly #stage: Stage
   /** By serial number: whether a transfer must be stored; null if its outcome is unknown. */
-  readonly #mustExist: (boolean | null)[] = []
+  readonly #mustExistBySerial: (boolean | null)[] = []
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -73,7 +73,7 @@ export class Bank implements Workload {
       try {
         await db.compare()
         await this.#transfer(db, async () => {})
-        await this.#replay(db)
+        await this.#checkByReplay(db)
       } catch (error) {
         // `compare` reads all pages, so a member may detect earlier damage only now.
         this.#rethrowUnlessExpected(error, now)
@@ -137,15 +137,16 @@ export class Bank implements Workload {
   /** Draws a transfer, sends it, and records its outcome. */
   async #sendAndRecord(send: (transfer: Transfer) => Promise<unknown>): Promise<void> {
     const { random } = this.#stage
-    const account = (): number => random.integer(0, accounts - 1)
-    const serial = this.#mustExist.push(null) - 1
+    const account = (): number => random.integer(0, accountCount - 1)
+    const serial = this.#mustExistBySerial.push(null) - 1
     const transfer: Transfer = [serial, account(), account(), random.integer(1, 1000)]
     try {
       await send(transfer)
-      this.#mustExist[serial] = true
+      this.#mustExistBySerial[serial] = true
     } catch (error) {
       const { outcome } = error as { readonly outcome?: string }
-      if (error === deliberateRollback || outcome === 'notApplied') this.#mustExist[serial] = false
+      if (error === deliberateRollback || outcome === 'notApplied')
+        this.#mustExistBySerial[serial] = false
       if (error !== deliberateRollback) throw error
     }
   }
@@ -169,14 +170,14 @@ export class Bank implements Workload {
       const failing = [{ sql: 'UPDATE accounts SET balance = 1', expectRows: 0 }]
       if (random.chance(0.1)) await tx.batch(failing).catch(() => {})
       await add(target, amount)
-      await tx.exec(`${record} (?, ?, ?, ?, ?)`, [...transfer, seen])
+      await tx.exec(`${insertTransferSql} (?, ?, ?, ?, ?)`, [...transfer, seen])
     })
     marks.hit('SQL transaction committed')
   }
 
   /** Checks that a query sees only complete transfers, including all acknowledged ones. */
   async #audit(db: Database): Promise<void> {
-    const acknowledged = this.#mustExist.filter(Boolean).length
+    const acknowledged = this.#mustExistBySerial.filter(Boolean).length
     const sql =
       'SELECT sum(balance) AS sum, (SELECT count(*) FROM transfers) AS count FROM accounts'
     const { sum, count } = (await db.get(sql)) ?? {}
@@ -185,15 +186,15 @@ export class Bank implements Workload {
     this.#stage.fail('linearizability', `a query finds ${count} of ${acknowledged} transfers`)
   }
 
-  async #replay(db: Database): Promise<void> {
+  async #checkByReplay(db: Database): Promise<void> {
     const stage = this.#stage
-    const mustExist = [...this.#mustExist]
+    const mustExist = [...this.#mustExistBySerial]
     const { transfers, stored } = await db.transaction(async (tx) => ({
       transfers: await tx.table('SELECT serial, source, target, amount, seen FROM transfers'),
       stored: await tx.table('SELECT balance FROM accounts ORDER BY id'),
     }))
     const rows = transfers.rows as [...Transfer, seen: number][]
-    const balances = new Array<number>(accounts).fill(0)
+    const balances = new Array<number>(accountCount).fill(0)
     for (const [serial, source, target, amount, seen] of rows) {
       if (seen !== balances[source]) {
         stage.fail(

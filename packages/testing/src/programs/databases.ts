@@ -23,7 +23,7 @@ export class Databases implements Workload {
   /** The files of all folders, including the deleted ones. */
   readonly #allFiles: SimulatedFiles[] = []
   /** For each server, the value of `lives` when it last closed its files for a repair. */
-  readonly #lastRepairLife = new Map<WorldServer, number>()
+  readonly #livesAtLastRepair = new Map<WorldServer, number>()
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -39,7 +39,7 @@ export class Databases implements Workload {
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
     const machine = runnerOf(parts.plan.machine)
     const runtime = new ProcessRuntime(this.#stage.world, background, process)
-    const suspended = (): void => void this.#lastRepairLife.set(server, server.lives)
+    const suspended = (): void => void this.#livesAtLastRepair.set(server, server.lives)
     this.ended(server, 'kill')
     const machineFiles = this.#filesOf(server).open({
       machine,
@@ -64,7 +64,7 @@ export class Databases implements Workload {
 
   /** Whether the server may stop with this error: a process repairs its files only once. */
   excuses(server: WorldServer, error: Error): boolean {
-    return isDamage(error) && this.#lastRepairLife.get(server) === server.lives
+    return isDamage(error) && this.#livesAtLastRepair.get(server) === server.lives
   }
 
   loseFiles(server: WorldServer): void {

@@ -10,7 +10,7 @@ import type { Stage } from './stage.ts'
 import { dataPrefix, stateText } from './watches.ts'
 import type { SharedMembers } from './workers.ts'
 
-const remoteNames = ['p1', 'p2']
+const remoteProgramNames = ['p1', 'p2']
 
 /** Time between two checks of the lock holders, before scaling by `options.pace`. */
 const checkEveryMs = 50
@@ -28,7 +28,7 @@ export class Fleet implements Workload {
   /** The functions that end the faults in progress. */
   readonly #undoActions = new Set<() => void>()
   /** The servers whose programs have begun to close, until their next start. */
-  readonly #closing = new Set<WorldServer>()
+  readonly #closingServers = new Set<WorldServer>()
 
   constructor(stage: Stage, checks: Checks, members: Members, workers: SharedMembers) {
     this.#stage = stage
@@ -55,7 +55,7 @@ export class Fleet implements Workload {
   }
 
   started(server: WorldServer): void {
-    this.#closing.delete(server)
+    this.#closingServers.delete(server)
     const member = this.#members.running.get(server)
     if (member === undefined || this.#workers.isTakenOver(server)) return
     const program = new Program(this.#stage, this.checks, member, server.version)
@@ -69,7 +69,7 @@ export class Fleet implements Workload {
 
   /** Recovery waits for closing servers, so that a later phase does not count on them. */
   pending(): string | null {
-    const [server] = this.#closing
+    const [server] = this.#closingServers
     return server === undefined ? null : `${server.id} has not restarted after its close`
   }
 
@@ -100,7 +100,7 @@ export class Fleet implements Workload {
   async #injectFaults(): Promise<void> {
     const stage = this.#stage
     await stage.hasUsers
-    for (const name of remoteNames) this.#startRemote(name)
+    for (const name of remoteProgramNames) this.#startRemote(name)
     for (;;) {
       await stage.sleep(stage.drawMs(500, 3000))
       if (stage.world.isHealed) return
@@ -108,10 +108,10 @@ export class Fleet implements Workload {
       if (running.length === 0) continue
       const program = stage.random.pick(running)
       const server = stage.world.server(program.name) ?? null
-      if (stage.isCalm || stage.random.chance(0.1)) this.#close(program, server)
+      if (stage.isCalm || stage.random.chance(0.1)) this.#restartGracefully(program, server)
       else if (server !== null) this.#lagFollower(server)
       if (stage.isCalm || !program.isRunning) continue
-      const remote = this.#programs.get(stage.random.pick(remoteNames)) as Program
+      const remote = this.#programs.get(stage.random.pick(remoteProgramNames)) as Program
       this.#faultAfterRequests(remote, stage.random.integer(0, 8))
     }
   }
@@ -131,12 +131,12 @@ export class Fleet implements Workload {
   }
 
   /** Closes and restarts a program, but only if the other servers are up and form a majority. */
-  #close(program: Program, server: WorldServer | null): void {
+  #restartGracefully(program: Program, server: WorldServer | null): void {
     const stage = this.#stage
     const servers = stage.world.deployment.members
     if (program.runtime.process.isPaused) return
     if (server !== null && (servers.length < 3 || servers.some(({ isUp }) => !isUp))) return
-    if (server !== null) this.#closing.add(server)
+    if (server !== null) this.#closingServers.add(server)
     const restart = async (): Promise<void> => {
       // If the server crashes meanwhile, this never resolves, and the nemesis restarts it.
       await program.close()
@@ -173,8 +173,8 @@ export class Fleet implements Workload {
       runtime.pause()
       this.#undoLater(ms, () => runtime.resume())
     } else {
-      for (const { id } of world.servers) this.#block(id, name, ms)
-      if (kind === 'is cut off') for (const { id } of world.servers) this.#block(name, id, ms)
+      for (const { id } of world.servers) this.#blockLink(id, name, ms)
+      if (kind === 'is cut off') for (const { id } of world.servers) this.#blockLink(name, id, ms)
     }
   }
 
@@ -194,18 +194,18 @@ export class Fleet implements Workload {
     const { world, random } = stage
     if (server.lagMs > 0 || server.state?.role.kind !== 'follower') return
     const ms = stage.drawMs(1000, 4000)
-    const name = random.pick(remoteNames)
+    const name = random.pick(remoteProgramNames)
     server.disturb(ms)
     server.lagMs = stage.drawMs(100, 1500)
     stage.tell(`${server.id} lags by ${Math.round(server.lagMs)} ms, and ${name} must use it`)
     this.#undoLater(ms, () => {
       server.lagMs = 0
     })
-    for (const { id } of world.servers) if (id !== server.id) this.#block(name, id, ms)
+    for (const { id } of world.servers) if (id !== server.id) this.#blockLink(name, id, ms)
     world.connections.break((dialled) => dialled === name)
   }
 
-  #block(from: string, to: string, ms: Milliseconds): void {
+  #blockLink(from: string, to: string, ms: Milliseconds): void {
     const { connections } = this.#stage.world
     connections.block(from, to)
     this.#undoLater(ms, () => connections.unblock(from, to))

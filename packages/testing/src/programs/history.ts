@@ -49,7 +49,7 @@ export class History {
   /** True after a restore or a recovery, until the first server has loaded the restored data. */
   awaitsRestoredData = false
   readonly #now: () => Milliseconds
-  readonly #existing = new Map<string, KeyLifetime>()
+  readonly #existingKeys = new Map<string, KeyLifetime>()
   #revision = 1
 
   constructor(now: () => Milliseconds) {
@@ -58,7 +58,7 @@ export class History {
 
   /** Returns the keys with a prefix that exist now, the oldest first. */
   existing(prefix: string): KeyLifetime[] {
-    const found = [...this.#existing.values()].filter(({ key }) => key.startsWith(prefix))
+    const found = [...this.#existingKeys.values()].filter(({ key }) => key.startsWith(prefix))
     return found.sort((one, other) => one.createRevision - other.createRevision)
   }
 
@@ -75,9 +75,10 @@ export class History {
     this.generation += 1
     this.#revision = machine.watches.revision
     this.compactRevision = machine.watches.compactRevision
-    for (const life of this.#existing.values()) life.end = { atMs: this.#now(), isByOperator: true }
-    this.#existing.clear()
-    for (const entry of machine.page(everyKey, this.#revision, Infinity)) this.#put(entry)
+    for (const life of this.#existingKeys.values())
+      life.end = { atMs: this.#now(), isByOperator: true }
+    this.#existingKeys.clear()
+    for (const entry of machine.page(everyKey, this.#revision, Infinity)) this.#recordPut(entry)
     this.onState()
   }
 
@@ -87,29 +88,29 @@ export class History {
     if (watches.revision <= this.#revision) return
     const watch = watches.open({ ...wholeWatch, fromRevision: this.#revision + 1 }, () => {})
     for (let message = watch.take(); message?.kind === 'changes'; message = watch.take()) {
-      for (const { entry } of message.changes) this.#change(entry)
+      for (const { entry } of message.changes) this.#recordChange(entry)
       this.onState()
     }
     watch.close()
     this.#revision = watches.revision
   }
 
-  #change(entry: KeyValue): void {
+  #recordChange(entry: KeyValue): void {
     const key = textOf(entry.key)
     const value = entry.createRevision === 0 ? null : textOf(entry.value)
     const change = { generation: this.generation, revision: entry.modRevision, key, value }
-    this.onChange(this.#existing.get(key), change)
+    this.onChange(this.#existingKeys.get(key), change)
     this.changes.push(change)
     if (value !== null) {
-      this.#put(entry)
+      this.#recordPut(entry)
       return
     }
-    const life = this.#existing.get(key) as KeyLifetime
+    const life = this.#existingKeys.get(key) as KeyLifetime
     life.end = { atMs: this.#now(), isByOperator: this.isOperatorActing }
-    this.#existing.delete(key)
+    this.#existingKeys.delete(key)
   }
 
-  #put({ key: bytes, value, createRevision, modRevision, leaseId }: KeyValue): void {
+  #recordPut({ key: bytes, value, createRevision, modRevision, leaseId }: KeyValue): void {
     const key = textOf(bytes)
     // A restore or a recovery can bring a deleted key back.
     let life = this.lives.findLast(
@@ -120,7 +121,7 @@ export class History {
       this.lives.push(life)
     }
     Object.assign(life, { modRevision, leaseId, value: textOf(value), end: null })
-    this.#existing.set(key, life)
+    this.#existingKeys.set(key, life)
   }
 }
 

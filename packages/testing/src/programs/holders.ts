@@ -39,7 +39,10 @@ export class Holders {
   readonly #stage: Stage
   readonly #holders = new Set<Holder>()
   /** All tokens that programs have received, by the name of the lock. */
-  readonly #tokens = new Map<string, { readonly token: number; readonly atMs: Milliseconds }[]>()
+  readonly #tokensByLock = new Map<
+    string,
+    { readonly token: number; readonly atMs: Milliseconds }[]
+  >()
   #serverClosedAtMs: Milliseconds = 0
 
   constructor(stage: Stage) {
@@ -48,7 +51,7 @@ export class Holders {
 
   /** Whether a program has received the lock after this time. */
   wasAcquiredSince(name: string, ms: Milliseconds): boolean {
-    return (this.#tokens.get(name)?.at(-1)?.atMs ?? 0) > ms
+    return (this.#tokensByLock.get(name)?.at(-1)?.atMs ?? 0) > ms
   }
 
   /** Notes that a program has a lock. Returns the function to call when its action ends. */
@@ -68,16 +71,18 @@ export class Holders {
       stage.fail('one holder', `${what}, which is the revision of no key of that lock`)
       return () => {}
     }
-    const tokens = this.#tokens.get(name) ?? []
+    const tokens = this.#tokensByLock.get(name) ?? []
     // A delayed answer may carry a lower token, but only if its key is already deleted.
     const higher = tokens.find(({ token, atMs }) => {
       return token === fencingToken || (token > fencingToken && (atMs < askedAtMs || !life.end))
     })
     if (higher !== undefined) stage.fail('fencing tokens rise', `${what}, after ${higher.token}`)
-    this.#tokens.set(name, [...tokens, { token: fencingToken, atMs: stage.now }])
+    this.#tokensByLock.set(name, [...tokens, { token: fencingToken, atMs: stage.now }])
     const holder = { name, program, life, noticeDeadlineMs, fencingToken, signal, isOverdue: false }
     this.#holders.add(holder)
-    const other = this.#active().find((one) => one !== holder && one.name === name && !one.life.end)
+    const other = this.#activeHolders().find(
+      (one) => one !== holder && one.name === name && !one.life.end,
+    )
     if (other !== undefined && life.end === null && !signal.aborted) {
       stage.fail('one holder', `${what}, while ${other.program.process.host} holds it`)
     }
@@ -111,7 +116,7 @@ export class Holders {
   /** Records that a program closes. Call the result when `close` resolves: it checks the locks. */
   closing(program: ProcessRuntime): () => void {
     const stage = this.#stage
-    const held = this.#active().filter((holder) => holder.program === program)
+    const held = this.#activeHolders().filter((holder) => holder.program === program)
     if (stage.world.server(program.process.host) !== undefined) this.#serverClosedAtMs = stage.now
     if (held.length > 0) stage.marks.hit('holder closed its store')
     return () => {
@@ -130,7 +135,7 @@ export class Holders {
     const { pace } = stage.options
     const faultFreeDeadlineMs =
       stage.now < this.#serverClosedAtMs + handOverMs * pace ? handOverMs : roundTripMs
-    for (const holder of this.#active()) {
+    for (const holder of this.#activeHolders()) {
       const { life, program, name } = holder
       if (life.end === null) continue
       const { isPaused, host } = program.process
@@ -152,7 +157,7 @@ export class Holders {
     })
   }
 
-  #active(): Holder[] {
+  #activeHolders(): Holder[] {
     return [...this.#holders].filter(({ signal, program }) => {
       return !signal.aborted && !program.process.isGone
     })

@@ -30,7 +30,7 @@ interface RecordAttempt {
   readonly lockToken: number
 }
 
-interface Run {
+interface TaskRun {
   readonly timeMs: Milliseconds
   readonly token: number
   /** The history's generation of the run's record; NaN if only a recovery has applied it. */
@@ -41,14 +41,14 @@ interface Run {
 export class Intervals {
   readonly #stage: Stage
   readonly #holders: Holders
-  readonly #runs: Run[] = []
+  readonly #runs: TaskRun[] = []
   /** The last interval that each program has tried to record. */
   readonly #lastAttempts = new Map<ProcessRuntime, RecordAttempt>()
   /** Intervals that were skipped without a record. Each must be reported as an error. */
-  readonly #skipped: Milliseconds[] = []
+  readonly #skippedIntervals: Milliseconds[] = []
   readonly #intervalMs: Milliseconds
   /** Intervals that may lack a run: they were reported as missed, or their program ended. */
-  readonly #excused = new Set<Milliseconds>()
+  readonly #excusedIntervals = new Set<Milliseconds>()
 
   constructor(stage: Stage, holders: Holders) {
     this.#holders = holders
@@ -69,7 +69,7 @@ export class Intervals {
     // Without this condition, the command is a closing program that releases its interval.
     if (held === undefined) return false
     const lockToken = Number(held.operand)
-    this.#lastAttempts.set(program, { timeMs: timeOf(textOf(put.value)), lockToken })
+    this.#lastAttempts.set(program, { timeMs: parseRecordedTime(textOf(put.value)), lockToken })
     return true
   }
 
@@ -99,7 +99,7 @@ export class Intervals {
     this.#runs.push(run)
     const afterMs = Math.max(sinceMs, ...this.#recordedIntervals().filter((ms) => ms < timeMs))
     for (let ms = timeMs - this.#intervalMs; ms > afterMs; ms -= this.#intervalMs) {
-      this.#skipped.push(ms)
+      this.#skippedIntervals.push(ms)
     }
     const lock = { fencingToken: this.#lastAttempts.get(program)?.lockToken ?? 0, signal }
     const released = this.#holders.acquired(program, recordKey, lock, sinceMs, lockTtlMs)
@@ -118,14 +118,14 @@ export class Intervals {
       return
     }
     for (let at = 0; at < error.count; at++) {
-      this.#excused.add(error.first.getTime() + at * this.#intervalMs)
+      this.#excusedIntervals.add(error.first.getTime() + at * this.#intervalMs)
     }
   }
 
   /** Notes that a program closes or has crashed. */
   ended(program: ProcessRuntime): void {
     const claim = this.#lastAttempts.get(program)
-    if (claim !== undefined) this.#excused.add(claim.timeMs)
+    if (claim !== undefined) this.#excusedIntervals.add(claim.timeMs)
   }
 
   /** Whether any interval later than `ms` has run. */
@@ -138,22 +138,22 @@ export class Intervals {
     const { begunAtMs, faultsFromMs } = this.#stage
     const intervalMs = this.#intervalMs
     for (const program of this.#lastAttempts.keys()) if (program.process.isGone) this.ended(program)
-    const due = [...this.#recordedIntervals(), ...this.#skipped]
+    const due = [...this.#recordedIntervals(), ...this.#skippedIntervals]
     const firstMs = Math.ceil(begunAtMs / intervalMs + 0.5) * intervalMs
     for (let ms = firstMs; ms + intervalMs < faultsFromMs; ms += intervalMs) {
       if (!this.#runs.some(({ timeMs, endMs }) => timeMs < ms && endMs > ms)) due.push(ms)
     }
     const hasRun = (ms: Milliseconds): boolean => this.#runs.some(({ timeMs }) => timeMs === ms)
-    return due.find((ms) => !hasRun(ms) && !this.#excused.has(ms)) ?? null
+    return due.find((ms) => !hasRun(ms) && !this.#excusedIntervals.has(ms)) ?? null
   }
 
   #recordedIntervals(): Milliseconds[] {
     return this.#stage.history.changes.flatMap(({ key, value }) => {
-      return key === recordKey && value !== null ? [timeOf(value)] : []
+      return key === recordKey && value !== null ? [parseRecordedTime(value)] : []
     })
   }
 }
 
-function timeOf(record: string): Milliseconds {
+function parseRecordedTime(record: string): Milliseconds {
   return Date.parse(JSON.parse(record) as string)
 }

@@ -13,10 +13,10 @@ export const orderKey = 'order'
 export const attemptKeyPrefix = 'receipts/'
 export const attempts = 3
 
-const keys = new QueueKeys(queueName)
+const queueKeys = new QueueKeys(queueName)
 
 export function prefixOf(folder: Parameters<QueueKeys['of']>[0]): string {
-  return textOf(keys.of(folder))
+  return textOf(queueKeys.of(folder))
 }
 
 export interface JobInput {
@@ -42,10 +42,10 @@ export class Jobs {
   /** By job id: the serial number of each unfinished job, and the revision that claimed it. */
   readonly #openJobs = new Map<string, number>()
   readonly #claimRevisions = new Map<string, number>()
-  readonly #committed = new Set<number>()
+  readonly #committedSerials = new Set<number>()
   /** By job and attempt: whether that attempt's worker has stopped, which allows a restart. */
-  readonly #starts = new Map<KeyLifetime | undefined, (() => boolean)[]>()
-  #checkedChanges = 0
+  readonly #attemptStarts = new Map<KeyLifetime | undefined, (() => boolean)[]>()
+  #checkedChangeCount = 0
   #generation = 0
   /** The last revision before a restore or a recovery. */
   #revisionBeforeRestore = 0
@@ -74,31 +74,36 @@ export class Jobs {
     const life = stage.history.lives.findLast(
       (one) => one.key === key && one.createRevision < token,
     )
-    const starts = this.#starts.get(life) ?? []
+    const starts = this.#attemptStarts.get(life) ?? []
     const wasStopped = starts[attempt]
     if (wasStopped?.() === true) stage.marks.hit('job returned by a worker that stops')
     else if (wasStopped) stage.fail('jobs start as allowed', `${what}, for the second time`)
     starts[attempt] = isStopped
-    this.#starts.set(life, starts)
+    this.#attemptStarts.set(life, starts)
   }
 
   /** Checks the new revisions of the history. */
   check(): void {
     const { changes, generation } = this.#stage.history
-    while (this.#checkedChanges < changes.length) {
-      const { revision } = changes[this.#checkedChanges] as RecordedChange
+    while (this.#checkedChangeCount < changes.length) {
+      const { revision } = changes[this.#checkedChangeCount] as RecordedChange
       const together = changes
-        .slice(this.#checkedChanges)
+        .slice(this.#checkedChangeCount)
         .filter((one) => one.revision === revision)
-      this.#checkedChanges += together.length
+      this.#checkedChangeCount += together.length
       this.#checkRevision(revision, new Map(together.map(({ key, value }) => [key, value])))
     }
     if (generation === this.#generation) return
     this.#generation = generation
     this.#revisionBeforeRestore = changes.at(-1)?.revision ?? 0
-    for (const known of [this.#openJobs, this.#claimRevisions, this.#committed, this.#starts])
+    for (const known of [
+      this.#openJobs,
+      this.#claimRevisions,
+      this.#committedSerials,
+      this.#attemptStarts,
+    ])
       known.clear()
-    for (const { key, value, modRevision } of this.#stage.history.existing(keys.root)) {
+    for (const { key, value, modRevision } of this.#stage.history.existing(queueKeys.root)) {
       this.#apply(key, value, modRevision)
     }
   }
@@ -113,17 +118,17 @@ export class Jobs {
       const problem = this.#problemOf(receipt, read(prefixOf('done') + receipt.id)?.result)
       const what = `revision ${revision} commits the changes ${JSON.stringify(receipt)}`
       if (problem !== null) stage.fail('exactly once', `${what}, ${problem}`)
-      this.#committed.add(receipt.serial)
+      this.#committedSerials.add(receipt.serial)
       stage.marks.hit('job done')
     }
     for (const [key, value] of changes) {
-      const id = idOf(key, 'jobs') ?? idOf(key, 'done')
+      const id = jobIdOf(key, 'jobs') ?? jobIdOf(key, 'done')
       const fail = (problem: string): void => {
         stage.fail('no job is lost', `in revision ${revision}, the job ${id} ${problem}`)
       }
       if (id === null) continue
       const hasReceipt = receipts.some((receipt) => receipt.id === id)
-      if (idOf(key, 'done') !== null) {
+      if (jobIdOf(key, 'done') !== null) {
         if (value !== null && !hasReceipt) fail('is done without its changes')
       } else if (value !== null) {
         const { serial }: JobInput = read(key).input
@@ -146,7 +151,7 @@ export class Jobs {
     { id, serial, token }: AttemptRecord,
     result: AttemptRecord | undefined,
   ): string | null {
-    if (this.#committed.has(serial)) return 'of a job that is done already'
+    if (this.#committedSerials.has(serial)) return 'of a job that is done already'
     if (this.#openJobs.get(id) !== serial) return 'of a job that has ended'
     if (token < (this.#claimRevisions.get(id) ?? Infinity))
       return 'of an attempt that has lost its job'
@@ -154,15 +159,15 @@ export class Jobs {
   }
 
   #apply(key: string, value: string | null, revision: number): void {
-    const [open, claimed] = [idOf(key, 'jobs'), idOf(key, 'running')]
+    const [open, claimed] = [jobIdOf(key, 'jobs'), jobIdOf(key, 'running')]
     if (open !== null && value === null) this.#openJobs.delete(open)
     else if (open !== null) this.#openJobs.set(open, JSON.parse(value as string).input.serial)
     if (claimed !== null) this.#claimRevisions.set(claimed, value === null ? Infinity : revision)
   }
 }
 
-function idOf(key: string, folder: 'jobs' | 'running' | 'done'): string | null {
-  if (!key.startsWith(keys.root)) return null
+function jobIdOf(key: string, folder: 'jobs' | 'running' | 'done'): string | null {
+  if (!key.startsWith(queueKeys.root)) return null
   const prefix = prefixOf(folder)
   return key.startsWith(prefix) ? key.slice(prefix.length) : null
 }

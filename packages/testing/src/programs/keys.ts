@@ -18,11 +18,11 @@ interface ExpiringPut {
 export class Keys {
   readonly #stage: Stage
   /** All puts with a TTL, by the JSON of their unique value. */
-  readonly #puts = new Map<string, ExpiringPut>()
+  readonly #expiringPuts = new Map<string, ExpiringPut>()
   /** The number of calls for each counter, including those that have failed. */
-  readonly #calls = new Map<string, number>()
+  readonly #callsByCounter = new Map<string, number>()
   /** All counter results so far, each with its key and generation, to detect duplicates. */
-  readonly #counts = new Set<string>()
+  readonly #counterResults = new Set<string>()
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -36,20 +36,20 @@ export class Keys {
     const { generation } = stage.history
     const current = (): number => Number(stage.history.existing(key)[0]?.value ?? 0)
     const before = current()
-    this.#calls.set(key, (this.#calls.get(key) ?? 0) + 1)
+    this.#callsByCounter.set(key, (this.#callsByCounter.get(key) ?? 0) + 1)
     const count = await (how === 'increment'
       ? store.increment(key)
       : store.typed<number>('').update(key, (stored = 0) => stored + 1))
     if (generation !== stage.history.generation) return
     const name = `${count} from ${how}`
-    if (this.#counts.has(`${name} in ${generation}`)) {
+    if (this.#counterResults.has(`${name} in ${generation}`)) {
       stage.fail('exactly once', `two calls have received ${name}`)
     } else if (count <= before || count > current()) {
       stage.fail('linearizability', `${name}, while the key went from ${before} to ${current()}`)
-    } else if (count > (this.#calls.get(key) ?? 0)) {
+    } else if (count > (this.#callsByCounter.get(key) ?? 0)) {
       stage.fail('exactly once', `${name} is more than the number of calls`)
     }
-    this.#counts.add(`${name} in ${generation}`)
+    this.#counterResults.add(`${name} in ${generation}`)
   }
 
   /** Puts a key with a time to live, always or only if the key is absent. */
@@ -58,11 +58,11 @@ export class Keys {
     const { history } = stage
     const key = this.#drawKey()
     const ttlMs = Math.ceil(stage.drawMs(50, 3000))
-    const value = this.#puts.size
+    const value = this.#expiringPuts.size
     // The leader rounds its time down.
     const earliestEndMs = Math.floor(stage.now) + ttlMs
     const put = { ifAbsent, earliestEndMs, latestEndMs: Infinity, wasStored: false }
-    this.#puts.set(String(value), put)
+    this.#expiringPuts.set(String(value), put)
     const [askedAtMs, settings] = [stage.now, { ttl: `${ttlMs}ms` }]
     const isStored = await (ifAbsent
       ? store.putIfAbsent(key, value, settings)
@@ -83,7 +83,7 @@ export class Keys {
     const entry = await store.get(this.#drawKey())
     // Until key expiry is activated, a TTL uses a lease, which each new leader extends.
     if (entry === null || entry.leaseId !== 0n) return
-    const lateMs = askedAtMs - (this.#puts.get(String(entry.value))?.latestEndMs ?? 0)
+    const lateMs = askedAtMs - (this.#expiringPuts.get(String(entry.value))?.latestEndMs ?? 0)
     if (lateMs <= this.#clockErrorMs) return
     stage.fail('leases last', `${entry.key} exists ${Math.round(lateMs)} ms after its time`)
   }
@@ -109,14 +109,14 @@ export class Keys {
     if (!key.startsWith(expiringPrefix)) return
     const stage = this.#stage
     if (value !== null) {
-      const put = this.#puts.get(value) as ExpiringPut
+      const put = this.#expiringPuts.get(value) as ExpiringPut
       put.wasStored = true
       if (put.ifAbsent && before) stage.fail('linearizability', `putIfAbsent has replaced ${key}`)
       return
     }
     const { leaseId, value: ended } = before as KeyLifetime
     if (leaseId === 0n) stage.marks.hit('key of a program expired')
-    const earlyMs = (this.#puts.get(ended) as ExpiringPut).earliestEndMs - stage.now
+    const earlyMs = (this.#expiringPuts.get(ended) as ExpiringPut).earliestEndMs - stage.now
     if (earlyMs > this.#clockErrorMs)
       stage.fail('leases last', `${key} has ended ${Math.round(earlyMs)} ms early`)
   }

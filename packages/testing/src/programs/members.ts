@@ -32,7 +32,7 @@ export function additionalMachinesOf(
 }
 
 /** Replaces scrypt, which runs on another thread and would make runs nondeterministic. */
-const otherHashes: OtherHashes = {
+const fakeHashes: OtherHashes = {
   accepts: () => true,
   repeat: async (password) => `hash of ${password}`,
   create: async (password) => `hash of ${password}`,
@@ -56,7 +56,7 @@ export class Members implements Workload {
     const { client } = this.#stage.options
     return {
       ...parts,
-      plan: { ...parts.plan, client, machine: this.#machine(server.version) },
+      plan: { ...parts.plan, client, machine: this.#createMachine(server.version) },
       guard: {
         protect: (connection) =>
           member()?.guard.protect(connection) ?? (server.running as RunningHost).host.member,
@@ -88,7 +88,10 @@ export class Members implements Workload {
       quotaBytes: options.smallQuotaBytes ?? firstQuotaBytes,
     }
     const embedded = new EmbeddedServer(world, null, running)
-    this.running.set(server, new SimulatedMember(embedded, machine, limits, { otherHashes }))
+    this.running.set(
+      server,
+      new SimulatedMember(embedded, machine, limits, { otherHashes: fakeHashes }),
+    )
     // Until `featuresFromMs`, the member offers only the features of an earlier release.
     const limit = (own: FeatureStatus): FeatureStatus => {
       return world.now < options.featuresFromMs ? { ...own, known: firstFeatures } : own
@@ -125,7 +128,7 @@ export class Members implements Workload {
     }
   }
 
-  #machine(version: number): RecordedStore | StoreRouter {
+  #createMachine(version: number): RecordedStore | StoreRouter {
     const stage = this.#stage
     const store = new RecordedStore(stage.history)
     const usual = storeWith(additionalMachinesOf(stage, version), {

@@ -28,7 +28,7 @@ import { dataPrefix } from './watches.ts'
 /** The wall-clock time at which a run begins, for the tools that derive revisions from it. */
 const startDateMs = Date.UTC(2026, 0, 1)
 
-const prefixes = [
+const targetPrefixes = [
   `${lockName}/`,
   `${electionName}/`,
   `every/${taskName}/`,
@@ -51,7 +51,7 @@ export class OperatorActions implements Workload {
   begin(): void {
     const { smallQuotaBytes } = this.#stage.options
     this.#stage.spawn(this.#actPeriodically())
-    if (smallQuotaBytes !== null) this.#stage.spawn(this.#fillSometimes(smallQuotaBytes))
+    if (smallQuotaBytes !== null) this.#stage.spawn(this.#fillQuotaSometimes(smallQuotaBytes))
   }
 
   /** When the faults end, saves a running server's latest snapshot as the backup to restore. */
@@ -78,7 +78,10 @@ export class OperatorActions implements Workload {
     world.checkers = null
     wanted.clear()
     for (const server of world.servers) server.crash(random.pick(['kill', 'power']))
-    yield* stage.finish('the tool', backup === null ? this.#recover(left) : this.#restore(backup))
+    yield* stage.finish(
+      'the tool',
+      backup === null ? this.#recoverFrom(left) : this.#restoreBackup(backup),
+    )
     yield* world.wait(stage.drawMs(200, 2000))
     const what = backup === null ? 'cluster recovered from one directory' : 'backup restored'
     stage.tell(what)
@@ -98,13 +101,13 @@ export class OperatorActions implements Workload {
       await stage.sleep(stage.drawMs(100, 4000))
       if (stage.isSettling) return
       stage.history.isOperatorActing = true
-      await this.#change(connection).catch(ignoreOutage)
+      await this.#makeRandomChange(connection).catch(ignoreOutage)
       stage.history.isOperatorActing = false
     }
   }
 
   /** Fills the quota for some seconds. Keeps deleting the filler, which a restore can revive. */
-  async #fillSometimes(quotaBytes: number): Promise<void> {
+  async #fillQuotaSometimes(quotaBytes: number): Promise<void> {
     const stage = this.#stage
     const store = new Store(stage.connect('filler', 'root'), jsonCodec())
     const fill = async (): Promise<void> => {
@@ -124,12 +127,12 @@ export class OperatorActions implements Workload {
     }
   }
 
-  async #change(connection: SimulatedConnection): Promise<void> {
+  async #makeRandomChange(connection: SimulatedConnection): Promise<void> {
     const store = new Store(connection, jsonCodec())
     const stage = this.#stage
     const { random, history, marks } = stage
     const settings = { timeoutMs: Infinity }
-    const used = prefixes.filter((prefix) => history.existing(prefix).length > 0)
+    const used = targetPrefixes.filter((prefix) => history.existing(prefix).length > 0)
     if (used.length === 0) return
     const prefix = random.pick(used)
     const lives = history.existing(prefix)
@@ -150,21 +153,21 @@ export class OperatorActions implements Workload {
     }
   }
 
-  async #restore({ lastIndex, lastTerm, content }: Backup): Promise<void> {
+  async #restoreBackup({ lastIndex, lastTerm, content }: Backup): Promise<void> {
     const backup = { lastIndex, lastTerm, isStore: true, digest: Buffer.alloc(32) }
     const found = { ...backup, content: () => content }
     const { incarnation, write } = restorationOf(found, null, this.#dateMs)
     for (const server of this.#stage.world.servers) {
-      const tools = this.#toolsOf(server)
+      const tools = this.#directoryToolsOf(server)
       server.disk.wipe()
-      tools.writeRecord(await withLog(tools.openLog(incarnation), (log) => write(log)))
+      tools.writeRecord(await withRecoveredLog(tools.openLog(incarnation), (log) => write(log)))
     }
   }
 
   /** Recovers from one directory, which may lack committed entries or have uncommitted ones. */
-  async #recover(server: WorldServer): Promise<void> {
-    const tools = this.#toolsOf(server)
-    const old = await withLog(tools.openLog(), async (log, { entries, currentTerm }) => {
+  async #recoverFrom(server: WorldServer): Promise<void> {
+    const tools = this.#directoryToolsOf(server)
+    const old = await withRecoveredLog(tools.openLog(), async (log, { entries, currentTerm }) => {
       return {
         snapshot: latestSnapshot(log.snapshots),
         entries,
@@ -174,11 +177,13 @@ export class OperatorActions implements Workload {
     })
     server.disk.wipe()
     const cluster = { serverId: server.id, address: server.address, bumpRevision: null }
-    await withLog(tools.openLog(), (log) => writeRecoveredState(log, old, cluster, this.#dateMs))
+    await withRecoveredLog(tools.openLog(), (log) =>
+      writeRecoveredState(log, old, cluster, this.#dateMs),
+    )
     tools.writeRecord({ clusterId: 'recovered', founders: null })
   }
 
-  #toolsOf(server: WorldServer): DirectoryTools {
+  #directoryToolsOf(server: WorldServer): DirectoryTools {
     return new DirectoryTools(server, this.#stage.random, this.#stage.options.segmentBytes)
   }
 
@@ -188,7 +193,7 @@ export class OperatorActions implements Workload {
 }
 
 /** Recovers the log of a stopped server, passes it to `use`, and closes it. */
-async function withLog<Result>(
+async function withRecoveredLog<Result>(
   log: SegmentedLog,
   use: (log: SegmentedLog, stored: ReturnType<SegmentedLog['recover']>) => Promise<Result>,
 ): Promise<Result> {

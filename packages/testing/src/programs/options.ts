@@ -38,10 +38,10 @@ export interface ProgramOptions extends HostOptions {
  * A `plain` run has only the store, as `restore` and `recover` require here. The other runs can
  * have workers, users and state machines: on fixed servers, or on a platform with discovery.
  */
-const setups = ['plain', 'plain', 'plain', 'fixed', 'fixed', 'fixed', 'discovery'] as const
+const weightedSetups = ['plain', 'plain', 'plain', 'fixed', 'fixed', 'fixed', 'discovery'] as const
 
 export function drawOptions(random: Random, overrides: Overrides, hasSql: boolean): ProgramOptions {
-  const setup = random.pick(setups)
+  const setup = random.pick(weightedSetups)
   const isPlain = setup === 'plain'
   const servers = overrides.servers ?? random.pick(isPlain ? [1, 3, 3, 3, 5] : [3])
   const kind = setup === 'discovery' ? setup : 'onDisk'

@@ -12,7 +12,7 @@ type Expect = (what: string, found: unknown, expected: unknown) => void
 
 type Sequence = (store: Store, name: string, expect: Expect, history: History) => Promise<void>
 
-const batchesAndPages: Sequence = async (store, name, expect) => {
+const checkBatchesAndPages: Sequence = async (store, name, expect) => {
   const numbers = store.typed(`${name}/`, Number)
   await Promise.all([1, 2, 3].map((value) => numbers.put(`${value}`, value)))
   await Promise.all([10, 20].map((by) => numbers.update('1', (value = 0) => value + by)))
@@ -22,7 +22,7 @@ const batchesAndPages: Sequence = async (store, name, expect) => {
   await numbers.delete({ prefix: '' })
 }
 
-const timesToLive: Sequence = async (store, name, expect) => {
+const checkTtls: Sequence = async (store, name, expect) => {
   const ends = async (): Promise<boolean> => {
     const entry = await store.get(name)
     // Until key expiry is activated, a key with a TTL has a lease instead.
@@ -38,7 +38,7 @@ const timesToLive: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that `create: false` (a rate limiter's refund) changes only an existing counter. */
-const refunds: Sequence = async (store, name, expect) => {
+const checkRefunds: Sequence = async (store, name, expect) => {
   const refund = (): Promise<number> => store.increment(name, -1, { create: false })
   expect('a refund without a counter', [await refund(), await store.get(name)], [0, null])
   const counts = await Promise.all([2, 3].map((by) => store.increment(name, by, { ttl: '1h' })))
@@ -47,7 +47,7 @@ const refunds: Sequence = async (store, name, expect) => {
   await store.delete(name)
 }
 
-const conditions: Sequence = async (store, name, expect) => {
+const checkConditions: Sequence = async (store, name, expect) => {
   const { revision } = await store.put(name, 1)
   const swap = async (): Promise<unknown[]> => {
     const { succeeded, entries } = await store.transaction({
@@ -65,7 +65,7 @@ const conditions: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that a watch skips undecodable values, and the internal keys of an election. */
-const hiddenChanges: Sequence = async (store, name, expect, history) => {
+const checkHiddenChanges: Sequence = async (store, name, expect, history) => {
   const leadership = await store.election(`${name}/leader`).campaign()
   const bad = store.typed(name, textCodec).put('/bad', 'no JSON')
   const { revision: fromRevision } = await bad.finally(() => leadership.resign())
@@ -83,7 +83,7 @@ const hiddenChanges: Sequence = async (store, name, expect, history) => {
 }
 
 /** Checks that a run that ignores its signal ends at its time limit, and loses its lock. */
-const endlessRun: Sequence = async (store, name, expect) => {
+const checkEndlessRun: Sequence = async (store, name, expect) => {
   const stop = new AbortController()
   let run: Slot | undefined
   const task = (slot: Slot): Promise<void> => {
@@ -97,7 +97,7 @@ const endlessRun: Sequence = async (store, name, expect) => {
   await store.every(name, '1s', task, { timeLimit: '2s', signal: stop.signal, onError })
 }
 
-const busyLock: Sequence = async (store, name, expect) => {
+const checkBusyLock: Sequence = async (store, name, expect) => {
   const election = store.election(name)
   const leadership = await election.campaign({ ttl: '1h' })
   const attempt = (wait: string | false) => {
@@ -119,7 +119,7 @@ const busyLock: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that a manual request, as from the console, runs a task that is not due once. */
-const requestedRun: Sequence = async (store, name, expect) => {
+const checkRequestedRun: Sequence = async (store, name, expect) => {
   const { request } = taskKeys(name)
   const stop = new AbortController()
   const { revision } = await store.put(request, '')
@@ -133,7 +133,7 @@ const requestedRun: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that a failed run is retried with a higher fencing token. */
-const repeatedRun: Sequence = async (store, name, expect) => {
+const checkRetriedRun: Sequence = async (store, name, expect) => {
   const stop = new AbortController()
   let lastToken = 0
   const task = ({ fencingToken }: { fencingToken: number }): void => {
@@ -165,22 +165,22 @@ export const concurrentTransactions: Sequence = async (store, name, expect) => {
   await keys.delete({ prefix: '' })
 }
 
-const sequences = [
-  batchesAndPages,
-  timesToLive,
-  refunds,
-  conditions,
-  hiddenChanges,
-  endlessRun,
-  busyLock,
-  requestedRun,
-  repeatedRun,
+const callSequences = [
+  checkBatchesAndPages,
+  checkTtls,
+  checkRefunds,
+  checkConditions,
+  checkHiddenChanges,
+  checkEndlessRun,
+  checkBusyLock,
+  checkRequestedRun,
+  checkRetriedRun,
 ]
 
 export async function usePrivateKeys(
   stage: Stage,
   store: Store,
-  sequence: Sequence = stage.random.pick(sequences),
+  sequence: Sequence = stage.random.pick(callSequences),
 ): Promise<void> {
   const { history, random } = stage
   const { generation } = history

@@ -27,7 +27,7 @@ import { dataPrefix, stateText, WatchCheck } from './watches.ts'
 
 export const lockName = 'lock'
 /** A second lock whose keys lie under the first lock's prefix. Neither may block the other. */
-const innerName = `${lockName}/inner`
+const innerLockName = `${lockName}/inner`
 export const electionName = 'election'
 
 /** The checkers that all programs of a run share. */
@@ -120,19 +120,19 @@ export class Program {
     const activities = options.activities.filter(() => random.chance(chance))
     const queue = new QueueUser(this.#stage, this.#checks.jobs, this.#store, this)
     const tasks: Record<ActivityName, readonly (() => Promise<void>)[]> = {
-      lock: [() => this.#lock()],
+      lock: [() => this.#useLock()],
       election: [
-        () => (random.chance(0.5) ? this.#lead() : this.#campaign()),
+        () => (random.chance(0.5) ? this.#runAsLeader() : this.#campaign()),
         () => this.#observeLeader(),
       ],
-      every: [() => this.#every()],
+      every: [() => this.#runPeriodicTask()],
       lease: [() => this.#putWithLease()],
-      watch: [() => this.#watch(), () => this.#write()],
-      observe: [() => this.#observe(), () => this.#write()],
+      watch: [() => this.#watch(), () => this.#writeData()],
+      observe: [() => this.#observeData(), () => this.#writeData()],
       keys: [
-        () => this.#count(),
-        () => this.#count(),
-        () => this.#useExpiring(),
+        () => this.#useCounter(),
+        () => this.#useCounter(),
+        () => this.#useExpiringKeys(),
         () => usePrivateKeys(this.#stage, this.#store, concurrentTransactions),
       ],
       private: [() => usePrivateKeys(this.#stage, this.#store)],
@@ -141,15 +141,15 @@ export class Program {
       bank: [() => this.#checks.bank.use(this.#store.machines.bank, (ms) => this.work(ms))],
     }
     for (const task of activities.flatMap((name) => tasks[name])) {
-      this.#stage.spawn(this.#repeat(task))
+      this.#stage.spawn(this.#repeatWhileRunning(task))
     }
   }
 
   /** Resolves when the cluster has answered a command of this program. */
   probe(): Promise<void> {
     return this.#store.retry(() =>
-      this.#count().catch((error) => {
-        if (!this.#isFull(error)) throw error
+      this.#useCounter().catch((error) => {
+        if (!this.#isExpectedQuotaError(error)) throw error
       }),
     )
   }
@@ -167,16 +167,17 @@ export class Program {
 
   /** Throws the error of a call, unless a fault explains it. */
   rethrowUnlessExpected(error: unknown): void {
-    if (!isOwnFailure(error, this.runtime) && !this.#isFull(error)) ignoreOutage(error)
+    if (!isOwnFailure(error, this.runtime) && !this.#isExpectedQuotaError(error))
+      ignoreOutage(error)
   }
 
-  #isFull(error: unknown): boolean {
+  #isExpectedQuotaError(error: unknown): boolean {
     const isFull = error instanceof StoreError && error.code === 'noSpace'
     if (isFull) this.#stage.marks.hit('call refused by a full store')
     return isFull && this.#stage.options.smallQuotaBytes !== null
   }
 
-  async #repeat(task: () => Promise<void>): Promise<void> {
+  async #repeatWhileRunning(task: () => Promise<void>): Promise<void> {
     while (this.isRunning) {
       await task().catch((error) => this.rethrowUnlessExpected(error))
       await this.work(this.#stage.drawMs(10, 1200))
@@ -196,7 +197,7 @@ export class Program {
     return { ttl: ttlSeconds * this.#stage.options.pace }
   }
 
-  async #hold(name: string, lock: HeldLock, askedAtMs: Milliseconds): Promise<void> {
+  async #holdLock(name: string, lock: HeldLock, askedAtMs: Milliseconds): Promise<void> {
     await this.#workWhileHolding(
       lock,
       this.#checks.holders.acquired(this.runtime, name, lock, askedAtMs),
@@ -213,10 +214,15 @@ export class Program {
     released()
   }
 
-  async #lock(): Promise<void> {
+  async #useLock(): Promise<void> {
     const { now, random, marks } = this.#stage
     const { holders } = this.#checks
-    const lists = [[lockName], [lockName], [innerName], random.shuffle([lockName, innerName])]
+    const lists = [
+      [lockName],
+      [lockName],
+      [innerLockName],
+      random.shuffle([lockName, innerLockName]),
+    ]
     const names = random.pick(lists)
     let checkOutcome = (_isReportedLost: boolean): void => {}
     const action = async (lock: LockHandle): Promise<void> => {
@@ -237,7 +243,7 @@ export class Program {
     if (this.isRunning) checkOutcome(isLost)
   }
 
-  #count(): Promise<void> {
+  #useCounter(): Promise<void> {
     return this.#checks.keys.count(this.#store, this.#stage.random.pick(['increment', 'update']))
   }
 
@@ -248,16 +254,16 @@ export class Program {
     counts.add(count)
   }
 
-  async #useExpiring(): Promise<void> {
+  async #useExpiringKeys(): Promise<void> {
     const { random, isSettling } = this.#stage
     if (isSettling || random.chance(0.6)) await this.#checks.keys.getExpiring(this.#store)
     else await this.#checks.keys.putExpiring(this.#store, random.chance(0.6))
   }
 
-  #lead(): Promise<void> {
+  #runAsLeader(): Promise<void> {
     let askedAtMs = this.#stage.now
     return this.#store.election(electionName).run(async (leadership) => {
-      await this.#hold(electionName, leadership, askedAtMs)
+      await this.#holdLock(electionName, leadership, askedAtMs)
       askedAtMs = this.#stage.now
     }, this.#lockSettings)
   }
@@ -265,7 +271,7 @@ export class Program {
   async #campaign(): Promise<void> {
     const { now } = this.#stage
     const leadership = await this.#store.election(electionName).campaign(this.#lockSettings)
-    await this.#hold(electionName, leadership, now)
+    await this.#holdLock(electionName, leadership, now)
     await leadership.resign()
   }
 
@@ -294,7 +300,7 @@ export class Program {
     }
   }
 
-  #every(): Promise<void> {
+  #runPeriodicTask(): Promise<void> {
     const { intervals } = this.#checks
     const stage = this.#stage
     const sinceMs = stage.now
@@ -306,7 +312,7 @@ export class Program {
     )
   }
 
-  async #write(): Promise<void> {
+  async #writeData(): Promise<void> {
     const { random, history, isSettling, now } = this.#stage
     if (isSettling) return
     const keys = random.shuffle(['a', 'b', 'c', 'd', 'e']).map((name) => dataPrefix + name)
@@ -357,7 +363,7 @@ export class Program {
     }
   }
 
-  async #observe(): Promise<void> {
+  async #observeData(): Promise<void> {
     this.observed = 'nothing'
     for await (const entries of this.#store.observe({ prefix: dataPrefix })) {
       this.observed = stateText(entries)

@@ -14,22 +14,22 @@ import {
 import type { Stage } from './stage.ts'
 
 /** The program that uses the queue. */
-interface Owner {
+interface OwningProgram {
   readonly name: string
   readonly isRunning: boolean
   work(ms: Milliseconds, signal?: AbortSignal): Promise<void>
   rethrowUnlessExpected(error: unknown): void
 }
 
-const ids = ['a', 'b', 'c']
+const jobIds = ['a', 'b', 'c']
 
 export class QueueUser {
   readonly #stage: Stage
   readonly #jobs: Jobs
-  readonly #owner: Owner
+  readonly #owner: OwningProgram
   readonly #queue: Queue<JobInput, AttemptRecord>
 
-  constructor(stage: Stage, jobs: Jobs, store: Store, owner: Owner) {
+  constructor(stage: Stage, jobs: Jobs, store: Store, owner: OwningProgram) {
     const { pace } = stage.options
     this.#stage = stage
     this.#jobs = jobs
@@ -42,7 +42,7 @@ export class QueueUser {
     const { random, isSettling } = this.#stage
     if (isSettling) return
     const { cancels } = this.#jobs
-    const id = random.pick(ids)
+    const id = random.pick(jobIds)
     const kind = random.pick(['add', 'add', 'add', 'retry', 'cancel'] as const)
     if (kind === 'retry') await this.#queue.retry(id)
     else if (kind === 'cancel') {
@@ -51,7 +51,7 @@ export class QueueUser {
       cancels.set(id, (cancels.get(id) ?? 0) - 1)
     } else {
       const some = [id, undefined, undefined, undefined].slice(0, random.integer(1, 4))
-      await Promise.all(some.map((one) => this.#add(one)))
+      await Promise.all(some.map((one) => this.#addJob(one)))
     }
   }
 
@@ -64,7 +64,7 @@ export class QueueUser {
     const isStopped = (): boolean => stop.signal.aborted || !owner.isRunning
     const handle = (input: JobInput, run: JobRun): Promise<AttemptRecord> => {
       this.#jobs.started(owner.name, input, run, isStopped)
-      return this.#handle(input, run)
+      return this.#handleJob(input, run)
     }
     const onError = (error: unknown, id?: string): void => {
       const { code } = error as { code?: string }
@@ -81,7 +81,7 @@ export class QueueUser {
     })
   }
 
-  async #add(id: string | undefined): Promise<void> {
+  async #addJob(id: string | undefined): Promise<void> {
     const stage = this.#stage
     const { random, history } = stage
     const { generation } = history
@@ -100,7 +100,7 @@ export class QueueUser {
   }
 
   /** Handles a job. Some attempts outlast their lease or time limit, or ignore their signal. */
-  async #handle({ serial, kind }: JobInput, run: JobRun): Promise<AttemptRecord> {
+  async #handleJob({ serial, kind }: JobInput, run: JobRun): Promise<AttemptRecord> {
     const stage = this.#stage
     const { random, isSettling } = stage
     const receipt = { id: run.id, serial, token: run.fencingToken }

@@ -8,19 +8,19 @@ import { defineMachine } from 'kontiki/internal/library'
 import { openCluster } from '../open-cluster.ts'
 import { problemOf } from './bad-deploys.ts'
 
-const add = (state: { count: number }): number => ++state.count
+const increment = (state: { count: number }): number => ++state.count
 const counter = defineMachine({
   version: 1,
   state: () => ({ count: 0 }),
-  commands: { add },
+  commands: { add: increment },
   queries: { count: ({ count }) => count },
 })
-const extended = defineMachine({
+const machineWithNewCommand = defineMachine({
   version: 1,
   state: () => ({ count: 0, marks: 0 }),
-  commands: { add, mark: (state) => ++state.marks },
+  commands: { add: increment, mark: (state) => ++state.marks },
 })
-const [old, machines] = [{ main: counter }, { main: extended, second: counter }]
+const [old, machines] = [{ main: counter }, { main: machineWithNewCommand, second: counter }]
 
 /** Runs the deploys and rollbacks for one seed. Returns a description of the failure, or null. */
 export function playRollbacks(seed: number, trace: (line: string) => void): Promise<string | null> {

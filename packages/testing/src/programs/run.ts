@@ -37,14 +37,14 @@ import { checkSharedState } from './shared-state.ts'
 import { Stage } from './stage.ts'
 import { SharedMembers } from './workers.ts'
 
-const programsEverySeeds = 3
+const seedsPerProgramRun = 3
 const eventsPerTurn = 64
 
 /** Like `runSeed`, but some seeds also get a simulation with user programs. */
 export async function runWithPrograms(...given: Parameters<typeof runSeed>): Promise<RunResult> {
   const [seed, overrides] = given
   const result = runSeed(...given)
-  if (result.failure !== null || !hasPrograms(seed, overrides)) return result
+  if (result.failure !== null || !seedRunsPrograms(seed, overrides)) return result
   const options = programOptions(seed, overrides)
   let stage!: Stage
   const world = new HostWorld({
@@ -95,11 +95,11 @@ export function missingDriver(): string | null {
   }
 }
 
-function hasPrograms(seed: number, overrides: Overrides): boolean {
+function seedRunsPrograms(seed: number, overrides: Overrides): boolean {
   const { programs, members, discovery, foreign, faults, workload } = overrides
   if (programs != null) return programs
   const isPlain = [foreign, faults, workload].every((wish) => wish == null)
-  return isPlain && members !== true && discovery !== true && seed % programsEverySeeds === 0
+  return isPlain && members !== true && discovery !== true && seed % seedsPerProgramRun === 0
 }
 
 export function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {

@@ -28,9 +28,9 @@ export class SharedHost {
   #onMemberOpened: (member: SimulatedMember) => void = () => {}
   #workersAdded = 0
   /** Whether only the holder is being ended, so that the workers stay alive. */
-  #endsAlone = false
+  #isEndingOnlyHolder = false
   /** Whether this workload has ended the holder, and so must restart the server itself. */
-  #isOrphaned = false
+  #mustRestartServer = false
   /** Whether a closed holder left its place as a voter to a worker that has not taken over yet. */
   #owesVoteHandOver = false
   /** Called when all processes have ended after `stopAll`; null at other times. */
@@ -60,7 +60,7 @@ export class SharedHost {
     const { host, process } = server.running
     const served = new Workers(host, { ...this.#sharing, later: server.after.bind(server) })
     server.on('leader', () => server.soon(() => served.report()))
-    const hasSuccessor = (): boolean => this.#leavesWorkers && served.hasSuccessor
+    const hasSuccessor = (): boolean => this.#workersOutliveHolder && served.hasSuccessor
     host.workers = {
       get hasSuccessor() {
         return hasSuccessor()
@@ -81,12 +81,13 @@ export class SharedHost {
   }
 
   ended(kind: CrashKind): void {
-    const goesDown = !this.#leavesWorkers || kind === 'power' || this.server.isRetired
-    this.#isOrphaned ||= this.#leavesWorkers
+    const goesDown = !this.#workersOutliveHolder || kind === 'power' || this.server.isRetired
+    this.#mustRestartServer ||= this.#workersOutliveHolder
     this.#workerServer?.release()
-    this.#endsAlone = false
+    this.#isEndingOnlyHolder = false
     if (goesDown) this.#owesVoteHandOver = false
-    for (const worker of this.workers) if (goesDown || worker === this.holder) this.#end(worker)
+    for (const worker of this.workers)
+      if (goesDown || worker === this.holder) this.#killWorker(worker)
     this.holder = null
     this.#handleLastExit()
   }
@@ -97,7 +98,7 @@ export class SharedHost {
       version,
       reportsFeatures,
       socket: () => this.#socket,
-      open: (sharing) => this.#open(worker, sharing),
+      open: (sharing) => this.#startMemberIn(worker, sharing),
     })
     this.workers.add(worker)
   }
@@ -105,7 +106,7 @@ export class SharedHost {
   /** Ends only the process that runs the member. */
   endHolder(how: 'close' | 'kill'): void {
     if (!this.server.isUp || this.server.isClosing) return
-    this.#endsAlone = true
+    this.#isEndingOnlyHolder = true
     if (how === 'kill') this.server.crash('kill')
     else this.server.close()
   }
@@ -116,7 +117,7 @@ export class SharedHost {
     const left = worker.leave().then(() => {
       // If the worker has become the holder, `ended` removes it when its server stops.
       if (worker === this.holder || !this.workers.has(worker)) return
-      this.#end(worker)
+      this.#killWorker(worker)
       this.#handleLastExit()
     })
     this.#stage.spawn(left)
@@ -132,12 +133,12 @@ export class SharedHost {
     for (const worker of this.workers) later(() => this.stop(worker))
   }
 
-  get #leavesWorkers(): boolean {
-    return this.#endsAlone || this.holder?.isLeaving === true
+  get #workersOutliveHolder(): boolean {
+    return this.#isEndingOnlyHolder || this.holder?.isLeaving === true
   }
 
   /** Lets a worker start the member. If that fails, the worker ends and the promise hangs. */
-  #open(worker: SimWorker, sharing: Sharing): Promise<SimulatedMember> {
+  #startMemberIn(worker: SimWorker, sharing: Sharing): Promise<SimulatedMember> {
     const { server } = this
     if (server.isUp) return Promise.reject(Object.assign(new Error('locked'), { code: 'LOCKED' }))
     const opened = new Promise<SimulatedMember>((resolve) => {
@@ -154,7 +155,7 @@ export class SharedHost {
     return opened
   }
 
-  #end(worker: SimWorker): void {
+  #killWorker(worker: SimWorker): void {
     worker.kill()
     this.workers.delete(worker)
   }
@@ -168,7 +169,7 @@ export class SharedHost {
     const stopped = this.#onAllStopped
     this.#onAllStopped = null
     if (stopped !== null) stopped()
-    else if (this.#isOrphaned) this.#world.nemesis.startLater(server)
-    this.#isOrphaned = false
+    else if (this.#mustRestartServer) this.#world.nemesis.startLater(server)
+    this.#mustRestartServer = false
   }
 }

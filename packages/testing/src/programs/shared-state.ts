@@ -25,31 +25,36 @@ function emptyState() {
 type State = ReturnType<typeof emptyState>
 
 const commands = {
-  issue: ({ byName, byCard }: State, { name, card }: Input): void => {
+  issue: ({ byName, byCard }: State, { name, card }: CardInput): void => {
     const account = byName.get(name) ?? { balance: 0 }
     byName.set(name, account)
     byCard.set(card, account)
   },
-  pay: ({ byCard }: State, { card }: Input): void => {
+  pay: ({ byCard }: State, { card }: CardInput): void => {
     const account = byCard.get(card)
     if (account !== undefined) account.balance += 1
   },
-  visit: (state: State, { name }: Input): void => {
+  visit: (state: State, { name }: CardInput): void => {
     state.visits ??= Object.create(null) as Record<string, number>
     state.visits[name] = (state.visits[name] ?? 0) + 1
   },
 }
 
-interface Input {
+interface CardInput {
   readonly name: string
   readonly card: string
 }
 
-function summary({ byName, byCard, visits }: State): unknown {
+function summarize({ byName, byCard, visits }: State): unknown {
   return [[...byName], [...byCard], Object.entries(visits ?? {})]
 }
 
-const bank = defineMachine({ version: 1, state: emptyState, commands, queries: { summary } })
+const bank = defineMachine({
+  version: 1,
+  state: emptyState,
+  commands,
+  queries: { summary: summarize },
+})
 
 const commandCount = 40
 
@@ -79,8 +84,8 @@ export async function checkSharedState(stage: Stage, seed: number): Promise<void
     }
     await cluster.settle()
     const found = await cluster.queries.summary()
-    if (isDeepStrictEqual(found, summary(expected))) return
-    const [one, other] = [found, summary(expected)].map((value) => JSON.stringify(value))
+    if (isDeepStrictEqual(found, summarize(expected))) return
+    const [one, other] = [found, summarize(expected)].map((value) => JSON.stringify(value))
     stage.fail('one outcome on all servers', `defineMachine has the state ${one}, not ${other}`)
   } catch (error) {
     if (!(error instanceof ClusterError)) throw error

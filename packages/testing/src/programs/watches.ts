@@ -10,9 +10,9 @@ export class WatchCheck {
   readonly #stage: Stage
   readonly #host: string
   /** The range of positions in the history at which the next reported change may be. */
-  #earliest: number
-  #latest = Infinity
-  #last: RecordedChange | null = null
+  #nextPositionMin: number
+  #nextPositionMax = Infinity
+  #lastReported: RecordedChange | null = null
   /** The oldest revision that the watch still needs. Only a later compaction may end it. */
   #neededRevision: number
 
@@ -21,27 +21,27 @@ export class WatchCheck {
     const { changes } = stage.history
     this.#stage = stage
     this.#host = host
-    this.#earliest = acknowledged
+    this.#nextPositionMin = acknowledged
     if (fromRevision !== undefined) {
-      this.#earliest = changes.findLastIndex(({ revision }) => revision < fromRevision) + 1
-      this.#latest = this.#earliest
+      this.#nextPositionMin = changes.findLastIndex(({ revision }) => revision < fromRevision) + 1
+      this.#nextPositionMax = this.#nextPositionMin
     }
     this.#neededRevision = fromRevision ?? changes[acknowledged - 1]?.revision ?? 0
   }
 
   /** Notes that `ready` has resolved. The watch must report all later changes. */
   begun(): void {
-    this.#latest = Math.min(this.#latest, this.#stage.history.changes.length)
+    this.#nextPositionMax = Math.min(this.#nextPositionMax, this.#stage.history.changes.length)
   }
 
   /** The next change that must be reported; undefined if the watch is up to date. */
   get missing(): RecordedChange | undefined {
-    return this.#stage.history.changes.slice(this.#latest).find(isWatched)
+    return this.#stage.history.changes.slice(this.#nextPositionMax).find(isWatched)
   }
 
   /** Whether the watch has reported only some changes of a revision. */
   get isInsideRevision(): boolean {
-    return this.#last !== null && this.missing?.revision === this.#last.revision
+    return this.#lastReported !== null && this.missing?.revision === this.#lastReported.revision
   }
 
   reported(change: StoreChange<unknown>): void {
@@ -54,9 +54,9 @@ export class WatchCheck {
     })
     const problem = this.#problemOf(at)
     if (problem !== null) this.#fail(`reports ${key} of revision ${revision}, ${problem}`)
-    this.#last = changes[at] ?? null
-    this.#earliest = at + 1
-    this.#latest = at + 1
+    this.#lastReported = changes[at] ?? null
+    this.#nextPositionMin = at + 1
+    this.#nextPositionMax = at + 1
     this.#neededRevision = revision
   }
 
@@ -70,13 +70,15 @@ export class WatchCheck {
   #problemOf(at: number): string | null {
     const { changes } = this.#stage.history
     if (at < 0) return 'which the store has not changed like that'
-    if (at < this.#earliest) {
-      return this.#last === null ? 'which is from before its beginning' : 'again or out of order'
+    if (at < this.#nextPositionMin) {
+      return this.#lastReported === null
+        ? 'which is from before its beginning'
+        : 'again or out of order'
     }
-    if (this.#last !== null && this.#last.generation !== changes[at]?.generation) {
+    if (this.#lastReported !== null && this.#lastReported.generation !== changes[at]?.generation) {
       return 'without an error for the data that was replaced'
     }
-    const missed = changes.slice(this.#latest, at).find(isWatched)
+    const missed = changes.slice(this.#nextPositionMax, at).find(isWatched)
     return missed === undefined ? null : `but not ${missed.key} of revision ${missed.revision}`
   }
 

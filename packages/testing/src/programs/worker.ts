@@ -57,8 +57,8 @@ export class SimWorker {
         clock: runtime,
         wallClock: () => 1 + world.now,
         client: () => ({ clock: process, random: world.random.fork(parts.name) }),
-        holdersOf: () => [this.#link(parts.socket())],
-        linkTo: () => this.#link(parts.socket()),
+        holdersOf: () => [this.#linkToHolder(parts.socket())],
+        linkTo: () => this.#linkToHolder(parts.socket()),
       },
     )
     const propose = server.propose.bind(server)
@@ -101,13 +101,13 @@ export class SimWorker {
   }
 
   /** Connects to the holder. Like a local socket, the link loses nothing while both ends live. */
-  #link(holder: Socket): HostLink {
+  #linkToHolder(holder: Socket): HostLink {
     const { process } = this.#runtime
-    const accept: Listener = (connection) => inProcess(holder.process, holder.accept(connection))
+    const accept: Listener = (connection) => deferTo(holder.process, holder.accept(connection))
     const defer = (callback: () => void): void => this.#stage.world.later(0.05, callback)
     const connect: HostLink['connect'] = (events) => {
       const opened = (): void => process.after(0, () => events.opened())
-      const connection = connectInProcess(accept, { ...inProcess(process, events), opened }, defer)
+      const connection = connectInProcess(accept, { ...deferTo(process, events), opened }, defer)
       this.#connections.push(connection)
       return connection
     }
@@ -115,7 +115,7 @@ export class SimWorker {
   }
 }
 
-function inProcess(process: ClusterProcess, handlers: ConnectionHandlers): ConnectionHandlers {
+function deferTo(process: ClusterProcess, handlers: ConnectionHandlers): ConnectionHandlers {
   return {
     frame: (bytes) => process.after(0, () => handlers.frame(bytes)),
     closed: (error) => process.after(0, () => handlers.closed(error)),

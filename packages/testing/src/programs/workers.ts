@@ -27,7 +27,7 @@ export class SharedMembers implements Workload {
   readonly #random: Random
   readonly #hosts: Map<WorldServer, SharedHost>
   /** The members that had old workers when the upgrade began; null before the upgrade. */
-  #reloaded: readonly SharedHost[] | null = null
+  #reloadedHosts: readonly SharedHost[] | null = null
 
   constructor(stage: Stage, checks: Checks, members: Members) {
     const { world, options } = stage
@@ -51,7 +51,7 @@ export class SharedMembers implements Workload {
   }
 
   plan(server: WorldServer, plan: HostPlan): HostPlan {
-    if (server.version === 2 && this.#reloaded === null) this.#reload()
+    if (server.version === 2 && this.#reloadedHosts === null) this.#replaceWorkers()
     server.version = this.#hosts.get(server)?.holder?.version ?? server.version
     return plan
   }
@@ -71,13 +71,13 @@ export class SharedMembers implements Workload {
 
   afterTurn(server: WorldServer): void {
     const world = this.#world
-    if (!this.#reloaded?.length || activeVersion(world, server) < 2) return
-    for (const host of this.#reloaded.filter((one) => this.#isMember(one.server))) {
+    if (!this.#reloadedHosts?.length || activeVersion(world, server) < 2) return
+    for (const host of this.#reloadedHosts.filter((one) => this.#isMember(one.server))) {
       if (![...host.workers].some((one) => one.version === 1 && !one.isLeaving)) continue
       const worker = `a worker of ${host.server.id} has version 1`
       world.fail('promises are kept', `version 2 is active, but ${worker}`)
     }
-    this.#reloaded = []
+    this.#reloadedHosts = []
   }
 
   pending(): string | null {
@@ -130,17 +130,17 @@ export class SharedMembers implements Workload {
 
   #addWorker(host: SharedHost): void {
     const world = this.#world
-    if (this.#reloaded !== null) return void host.addWorker(2)
+    if (this.#reloadedHosts !== null) return void host.addWorker(2)
     // A worker that reports no features blocks all activations, so only use one before an upgrade.
     const mayBeSilent = world.options.hasUpgrade && activeVersion(world, host.server) === 1
     host.addWorker(1, !(mayBeSilent && this.#random.chance(0.3)))
   }
 
   /** On each host, a new worker replaces the holder. The old workers stop some seconds later. */
-  #reload(): void {
+  #replaceWorkers(): void {
     const world = this.#world
     const hosts = [...this.#hosts.values()].filter(({ workers }) => workers.size > 0)
-    this.#reloaded = hosts.filter((host) => host.isShared && this.#isMember(host.server))
+    this.#reloadedHosts = hosts.filter((host) => host.isShared && this.#isMember(host.server))
     for (const host of hosts) {
       const old = [...host.workers]
       if (host.isShared) {

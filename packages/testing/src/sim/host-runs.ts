@@ -16,7 +16,7 @@ import { SlowLinks } from './faults/links.ts'
 import type { HostOptions } from './hosts/options.ts'
 import type { Deployment, Workload } from './hosts/workload.ts'
 import { HostWorld } from './hosts/world.ts'
-import { drawTail, drawWindow, type Overrides } from './swarm.ts'
+import { drawCompactionOptions, drawTailBytes, type Overrides } from './swarm.ts'
 import type { Marks } from './trace/coverage.ts'
 import { DiscoveryChecks } from './workloads/discovery-checks.ts'
 import { Ledger } from './workloads/ledger.ts'
@@ -60,7 +60,7 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
 }
 
 /** For each kind of run, the values from which its options are drawn. */
-const choices = {
+const choicesByRunKind = {
   members: {
     safetyMs: 8000,
     size: [1, 2, 3, 3, 3, 4],
@@ -101,7 +101,7 @@ export function drawHostOptions(
   kind: HostRunKind,
   overrides: Pick<Overrides, 'servers' | 'faults'>,
 ): HostOptions {
-  const from = choices[kind]
+  const from = choicesByRunKind[kind]
   const size = overrides.servers ?? random.pick<number>(from.size)
   const spares = { members: random.integer(1, 2), discovery: 15 + 2 * size, onDisk: 0 }[kind]
   const hasLedger = random.chance(from.ledgerChance)
@@ -121,9 +121,9 @@ export function drawHostOptions(
     hasUpgrade: hasLedger && (kind === 'discovery' || random.chance(0.5)),
     raft: {
       ...product.raft,
-      ...(random.chance(0.6) ? {} : drawVariation(random)),
+      ...(random.chance(0.6) ? {} : drawRaftOverrides(random)),
       // Use small limits: a run has too few entries to reach the default ones.
-      ...drawWindow(random.fork('window')),
+      ...drawCompactionOptions(random.fork('window')),
       snapshotChunkBytesMax: random.pick<number>(from.chunkBytesMax),
       appendEntriesBytesMax: random.pick([100, 1000, 64 * 1024]),
     },
@@ -140,12 +140,12 @@ export function drawHostOptions(
     ...drawFaults(random, kind, overrides.faults),
     downMs: random.pick<number>(from.downMs),
     ambushChance: 0,
-    tailBytes: drawTail(random),
+    tailBytes: drawTailBytes(random),
   }
 }
 
 /** Draws settings that differ from the defaults of the product. */
-function drawVariation(random: Random): Partial<RaftOptions> {
+function drawRaftOverrides(random: Random): Partial<RaftOptions> {
   return {
     campaignsEarly: random.chance(0.7),
     announceDelayMs: random.pick([0, 2, 20]),
@@ -170,7 +170,9 @@ function drawFaults(
   const strikes = faultNames.flatMap((name) => {
     const everyMs = faultNamed(name).everyMsOnHosts?.[kind]
     if (everyMs === undefined || !(given?.includes(name) ?? random.chance(0.85))) return []
-    return [[name, { everyMs, forMs: random.pick<number>(choices[kind].faultMs) }] as const]
+    return [
+      [name, { everyMs, forMs: random.pick<number>(choicesByRunKind[kind].faultMs) }] as const,
+    ]
   })
   return { faults: strikes.map(([name]) => name), strikes: Object.fromEntries(strikes) }
 }

@@ -28,19 +28,19 @@ const timeoutsWithoutProgressMax = 200
 const totalTimeoutsMax = 10 * timeoutsWithoutProgressMax
 
 /** Election timeouts after which an accepted but uncommitted test command is sent again. */
-const probeTimeouts = 10
+const probeRetryTimeouts = 10
 
 /** How long an undisturbed leader must stay leader, in maximum election timeouts. */
-const stableTimeouts = 10
+const stableLeaderTimeouts = 10
 
 /** Election timeouts to wait before checking stability: an election may still be in progress. */
 const settlingTimeouts = 4
 
 /** The time after which a lease without renewals must have ended: its TTL plus three seconds. */
-const leaseEndMs: Milliseconds = ttlSecondsMax * 1000 + 3000
+const leaseExpiryMaxMs: Milliseconds = ttlSecondsMax * 1000 + 3000
 
 /** The time after which a leader repeats a refused command that revokes a lease. */
-const leaseRepeatMs: Milliseconds = 5000
+const revokeRetryMs: Milliseconds = 5000
 
 /** The ways in which a server that is not healed stays broken. */
 const permanentFaults: Readonly<
@@ -78,12 +78,12 @@ export function runLiveness(world: World): Milliseconds | null {
   const healed = drawHealedServers(world, random, without)
   const rest = world.servers.filter((server) => !healed.includes(server))
   const ways = rest.map((server) => applyPermanentFault(world, random, server))
-  heal(world, healed)
-  world.director = restartStopped(world, healed)
+  healServers(world, healed)
+  world.director = restartingDirector(world, healed)
   const healedMs = awaitRecovery(world, random, healed)
   const isQuiet = ways.every((way) => silentFaults.includes(way))
   if (healedMs !== null && isQuiet && allAreMembers(world, healed)) {
-    requireStable(world, random.pick(healed))
+    requireStableLeader(world, random.pick(healed))
     requireEndOfLeases(world)
   }
   return healedMs
@@ -102,18 +102,18 @@ function allAreMembers(world: World, healed: readonly SimServer[]): boolean {
  * Checks that no election happens, even when the server `one` loses its connection from the leader.
  * First waits for the delayed messages of the fault phase to arrive.
  */
-function requireStable(world: World, one: SimServer): void {
+function requireStableLeader(world: World, one: SimServer): void {
   const timeoutMs = longestTimeoutMs(world)
   world.run(world.now + settlingTimeouts * timeoutMs + world.options.network.detourMaxMs)
   const { elections } = world.observer
   const leader = currentLeader(world)
   if (leader !== null && leader !== one) one.loseConnection(leader)
-  world.run(world.now + stableTimeouts * timeoutMs)
+  world.run(world.now + stableLeaderTimeouts * timeoutMs)
   if (world.failure !== null || world.observer.elections === elections) return
   world.fail(
     'liveness',
     'all healed servers worked and no other server could disturb them, but ' +
-      `${world.leader?.id} was elected within ${stableTimeouts} election timeouts`,
+      `${world.leader?.id} was elected within ${stableLeaderTimeouts} election timeouts`,
   )
 }
 
@@ -134,8 +134,8 @@ function requireEndOfLeases(world: World): void {
     // leader has to repeat its revocations.
     const count = seen.size
     for (const lease of leases) seen.add(lease)
-    if (seen.size > count) until = world.now + leaseEndMs + leases.length * leaseRepeatMs
-    world.run(world.now + leaseRepeatMs / 10)
+    if (seen.size > count) until = world.now + leaseExpiryMaxMs + leases.length * revokeRetryMs
+    world.run(world.now + revokeRetryMs / 10)
   }
   if (world.failure !== null) return
   const remaining = world.clients?.leases.existing.join(', ')
@@ -157,7 +157,7 @@ function awaitRecovery(
     world.failure === null &&
     world.now < Math.min(end, progressAt + timeoutsWithoutProgressMax * timeoutMs)
   ) {
-    if (wantsProbe(probes, world.now - probeTimeouts * timeoutMs)) {
+    if (needsAnotherProbe(probes, world.now - probeRetryTimeouts * timeoutMs)) {
       probes.push(world.clients?.probe() ?? (currentLeader(world) ?? random.pick(healed)).propose())
     }
     const unsettled = pendingRequestsOf(healed)
@@ -167,12 +167,12 @@ function awaitRecovery(
       progressAt = world.now
     progress = Math.max(progress, progressOf(healed))
   }
-  if (world.failure === null) fail(world, healed, probes)
+  if (world.failure === null) failLiveness(world, healed, probes)
   return null
 }
 
 /** Whether to send another probe: none is committed, and none accepted after `since` is pending. */
-function wantsProbe(probes: readonly Probe[], since: Milliseconds): boolean {
+function needsAnotherProbe(probes: readonly Probe[], since: Milliseconds): boolean {
   if (probes.some(({ status }) => status === 'committed')) return false
   return !probes.some(({ status, askedAt }) => status === 'accepted' && askedAt > since)
 }
@@ -186,7 +186,7 @@ function progressOf(healed: readonly SimServer[]): number {
 
 /** Counts the requests that healed servers have yet to answer. Fewer of them is progress. */
 function pendingRequestsOf(healed: readonly SimServer[]): number {
-  return healed.reduce((sum, { life }) => sum + (life?.unsettled ?? 0), 0)
+  return healed.reduce((sum, { life }) => sum + (life?.pendingCount ?? 0), 0)
 }
 
 function applyPermanentFault(world: World, random: Random, server: SimServer): string {
@@ -199,7 +199,7 @@ function applyPermanentFault(world: World, random: Random, server: SimServer): s
   return way
 }
 
-function heal(world: World, healed: readonly SimServer[]): void {
+function healServers(world: World, healed: readonly SimServer[]): void {
   world.network.calm(among(healed.map(({ place }) => place)))
   world.connections.calm()
   for (const server of healed) {
@@ -212,7 +212,7 @@ function heal(world: World, healed: readonly SimServer[]): void {
 }
 
 /** Restarts healed servers that still stop because of an earlier disk error. */
-function restartStopped(world: World, healed: readonly SimServer[]): Director {
+function restartingDirector(world: World, healed: readonly SimServer[]): Director {
   const nothing = (): void => {}
   return {
     wentDown: (server) => {
@@ -256,7 +256,7 @@ function hasRecovered(
   const configuration = currentConfiguration(world, leader)
   const asked = membersAmong(healed, configuration)
   const isDone = ({ life }: SimServer): boolean => {
-    return life !== null && life.state.lastApplied >= probe.index && life.unsettled === 0
+    return life !== null && life.state.lastApplied >= probe.index && life.pendingCount === 0
   }
   const done = asked.filter(isDone)
   const isHealthy = leader === null || healed.includes(leader)
@@ -266,12 +266,12 @@ function hasRecovered(
   return !isHealthy || (done.length === asked.length && !isJoint(configuration))
 }
 
-function fail(world: World, healed: readonly SimServer[], probes: readonly Probe[]): void {
+function failLiveness(world: World, healed: readonly SimServer[], probes: readonly Probe[]): void {
   const servers = healed.map(({ id, life }) => {
     if (life === null) return `${id} is down`
     const { role, currentTerm, commitIndex, lastApplied, log } = life.state
     const place = `log to ${log.lastIndex}, commit ${commitIndex}, applied ${lastApplied}`
-    return `${id} is ${role.kind} of term ${currentTerm}, ${place}, ${life.unsettled} unsettled`
+    return `${id} is ${role.kind} of term ${currentTerm}, ${place}, ${life.pendingCount} unsettled`
   })
   const asked = probes.length
   world.fail(

@@ -26,7 +26,7 @@ import type { Proposal } from './world/workload.ts'
 import { World } from './world/world.ts'
 
 /** The counts of one run, or of several runs together. */
-interface Counts {
+interface RunCounts {
   readonly clusterMs: Milliseconds
   readonly events: number
   readonly messages: number
@@ -37,7 +37,7 @@ interface Counts {
 }
 
 /** The result of a run. */
-export interface RunResult extends Counts {
+export interface RunResult extends RunCounts {
   readonly seed: number
   readonly overrides: Overrides
   readonly options: RunOptions
@@ -84,7 +84,7 @@ export function runSeed(
 ): RunResult {
   const world = new World(seed, (random) => drawOptions(random, overrides), sink)
   const nemesis = new RaftNemesis(world, faultNamed)
-  const healedMs = isRestricted(overrides) ? null : runPhases(world, nemesis)
+  const healedMs = skipsCoreSimulation(overrides) ? null : runPhases(world, nemesis)
   const [members, discovery, onDisk] = hostRunKinds.map((kind) => {
     if (world.failure !== null || !includesRun(kind, seed, overrides)) return null
     const hosts = createHostWorld(kind, seed, overrides, world.marks)
@@ -131,7 +131,7 @@ export function runSeed(
 /** Runs both phases; returns how long the healed majority took to recover, or null on failure. */
 function runPhases(world: World, nemesis: RaftNemesis): Milliseconds | null {
   for (const server of world.servers) server.start()
-  if (world.clients === null) propose(world)
+  if (world.clients === null) scheduleProposals(world)
   else world.clients.begin()
   nemesis.begin()
   world.run(world.options.safetyMs)
@@ -145,7 +145,7 @@ function runPhases(world: World, nemesis: RaftNemesis): Milliseconds | null {
 }
 
 /** Whether the overrides select only additional simulations, without that of the Raft core. */
-function isRestricted({ members, discovery, onDisk, programs }: Overrides): boolean {
+function skipsCoreSimulation({ members, discovery, onDisk, programs }: Overrides): boolean {
   return [members, discovery, onDisk, programs].includes(true)
 }
 
@@ -154,25 +154,25 @@ function includesRun(kind: HostRunKind, seed: number, overrides: Overrides): boo
   const isPlain = [foreign, faults, workload].every((given) => given == null)
   // `members: false` also leaves out the simulation of an on-disk state machine.
   const given = overrides[kind] ?? (kind === 'onDisk' && members === false ? false : null)
-  return given ?? (isPlain && !isRestricted(overrides) && isDefaultSeedFor[kind](seed))
+  return given ?? (isPlain && !skipsCoreSimulation(overrides) && isDefaultSeedFor[kind](seed))
 }
 
 /** Sends the clients' proposals until the safety phase ends. */
-function propose(world: World): void {
+function scheduleProposals(world: World): void {
   const { workload, options, servers } = world
   world.later(workload.pauseMs(), () => {
     if (world.now >= options.safetyMs) return
     for (let count = workload.burst(); count > 0; count--) {
-      workload.choose(servers, world.leader).propose()
+      workload.pickServer(servers, world.leader).propose()
     }
-    propose(world)
+    scheduleProposals(world)
   })
 }
 
 // The summary of many runs.
 
 /** The summary of runs in another thread. */
-export interface SummaryCounts extends Counts {
+export interface SummaryCounts extends RunCounts {
   readonly seeds: number
   readonly healedMsMax: number
   readonly marks: { readonly hit: readonly Mark[] }
@@ -197,17 +197,17 @@ export class Summary {
   healedMsMax = 0
 
   add(result: RunResult): void {
-    this.#count({ ...result, seeds: 1, healedMsMax: result.healedMs ?? 0 })
+    this.#accumulate({ ...result, seeds: 1, healedMsMax: result.healedMs ?? 0 })
     this.marks.add(result.marks)
   }
 
   /** Adds the summary of another thread. It lists which marks were hit, but not how often. */
   addCounts(counts: SummaryCounts): void {
-    this.#count(counts)
+    this.#accumulate(counts)
     for (const mark of counts.marks.hit) this.marks.hit(mark)
   }
 
-  #count(counts: Omit<SummaryCounts, 'marks'>): void {
+  #accumulate(counts: Omit<SummaryCounts, 'marks'>): void {
     for (const name of summedFields) this[name] += counts[name]
     this.healedMsMax = Math.max(this.healedMsMax, counts.healedMsMax)
     for (const kind of faultNames) {
@@ -247,12 +247,12 @@ export class Summary {
 // The linearizability check after a run: some order of all appends, consistent with real time, must
 // explain every answer and the final log.
 
-type Append = Interval<CommandLogInput, CommandLogOutput>
+type AppendInterval = Interval<CommandLogInput, CommandLogOutput>
 
 export function checkHistory(world: World): void {
   const { proposals, committed } = world.workload
-  const intervals: Append[] = proposals.filter(mayHaveHappened).map(intervalOf)
-  const commands = committed.filter((proposal) => proposal !== null).map(nameOf)
+  const intervals: AppendInterval[] = proposals.filter(mayHaveHappened).map(intervalOf)
+  const commands = committed.filter((proposal) => proposal !== null).map(commandNameOf)
   intervals.push({
     process: 'reader',
     input: { kind: 'read' },
@@ -273,18 +273,18 @@ function mayHaveHappened({ status }: Proposal): boolean {
   return status !== 'refused' && status !== 'lost'
 }
 
-function intervalOf(proposal: Proposal): Append {
-  const { id, askedAt, settledAt, status, index, isDeaf } = proposal
-  const isKnown = status === 'committed' && !isDeaf
+function intervalOf(proposal: Proposal): AppendInterval {
+  const { id, askedAt, settledAt, status, index, isAnswerLost } = proposal
+  const isKnown = status === 'committed' && !isAnswerLost
   return {
     process: `client ${id % 10}`,
-    input: { kind: 'append', command: nameOf(proposal) },
+    input: { kind: 'append', command: commandNameOf(proposal) },
     output: isKnown ? { kind: 'index', index } : undefined,
     callTime: askedAt,
     returnTime: settledAt,
   }
 }
 
-function nameOf({ id }: Proposal): string {
+function commandNameOf({ id }: Proposal): string {
   return `c${id}`
 }

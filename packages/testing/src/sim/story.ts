@@ -4,7 +4,7 @@
  */
 import { coreFaultNames } from './faults/faults.ts'
 import type { RunResult } from './run.ts'
-import { traceHeading, traceLine, withoutIdle } from './trace/trace.ts'
+import { traceHeading, traceLine, withoutIdleEvents } from './trace/trace.ts'
 import type { SimServer } from './world/machine.ts'
 import type { FaultKind, RunOptions } from './world/options.ts'
 
@@ -15,9 +15,10 @@ const eventsShownMax = 80
 const eventsConsideredMax = 2000
 
 /** The additional simulations that some seeds run after that of the Raft core. */
-export const addedRuns = ['members', 'discovery', 'onDisk', 'programs'] as const
+export const extraSimulations = ['members', 'discovery', 'onDisk', 'programs'] as const
 
-const flagOf = (name: (typeof addedRuns)[number]): string => (name === 'onDisk' ? 'on-disk' : name)
+const flagOf = (name: (typeof extraSimulations)[number]): string =>
+  name === 'onDisk' ? 'on-disk' : name
 
 /**
  * Returns the command that repeats the run.
@@ -33,7 +34,7 @@ export function replayCommand({ seed, overrides }: Pick<RunResult, 'seed' | 'ove
   if (overrides.foreign !== null) words.push(`--foreign ${overrides.foreign}`)
   words.push(`--minutes ${overrides.safetyMs / 60_000}`)
   if (overrides.workload != null) words.push(`--workload ${overrides.workload}`)
-  for (const name of addedRuns) if (overrides[name] === true) words.push(`--${flagOf(name)}`)
+  for (const name of extraSimulations) if (overrides[name] === true) words.push(`--${flagOf(name)}`)
   if (overrides.faults !== null) words.push(`--faults ${overrides.faults.join(',') || 'none'}`)
   return words.join(' ')
 }
@@ -50,7 +51,7 @@ export function replayCommand({ seed, overrides }: Pick<RunResult, 'seed' | 'ove
 export function tellStory(result: RunResult, commit: string | null): string {
   const { failure, seed, overrides } = result
   if (failure === null) return `seed ${seed} passed`
-  const added = addedRuns.find((name) => result[name]?.failure != null)
+  const added = extraSimulations.find((name) => result[name]?.failure != null)
   const replayed = added === undefined ? overrides : { ...overrides, [added]: true }
   const part = added === undefined ? 'simulated time' : `the run of --${flagOf(added)}`
   const told = added === undefined ? undefined : result[added]?.told
@@ -75,7 +76,9 @@ function clusterLines({ options, world }: RunResult): string[] {
     '',
     'The last events, without heartbeats that change nothing:',
     traceHeading(world.serverIds),
-    ...withoutIdle(world.trace.last(eventsConsideredMax)).slice(-eventsShownMax).map(traceLine),
+    ...withoutIdleEvents(world.trace.last(eventsConsideredMax))
+      .slice(-eventsShownMax)
+      .map(traceLine),
   ]
 }
 

@@ -47,12 +47,12 @@ export interface Overrides {
 const productionOptions = raftOptions(replicaOptions(storeServerSettings({})).raft)
 
 /** Draws the strength of a fault that lasts as long as the run; 0 if the run does not have it. */
-type Strength = (kind: FaultKind) => number
+type DrawStrength = (kind: FaultKind) => number
 
 /** Draws all options of a run before it begins. */
 export function drawOptions(random: Random, overrides: Overrides): RunOptions {
   const servers = overrides.servers ?? random.pick([1, 2, 3, 3, 3, 4, 5, 5, 5, 6, 7])
-  const foreign = drawForeign(random, servers, overrides)
+  const foreign = drawForeignCount(random, servers, overrides)
   const workload = drawWorkloadKind(random, foreign, overrides)
   const timing = drawLeases(random, foreign, workload)
   const run = { foreign, workload, hasLeases: timing.leaseClockDriftMax !== null }
@@ -60,7 +60,7 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
     return coreFaultNames.includes(kind) && (faultNamed(kind).mayHappen?.(run) ?? true)
   }
   const faults = (overrides.faults ?? drawFaults(random)).filter(mayHappen)
-  const strength: Strength = (kind) => {
+  const strength: DrawStrength = (kind) => {
     return faults.includes(kind) ? random.pick(faultNamed(kind).strengths ?? []) : 0
   }
   const usualMs = productionOptions.electionTimeoutMinMs
@@ -69,7 +69,7 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
     servers,
     foreign,
     safetyMs: overrides.safetyMs,
-    raft: { ...drawRaft(random, electionTimeoutMinMs), ...timing },
+    raft: { ...drawRaftOptions(random, electionTimeoutMinMs), ...timing },
     snapshots: drawSnapshots(random.fork('snapshots'), foreign),
     segmentBytes: 512 * random.pick([4, 8, 16, 64, 128]),
     reserveBytes: random.fork('reserve').pick([0, 2048, 10_000, 100_000]),
@@ -83,15 +83,15 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
         ? null
         : drawClients(random, electionTimeoutMinMs, () => strength('resets')),
     faults,
-    strikes: drawStrikes(random, electionTimeoutMinMs, faults, firstFaults),
+    strikes: drawFaultTimings(random, electionTimeoutMinMs, faults, faultsDrawnFirst),
     downMs: drawLogUniform(random, 0.3, 20) * electionTimeoutMinMs,
     founders: faults.includes('churn') ? random.integer(1, servers) : servers,
     ambushChance: strength('ambushes'),
-    tailBytes: drawTail(random),
+    tailBytes: drawTailBytes(random),
   }
   if (!timing.preVote && overrides.faults === null) return options
   const isDrawn = overrides.faults === null && faults.length > 0
-  const more = lastFaults.filter((kind) => isDrawn && mayHappen(kind) && random.chance(0.4))
+  const more = faultsDrawnLast.filter((kind) => isDrawn && mayHappen(kind) && random.chance(0.4))
   const all = [...faults, ...more]
   return {
     ...options,
@@ -100,12 +100,15 @@ export function drawOptions(random: Random, overrides: Overrides): RunOptions {
       ...(timing.preVote ? drawPreVoteOptions(random, electionTimeoutMinMs) : {}),
     },
     faults: all,
-    strikes: { ...options.strikes, ...drawStrikes(random, electionTimeoutMinMs, all, lastFaults) },
+    strikes: {
+      ...options.strikes,
+      ...drawFaultTimings(random, electionTimeoutMinMs, all, faultsDrawnLast),
+    },
   }
 }
 
-const firstFaults = coreFaultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
-const lastFaults = coreFaultNames.filter((kind) => !firstFaults.includes(kind))
+const faultsDrawnFirst = coreFaultNames.filter((kind) => faultNamed(kind).isDrawnLast !== true)
+const faultsDrawnLast = coreFaultNames.filter((kind) => !faultsDrawnFirst.includes(kind))
 
 /** Draws the options that need pre-vote. Half of the runs use the defaults of `openStore`. */
 function drawPreVoteOptions(
@@ -129,7 +132,11 @@ function drawPreVoteOptions(
   }
 }
 
-function drawForeign(random: Random, servers: number, { foreign, workload }: Overrides): number {
+function drawForeignCount(
+  random: Random,
+  servers: number,
+  { foreign, workload }: Overrides,
+): number {
   const drawn = random.chance(0.15) ? random.integer(1, servers) : 0
   return Math.min(servers, foreign ?? (workload === 'sessions' ? 0 : drawn))
 }
@@ -140,12 +147,12 @@ function drawWorkloadKind(random: Random, foreign: number, { workload }: Overrid
   return foreign > 0 ? 'commands' : (workload ?? drawn)
 }
 
-interface Leases {
+interface LeaseOptions {
   readonly preVote: boolean
   readonly leaseClockDriftMax: number | null
 }
 
-function drawLeases(random: Random, foreign: number, kind: WorkloadKind): Leases {
+function drawLeases(random: Random, foreign: number, kind: WorkloadKind): LeaseOptions {
   const preVote = random.chance(0.6)
   const leaseClockDriftMax = random.chance(0.6) ? random.pick([0.01, 0.1, 0.5]) : null
   if (foreign > 0 || !preVote) return { preVote: false, leaseClockDriftMax: null }
@@ -161,10 +168,10 @@ function boundedDrift(driftMax: number, leaseClockDriftMax: number | null): numb
 /** Draws the kinds of faults, each with the same chance. One run in ten has none, one has all. */
 function drawFaults(random: Random): FaultKind[] {
   const chance = random.pick([0, 0.2, 0.35, 0.5, 0.5, 0.5, 0.5, 0.65, 0.8, 1])
-  return firstFaults.filter(() => random.chance(chance))
+  return faultsDrawnFirst.filter(() => random.chance(chance))
 }
 
-function drawRaft(random: Random, electionTimeoutMinMs: Milliseconds): Partial<RaftOptions> {
+function drawRaftOptions(random: Random, electionTimeoutMinMs: Milliseconds): Partial<RaftOptions> {
   const appendEntriesBytesMax = random.pick([1, 100, 1000, 64 * 1024])
   return {
     electionTimeoutMinMs,
@@ -178,18 +185,18 @@ function drawRaft(random: Random, electionTimeoutMinMs: Milliseconds): Partial<R
     commandBytesMax: 4096,
     uncommittedBytesMax: random.pick([500, 64 * 1024 * 1024, 64 * 1024 * 1024]),
     applyEntriesMax: random.pick([1, 5, 4096]),
-    ...drawWindow(random.fork('window')),
+    ...drawCompactionOptions(random.fork('window')),
     verify: random.chance(0.5),
   }
 }
 
 /** Draws the memory limit for the log's newest entries: mostly enough for a few at most. */
-export function drawTail(random: Random): number {
+export function drawTailBytes(random: Random): number {
   return random.fork('tail').pick([0, 500, 1000, 1000, 5000, 16 * 1024 * 1024])
 }
 
 /** Draws how much of a trimmed log is kept, and the size of snapshot chunks. */
-export function drawWindow(random: Random): Partial<RaftOptions> {
+export function drawCompactionOptions(random: Random): Partial<RaftOptions> {
   return {
     trailingEntriesMax: random.pick([0, 0, 1, 5, 50]),
     trailingBytesMax: random.pick([0, 500, 100_000]),
@@ -211,7 +218,7 @@ function drawSnapshots(random: Random, foreign: number): SnapshotOptions | null 
 function drawNetwork(
   random: Random,
   electionTimeoutMinMs: Milliseconds,
-  strength: Strength,
+  strength: DrawStrength,
 ): NetworkOptions {
   const delayMeanMs = random.pick([0.1, 1, 1, 5, 20, 50]) * (electionTimeoutMinMs / 300)
   return {
@@ -229,7 +236,7 @@ function drawNetwork(
 function drawDisk(
   random: Random,
   electionTimeoutMinMs: Milliseconds,
-  strength: Strength,
+  strength: DrawStrength,
 ): DiskOptions {
   const syncMeanMs = random.pick([0.05, 1, 5, 20]) * (electionTimeoutMinMs / 300)
   return {
@@ -259,7 +266,7 @@ function drawWorkload(random: Random): WorkloadOptions {
  * Draws how often each kind of fault occurs. The more kinds there are, the rarer each one is;
  * otherwise nothing would be committed between two faults.
  */
-function drawStrikes(
+function drawFaultTimings(
   random: Random,
   electionTimeoutMinMs: Milliseconds,
   faults: readonly FaultKind[],

@@ -23,7 +23,7 @@ interface ClusterPlan extends FolderRun, ServerPlan {
 export const serversMax = 9
 
 /** Returns the name of the nth server: a to z, then a1 to z1, and so on. */
-function nameOf(number: number): string {
+function serverName(number: number): string {
   const letter = String.fromCharCode('a'.charCodeAt(0) + (number % 26))
   return number < 26 ? letter : `${letter}${Math.floor(number / 26)}`
 }
@@ -50,7 +50,7 @@ export class TortureCluster {
       return new ServerSlot(ports.slice(portsPerSlot * i), this.network)
     })
     this.#processes = new StoreProcesses({}, plan.folder)
-    this.#initialMembers = Array.from({ length: plan.servers }, (_, number) => nameOf(number))
+    this.#initialMembers = Array.from({ length: plan.servers }, (_, number) => serverName(number))
     for (const slot of this.slots.slice(0, plan.servers)) this.#createServerIn(slot)
   }
 
@@ -81,7 +81,7 @@ export class TortureCluster {
   /** Puts a new server into the slot, and returns its name. Does not start the server. */
   #createServerIn(slot: ServerSlot): string {
     const { addresses } = this.#processes
-    const id = nameOf(Object.keys(addresses).length)
+    const id = serverName(Object.keys(addresses).length)
     addresses[id] = slot.address
     const etcd = this.#plan.etcd ? ['--etcd-listen', slot.ownEtcdAddress] : []
     const flags = [...this.#plan.flags, ...etcd, '--listen', slot.ownAddress]

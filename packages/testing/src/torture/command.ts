@@ -32,7 +32,7 @@ export function tortureCommand(): Command {
     .option(
       '--faults <list>',
       `kinds of faults, from ${faultKinds.join(',')}`,
-      faultList,
+      parseFaultList,
       faultKinds,
     )
     .option('--churn', 'also add, remove and replace members, with short logs')
@@ -68,7 +68,7 @@ function wardenCommand(): Command {
   return new Command('warden').action(() => runWarden(process.stdin))
 }
 
-function faultList(text: string): readonly TortureFaultKind[] {
+function parseFaultList(text: string): readonly TortureFaultKind[] {
   return text.split(',').map((name) => {
     const kind = faultKinds.find((one) => one === name.trim())
     if (kind !== undefined) return kind
@@ -97,7 +97,7 @@ async function runTorture(options: TortureOptions): Promise<void> {
 
 /* The final report: a table and a verdict, or JSON. */
 
-const columns: readonly Column[] = [
+const operationColumns: readonly Column[] = [
   { title: 'operation' },
   ...['done', 'conflict', 'not applied', 'unknown'].map((title) => {
     return { title, align: 'right' } as const
@@ -108,7 +108,7 @@ function reportLines(result: TortureResult, paint: Paint): string[] {
   const rows = Object.entries(countOperations(result)).map(([kind, counts]) => {
     return [kind, ...Object.values(counts).map(String)]
   })
-  return [...tableLines(columns, rows, paint), '', ...countLines(result)]
+  return [...tableLines(operationColumns, rows, paint), '', ...countLines(result)]
 }
 
 /** Counts the requests of each kind, and all of them, by their outcomes. */

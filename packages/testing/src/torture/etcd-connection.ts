@@ -21,7 +21,7 @@ export class CallFailure extends Error {}
 const timeoutMs = 2000
 
 /** The size of a gRPC message's prefix: a compression flag and a four-byte length. */
-const prefixBytes = 5
+const grpcPrefixBytes = 5
 
 type MethodName<Name = MessageName> = Name extends `${infer Stem}Request`
   ? `${Stem}Response` extends MessageName
@@ -114,16 +114,19 @@ function grpcCall(
   const headers = { ':method': 'POST', ':path': path, 'content-type': 'application/grpc' }
   const stream = session.request({ ...headers, te: 'trailers' }).on('error', () => {})
   for (const message of messages) {
-    const prefix = Buffer.alloc(prefixBytes)
+    const prefix = Buffer.alloc(grpcPrefixBytes)
     prefix.writeUInt32BE(message.length, 1)
     stream.write(Buffer.concat([prefix, message]))
   }
   let rest = Buffer.alloc(0)
   stream.end().on('data', (bytes: Buffer) => {
     rest = Buffer.concat([rest, bytes])
-    while (rest.length >= prefixBytes && rest.length >= prefixBytes + rest.readUInt32BE(1)) {
-      const end = prefixBytes + rest.readUInt32BE(1)
-      receive(rest.subarray(prefixBytes, end))
+    while (
+      rest.length >= grpcPrefixBytes &&
+      rest.length >= grpcPrefixBytes + rest.readUInt32BE(1)
+    ) {
+      const end = grpcPrefixBytes + rest.readUInt32BE(1)
+      receive(rest.subarray(grpcPrefixBytes, end))
       rest = rest.subarray(end)
     }
   })
@@ -192,14 +195,14 @@ function resultOf(response: Partial<Message<'ResponseOp'>>): StoreResult {
 }
 
 /** Interns equal entries. A run keeps all answers, and an hour of them must fit into memory. */
-const entries = new Map<string, KeyValue>()
+const internedEntries = new Map<string, KeyValue>()
 
 export function entryOf(received: Message<'KeyValue'>): KeyValue {
   const { create_revision: createRevision, mod_revision: modRevision, version } = received
   const [key, value] = [new Uint8Array(received.key), new Uint8Array(received.value)]
   const numbers = { createRevision, modRevision, version, leaseId: received.lease }
   const text = [latin1Decode(key), latin1Decode(value), ...Object.values(numbers)].join(' ')
-  const entry = entries.get(text) ?? { key, value, ...numbers }
-  entries.set(text, entry)
+  const entry = internedEntries.get(text) ?? { key, value, ...numbers }
+  internedEntries.set(text, entry)
   return entry
 }

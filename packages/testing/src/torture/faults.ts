@@ -62,12 +62,12 @@ const hasServer = (target: TortureCluster, slot: number): boolean => target.idAt
 
 const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
   /** Kills servers with SIGKILL, and restarts them afterwards. */
-  kill: { draw: oneOrTwo, ...killAndRestart },
+  kill: { draw: oneOrTwoServers, ...killAndRestart },
   /** Kills all servers, so that only the data on disk remains. Short: no client can work then. */
   blackout: { draw: allServers, forMsMax: 500, ...killAndRestart },
   /** Pauses servers with SIGSTOP, and resumes them with SIGCONT. */
   pause: {
-    draw: oneOrTwo,
+    draw: oneOrTwoServers,
     canAffect: (target, slot) => target.isUp(slot) && !target.isPaused(slot),
     begin: (target, slot) => target.pause(slot),
     end: (target, slot) => target.resume(slot),
@@ -149,7 +149,7 @@ function oneServer(random: Random, servers: number): readonly Victim[] {
   return [random.chance(0.5) ? 'leader' : random.integer(0, servers - 1)]
 }
 
-function oneOrTwo(random: Random, servers: number): readonly Victim[] {
+function oneOrTwoServers(random: Random, servers: number): readonly Victim[] {
   const first = oneServer(random, servers)
   return random.chance(0.25) ? [...first, random.integer(0, servers - 1)] : first
 }

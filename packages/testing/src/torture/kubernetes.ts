@@ -32,8 +32,8 @@ const pauseMaxMs = 8000
 
 /** The errors that injected faults can cause. Clients of etcd recognize errors by their text. */
 const faultErrors = /^$|timed out|leader changed|server stopped|not supported for learner/
-const compacted = 'etcdserver: mvcc: required revision has been compacted'
-const leaseNotFound = 'etcdserver: requested lease not found'
+const compactedMessage = 'etcdserver: mvcc: required revision has been compacted'
+const leaseNotFoundMessage = 'etcdserver: requested lease not found'
 
 /**
  * `overtaken`: watches that a compaction has cancelled. `live`: events that arrived after a watch
@@ -64,7 +64,7 @@ export class KubernetesClients {
   readonly #stopSignal: AbortSignal
   #lastSerial = 0
   /** The revisions of the last compaction that was sent, and the last that was acknowledged. */
-  readonly #compaction = { sent: 0, done: 0 }
+  readonly #compactionRevisions = { sent: 0, done: 0 }
 
   constructor(environment: ClientEnvironment, over: AbortSignal) {
     this.#environment = environment
@@ -103,21 +103,25 @@ export class KubernetesClients {
       end(result)
       return result
     } catch (error) {
-      end([compacted, leaseNotFound].includes((error as Error).message) ? 'notApplied' : 'unknown')
+      end(
+        [compactedMessage, leaseNotFoundMessage].includes((error as Error).message)
+          ? 'notApplied'
+          : 'unknown',
+      )
       throw error
     }
   }
 
   /** Reads a page. Returns null if its revision is compacted. */
   async #read(actor: Actor, keys: KeyRange, revision = 0): Promise<RangeResult | null> {
-    const isGone = revision > 0 && revision < this.#compaction.done
+    const isGone = revision > 0 && revision < this.#compactionRevisions.done
     try {
       const page = await this.#perform(actor, { ...wholeRange, keys, revision, limit: pageSize })
       if (isGone) throw new Error(`revision ${revision} was read after its compaction`)
       return page as RangeResult
     } catch (error) {
-      const mayBeGone = revision > 0 && revision < this.#compaction.sent
-      if (mayBeGone && (error as Error).message === compacted) return null
+      const mayBeGone = revision > 0 && revision < this.#compactionRevisions.sent
+      if (mayBeGone && (error as Error).message === compactedMessage) return null
       throw error
     }
   }
@@ -176,7 +180,7 @@ export class KubernetesClients {
 
   #receive(informer: Informer, response: Message<'WatchResponse'>): void {
     const { checks } = informer
-    const { sent } = this.#compaction
+    const { sent } = this.#compactionRevisions
     if (informer.revision === null) return
     if (response.canceled) {
       const { compact_revision: at } = response
@@ -191,7 +195,7 @@ export class KubernetesClients {
       informer.revision = at
     }
     this.counts.events += response.events.length
-    for (const [revision, changes] of revisionsIn(response)) {
+    for (const [revision, changes] of groupByRevision(response)) {
       checks.push((rules) => rules.reported(revision, changes, sent))
       informer.revision = revision
     }
@@ -217,15 +221,15 @@ export class KubernetesClients {
         await restUntil(this.#stopSignal, (leaseSeconds * 1000) / 3)
         const sentAt = performance.now()
         const renewal = await etcd.call(['Lease', 'LeaseKeepAlive'], { ID }).catch(ignoreFaultError)
-        if (renewal?.TTL === 0) throw new Error(leaseNotFound)
+        if (renewal?.TTL === 0) throw new Error(leaseNotFoundMessage)
         if (renewal !== null) renewedAt = sentAt
       }
-      if ((await this.#read(actor, keys))?.count === 0) throw new Error(leaseNotFound)
+      if ((await this.#read(actor, keys))?.count === 0) throw new Error(leaseNotFoundMessage)
       if (random.chance(0.5)) return
       await etcd.call(['Lease', 'LeaseRevoke'], { ID })
       if ((await this.#read(actor, keys))?.count !== 0) throw new Error('a key outlives its lease')
     } catch (error) {
-      if ((error as Error).message !== leaseNotFound) throw error
+      if ((error as Error).message !== leaseNotFoundMessage) throw error
       if (!mayHaveEnded()) throw new Error(`lease ${ID} has ended before its time`)
     }
   }
@@ -234,10 +238,10 @@ export class KubernetesClients {
   async #compact(actor: Actor): Promise<void> {
     await restUntil(this.#stopSignal, actor.random.integer(0, pauseMaxMs))
     const revision = this.#environment.watchedRevision()
-    if (revision <= this.#compaction.sent) return
-    this.#compaction.sent = revision
+    if (revision <= this.#compactionRevisions.sent) return
+    this.#compactionRevisions.sent = revision
     await actor.etcd.call(['KV', 'Compaction'], { revision })
-    this.#compaction.done = revision
+    this.#compactionRevisions.done = revision
     this.counts.compactions += 1
     for (const at of [revision - 1, revision]) await this.#read(actor, everyKey, at)
   }
@@ -249,7 +253,7 @@ function ignoreFaultError(error: unknown): null {
 }
 
 /** Groups adjacent events that have the same revision. */
-function revisionsIn({ events }: Message<'WatchResponse'>): [number, Change[]][] {
+function groupByRevision({ events }: Message<'WatchResponse'>): [number, Change[]][] {
   const groups: [number, Change[]][] = []
   for (const { type, kv, prev_kv } of events) {
     if (kv === null) continue

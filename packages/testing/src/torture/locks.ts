@@ -17,7 +17,7 @@ const processCount = 3
 
 /** A holder works in short steps, checks its signal after each, and then releases the lock. */
 const stepMs = 20
-const steps = 12
+const stepsPerHold = 12
 
 /** How long a paused holder stays paused at most, if no other process gets the lock. */
 const pauseMaxMs = 20_000
@@ -34,15 +34,15 @@ export async function competeForLock(servers: string[]): Promise<never> {
   process.stdin.on('end', () => process.exit()).resume()
   const store = connectStore({ servers })
   for (;;) {
-    await store.lock(lockName, hold, { ttl: `${ttlMs}ms` }).catch(async (error) => {
+    await store.lock(lockName, workWhileHolding, { ttl: `${ttlMs}ms` }).catch(async (error) => {
       if (!(error instanceof KontikiError) || error instanceof OptionError) throw error
       await sleep(stepMs)
     })
   }
 }
 
-async function hold({ fencingToken, signal }: HeldLock): Promise<void> {
-  for (let step = 0; step < steps; step++) {
+async function workWhileHolding({ fencingToken, signal }: HeldLock): Promise<void> {
+  for (let step = 0; step < stepsPerHold; step++) {
     // A monotonic clock that is comparable between the processes of one host.
     const atMs = Number(process.hrtime.bigint()) / 1e6
     // After a pause, the overdue timers that abort the signal fire before this sleep ends.
@@ -109,7 +109,7 @@ export class LockClients {
     const { servers, warden, report } = this.#environment
     const name = `lock client ${++this.#startedCount}`
     const command = [process.execPath, programPath, 'torture', 'lock-client', ...servers]
-    const onLine = (line: string): void => this.#read(program, line)
+    const onLine = (line: string): void => this.#handleOutputLine(program, line)
     const program: Program = new Program(command, { name, hasGroup: true, onLine })
     this.#programs.set(program, null)
     const { pid } = program.child
@@ -120,7 +120,7 @@ export class LockClients {
     })
   }
 
-  #read(program: Program, line: string): void {
+  #handleOutputLine(program: Program, line: string): void {
     const [word, token, atMs] = line.split(' ')
     if (word === 'ends') this.#programs.set(program, null)
     if (word !== 'holds') return

@@ -25,21 +25,21 @@ export type LinkFault = (caller: Caller, callee: string) => Partial<LinkState> |
 
 export class Network {
   readonly #faults = new Set<LinkFault>()
-  readonly #changed: () => void
+  readonly #onChanged: () => void
 
-  /** `changed` is called after each change of the faults. */
-  constructor(changed: () => void) {
-    this.#changed = changed
+  /** `onChanged` is called after each change of the faults. */
+  constructor(onChanged: () => void) {
+    this.#onChanged = onChanged
   }
 
   add(linkFault: LinkFault): void {
     this.#faults.add(linkFault)
-    this.#changed()
+    this.#onChanged()
   }
 
   remove(linkFault: LinkFault): void {
     this.#faults.delete(linkFault)
-    this.#changed()
+    this.#onChanged()
   }
 
   stateOf(caller: Caller, callee: string): LinkState {
@@ -57,12 +57,12 @@ export class Network {
   }
 }
 
-const cut: Partial<LinkState> = { inwardIsCut: true, outwardIsCut: true }
+const cutBothWays: Partial<LinkState> = { inwardIsCut: true, outwardIsCut: true }
 
 /** Blocks all traffic between the servers inside and those outside. Clients reach both. */
 export function partition(inside: ReadonlySet<string>): LinkFault {
   return (caller, callee) =>
-    caller !== null && inside.has(caller) !== inside.has(callee) ? cut : null
+    caller !== null && inside.has(caller) !== inside.has(callee) ? cutBothWays : null
 }
 
 /** Blocks what the other servers send to `server`. Its own messages arrive. */
@@ -77,7 +77,7 @@ export function blockOutgoing(server: string): LinkFault {
 
 /** Blocks all traffic between the clients and `server`. */
 export function blockClients(server: string): LinkFault {
-  return (caller, callee) => (caller === null && callee === server ? cut : null)
+  return (caller, callee) => (caller === null && callee === server ? cutBothWays : null)
 }
 
 /** Blocks the answers of `server` to clients. Their requests arrive. */
@@ -101,8 +101,8 @@ const heldBytesMax = 1024 * 1024
 class Link {
   readonly #caller: Socket
   readonly #callee: Socket
-  readonly #inward: Direction
-  readonly #outward: Direction
+  readonly #inward: OneWayPipe
+  readonly #outward: OneWayPipe
 
   /**
    * `stateNow` returns the state of this link. `ended` is called once, when both ends are closed.
@@ -110,11 +110,11 @@ class Link {
   constructor(caller: Socket, callee: Socket, stateNow: () => LinkState, ended: () => void) {
     this.#caller = caller
     this.#callee = callee
-    this.#inward = new Direction(caller, callee, () => {
+    this.#inward = new OneWayPipe(caller, callee, () => {
       const { inwardIsCut, delayMs } = stateNow()
       return { isCut: inwardIsCut, delayMs }
     })
-    this.#outward = new Direction(callee, caller, () => {
+    this.#outward = new OneWayPipe(callee, caller, () => {
       const { outwardIsCut, delayMs } = stateNow()
       return { isCut: outwardIsCut, delayMs }
     })
@@ -149,11 +149,11 @@ interface DirectionState {
   readonly delayMs: number
 }
 
-class Direction {
+class OneWayPipe {
   readonly #source: Socket
   readonly #sink: Socket
   readonly #stateNow: () => DirectionState
-  #held: { readonly bytes: Uint8Array; readonly dueMs: number }[] = []
+  #heldChunks: { readonly bytes: Uint8Array; readonly dueMs: number }[] = []
   #heldBytes = 0
   #sourceHasEnded = false
   #isOver = false
@@ -179,7 +179,7 @@ class Direction {
 
   #add(bytes: Uint8Array): void {
     const dueMs = performance.now() + this.#stateNow().delayMs
-    this.#held.push({ bytes, dueMs })
+    this.#heldChunks.push({ bytes, dueMs })
     this.#heldBytes += bytes.length
     this.flush()
   }
@@ -194,14 +194,14 @@ class Direction {
   #forwardDue(): void {
     const now = performance.now()
     let count = 0
-    for (const { bytes, dueMs } of this.#held) {
+    for (const { bytes, dueMs } of this.#heldChunks) {
       if (dueMs > now) break
       count += 1
       this.#heldBytes -= bytes.length
       if (this.#sink.writable) this.#sink.write(bytes)
     }
-    this.#held.splice(0, count)
-    const next = this.#held[0]
+    this.#heldChunks.splice(0, count)
+    const next = this.#heldChunks[0]
     if (next !== undefined) this.#timer = setTimeout(() => this.flush(), next.dueMs - now)
     else if (this.#sourceHasEnded) this.#end()
   }
@@ -280,7 +280,7 @@ export class LinkProxy {
     const link: Link = new Link(
       socket,
       connect(this.#targetPort, '127.0.0.1'),
-      () => (first.isKnown ? this.#network.stateOf(first.caller, this.callee) : unknownLink),
+      () => (first.isKnown ? this.#network.stateOf(first.caller, this.callee) : unidentifiedLink),
       () => this.#links.delete(link),
     )
     this.#links.set(link, first)
@@ -288,12 +288,12 @@ export class LinkProxy {
 }
 
 /** The state of a link until the caller's name has been read: its data is held back. */
-const unknownLink: LinkState = { inwardIsCut: true, outwardIsCut: false, delayMs: 0 }
+const unidentifiedLink: LinkState = { inwardIsCut: true, outwardIsCut: false, delayMs: 0 }
 
 /**
  * This bit of the four-byte length marks a control frame of the transport (docs/internals/wire.md).
  */
-const controlBit = 0x8000_0000
+const controlFrameBit = 0x8000_0000
 
 /**
  * Reads the caller's name from the start of a connection. A server sends a hello frame, a client
@@ -309,8 +309,8 @@ class FirstFrame {
     this.#bytes = Buffer.concat([this.#bytes, bytes])
     if (this.#bytes.length < 4) return
     const header = this.#bytes.readUInt32BE(0)
-    const isControl = header >= controlBit
-    const end = 4 + (isControl ? header - controlBit : 0)
+    const isControl = header >= controlFrameBit
+    const end = 4 + (isControl ? header - controlFrameBit : 0)
     if (this.#bytes.length < end) return
     const frame: ControlFrame | null = isControl
       ? decodeControlFrame(this.#bytes.subarray(4, end))

@@ -33,8 +33,8 @@ export interface Observations {
 
 export class ClusterObservation {
   readonly #cluster: TortureCluster
-  readonly #bounds: LogBounds | null
-  readonly #report: (problem: string) => void
+  readonly #logBounds: LogBounds | null
+  readonly #reportProblem: (problem: string) => void
   readonly #statusClients
   /** By number of applied entries: the first reported digest, and its server. */
   readonly #digests = new Map<number, { readonly id: string; readonly digest: string }>()
@@ -52,8 +52,8 @@ export class ClusterObservation {
     report: (problem: string) => void,
   ) {
     this.#cluster = cluster
-    this.#bounds = bounds
-    this.#report = report
+    this.#logBounds = bounds
+    this.#reportProblem = report
     this.#statusClients = cluster.slots.map(({ ownAddress }) => {
       return openClient({ servers: [ownAddress], timeoutMs: statusTimeoutMs })
     })
@@ -102,7 +102,7 @@ export class ClusterObservation {
     const known = this.#digests.get(lastApplied)
     if (known === undefined) this.#digests.set(lastApplied, { id, digest })
     else if (known.digest !== digest) {
-      this.#report(
+      this.#reportProblem(
         `the states of ${id} and ${known.id} differ after entry ${lastApplied}: their digests ` +
           `are ${digest} and ${known.digest}`,
       )
@@ -126,7 +126,7 @@ export class ClusterObservation {
     this.#directoryBytes = Math.max(this.#directoryBytes, bytes)
     const most = this.#directoryBytesMax
     if (most === null || bytes <= most) return
-    this.#report(`the directory of ${id} has ${bytes} bytes; the limit is ${most}`)
+    this.#reportProblem(`the directory of ${id} has ${bytes} bytes; the limit is ${most}`)
   }
 
   /**
@@ -135,8 +135,8 @@ export class ClusterObservation {
    * one segment at the front and one at the end; and the reserve of two segments.
    */
   get #directoryBytesMax(): number | null {
-    if (this.#bounds === null) return null
-    const { snapshotLogBytes, segmentBytes } = this.#bounds
+    if (this.#logBounds === null) return null
+    const { snapshotLogBytes, segmentBytes } = this.#logBounds
     const entries = 2.25 * snapshotLogBytes * diskOverheadFactorMax
     return Math.ceil(4 * (this.#snapshotBytes + snapshotSlackBytes) + entries + 4 * segmentBytes)
   }

@@ -58,7 +58,7 @@ export class Recorder {
   /** How many of the watch's changes have been scanned for changes to the lock's keys. */
   #scannedChanges = 0
   /** Events that wait until the watch has reported their revision. */
-  readonly #waiting: HistoryEvent[] = []
+  readonly #unwrittenEvents: HistoryEvent[] = []
 
   /** `watch` reports the changes of the lock's clients, which run in other processes. */
   constructor(path: string, watch?: WatchReport) {
@@ -100,14 +100,14 @@ export class Recorder {
     const attempt: Attempt = { request, floor: this.seen.revision, ending: 'unknown' }
     this.attempts.push(attempt)
     let id = 0
-    this.#add(0, (timeMs) => {
+    this.#queueEvent(0, (timeMs) => {
       id = this.#writeCall(process, request, timeMs)
     })
     return (ending) => {
       attempt.ending = ending
       const revision = typeof ending !== 'string' && 'revision' in ending ? ending.revision : 0
       const isLast = request.kind === 'history'
-      this.#add(isLast ? Infinity : revision, (timeMs) => {
+      this.#queueEvent(isLast ? Infinity : revision, (timeMs) => {
         this.#writeEnd(process, id, attempt, timeMs)
       })
       if (typeof ending === 'string') return
@@ -131,8 +131,8 @@ export class Recorder {
     await finished(this.#file.end()).catch(() => {})
   }
 
-  #add(revision: number, write: HistoryEvent['write']): void {
-    this.#waiting.push({ revision, timeMs: this.nowMs, write })
+  #queueEvent(revision: number, write: HistoryEvent['write']): void {
+    this.#unwrittenEvents.push({ revision, timeMs: this.nowMs, write })
     this.#flush(this.#watch === undefined)
   }
 
@@ -144,7 +144,7 @@ export class Recorder {
     const changes = this.#watch?.changes ?? []
     const reported = isFinal ? Infinity : (changes.at(-1)?.modRevision ?? 0)
     let count = 0
-    for (const { revision, timeMs, write } of this.#waiting) {
+    for (const { revision, timeMs, write } of this.#unwrittenEvents) {
       if (revision > reported) break
       let change = changes[this.#scannedChanges]
       for (; change && change.modRevision <= revision; change = changes[++this.#scannedChanges]) {
@@ -157,7 +157,7 @@ export class Recorder {
       write(timeMs)
       count += 1
     }
-    this.#waiting.splice(0, count)
+    this.#unwrittenEvents.splice(0, count)
   }
 
   #writeCall(process: string, request: StoreInput, timeMs: number): number {

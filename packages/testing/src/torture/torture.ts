@@ -87,7 +87,10 @@ const shortLogFlags = [
 ]
 
 /** The pace of faults and membership changes. Long `etcd` runs save CPU time with fewer of them. */
-const paces = { store: { calm: 1, churnRestMs: 500 }, etcd: { calm: 7, churnRestMs: 40_000 } }
+const paceByWorkload = {
+  store: { calm: 1, churnRestMs: 500 },
+  etcd: { calm: 7, churnRestMs: 40_000 },
+}
 
 /** A run with `etcd` of at least this length fails if a part of its workload never happened. */
 const fullCoverageSeconds = 300
@@ -97,19 +100,19 @@ const searchMaxMs = 5000
 
 export class Torture {
   readonly #options: TortureOptions
-  readonly #run: FolderRun
+  readonly #folderRun: FolderRun
   readonly #warden = new Warden()
   readonly #recorder: Recorder
   readonly #problems: string[] = []
   /** Aborted to end the run: when the time is over, or at the first problem. */
-  readonly #stop = new AbortController()
+  readonly #stopRun = new AbortController()
   readonly #watches = newWatches()
   #informers: readonly Informer[] = []
   readonly #stopWatches = new AbortController()
 
   constructor(options: TortureOptions, run: FolderRun) {
     this.#options = options
-    this.#run = run
+    this.#folderRun = run
     if (!options.keep) this.#warden.sweep(run.folder)
     this.#recorder = new Recorder(
       join(run.folder, 'history.jsonl'),
@@ -123,17 +126,20 @@ export class Torture {
 
   async #runCluster(): Promise<TortureResult> {
     const { servers, churn, program } = this.#options
-    const { signal } = this.#run
-    await writeFile(join(this.#run.folder, 'options.json'), JSON.stringify(this.#options, null, 2))
+    const { signal } = this.#folderRun
+    await writeFile(
+      join(this.#folderRun.folder, 'options.json'),
+      JSON.stringify(this.#options, null, 2),
+    )
     const cluster = await TortureCluster.prepare({
-      ...{ ...this.#run, servers, program, warden: this.#warden },
+      ...{ ...this.#folderRun, servers, program, warden: this.#warden },
       flags: churn ? shortLogFlags : [],
       etcd: this.#options.etcd === true,
       spares: churn ? churnSpares : 0,
-      report: (problem) => this.#report(problem),
+      report: (problem) => this.#failRun(problem),
     })
     const observation = new ClusterObservation(cluster, churn ? shortLog : null, (problem) => {
-      this.#report(problem)
+      this.#failRun(problem)
     })
     const watching = new AbortController()
     const watch = observation.watch(AbortSignal.any([watching.signal, signal]), this.#pace.calm)
@@ -142,8 +148,8 @@ export class Torture {
     watches.catch(() => {})
     try {
       await orAborted(cluster.startAll(), signal)
-      await this.#settle(observation, 'after the start')
-      const worked = await orAborted(this.#work(cluster), signal)
+      await this.#waitUntilSettled(observation, 'after the start')
+      const worked = await orAborted(this.#runClientsAndFaults(cluster), signal)
       // Checked before all servers are killed, which causes an additional change of leader.
       const idle = idleChurnProblems(worked.churn, observation.sights, worked.workedMs)
       idle.push(...idleLockProblems(worked.locks, worked.workedMs))
@@ -151,7 +157,7 @@ export class Torture {
       const reports = await orAborted(this.#finish(cluster, watches), signal)
       const { attempts } = this.#recorder
       const judgement = judge(attempts, reports, this.#informers)
-      const words = judgement.linearizable === 'illegal' ? await this.#explain() : []
+      const words = judgement.linearizable === 'illegal' ? await this.#explainHistory() : []
       const problems = [...this.#problems, ...idle, ...judgement.problems, ...words]
       const { sights } = observation
       return { options: this.#options, judgement, problems, sights, attempts, ...worked }
@@ -170,25 +176,25 @@ export class Torture {
   }
 
   get #pace() {
-    return paces[this.#options.etcd ? 'etcd' : 'store']
+    return paceByWorkload[this.#options.etcd ? 'etcd' : 'store']
   }
 
-  #report(problem: string): void {
+  #failRun(problem: string): void {
     this.#problems.push(problem)
-    this.#stop.abort()
+    this.#stopRun.abort()
   }
 
   /** Runs the clients and the faults until the time is over and all faults have ended. */
-  async #work(cluster: TortureCluster) {
+  async #runClientsAndFaults(cluster: TortureCluster) {
     const { seed, seconds, faults, churn, recoverySeconds } = this.#options
-    const { signal } = this.#run
-    const over = AbortSignal.any([this.#stop.signal, signal])
+    const { signal } = this.#folderRun
+    const over = AbortSignal.any([this.#stopRun.signal, signal])
     // Many concurrent operations listen to this signal, so turn off Node's leak warning.
     setMaxListeners(0, over)
-    const timer = setTimeout(() => this.#stop.abort(), seconds * 1000)
+    const timer = setTimeout(() => this.#stopRun.abort(), seconds * 1000)
     const startedMs = this.#recorder.nowMs
     const { calm, churnRestMs } = this.#pace
-    this.#run.show(() => `${this.#recorder.attempts.length} operations`)
+    this.#folderRun.show(() => `${this.#recorder.attempts.length} operations`)
     const work = this.#runClients(cluster, over)
     const locking = this.#runLocks(cluster, over)
     const members = churn
@@ -196,7 +202,7 @@ export class Torture {
       : null
     const churning = members
       ?.run(over, churnRestMs)
-      .catch((error) => this.#report(reasonFor(error)))
+      .catch((error) => this.#failRun(reasonFor(error)))
     try {
       const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults, calm)
       const counts = await strike(plan, cluster, this.#recorder, over)
@@ -209,7 +215,7 @@ export class Torture {
       return { faults: counts, churn: churnCounts, workedMs, longestGapMs, ...ofClients }
     } finally {
       clearTimeout(timer)
-      this.#stop.abort()
+      this.#stopRun.abort()
     }
   }
 
@@ -217,7 +223,7 @@ export class Torture {
     if (!this.#hasLocks) return null
     const clients = new LockClients({
       ...{ servers: cluster.addresses, warden: this.#warden, note: cluster.note },
-      report: (problem) => this.#report(problem),
+      report: (problem) => this.#failRun(problem),
     })
     return clients.run(new Random(`${this.#options.seed}/locks`), over)
   }
@@ -228,7 +234,7 @@ export class Torture {
     const environment = {
       servers: cluster.slots.map((slot) => (etcd ? slot.etcdAddress : slot.address)),
       recorder: this.#recorder,
-      report: (problem: string) => this.#report(problem),
+      report: (problem: string) => this.#failRun(problem),
       seconds,
       watchedRevision: () => watchedRevision(this.#watches),
     }
@@ -238,7 +244,7 @@ export class Torture {
       await clients.run(count, random)
       const isLong = seconds >= fullCoverageSeconds && this.#problems.length === 0
       if (isLong && Object.values(clients.counts).includes(0)) {
-        this.#report(`a part of the workload never happened: ${JSON.stringify(clients.counts)}`)
+        this.#failRun(`a part of the workload never happened: ${JSON.stringify(clients.counts)}`)
       }
       return { clientLives: count, etcd: clients.counts }
     }
@@ -257,15 +263,15 @@ export class Torture {
   /** Restarts all servers, so that only data on disk remains, and waits until they agree. */
   async #restartAndSettle(cluster: TortureCluster, observation: ClusterObservation): Promise<void> {
     if (this.#problems.length > 0) return
-    await this.#settle(observation, 'after all faults had ended')
+    await this.#waitUntilSettled(observation, 'after all faults had ended')
     const slots = cluster.taken
     cluster.note('killing and restarting all servers')
     await Promise.all(slots.map((slot) => cluster.kill(slot)))
-    await orAborted(Promise.all(slots.map((slot) => cluster.start(slot))), this.#run.signal)
-    await this.#settle(observation, 'after all servers were killed and restarted')
+    await orAborted(Promise.all(slots.map((slot) => cluster.start(slot))), this.#folderRun.signal)
+    await this.#waitUntilSettled(observation, 'after all servers were killed and restarted')
   }
 
-  async #settle(observation: ClusterObservation, when: string): Promise<void> {
+  async #waitUntilSettled(observation: ClusterObservation, when: string): Promise<void> {
     const recoveryMs = this.#options.recoverySeconds * 1000
     let reason: string | null = null
     const hasSettled = await waitUntil(
@@ -273,10 +279,10 @@ export class Torture {
         reason = whyUnsettled(await observation.fetchStatuses())
         return reason === null
       },
-      { timeoutMs: recoveryMs, pollMs: 50, signal: this.#run.signal },
+      { timeoutMs: recoveryMs, pollMs: 50, signal: this.#folderRun.signal },
     )
     if (hasSettled) return
-    this.#report(`the servers did not agree within ${recoveryMs / 1000} s ${when}: ${reason}`)
+    this.#failRun(`the servers did not agree within ${recoveryMs / 1000} s ${when}: ${reason}`)
   }
 
   /** Waits until all leases expire, reads all keys, and writes the key that ends the watches. */
@@ -299,7 +305,7 @@ export class Torture {
       this.#recorder.call('watch', { kind: 'history' })({ kind: 'history', revisions })
       return reports
     } catch (error) {
-      this.#report(`at the end: ${reasonFor(error)}`)
+      this.#failRun(`at the end: ${reasonFor(error)}`)
       return []
     } finally {
       await client.close()
@@ -307,14 +313,14 @@ export class Torture {
   }
 
   /** Writes an HTML picture of the history, and returns the checker's explanation. */
-  async #explain(): Promise<readonly string[]> {
+  async #explainHistory(): Promise<readonly string[]> {
     const history = this.#recorder.history()
     const end = performance.now() + searchMaxMs
     const limit = { shouldStop: () => performance.now() >= end }
     const result = check(storeModel, history, limit)
     const diagnosis = diagnose(storeModel, result, limit)
     const picture = drawPicture({ title: 'torture', model: storeModel, history, result, diagnosis })
-    await writeFile(join(this.#run.folder, 'history.html'), picture)
+    await writeFile(join(this.#folderRun.folder, 'history.html'), picture)
     return diagnosis === null ? [] : explain(storeModel, history, result, diagnosis)
   }
 }

@@ -35,12 +35,12 @@ import {
   LeaderCompleteness,
   type LogChange,
   type LogView,
+  LogWithDroppedEntries,
   requireCommitted,
   requireQuorum,
   Seen,
   StateMachineSafety,
   VoteLedger,
-  WholeLog,
 } from './figure-3-2.ts'
 import { InvariantError } from './invariant-error.ts'
 import { AppendedConfigurations, Configurations, isQuorum } from './membership.ts'
@@ -74,22 +74,22 @@ interface TrackedServer {
 export class Checkers {
   readonly #servers = new Map<ServerId, TrackedServer>()
   readonly #initialConfiguration: Configuration
-  readonly #known = new KnownEntries()
+  readonly #knownEntries = new KnownEntries()
   readonly #votes = new VoteLedger()
-  readonly #stateMachines = new StateMachineSafety()
+  readonly #stateMachineSafety = new StateMachineSafety()
   readonly ledger: CommittedLedger = new CommittedLedger()
   readonly appended: AppendedConfigurations = new AppendedConfigurations()
   readonly elections: ElectionSafety = new ElectionSafety()
-  readonly #completeness = new LeaderCompleteness(this.#known, this.ledger, this.elections)
+  readonly #completeness = new LeaderCompleteness(this.#knownEntries, this.ledger, this.elections)
   readonly #diskOf = (id: ServerId, incarnation: number | null): DurableData => {
-    const { disk, pastDisks } = this.#tracked(id)
+    const { disk, pastDisks } = this.#trackedServer(id)
     return pastDisks.get(incarnation ?? 0) ?? disk
   }
 
   readonly #leaderLogOf = (id: ServerId, term: Term): LogView | null => {
-    const { state } = this.#tracked(id).view
+    const { state } = this.#trackedServer(id).view
     const leads = state?.role.kind === 'leader' && state.currentTerm === term
-    return leads ? new WholeLog(id, state.log, this.ledger, this.#known) : null
+    return leads ? new LogWithDroppedEntries(id, state.log, this.ledger, this.#knownEntries) : null
   }
   readonly #options: CheckersOptions
 
@@ -113,12 +113,12 @@ export class Checkers {
 
   /** Records what the server asks its storage to save. */
   saving(id: ServerId, batches: readonly SaveBatch[]): void {
-    this.#tracked(id).disk.saving(batches)
+    this.#trackedServer(id).disk.saving(batches)
   }
 
   /** Records that the storage has acknowledged the save. Call it before the server is notified. */
   saved(id: ServerId): void {
-    this.#tracked(id).disk.saved()
+    this.#trackedServer(id).disk.saved()
   }
 
   /** Checks that no acknowledged data is missing after a restart. */
@@ -129,14 +129,14 @@ export class Checkers {
 
   /** As {@link restarted}, for a disk that may be damaged. Returns what is wrong, or null. */
   booksDisagree(id: ServerId, recovered: Recovered): string | null {
-    return this.#tracked(id).disk.restarted(recovered)
+    return this.#trackedServer(id).disk.restarted(recovered)
   }
 
   /**
    * Records that the server has lost its data of this incarnation and now has an empty directory.
    */
   emptied(id: ServerId, incarnation: number): void {
-    const tracked = this.#tracked(id)
+    const tracked = this.#trackedServer(id)
     tracked.pastDisks.set(incarnation, tracked.disk)
     tracked.disk = tracked.disk.emptied()
     this.#votes.emptied(id)
@@ -144,12 +144,12 @@ export class Checkers {
 
   /** Whether the server has discarded its log for a rebuild since the last restart. */
   readonly startsNewLog = (id: ServerId, recovered: Recovered): boolean =>
-    this.#tracked(id).disk.startsNewLog(recovered)
+    this.#trackedServer(id).disk.startsNewLog(recovered)
 
   /** Checks a message when it is sent, whether or not it arrives. */
   sent(message: Message): void {
     const { from, to, term } = message
-    const { disk } = this.#tracked(from)
+    const { disk } = this.#trackedServer(from)
     if (message.kind === 'requestVoteRequest') this.#votes.vote(from, term, from)
     if (message.kind === 'requestVoteResponse' && message.voteGranted) {
       this.#votes.vote(from, term, to)
@@ -159,25 +159,25 @@ export class Checkers {
 
   /** Checks an entry that the server applies to its state machine. */
   applied(id: ServerId, entry: Entry, machineDigest: number | null = null): void {
-    this.#stateMachines.applied(id, this.#observedState(id).applied, entry, machineDigest)
+    this.#stateMachineSafety.applied(id, this.#observedState(id).applied, entry, machineDigest)
   }
 
   /** Checks a snapshot that the server's state machine has loaded. */
   restored(id: ServerId, { lastIndex, lastTerm }: Snapshot, machineDigest: number | null): void {
     const { applied } = this.#observedState(id)
     requireCommitted(id, lastIndex, lastTerm, this.ledger)
-    this.#stateMachines.restored(id, applied, lastIndex, machineDigest)
+    this.#stateMachineSafety.restored(id, applied, lastIndex, machineDigest)
   }
 
   /** Records that the storage has a durable snapshot through this entry. */
   snapshotDurable(id: ServerId, lastIndex: LogIndex): void {
-    const { disk } = this.#tracked(id)
+    const { disk } = this.#trackedServer(id)
     disk.snapshotIndex = Math.max(disk.snapshotIndex, lastIndex)
   }
 
   /** Records that the server's snapshot was damaged. Its log may still hold all entries. */
   snapshotLost(id: ServerId): void {
-    this.#tracked(id).disk.snapshotIndex = 0
+    this.#trackedServer(id).disk.snapshotIndex = 0
   }
 
   /** Checks a server after an event that changed only this server. */
@@ -185,16 +185,16 @@ export class Checkers {
     const seen = this.#observedState(id)
     const { state } = seen
     if (state === null) return
-    const { disk } = this.#tracked(id)
+    const { disk } = this.#trackedServer(id)
     checkNeverBackwards(seen, state)
     const leader = state.role.kind === 'leader' ? state.role : null
-    const log = new WholeLog(id, state.log, this.ledger, this.#known)
+    const log = new LogWithDroppedEntries(id, state.log, this.ledger, this.#knownEntries)
     checkSnapshot(seen, state, this.ledger)
     const change = seen.look(log, state.log.tailIndex - 1)
-    const added = change === null ? noEntries : this.#logChanged(seen, log, leader, change)
-    if (leader !== null && seen.role !== leader) this.#elected(seen, state, log, leader)
+    const added = change === null ? noEntries : this.#checkLogChange(seen, log, leader, change)
+    if (leader !== null && seen.role !== leader) this.#checkElection(seen, state, log, leader)
     seen.role = state.role
-    if (state.commitIndex > seen.commitIndex) this.#committed(seen, state, log)
+    if (state.commitIndex > seen.commitIndex) this.#checkNewCommits(seen, state, log)
     for (const entry of added) this.#newConfiguration(id, entry, state, leader)
     checkOwnDurableIndex(seen, state, log, disk)
     if (leader !== null) checkMatchIndex(seen, state, leader, log, this.#diskOf)
@@ -207,7 +207,7 @@ export class Checkers {
     this.appended.add(entry)
     const isOwn = leader !== null && entry.term === state.currentTerm
     if (!isOwn) return
-    this.#tracked(id).configurations.appended(entry, leader, this.ledger)
+    this.#trackedServer(id).configurations.appended(entry, leader, this.ledger)
   }
 
   /** The newest committed configuration of the cluster. */
@@ -222,7 +222,7 @@ export class Checkers {
 
   /** Returns the last observed state of the server's current process. */
   #observedState(id: ServerId): Seen {
-    const tracked = this.#tracked(id)
+    const tracked = this.#trackedServer(id)
     const { state } = tracked.view
     if (tracked.seen.state !== state) {
       tracked.seen = new Seen(id, state)
@@ -232,7 +232,7 @@ export class Checkers {
   }
 
   /** Checks a changed log. Returns the configuration entries that were added. */
-  #logChanged(
+  #checkLogChange(
     seen: Seen,
     log: LogView,
     leader: Leader | null,
@@ -240,12 +240,12 @@ export class Checkers {
   ): readonly Entry[] {
     checkLeaderAppendOnly(seen, leader === seen.role ? leader : null, change)
     for (const entry of change.removed) this.ledger.removed(seen.id, entry, log, change.from)
-    checkLogMatching(this.#known, seen, log, change)
+    checkLogMatching(this.#knownEntries, seen, log, change)
     if (change.removed.length > 0) this.#options.logCut?.(seen.id, change.from)
-    return this.#tracked(seen.id).configurations.logChanged(log, change.from)
+    return this.#trackedServer(seen.id).configurations.logChanged(log, change.from)
   }
 
-  #elected(seen: Seen, state: RaftState, log: LogView, leader: Leader): void {
+  #checkElection(seen: Seen, state: RaftState, log: LogView, leader: Leader): void {
     const lastIndex = leader.firstIndexOfTerm - 1
     const election = {
       term: state.currentTerm,
@@ -257,14 +257,14 @@ export class Checkers {
     this.elections.elected(election)
     if (this.#options.mayForge !== true) {
       const voters = this.#votes.votersFor(seen.id, state.currentTerm)
-      const { configurations } = this.#tracked(seen.id)
+      const { configurations } = this.#trackedServer(seen.id)
       requireQuorum(election, voters, configurations.asOf(lastIndex))
     }
     this.#completeness.elected(election)
   }
 
   /** Checks the entries committed since the last check. */
-  #committed(seen: Seen, state: RaftState, log: LogView): void {
+  #checkNewCommits(seen: Seen, state: RaftState, log: LogView): void {
     let last: Entry | null = null
     for (let index = seen.commitIndex + 1; index <= state.commitIndex; index++) {
       const entry = log.entryAt(index)
@@ -284,10 +284,10 @@ export class Checkers {
    * may come before or after the entry in the log.
    */
   #requireMajority(id: ServerId, entry: Entry): void {
-    const { configurations } = this.#tracked(id)
+    const { configurations } = this.#trackedServer(id)
     const before = configurations.asOf(entry.index)
-    if (isQuorum(before, this.#holders(entry, before))) return
-    const holders = this.#holders(entry, configurations.newest)
+    if (isQuorum(before, this.#serversHolding(entry, before))) return
+    const holders = this.#serversHolding(entry, configurations.newest)
     if (isQuorum(configurations.newest, holders)) return
     throw new InvariantError(
       'committed on a majority',
@@ -297,13 +297,13 @@ export class Checkers {
   }
 
   /** The servers whose disks hold the entry, in the incarnations that the configuration lists. */
-  #holders({ index, term }: Entry, configuration: Configuration): Set<ServerId> {
+  #serversHolding({ index, term }: Entry, configuration: Configuration): Set<ServerId> {
     const holds = (id: ServerId): boolean =>
       this.#diskOf(id, incarnationOf(configuration, id)).counts(index, term)
     return new Set([...this.#servers.keys()].filter(holds))
   }
 
-  #tracked(id: ServerId): TrackedServer {
+  #trackedServer(id: ServerId): TrackedServer {
     const tracked = this.#servers.get(id)
     if (tracked === undefined) throw new Error(`${id} is not a server of this cluster`)
     return tracked

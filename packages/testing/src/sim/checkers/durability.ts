@@ -24,7 +24,7 @@ export class DurableData {
   votedFor: ServerId | null = null
   /** The last entry covered by a durable snapshot that the storage has acknowledged. */
   snapshotIndex: LogIndex = 0
-  readonly #ledger: CommittedLedger
+  readonly #committedLedger: CommittedLedger
   /** All entries from index 1 on, including those that a snapshot covers. */
   readonly #entries: Entry[] = []
   /** The candidate that the disk has held a vote for, by term. */
@@ -44,12 +44,12 @@ export class DurableData {
 
   constructor(id: ServerId, ledger: CommittedLedger = new CommittedLedger()) {
     this.id = id
-    this.#ledger = ledger
+    this.#committedLedger = ledger
   }
 
   /** Returns the records of the empty directory that replaces this one. */
   emptied(): DurableData {
-    const disk = new DurableData(this.id, this.#ledger)
+    const disk = new DurableData(this.id, this.#committedLedger)
     disk.#previousDirectory = this
     return disk
   }
@@ -67,7 +67,7 @@ export class DurableData {
 
   /** Records that the storage has acknowledged the last save. */
   saved(): void {
-    for (const batch of this.#pendingBatches) this.#save(batch)
+    for (const batch of this.#pendingBatches) this.#recordSave(batch)
     this.#pendingBatches = []
   }
 
@@ -90,7 +90,7 @@ export class DurableData {
    * Whether the durable state prevents a vote for any other candidate in `term`: the server has
    * voted for `candidate`, or is already in a later term.
    */
-  bindsVote(term: Term, candidate: ServerId): boolean {
+  preventsOtherVote(term: Term, candidate: ServerId): boolean {
     return term < this.currentTerm || this.#votes.get(term) === candidate
   }
 
@@ -123,7 +123,7 @@ export class DurableData {
     this.votedFor = null
     // The server may have kept its snapshot, or the log of a stale data directory.
     if (snapshot != null) {
-      requireCommitted(this.id, snapshot.lastIndex, snapshot.lastTerm, this.#ledger)
+      requireCommitted(this.id, snapshot.lastIndex, snapshot.lastTerm, this.#committedLedger)
       this.#appendSnapshotEntries(snapshot.lastIndex)
     }
     for (const entry of entries) this.#entries.push(entry)
@@ -146,15 +146,15 @@ export class DurableData {
     this.#pendingBatches = []
     this.settle()
     if (wrong === null) {
-      this.#adopt(recovered)
+      this.#adoptRecovered(recovered)
       return null
     }
     const { currentTerm, votedFor, snapshotIndex } = this
     const entries = [...this.#entries]
     for (const batch of batches) {
-      this.#save(batch)
+      this.#recordSave(batch)
       if (this.#describeMismatch(recovered) !== null) continue
-      this.#adopt(recovered)
+      this.#adoptRecovered(recovered)
       this.settle()
       return null
     }
@@ -167,7 +167,7 @@ export class DurableData {
     return wrong
   }
 
-  #save(batch: SaveBatch): void {
+  #recordSave(batch: SaveBatch): void {
     const { currentTerm, votedFor } = batch
     if (currentTerm < this.currentTerm) {
       throw new InvariantError(
@@ -185,7 +185,7 @@ export class DurableData {
     if (votedFor !== null && vote === undefined) this.#votes.set(currentTerm, votedFor)
     this.currentTerm = currentTerm
     this.votedFor = votedFor
-    if (batch.snapshot != null) this.#replace(batch.snapshot)
+    if (batch.snapshot != null) this.#replaceLogBySnapshot(batch.snapshot)
     if (batch.truncateFrom !== null) {
       for (const entry of this.#entries.splice(batch.truncateFrom - 1))
         this.#justTruncated.push(entry)
@@ -204,20 +204,20 @@ export class DurableData {
   /**
    * Replaces the log by a snapshot, which stands for the committed entries through its last one.
    */
-  #replace({ lastIndex }: Snapshot): void {
+  #replaceLogBySnapshot({ lastIndex }: Snapshot): void {
     for (const entry of this.#entries.splice(0)) this.#justTruncated.push(entry)
     this.#appendSnapshotEntries(lastIndex)
   }
 
   #appendSnapshotEntries(lastIndex: LogIndex): void {
     for (let index = 1; index <= lastIndex; index++) {
-      this.#entries.push(this.#ledger.at(index).entry)
+      this.#entries.push(this.#committedLedger.at(index).entry)
     }
     this.snapshotIndex = Math.max(this.snapshotIndex, lastIndex)
   }
 
   /** Updates the records to the data that a restart has recovered. */
-  #adopt({ currentTerm, votedFor, entries, snapshot }: Recovered): void {
+  #adoptRecovered({ currentTerm, votedFor, entries, snapshot }: Recovered): void {
     this.currentTerm = currentTerm
     this.votedFor = votedFor
     if (snapshot == null) return
@@ -235,7 +235,7 @@ export class DurableData {
       return `a snapshot to ${durable} was durable, but only one to ${covered} was recovered`
     }
     if (snapshot !== null) {
-      requireCommitted(this.id, covered, snapshot.lastTerm, this.#ledger)
+      requireCommitted(this.id, covered, snapshot.lastTerm, this.#committedLedger)
     }
     // If the snapshot is later than the log, or conflicts with it, it replaces the whole log.
     const isLater = snapshot !== null && this.#entries[covered - 1]?.term !== snapshot.lastTerm
@@ -283,18 +283,18 @@ export function checkDurableBeforeSent(
   }
   switch (message.kind) {
     case 'requestVoteRequest': {
-      if (!disk.bindsVote(term, from))
+      if (!disk.preventsOtherVote(term, from))
         throw notDurableError(message, 'its disk has no vote for itself')
       const { lastLogIndex, lastLogTerm } = message
       if (disk.currentTerm > term || disk.holds(lastLogIndex, lastLogTerm)) return
       throw notDurableError(message, `its disk does not hold ${lastLogIndex}@${lastLogTerm}`)
     }
     case 'requestVoteResponse':
-      if (!message.voteGranted || disk.bindsVote(term, to)) return
+      if (!message.voteGranted || disk.preventsOtherVote(term, to)) return
       throw notDurableError(message, `its disk has no vote for ${to} in term ${term}`)
     case 'appendEntriesRequest':
     case 'installSnapshotRequest':
-      if (disk.bindsVote(term, from)) return
+      if (disk.preventsOtherVote(term, from)) return
       throw notDurableError(message, `its disk has no vote for itself in term ${term}`)
     case 'installSnapshotResponse':
     case 'appendEntriesResponse': {

@@ -114,34 +114,34 @@ export function checkLogMatching(
  * is elected, and when an entry is committed in a term below one that was already won.
  */
 export class LeaderCompleteness {
-  readonly #known: KnownEntries
-  readonly #ledger: CommittedLedger
+  readonly #knownEntries: KnownEntries
+  readonly #committedLedger: CommittedLedger
   readonly #elections: ElectionSafety
 
   constructor(known: KnownEntries, ledger: CommittedLedger, elections: ElectionSafety) {
-    this.#known = known
-    this.#ledger = ledger
+    this.#knownEntries = known
+    this.#committedLedger = ledger
     this.#elections = elections
   }
 
   /** Checks a new leader's log. By log matching, checking the last committed entry suffices. */
   elected(election: WonElection): void {
-    this.#check(election, this.#ledger.lastIndexCommittedBefore(election.term))
+    this.#check(election, this.#committedLedger.lastIndexCommittedBefore(election.term))
   }
 
   /** Checks the leaders of later terms after entries were committed in `commitTerm`. */
   committed(commitTerm: Term): void {
     if (this.#elections.maxTerm <= commitTerm) return
     for (const election of this.#elections.all) {
-      if (election.term > commitTerm) this.#check(election, this.#ledger.lastIndex)
+      if (election.term > commitTerm) this.#check(election, this.#committedLedger.lastIndex)
     }
   }
 
   #check(election: WonElection, index: number): void {
     if (index === 0) return
-    const { entry, commitTerm } = this.#ledger.at(index)
+    const { entry, commitTerm } = this.#committedLedger.at(index)
     const { term, leaderId, lastIndex, lastTerm } = election
-    if (this.#known.isIn(index, entry.term, lastIndex, lastTerm)) return
+    if (this.#knownEntries.isIn(index, entry.term, lastIndex, lastTerm)) return
     throw new InvariantError(
       'leader completeness',
       `${leaderId} was elected in term ${term} with a log that ends at ${lastIndex}@${lastTerm} ` +
@@ -155,7 +155,7 @@ export class LeaderCompleteness {
 // entries that a server applies are combined into a hash, and there is one valid hash for each
 // index.
 
-interface Applied {
+interface AppliedEntry {
   readonly entry: Entry
   readonly by: ServerId
   readonly digest: number
@@ -173,7 +173,7 @@ interface AppliedState {
 
 export class StateMachineSafety {
   /** The first application of each entry by any server, starting with entry 1. */
-  readonly #applied: Applied[] = []
+  readonly #firstApplications: AppliedEntry[] = []
 
   /** Checks an applied entry. `state` belongs to the server's running process and is updated. */
   applied(
@@ -188,7 +188,7 @@ export class StateMachineSafety {
         `${id} applies ${entryLabel(entry)} after entry ${state.lastApplied}`,
       )
     }
-    const first = this.#applied[entry.index - 1]
+    const first = this.#firstApplications[entry.index - 1]
     if (first !== undefined && !isSameEntry(first.entry, entry)) {
       throw new InvariantError(
         'state machine safety',
@@ -201,7 +201,7 @@ export class StateMachineSafety {
     state.lastApplied = entry.index
     state.hash = mixHash(state.hash, digest)
     if (first === undefined) {
-      this.#applied.push({ entry, by: id, digest, hash: state.hash, machineDigest })
+      this.#firstApplications.push({ entry, by: id, digest, hash: state.hash, machineDigest })
     } else if (first.hash !== state.hash || digestsDiffer(first.machineDigest, machineDigest)) {
       throw new InvariantError(
         'state machine safety',
@@ -215,7 +215,7 @@ export class StateMachineSafety {
    * entry.
    */
   restored(id: ServerId, state: AppliedState, index: LogIndex, machineDigest: number | null): void {
-    const first = this.#applied[index - 1]
+    const first = this.#firstApplications[index - 1]
     if (first === undefined || index < state.lastApplied) {
       throw new InvariantError(
         'state machine safety',
@@ -282,15 +282,15 @@ function regressionError(seen: Seen, what: string, before: number, now: number):
  * So every check sees the whole log. The constructor checks that the snapshot covers only committed
  * entries (§5.1).
  */
-export class WholeLog implements LogView {
+export class LogWithDroppedEntries implements LogView {
   readonly #log: Log
-  readonly #ledger: CommittedLedger
-  readonly #known: KnownEntries | undefined
+  readonly #committedLedger: CommittedLedger
+  readonly #knownEntries: KnownEntries | undefined
 
   constructor(id: ServerId, log: Log, ledger: CommittedLedger, known?: KnownEntries) {
-    this.#known = known
+    this.#knownEntries = known
     this.#log = log
-    this.#ledger = ledger
+    this.#committedLedger = ledger
     requireCommitted(id, log.baseIndex, log.baseTerm, ledger)
   }
 
@@ -313,8 +313,8 @@ export class WholeLog implements LogView {
   entryAt(index: LogIndex): Entry {
     const log = this.#log
     if (index < 1 || index >= log.tailIndex) return log.entryAt(index)
-    if (index <= log.baseIndex) return this.#ledger.at(index).entry
-    const known = this.#known?.get(index, log.termAt(index))
+    if (index <= log.baseIndex) return this.#committedLedger.at(index).entry
+    const known = this.#knownEntries?.get(index, log.termAt(index))
     if (known != null) return known.entry
     const what = `entry ${index} of term ${log.termAt(index)} is on a disk, but was in no log`
     throw new InvariantError('log matching', what)
@@ -368,10 +368,10 @@ interface KnownEntry {
 
 export class KnownEntries {
   /** For each index, a linked list of the entries seen there. Element 0 stays empty. */
-  readonly #heads: (KnownEntry | null)[] = [null]
+  readonly #listHeads: (KnownEntry | null)[] = [null]
 
   get(index: LogIndex, term: Term): KnownEntry | null {
-    let known = this.#heads[index] ?? null
+    let known = this.#listHeads[index] ?? null
     while (known !== null && known.entry.term !== term) known = known.next
     return known
   }
@@ -383,9 +383,9 @@ export class KnownEntries {
   see(id: string, entry: Entry, prevTerm: Term): KnownEntry {
     const known = this.get(entry.index, entry.term)
     if (known === null) {
-      while (this.#heads.length <= entry.index) this.#heads.push(null)
-      const added = { entry, prevTerm, next: this.#heads[entry.index] as KnownEntry | null }
-      this.#heads[entry.index] = added
+      while (this.#listHeads.length <= entry.index) this.#listHeads.push(null)
+      const added = { entry, prevTerm, next: this.#listHeads[entry.index] as KnownEntry | null }
+      this.#listHeads[entry.index] = added
       return added
     }
     if (!isSameEntry(known.entry, entry)) {
@@ -495,22 +495,22 @@ export interface Committed {
 }
 
 export class CommittedLedger {
-  readonly #committed: Committed[] = []
+  readonly #committedEntries: Committed[] = []
 
   get lastIndex(): LogIndex {
-    return this.#committed.length
+    return this.#committedEntries.length
   }
 
   at(index: LogIndex): Committed {
-    return this.#committed[index - 1] as Committed
+    return this.#committedEntries[index - 1] as Committed
   }
 
   /**
    * Records that `id` considers `entry` committed. Returns whether it is the first server to do so.
    */
   commit(id: ServerId, entry: Entry, commitTerm: Term): boolean {
-    if (entry.index > this.#committed.length) {
-      this.#committed.push({ entry, commitTerm })
+    if (entry.index > this.#committedEntries.length) {
+      this.#committedEntries.push({ entry, commitTerm })
       return true
     }
     const before = this.at(entry.index)
@@ -544,7 +544,7 @@ export class CommittedLedger {
    * of that leader's log before the entry.
    */
   removed(id: ServerId, entry: Entry, log: LogView, from: LogIndex): void {
-    if (entry.index > this.#committed.length) return
+    if (entry.index > this.#committedEntries.length) return
     const { entry: committed, commitTerm } = this.at(entry.index)
     if (committed.term !== entry.term || log.matches(entry.index, entry.term)) return
     const replacedTo = Math.min(entry.index, log.lastIndex)

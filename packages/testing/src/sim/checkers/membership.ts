@@ -63,21 +63,23 @@ interface LoggedConfiguration {
 export class Configurations {
   readonly #id: ServerId
   /** The configurations in log order. The first is the cluster's initial configuration. */
-  readonly #logged: LoggedConfiguration[]
+  readonly #loggedConfigurations: LoggedConfiguration[]
 
   constructor(id: ServerId, bootstrap: Configuration) {
     this.#id = id
-    this.#logged = [{ index: 0, entry: null, configuration: bootstrap }]
+    this.#loggedConfigurations = [{ index: 0, entry: null, configuration: bootstrap }]
   }
 
   /** The configuration in effect if the log ends at `index`. */
   asOf(index: LogIndex): Configuration {
-    const item = this.#logged.findLast((one) => one.index <= index) as LoggedConfiguration
+    const item = this.#loggedConfigurations.findLast(
+      (one) => one.index <= index,
+    ) as LoggedConfiguration
     return item.configuration
   }
 
   get newest(): Configuration {
-    return (this.#logged.at(-1) as LoggedConfiguration).configuration
+    return (this.#loggedConfigurations.at(-1) as LoggedConfiguration).configuration
   }
 
   /**
@@ -85,14 +87,15 @@ export class Configurations {
    * entries.
    */
   logChanged(log: LogView, from: LogIndex): readonly Entry[] {
-    while ((this.#logged.at(-1) as LoggedConfiguration).index >= from) this.#logged.pop()
+    while ((this.#loggedConfigurations.at(-1) as LoggedConfiguration).index >= from)
+      this.#loggedConfigurations.pop()
     const added: Entry[] = []
     for (let index = from; index <= log.lastIndex; index++) {
       const entry = log.entryAt(index)
       if (entry.kind !== 'configuration') continue
       const configuration = decodeConfiguration(entry.command)
       if (configuration === null) this.#fail(`holds no configuration at ${index}`)
-      this.#logged.push({ index, entry, configuration })
+      this.#loggedConfigurations.push({ index, entry, configuration })
       added.push(entry)
     }
     return added
@@ -102,9 +105,9 @@ export class Configurations {
    * Checks a configuration that the leader has appended. `ledger` has the entries committed so far.
    */
   appended(entry: Entry, leader: Leader, ledger: CommittedLedger): void {
-    const at = this.#logged.findIndex(({ index }) => index === entry.index)
-    const { configuration } = this.#logged[at] as LoggedConfiguration
-    const before = this.#logged[at - 1] as LoggedConfiguration
+    const at = this.#loggedConfigurations.findIndex(({ index }) => index === entry.index)
+    const { configuration } = this.#loggedConfigurations[at] as LoggedConfiguration
+    const before = this.#loggedConfigurations[at - 1] as LoggedConfiguration
     const place = `at ${entry.index}@${entry.term}`
     if (!isCommitted(before, ledger)) {
       this.#fail(`appends a configuration ${place} before the one at ${before.index} is committed`)

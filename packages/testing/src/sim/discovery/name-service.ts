@@ -7,11 +7,12 @@ export class NameService {
   readonly #world: Simulation
   readonly #random: Random
   /** The addresses of the running instances, after each change. */
-  readonly #history: { readonly at: Milliseconds; readonly addresses: readonly string[] }[] = []
+  readonly #addressHistory: { readonly at: Milliseconds; readonly addresses: readonly string[] }[] =
+    []
   #faults: { readonly ageMaxMs: Milliseconds; readonly omits: number; readonly fails: number }
   /** Stale addresses that no instance of the cluster has, each with the time it is listed until. */
-  readonly #stale = new Map<string, Milliseconds>()
-  #frozen = { at: 0, until: 0 }
+  readonly #staleAddresses = new Map<string, Milliseconds>()
+  #frozenPeriod = { at: 0, until: 0 }
 
   constructor(world: Simulation, random: Random) {
     this.#world = world
@@ -24,20 +25,20 @@ export class NameService {
   }
 
   publish(addresses: readonly string[]): void {
-    this.#history.push({ at: this.#world.now, addresses })
+    this.#addressHistory.push({ at: this.#world.now, addresses })
   }
 
   addStale(address: string, forMs: Milliseconds): void {
-    this.#stale.set(address, this.#world.now + forMs)
+    this.#staleAddresses.set(address, this.#world.now + forMs)
   }
 
   /** Keeps answering with the current addresses for a while. */
   freeze(forMs: Milliseconds): void {
-    this.#frozen = { at: this.#world.now, until: this.#world.now + forMs }
+    this.#frozenPeriod = { at: this.#world.now, until: this.#world.now + forMs }
   }
 
   heal(): void {
-    this.#stale.clear()
+    this.#staleAddresses.clear()
     this.freeze(0)
     this.#faults = { ageMaxMs: 0, omits: 0, fails: 0 }
   }
@@ -47,9 +48,12 @@ export class NameService {
     const random = this.#random
     if (random.chance(fails)) return new Error('the name server has failed')
     const { now } = this.#world
-    const then = (now < this.#frozen.until ? this.#frozen.at : now) - random.float() * ageMaxMs
-    const known = this.#history.findLast(({ at }) => at <= then)?.addresses ?? []
-    const stale = [...this.#stale].flatMap(([address, until]) => (now < until ? address : []))
+    const then =
+      (now < this.#frozenPeriod.until ? this.#frozenPeriod.at : now) - random.float() * ageMaxMs
+    const known = this.#addressHistory.findLast(({ at }) => at <= then)?.addresses ?? []
+    const stale = [...this.#staleAddresses].flatMap(([address, until]) =>
+      now < until ? address : [],
+    )
     return [...stale, ...known].filter(() => !random.chance(omits))
   }
 }

@@ -11,7 +11,7 @@ export class CopiedDirectories implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** The instances of a second service, whose image contains a developer's data directory. */
-  #pods: Outsider[] = []
+  #imagePods: Outsider[] = []
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -27,24 +27,24 @@ export class CopiedDirectories implements Workload {
   }
 
   pending(): string | null {
-    const leaders = this.#pods.filter(({ hasLed }) => hasLed)
+    const leaders = this.#imagePods.filter(({ hasLed }) => hasLed)
     const names = leaders.map(({ name }) => name).join(' and ')
     if (leaders.length > 1)
       this.#world.fail('one cluster', `${names} serve copies of one directory`)
-    const undecided = this.#pods.find(({ hasLed, hasWithdrawn }) => !hasLed && !hasWithdrawn)
+    const undecided = this.#imagePods.find(({ hasLed, hasWithdrawn }) => !hasLed && !hasWithdrawn)
     if (undecided !== undefined) return `${undecided.name} neither serves nor withdraws`
-    return this.#pods.length > 0 && leaders.length === 0 ? 'all clones have withdrawn' : null
+    return this.#imagePods.length > 0 && leaders.length === 0 ? 'all clones have withdrawn' : null
   }
 
   *afterRecovery(): Script {
     const platform = this.#world.workload(Platform) as Platform
-    for (const pod of this.#pods.splice(0)) pod.crash('kill')
-    if (this.#random.chance(0.3)) yield* this.#clone(platform)
-    if (this.#random.chance(0.3) && !this.#world.isOver) yield* this.#restore(platform)
+    for (const pod of this.#imagePods.splice(0)) pod.crash('kill')
+    if (this.#random.chance(0.3)) yield* this.#cloneVolume(platform)
+    if (this.#random.chance(0.3) && !this.#world.isOver) yield* this.#restoreOldVolume(platform)
   }
 
   /** Restarts a follower on an older snapshot of its volume, which the member must repair. */
-  *#restore(platform: Platform): Script {
+  *#restoreOldVolume(platform: Platform): Script {
     const world = this.#world
     const { leader } = world
     const server = this.#random.pick(platform.members)
@@ -70,7 +70,7 @@ export class CopiedDirectories implements Workload {
   }
 
   /** Clones the volume of a running member, and starts a second instance on it. */
-  *#clone(platform: Platform): Script {
+  *#cloneVolume(platform: Platform): Script {
     const world = this.#world
     const original = this.#random.pick(platform.members)
     // The copy has only the store, and cannot open the files of other state machines.
@@ -115,7 +115,7 @@ export class CopiedDirectories implements Workload {
         for (const [from, to] of links) world.connections.unblock(from, to)
       })
     }
-    this.#pods = pods
+    this.#imagePods = pods
     world.marks.hit('image with a data directory deployed')
   }
 }

@@ -45,9 +45,9 @@ export class NamesAndAddresses implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** The names for the instances that start from now on. */
-  #names = { clusterName: '', dnsName: 'shop.test' }
+  #namesForNewInstances = { clusterName: '', dnsName: 'shop.test' }
   /** The only instance of another environment. */
-  #neighbor: Outsider | null = null
+  #otherEnvironment: Outsider | null = null
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -63,7 +63,7 @@ export class NamesAndAddresses implements Workload {
     if (this.#random.chance(0.3)) {
       // As the guide advises, the cluster keeps its name when its DNS name changes.
       world.later(this.#random.between(0, world.options.safetyMs), () => {
-        this.#names = { clusterName: 'shop.test', dnsName: 'store.test' }
+        this.#namesForNewInstances = { clusterName: 'shop.test', dnsName: 'store.test' }
       })
     }
     if (!world.options.faults.includes('staleNames')) return
@@ -75,14 +75,14 @@ export class NamesAndAddresses implements Workload {
     const settings = { id: 'preview', name: 'preview', size: 1, dnsName: 'preview.test', lookUp }
     const neighbor: Outsider = new Outsider(world, settings)
     neighbor.start()
-    this.#neighbor = neighbor
+    this.#otherEnvironment = neighbor
   }
 
   parts(server: WorldServer, parts: GivenParts): GivenParts {
     const { data, discovery } = parts
     if (!discovery) return parts
     const settle = (record: ClusterRecord): void => {
-      if (record.clusterId === this.#neighbor?.running?.host.member.clusterId) {
+      if (record.clusterId === this.#otherEnvironment?.running?.host.member.clusterId) {
         this.#world.fail('one cluster', `${server.id} joins the cluster of another environment`)
       }
       data.settle(record)
@@ -96,7 +96,7 @@ export class NamesAndAddresses implements Workload {
       for (const other of [server, ...this.#world.running]) other.disturb(10_000)
       this.#world.marks.hit('instance started with a wrong guess of its address')
     }
-    const names = this.#names
+    const names = this.#namesForNewInstances
     return {
       ...parts,
       data: { ...data, settle },
@@ -106,7 +106,7 @@ export class NamesAndAddresses implements Workload {
   }
 
   *afterRecovery(): Script {
-    this.#neighbor?.crash('kill')
+    this.#otherEnvironment?.crash('kill')
     // Rotate once more: during the faults, restarts at new addresses often undo a rotation.
     if (!this.#world.options.faults.includes('rotations') || this.#random.chance(0.6)) return
     this.rotate()
@@ -114,9 +114,9 @@ export class NamesAndAddresses implements Workload {
   }
 
   listNeighbor(forMs: Milliseconds): void {
-    if (this.#neighbor === null) return
+    if (this.#otherEnvironment === null) return
     this.#world.nemesis.note('staleNames', -1, 'the name lists another environment')
-    this.#platform.names.addStale(this.#neighbor.address, 2 * forMs)
+    this.#platform.names.addStale(this.#otherEnvironment.address, 2 * forMs)
   }
 
   /** Restarts instances with each other's addresses. One of them may also lose its disk. */

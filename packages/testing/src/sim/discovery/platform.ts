@@ -6,7 +6,7 @@
 import type { Random } from 'kontiki/internal/base/random.js'
 import { channelsOver } from 'kontiki/internal/client'
 import { incarnationOf, isRebuilding, type Milliseconds, serversOf } from 'kontiki/internal/raft'
-import { damageOf } from '../hosts/damage-files.ts'
+import { pendingRepairOf } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import type { WorldServer } from '../hosts/server.ts'
 import type { GivenParts } from '../hosts/sim-host.ts'
@@ -45,7 +45,7 @@ export class Platform implements Deployment {
   readonly #random: Random
   /** The only instance whose files may be damaged. No disk is destroyed until it is repaired. */
   #damageTarget: WorldServer | null = null
-  #lastHost = 0
+  #lastHostNumber = 0
   #destroyedAt = Number.NEGATIVE_INFINITY
 
   constructor(world: HostWorld) {
@@ -92,12 +92,12 @@ export class Platform implements Deployment {
   }
 
   started(): void {
-    this.#publish()
+    this.#publishAddresses()
   }
 
   ended(server: WorldServer): void {
     if (server.isRetired) this.#destroyedAt = this.#world.now
-    this.#publish()
+    this.#publishAddresses()
   }
 
   heal(): void {
@@ -135,8 +135,8 @@ export class Platform implements Deployment {
   }
 
   newAddress(): string {
-    this.#lastHost += 1
-    return `10.0.0.${this.#lastHost}:1`
+    this.#lastHostNumber += 1
+    return `10.0.0.${this.#lastHostNumber}:1`
   }
 
   /** Starts a new instance, with an empty disk. */
@@ -174,7 +174,7 @@ export class Platform implements Deployment {
   }
 
   /** Picks an instance to damage: one that is still damaged, or any if the cluster can lose one. */
-  chooseFrail(random: Random): WorldServer | null {
+  pickDamageTarget(random: Random): WorldServer | null {
     if (this.#world.checkers === null) return null
     if (this.mayDestroy()) this.#damageTarget = random.pick(this.members)
     return this.#damageTarget
@@ -195,7 +195,7 @@ export class Platform implements Deployment {
       const { state, databaseDamagedUntil } = server
       // A member notices a damaged page of its database only when it reads that page.
       if (databaseDamagedUntil === Infinity) return true
-      if (state === null || isRebuilding(state) || damageOf(server) !== null) return true
+      if (state === null || isRebuilding(state) || pendingRepairOf(server) !== null) return true
     }
     this.#damageTarget = null
     return false
@@ -218,7 +218,7 @@ export class Platform implements Deployment {
     return isIntact && checkers.ledger.lastIndex > 0
   }
 
-  #publish(): void {
+  #publishAddresses(): void {
     this.names.publish(this.#world.running.map(({ address }) => address))
   }
 }

@@ -70,13 +70,13 @@ export class SimDisk {
   /** Whether the disk acknowledges syncs without performing them. */
   isLying = false
   /** Number of synchronous operations after which the process ends; Infinity disables this. */
-  operationsToLive: number = Number.POSITIVE_INFINITY
+  operationsUntilCrash: number = Number.POSITIVE_INFINITY
 
   /** Number of errors reported to the running process. */
-  errorsGiven = 0
+  injectedErrors = 0
 
   /** Operations that would have completed while the disk hung. */
-  #held: DiskOperation[] = []
+  #hungOperations: DiskOperation[] = []
 
   constructor(path: string, options: DiskOptions, random: Random) {
     this.path = path
@@ -86,12 +86,12 @@ export class SimDisk {
 
   /** Whether the process has ended during a synchronous operation. */
   get hasEnded(): boolean {
-    return this.operationsToLive <= 0
+    return this.operationsUntilCrash <= 0
   }
 
   /** Creates an error to report to the process, and counts it. */
   error(code: 'EIO' | 'ENOSPC', doing: string): DiskError {
-    this.errorsGiven += 1
+    this.injectedErrors += 1
     return new DiskError(code, doing)
   }
 
@@ -112,7 +112,7 @@ export class SimDisk {
   }
 
   /** Whether there is no space for `bytes` more. */
-  lacks(bytes: number): boolean {
+  lacksSpaceFor(bytes: number): boolean {
     return this.isFull && this.#usedBytes + bytes > this.capacity
   }
 
@@ -141,9 +141,9 @@ export class SimDisk {
   }
 
   /** Completes an operation whose time has passed, unless the disk hangs. */
-  due(operation: DiskOperation): void {
+  completeUnlessHung(operation: DiskOperation): void {
     if (this.isHung) {
-      this.#held.push(operation)
+      this.#hungOperations.push(operation)
       return
     }
     if (this.#inProgress.delete(operation)) operation.finish()
@@ -152,9 +152,9 @@ export class SimDisk {
   /** Ends a hang, and completes the operations that were held, one after the other. */
   unhang(): void {
     this.isHung = false
-    const held = this.#held
-    this.#held = []
-    for (const operation of held) operation.schedule(0, () => this.due(operation))
+    const held = this.#hungOperations
+    this.#hungOperations = []
+    for (const operation of held) operation.schedule(0, () => this.completeUnlessHung(operation))
   }
 
   /** Removes all faults. Lost data stays lost. */
@@ -164,14 +164,14 @@ export class SimDisk {
     this.isUnreadable = false
     this.empty()
     this.isLying = false
-    this.operationsToLive = Number.POSITIVE_INFINITY
+    this.operationsUntilCrash = Number.POSITIVE_INFINITY
     this.unhang()
   }
 
   /** Starts an operation that takes this long. */
   begin(operation: DiskOperation, delayMs: Milliseconds): void {
     this.#inProgress.add(operation)
-    operation.schedule(delayMs, () => this.due(operation))
+    operation.schedule(delayMs, () => this.completeUnlessHung(operation))
   }
 
   /**
@@ -182,9 +182,9 @@ export class SimDisk {
   crash(kind: CrashKind): { lost: number; torn: number } {
     for (const operation of this.#inProgress) operation.abandon()
     this.#inProgress.clear()
-    this.#held = []
-    this.operationsToLive = Number.POSITIVE_INFINITY
-    this.errorsGiven = 0
+    this.#hungOperations = []
+    this.operationsUntilCrash = Number.POSITIVE_INFINITY
+    this.injectedErrors = 0
     const total = { lost: 0, torn: 0 }
     if (kind === 'kill') return total
     for (const file of this.files.values()) {

@@ -28,7 +28,7 @@ export class SectorFile {
    * Sectors whose sync has failed. The operating system considers them written, so later syncs do
    * not write them either.
    */
-  readonly #failedSyncs = new Set<number>()
+  readonly #sectorsWithFailedSync = new Set<number>()
 
   #wasTruncated = false
 
@@ -68,7 +68,7 @@ export class SectorFile {
       sector <= lastSector(position, bytes.length);
       sector++
     ) {
-      this.#failedSyncs.delete(sector)
+      this.#sectorsWithFailedSync.delete(sector)
       const at = sector * sectorBytes
       const content = this.#bytes.slice(at, at + sectorBytes)
       const older = this.#olderVersions.get(sector)
@@ -82,7 +82,7 @@ export class SectorFile {
   sync(position: number, length: number): void {
     if (this.#olderVersions.size === 0) return
     for (let sector = firstSector(position); sector <= lastSector(position, length); sector++) {
-      if (!this.#failedSyncs.has(sector)) this.#olderVersions.delete(sector)
+      if (!this.#sectorsWithFailedSync.has(sector)) this.#olderVersions.delete(sector)
     }
   }
 
@@ -96,7 +96,7 @@ export class SectorFile {
       sector <= lastSector(position, bytes.length);
       sector++
     ) {
-      this.#failedSyncs.delete(sector)
+      this.#sectorsWithFailedSync.delete(sector)
       this.#olderVersions.delete(sector)
     }
   }
@@ -104,7 +104,7 @@ export class SectorFile {
   /** Records that the sync of a range has failed. */
   syncFails(position: number, length: number): void {
     for (let sector = firstSector(position); sector <= lastSector(position, length); sector++) {
-      if (this.#olderVersions.has(sector)) this.#failedSyncs.add(sector)
+      if (this.#olderVersions.has(sector)) this.#sectorsWithFailedSync.add(sector)
     }
   }
 
@@ -128,7 +128,7 @@ export class SectorFile {
       }
     }
     this.#olderVersions.clear()
-    this.#failedSyncs.clear()
+    this.#sectorsWithFailedSync.clear()
     return { lost, torn }
   }
 
@@ -142,7 +142,7 @@ export class SectorFile {
     this.#bytes = this.#bytes.slice(0, size)
     this.#wasTruncated = true
     this.#olderVersions.clear()
-    this.#failedSyncs.clear()
+    this.#sectorsWithFailedSync.clear()
   }
 
   /** Flips a bit on the disk. */
@@ -171,15 +171,15 @@ type Done = (error: Error | null) => void
 export class SimTemporaryFile implements TemporaryFile {
   readonly #disk: SimDisk
   readonly #schedule: Schedule
-  readonly #temporary: string
+  readonly #temporaryName: string
   readonly #file: SectorFile = new SectorFile(new Uint8Array(0))
   #isPublished = false
 
   constructor(disk: SimDisk, schedule: Schedule, temporary: string) {
-    if (disk.lacks(1)) throw disk.error('ENOSPC', `making ${temporary}`)
+    if (disk.lacksSpaceFor(1)) throw disk.error('ENOSPC', `making ${temporary}`)
     this.#disk = disk
     this.#schedule = schedule
-    this.#temporary = temporary
+    this.#temporaryName = temporary
     disk.files.set(temporary, this.#file)
   }
 
@@ -188,7 +188,7 @@ export class SimTemporaryFile implements TemporaryFile {
     const put = (share: number): void => writeSomeSectors(disk, this.#file, bytes, position, share)
     const end = position + bytes.reduce((sum, { length }) => sum + length, 0)
     const finish = (): void => {
-      const lacksRoom = disk.lacks(end - this.#file.size)
+      const lacksRoom = disk.lacksSpaceFor(end - this.#file.size)
       const isBroken = lacksRoom || disk.takeFailure()
       put(isBroken ? disk.random.float() : 1)
       done(isBroken ? disk.error(lacksRoom ? 'ENOSPC' : 'EIO', 'writing a temporary file') : null)
@@ -198,7 +198,7 @@ export class SimTemporaryFile implements TemporaryFile {
   }
 
   read(position: number, length: number): Uint8Array {
-    if (this.#disk.isUnreadable) throw this.#disk.error('EIO', `reading ${this.#temporary}`)
+    if (this.#disk.isUnreadable) throw this.#disk.error('EIO', `reading ${this.#temporaryName}`)
     return readAt(this.#file, position, length)
   }
 
@@ -223,7 +223,7 @@ export class SimTemporaryFile implements TemporaryFile {
   publish(name: string, done: Done): void {
     const disk = this.#disk
     const rename = (): void => {
-      disk.files.delete(this.#temporary)
+      disk.files.delete(this.#temporaryName)
       disk.files.set(name, this.#file)
     }
     const finish = (): void => {
@@ -240,8 +240,8 @@ export class SimTemporaryFile implements TemporaryFile {
 
   close(): void {
     const { files } = this.#disk
-    if (!this.#isPublished && files.get(this.#temporary) === this.#file)
-      files.delete(this.#temporary)
+    if (!this.#isPublished && files.get(this.#temporaryName) === this.#file)
+      files.delete(this.#temporaryName)
   }
 }
 

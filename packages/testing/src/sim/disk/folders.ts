@@ -20,12 +20,12 @@ export interface FolderUser<Files> {
 /** The folders of one server. They survive its restarts. */
 export class SimFolders<Files> {
   readonly #disk: SimDisk
-  readonly #create: () => Files
+  readonly #createFiles: () => Files
   readonly #folders = new Map<string, Files>()
 
   constructor(disk: SimDisk, create: () => Files) {
     this.#disk = disk
-    this.#create = create
+    this.#createFiles = create
   }
 
   /** The files with which the next process starts. */
@@ -39,7 +39,7 @@ export class SimFolders<Files> {
 
   /** Deletes the server's files. A running process still has them open. */
   lose(): void {
-    this.#folders.set(machinesFolder, this.#create())
+    this.#folders.set(machinesFolder, this.#createFiles())
   }
 
   /** Opens the files at once. Later operations take time, so a crash can come between any two. */
@@ -47,7 +47,7 @@ export class SimFolders<Files> {
     let isRunning = false
     let opened: { readonly folder: string; readonly files: Files } | null = null
     const perform = (done: (error: Error | null) => void, action: () => void): void => {
-      const finish = (): void => done(errorOf(action))
+      const finish = (): void => done(errorThrownBy(action))
       if (isRunning) user.schedule(this.#disk.syncMs(), finish)
       else finish()
     }
@@ -55,7 +55,7 @@ export class SimFolders<Files> {
       {
         path: this.#disk.path,
         exists: (folder) => this.#folders.has(folder),
-        lacks: (bytes) => this.#disk.lacks(bytes),
+        lacks: (bytes) => this.#disk.lacksSpaceFor(bytes),
         open: (folder, adapt, done) =>
           perform(done, () => {
             if (isRunning && folder !== machinesFolder) user.suspended?.()
@@ -94,12 +94,12 @@ export class SimFolders<Files> {
   }
 
   #filesIn(folder: string): Files {
-    if (!this.#folders.has(folder)) this.#folders.set(folder, this.#create())
+    if (!this.#folders.has(folder)) this.#folders.set(folder, this.#createFiles())
     return this.#folders.get(folder) as Files
   }
 }
 
-function errorOf(action: () => void): Error | null {
+function errorThrownBy(action: () => void): Error | null {
   try {
     action()
     return null

@@ -42,8 +42,8 @@ export class DiskSession implements Disk {
   create(name: string, head: Uint8Array, size: number): void {
     const disk = this.#disk
     if (this.#lacksSpaceFor(name, size)) throw disk.error('ENOSPC', `making ${name}`)
-    this.#countOrCrash(() => createPartly(disk, name, head, size))
-    disk.files.set(name, new SectorFile(withZeros(head, size)))
+    this.#countOrCrash(() => leavePartlyCreated(disk, name, head, size))
+    disk.files.set(name, new SectorFile(padWithZeros(head, size)))
   }
 
   createLater(
@@ -57,15 +57,15 @@ export class DiskSession implements Disk {
       if (this.#lacksSpaceFor(name, size)) {
         done(disk.error('ENOSPC', `making ${name}`), null)
       } else if (disk.takeFailure()) {
-        createPartly(disk, name, head, size)
+        leavePartlyCreated(disk, name, head, size)
         done(disk.error('EIO', `making ${name}`), null)
       } else {
-        const file = new SectorFile(withZeros(head, size))
+        const file = new SectorFile(padWithZeros(head, size))
         disk.files.set(name, file)
         done(null, new OpenFile(disk, file, this.#schedule))
       }
     }
-    const abandon = (): void => createPartly(disk, name, head, size)
+    const abandon = (): void => leavePartlyCreated(disk, name, head, size)
     disk.begin({ schedule: this.#schedule, finish, abandon }, 2 * disk.syncMs())
   }
 
@@ -127,7 +127,7 @@ export class DiskSession implements Disk {
 
   /** Whether the disk lacks the space to replace the file `name` with one of `size` bytes. */
   #lacksSpaceFor(name: string, size: number): boolean {
-    return this.#disk.lacks(size - (this.#disk.files.get(name)?.size ?? 0))
+    return this.#disk.lacksSpaceFor(size - (this.#disk.files.get(name)?.size ?? 0))
   }
 
   #file(name: string): SectorFile {
@@ -138,8 +138,8 @@ export class DiskSession implements Disk {
 
   /** Counts a synchronous call. If the process must crash in it, runs `partly` and throws. */
   #countOrCrash(partly: () => void): void {
-    this.#disk.operationsToLive -= 1
-    if (this.#disk.operationsToLive > 0) return
+    this.#disk.operationsUntilCrash -= 1
+    if (this.#disk.operationsUntilCrash > 0) return
     partly()
     throw new ProcessEnded('the process has ended in the middle of opening its disk')
   }
@@ -158,22 +158,27 @@ class OpenFile implements DiskFile {
   }
 
   writeDurably(bytes: readonly Uint8Array[], position: number, done: Done): void {
-    this.#put(bytes, position, true, done)
+    this.#scheduleWrite(bytes, position, true, done)
   }
 
   write(bytes: readonly Uint8Array[], position: number, done: Done): void {
-    this.#put(bytes, position, false, done)
+    this.#scheduleWrite(bytes, position, false, done)
   }
 
-  #put(bytes: readonly Uint8Array[], position: number, isDurable: boolean, done: Done): void {
+  #scheduleWrite(
+    bytes: readonly Uint8Array[],
+    position: number,
+    isDurable: boolean,
+    done: Done,
+  ): void {
     assert(!this.#isClosed, 'a file that was closed is not written to')
     const disk = this.#disk
     const file = this.#file
     const finish = (): void => {
-      const lacksRoom = disk.copiesOnWrite && disk.lacks(lengthOf(bytes))
+      const lacksRoom = disk.copiesOnWrite && disk.lacksSpaceFor(totalLength(bytes))
       if (lacksRoom || disk.takeFailure()) {
         writeSomeSectors(disk, file, bytes, position, disk.random.float())
-        if (isDurable) file.syncFails(position, lengthOf(bytes))
+        if (isDurable) file.syncFails(position, totalLength(bytes))
         done(disk.error(lacksRoom ? 'ENOSPC' : 'EIO', isDurable ? 'writing durably' : 'writing'))
         return
       }
@@ -199,11 +204,11 @@ class OpenFile implements DiskFile {
  * Leaves a file creation in a random stage: not begun, partly written, not renamed yet, or
  * complete.
  */
-function createPartly(disk: SimDisk, name: string, head: Uint8Array, size: number): void {
+function leavePartlyCreated(disk: SimDisk, name: string, head: Uint8Array, size: number): void {
   const { files, random } = disk
   const stage = random.integer(0, 3)
   if (stage === 0) return
-  const whole = withZeros(head, size)
+  const whole = padWithZeros(head, size)
   if (stage === 3) {
     files.set(name, new SectorFile(whole))
     return
@@ -212,13 +217,13 @@ function createPartly(disk: SimDisk, name: string, head: Uint8Array, size: numbe
   files.set(name + temporarySuffix, new SectorFile(stage === 1 ? whole.slice(0, written) : whole))
 }
 
-function withZeros(head: Uint8Array, size: number): Uint8Array {
+function padWithZeros(head: Uint8Array, size: number): Uint8Array {
   const bytes = new Uint8Array(size)
   bytes.set(head)
   return bytes
 }
 
-function lengthOf(pieces: readonly Uint8Array[]): number {
+function totalLength(pieces: readonly Uint8Array[]): number {
   let length = 0
   for (const piece of pieces) length += piece.length
   return length

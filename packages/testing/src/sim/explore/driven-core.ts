@@ -22,7 +22,7 @@ export class DrivenCore {
     const sent = [...send]
     if (save === null) return sent
     this.pending.push(save)
-    if (!this.#mayWait(save)) while (this.pending.length > 0) sent.push(...this.save())
+    if (!this.#mayDelaySave(save)) while (this.pending.length > 0) sent.push(...this.save())
     return sent
   }
 
@@ -34,7 +34,7 @@ export class DrivenCore {
   }
 
   /** Whether a save may be delayed. New terms never are: the explorer drops old terms' messages. */
-  #mayWait({ currentTerm, entries }: Save): boolean {
+  #mayDelaySave({ currentTerm, entries }: Save): boolean {
     if (!this.#delaysCommands || currentTerm > this.raft.state.durableTerm) return false
     return entries.some(({ kind }) => kind === 'command')
   }

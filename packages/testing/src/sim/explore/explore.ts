@@ -15,9 +15,9 @@ import {
   type LocalAction,
   proposeAction,
   type ServerAction,
+  StateSpace,
   saveAction,
   timeoutAction,
-  Worlds,
 } from './world.ts'
 
 export interface Exploration {
@@ -60,39 +60,39 @@ interface Frontier {
 
 class Search {
   readonly #scope: Scope
-  readonly #worlds: Worlds
-  readonly #visited = new Visited()
+  readonly #stateSpace: StateSpace
+  readonly #visited = new VisitedStates()
   readonly #progress: SearchProgress
   #depth = 0
   #breach: FoundBreach | null = null
 
   constructor(scope: Scope, progress: SearchProgress) {
     this.#scope = scope
-    this.#worlds = new Worlds(scope)
+    this.#stateSpace = new StateSpace(scope)
     this.#progress = progress
   }
 
   run(): Exploration {
-    const initial = this.#worlds.initial()
+    const initial = this.#stateSpace.initial()
     this.#visited.add(initial, 0, 0, noAction)
     let frontier: Frontier = { numbers: [0], worlds: [initial] }
-    while (frontier.worlds.length > 0 && this.#breach === null && !this.#isFull()) {
+    while (frontier.worlds.length > 0 && this.#breach === null && !this.#hasReachedStatesMax()) {
       frontier = this.#expand(frontier)
       if (frontier.worlds.length > 0) this.#depth += 1
     }
     return {
       states: this.#visited.size,
-      transitions: this.#worlds.transitions,
+      transitions: this.#stateSpace.transitions,
       depth: this.#depth,
-      localStates: this.#worlds.localStates,
-      messages: this.#worlds.messages.size,
+      localStates: this.#stateSpace.localStates,
+      messages: this.#stateSpace.messages.size,
       isExhausted: frontier.worlds.length === 0 && this.#breach === null,
       missProbability: this.#visited.collisionProbability,
       breach: this.#breach,
     }
   }
 
-  #isFull(): boolean {
+  #hasReachedStatesMax(): boolean {
     return this.#visited.size >= this.#scope.statesMax
   }
 
@@ -103,20 +103,20 @@ class Search {
       const from = numbers[i] as number
       // All servers are identical at the beginning, so only server 1 acts first.
       const actors = from === 0 ? 1 : world.servers.length
-      for (let at = 0; at < actors; at++) this.#act(world, from, at, frontier)
-      if (this.#breach !== null || this.#isFull()) return frontier
+      for (let at = 0; at < actors; at++) this.#exploreActionsOf(world, from, at, frontier)
+      if (this.#breach !== null || this.#hasReachedStatesMax()) return frontier
     }
     return frontier
   }
 
-  #act(world: ClusterState, from: number, at: number, frontier: Frontier): void {
+  #exploreActionsOf(world: ClusterState, from: number, at: number, frontier: Frontier): void {
     try {
-      this.#worlds.successors(world, at, (_, what, next) => {
+      this.#stateSpace.successors(world, at, (_, what, next) => {
         const number = this.#visited.add(next, from, at, what)
         if (number === null) return
         frontier.numbers.push(number)
         frontier.worlds.push(next)
-        const breach = this.#breach ?? breachIn(this.#worlds, world, next)
+        const breach = this.#breach ?? breachIn(this.#stateSpace, world, next)
         if (breach === null || this.#breach !== null) return
         this.#breach = { ...breach, way: this.#describePath(this.#visited.pathTo(number)) }
       })
@@ -125,20 +125,20 @@ class Search {
       // the last recorded one.
       const detail = error instanceof Error ? error.message : String(error)
       const way = this.#describePath(this.#visited.pathTo(from))
-      way.push(`then an action of server ${this.#worlds.voters[at]}`)
+      way.push(`then an action of server ${this.#stateSpace.voters[at]}`)
       this.#breach ??= { invariant: 'Assertion of the core', detail, way }
     }
   }
 
   #describePath(way: readonly ServerAction[]): string[] {
     return way.map(({ at, what }) => {
-      const server = this.#worlds.voters[at] as string
+      const server = this.#stateSpace.voters[at] as string
       if (what === timeoutAction) return `timeout  ${server}`
       if (what === heartbeatAction) return `heartbeat  ${server}`
       if (what === crashAction) return `crash and restart  ${server}`
       if (what === saveAction) return `save  ${server}`
       if (what <= proposeAction) return `propose  ${server} "${commandOf(what)}"`
-      return `deliver  ${this.#worlds.messages.text(what)}`
+      return `deliver  ${this.#stateSpace.messages.text(what)}`
     })
   }
 }
@@ -197,12 +197,12 @@ export const defaultScope: Scope = {
 /** Marks the first state, which no action led to. */
 const noAction = 0x7fff_ffff
 
-class Visited {
+class VisitedStates {
   readonly #fingerprints = new Fingerprints()
   readonly #fingerprint = new Fingerprint()
   /** For each state, in order of discovery: its predecessor, and the server and action after it. */
   readonly #predecessors: number[] = []
-  readonly #servers: number[] = []
+  readonly #actingServers: number[] = []
   readonly #actions: number[] = []
 
   get size(): number {
@@ -218,7 +218,7 @@ class Visited {
   add(world: ClusterState, from: number, at: number, what: LocalAction): number | null {
     if (!this.#isNew(world)) return null
     this.#predecessors.push(from)
-    this.#servers.push(at)
+    this.#actingServers.push(at)
     this.#actions.push(what)
     return this.#predecessors.length - 1
   }
@@ -230,7 +230,7 @@ class Visited {
     for (;;) {
       const what = this.#actions[world] as number
       if (what === noAction) return way.reverse()
-      way.push({ at: this.#servers[world] as number, what })
+      way.push({ at: this.#actingServers[world] as number, what })
       world = this.#predecessors[world] as number
     }
   }
@@ -264,8 +264,8 @@ class Visited {
  * probability of one in 2^64. The result reports the probability that this has happened at all.
  */
 export class Fingerprints {
-  #high: Uint32Array = new Uint32Array(1 << 16)
-  #low: Uint32Array = new Uint32Array(1 << 16)
+  #highWords: Uint32Array = new Uint32Array(1 << 16)
+  #lowWords: Uint32Array = new Uint32Array(1 << 16)
   #size = 0
 
   get size(): number {
@@ -283,22 +283,22 @@ export class Fingerprints {
    */
   add(high: number, low: number): boolean {
     const first = high === 0 && low === 0 ? 1 : high
-    if (!insertFingerprint(this.#high, this.#low, first, low)) return false
+    if (!insertFingerprint(this.#highWords, this.#lowWords, first, low)) return false
     this.#size += 1
-    if (this.#size * 5 > this.#high.length * 3) this.#grow()
+    if (this.#size * 5 > this.#highWords.length * 3) this.#grow()
     return true
   }
 
   #grow(): void {
-    const high = new Uint32Array(this.#high.length * 2)
-    const low = new Uint32Array(this.#high.length * 2)
-    for (let i = 0; i < this.#high.length; i++) {
-      const first = this.#high[i] as number
-      const second = this.#low[i] as number
+    const high = new Uint32Array(this.#highWords.length * 2)
+    const low = new Uint32Array(this.#highWords.length * 2)
+    for (let i = 0; i < this.#highWords.length; i++) {
+      const first = this.#highWords[i] as number
+      const second = this.#lowWords[i] as number
       if (first !== 0 || second !== 0) insertFingerprint(high, low, first, second)
     }
-    this.#high = high
-    this.#low = low
+    this.#highWords = high
+    this.#lowWords = low
   }
 }
 

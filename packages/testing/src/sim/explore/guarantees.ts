@@ -4,27 +4,33 @@
  */
 import type { Entry, Message } from 'kontiki/internal/raft'
 import type { Breach } from '../checkers/index.ts'
-import { type ClusterState, heldByMajority, isSame, type LocalState, type Worlds } from './world.ts'
+import {
+  type ClusterState,
+  heldByMajority,
+  isSame,
+  type LocalState,
+  type StateSpace,
+} from './world.ts'
 
 /** Returns the first guarantee that `world` violates, or null. `before` is the state before it. */
 export function breachIn(
-  worlds: Worlds,
+  worlds: StateSpace,
   before: ClusterState | null,
   world: ClusterState,
 ): Breach | null {
   return (
-    electionSafety(world) ??
-    votes(worlds, before, world) ??
-    logMatching(world) ??
-    leaderAppendOnly(before, world) ??
-    stateMachineSafety(world) ??
-    leaderCompleteness(world) ??
-    committedIsHeld(before, world) ??
-    readsSeeCommits(world)
+    checkElectionSafety(world) ??
+    checkOneVotePerTerm(worlds, before, world) ??
+    checkLogMatching(world) ??
+    checkLeaderAppendOnly(before, world) ??
+    checkStateMachineSafety(world) ??
+    checkLeaderCompleteness(world) ??
+    checkCommittedOnMajority(before, world) ??
+    checkReadsSeeCommits(world)
   )
 }
 
-function electionSafety({ leaders }: ClusterState): Breach | null {
+function checkElectionSafety({ leaders }: ClusterState): Breach | null {
   for (let i = 1; i < leaders.length; i++) {
     const a = leaders[i - 1]
     const b = leaders[i]
@@ -36,11 +42,15 @@ function electionSafety({ leaders }: ClusterState): Breach | null {
 }
 
 /** Checks that each server votes at most once in a term (§3.4), over all messages ever sent. */
-function votes(worlds: Worlds, before: ClusterState | null, world: ClusterState): Breach | null {
+function checkOneVotePerTerm(
+  worlds: StateSpace,
+  before: ClusterState | null,
+  world: ClusterState,
+): Breach | null {
   if (before !== null && before.messages === world.messages) return null
   const given = new Map<string, string>()
   for (const id of world.messages) {
-    const vote = voteIn(worlds.messages.get(id))
+    const vote = voteProvedBy(worlds.messages.get(id))
     if (vote === null) continue
     const [voterAndTerm, candidate] = vote
     const other = given.get(voterAndTerm)
@@ -54,7 +64,7 @@ function votes(worlds: Worlds, before: ClusterState | null, world: ClusterState)
 }
 
 /** Returns the vote that a message proves: a granted one, or a candidate's vote for itself. */
-function voteIn(message: Message): [string, string] | null {
+function voteProvedBy(message: Message): [string, string] | null {
   if (message.kind === 'requestVoteResponse' && message.voteGranted) {
     return [`server ${message.from} in term ${message.term}`, message.to]
   }
@@ -64,10 +74,10 @@ function voteIn(message: Message): [string, string] | null {
   return null
 }
 
-function logMatching({ servers }: ClusterState): Breach | null {
+function checkLogMatching({ servers }: ClusterState): Breach | null {
   for (const [i, a] of servers.entries()) {
     for (const b of servers.slice(i + 1)) {
-      const index = mismatch(a, b)
+      const index = mismatchIndex(a, b)
       if (index === null) continue
       const detail = `servers ${a.server} and ${b.server} agree at a later index, not at ${index}`
       return { invariant: 'Log Matching', detail }
@@ -77,14 +87,14 @@ function logMatching({ servers }: ClusterState): Breach | null {
 }
 
 /** Returns an index at which two logs differ although they have the same term there or later. */
-function mismatch(a: LocalState, b: LocalState): number | null {
+function mismatchIndex(a: LocalState, b: LocalState): number | null {
   let last = Math.min(a.log.length, b.log.length)
   while (last > 0 && a.log[last - 1]?.term !== b.log[last - 1]?.term) last -= 1
   for (let i = 0; i < last; i++) if (!isSame(a.log[i], b.log[i])) return i + 1
   return null
 }
 
-function leaderAppendOnly(before: ClusterState | null, world: ClusterState): Breach | null {
+function checkLeaderAppendOnly(before: ClusterState | null, world: ClusterState): Breach | null {
   if (before === null) return null
   for (const [i, server] of world.servers.entries()) {
     const old = before.servers[i] as LocalState
@@ -96,7 +106,7 @@ function leaderAppendOnly(before: ClusterState | null, world: ClusterState): Bre
   return null
 }
 
-function stateMachineSafety({ servers, committed }: ClusterState): Breach | null {
+function checkStateMachineSafety({ servers, committed }: ClusterState): Breach | null {
   for (const server of servers) {
     for (let i = 0; i < server.commitIndex; i++) {
       if (isSame(server.log[i], committed[i])) continue
@@ -107,7 +117,7 @@ function stateMachineSafety({ servers, committed }: ClusterState): Breach | null
   return null
 }
 
-function leaderCompleteness({ servers, committed, leaders }: ClusterState): Breach | null {
+function checkLeaderCompleteness({ servers, committed, leaders }: ClusterState): Breach | null {
   const latest = leaders.at(-1)
   for (const server of servers) {
     // A leader of an old term may lack entries that a later one has committed.
@@ -122,7 +132,7 @@ function leaderCompleteness({ servers, committed, leaders }: ClusterState): Brea
 }
 
 /** Checks that a majority holds an entry when it is first committed. */
-function committedIsHeld(before: ClusterState | null, world: ClusterState): Breach | null {
+function checkCommittedOnMajority(before: ClusterState | null, world: ClusterState): Breach | null {
   const known = before?.committed.length ?? 0
   const fresh = world.committed.slice(known)
   const missing = fresh.find((entry: Entry) => !heldByMajority(world, entry))
@@ -132,7 +142,7 @@ function committedIsHeld(before: ClusterState | null, world: ClusterState): Brea
 }
 
 /** Checks that no follower has committed an entry of its leader beyond that leader's read index. */
-function readsSeeCommits({ servers, committed }: ClusterState): Breach | null {
+function checkReadsSeeCommits({ servers, committed }: ClusterState): Breach | null {
   for (const { server, readIndex, currentTerm } of servers) {
     if (readIndex === null || committed.at(-1)?.term !== currentTerm) continue
     if (readIndex >= committed.length) continue

@@ -51,12 +51,12 @@ export interface ServerAction {
 }
 
 /** Called with each action that changes a state, and the resulting state. */
-type Visit = (at: number, what: LocalAction, next: ClusterState) => void
+type SuccessorVisitor = (at: number, what: LocalAction, next: ClusterState) => void
 
-export class Worlds {
+export class StateSpace {
   readonly #scope: Scope
-  readonly #locals: LocalStates
-  readonly messages: Messages
+  readonly #localStates: LocalStates
+  readonly messages: MessageTable
   readonly voters: readonly ServerId[]
   /** Number of transitions computed, including those that change nothing. */
   transitions = 0
@@ -64,18 +64,18 @@ export class Worlds {
   constructor(scope: Scope) {
     this.#scope = scope
     this.voters = Array.from({ length: scope.servers }, (_, i) => String(i + 1))
-    this.messages = new Messages(this.voters)
-    this.#locals = new LocalStates(this.voters, this.messages, scope)
+    this.messages = new MessageTable(this.voters)
+    this.#localStates = new LocalStates(this.voters, this.messages, scope)
   }
 
   get localStates(): number {
-    return this.#locals.size
+    return this.#localStates.size
   }
 
   initial(): ClusterState {
     const { commands, crashes, heartbeats } = this.#scope
     return {
-      servers: this.voters.map((voter) => this.#locals.initial(voter)),
+      servers: this.voters.map((voter) => this.#localStates.initial(voter)),
       messages: [],
       commandsLeft: commands,
       crashesLeft: crashes,
@@ -86,7 +86,7 @@ export class Worlds {
   }
 
   /** Visits every state that one action of the server at `at` can lead to. */
-  successors(world: ClusterState, at: number, visit: Visit): void {
+  successors(world: ClusterState, at: number, visit: SuccessorVisitor): void {
     const server = world.servers[at] as LocalState
     const isLeader = server.role === 'leader'
     if (!isLeader && at < this.#scope.candidates && server.currentTerm < this.#scope.terms) {
@@ -108,16 +108,16 @@ export class Worlds {
     }
   }
 
-  #tryAction(world: ClusterState, at: number, what: LocalAction, visit: Visit): void {
+  #tryAction(world: ClusterState, at: number, what: LocalAction, visit: SuccessorVisitor): void {
     this.transitions += 1
     const before = world.servers[at] as LocalState
-    const { next, sent } = this.#locals.transition(before, what)
-    if (next === before && what >= 0 && this.#isKnown(world, sent)) return
+    const { next, sent } = this.#localStates.transition(before, what)
+    if (next === before && what >= 0 && this.#addsNoMessage(world, sent)) return
     visit(at, what, this.#nextState(world, at, what, next, sent))
   }
 
   /** Whether each of these messages is already in the state, or is obsolete. */
-  #isKnown(world: ClusterState, sent: readonly number[]): boolean {
+  #addsNoMessage(world: ClusterState, sent: readonly number[]): boolean {
     for (const id of sent) {
       if (!world.messages.includes(id) && this.#isRelevant(id, world.servers)) return false
     }
@@ -134,7 +134,11 @@ export class Worlds {
     const servers = world.servers.with(at, next)
     return {
       servers,
-      messages: this.#add(this.#relevantMessages(world, at, next, servers), sent, servers),
+      messages: this.#withSentMessages(
+        this.#relevantMessages(world, at, next, servers),
+        sent,
+        servers,
+      ),
       commandsLeft: world.commandsLeft - (what <= proposeAction ? 1 : 0),
       crashesLeft: world.crashesLeft - (what === crashAction ? 1 : 0),
       heartbeatsLeft: world.heartbeatsLeft - (what === heartbeatAction ? 1 : 0),
@@ -157,7 +161,7 @@ export class Worlds {
     return world.messages.filter((id) => this.#isRelevant(id, servers))
   }
 
-  #add(
+  #withSentMessages(
     known: readonly number[],
     sent: readonly number[],
     servers: readonly LocalState[],
@@ -168,7 +172,7 @@ export class Worlds {
       messages ??= [...known]
       messages.push(id)
     }
-    return messages === null ? known : sorted(messages)
+    return messages === null ? known : insertionSort(messages)
   }
 
   /**
@@ -183,7 +187,7 @@ export class Worlds {
     const message = this.messages.get(id)
     const to = servers[this.messages.to[id] as number] as LocalState
     if (message.term > to.currentTerm) return true
-    const role = roleThatAwaits[message.kind]
+    const role = receiverRoleByKind[message.kind]
     if (role !== null) return message.term === to.currentTerm && to.role === role
     if (message.term === to.currentTerm) return true
     const from = servers[this.messages.from[id] as number] as LocalState
@@ -192,7 +196,7 @@ export class Worlds {
 }
 
 /** The role in which a server can still use a message of its own term; null for any role. */
-const roleThatAwaits = {
+const receiverRoleByKind = {
   requestVoteRequest: null,
   appendEntriesRequest: null,
   requestVoteResponse: 'candidate',
@@ -208,7 +212,7 @@ const roleThatAwaits = {
 } as const
 
 /** Sorts in place by insertion, because only the last few numbers are out of order. */
-function sorted(numbers: number[]): number[] {
+function insertionSort(numbers: number[]): number[] {
   for (let i = 1; i < numbers.length; i++) {
     const value = numbers[i] as number
     let at = i
@@ -296,18 +300,18 @@ const electionTimeoutMs = 1_000_000
 
 class LocalStates {
   readonly #voters: readonly ServerId[]
-  readonly #messages: Messages
+  readonly #messages: MessageTable
   readonly #scope: Scope
-  readonly #byKey = new Map<string, LocalState>()
+  readonly #statesByKey = new Map<string, LocalState>()
 
-  constructor(voters: readonly ServerId[], messages: Messages, scope: Scope) {
+  constructor(voters: readonly ServerId[], messages: MessageTable, scope: Scope) {
     this.#scope = scope
     this.#voters = voters
     this.#messages = messages
   }
 
   get size(): number {
-    return this.#byKey.size
+    return this.#statesByKey.size
   }
 
   /** The state of a server that starts for the first time. */
@@ -334,19 +338,19 @@ class LocalStates {
 
   #computeTransition(state: LocalState, action: LocalAction): Transition {
     const core = this.#replay(state)
-    const sent = this.#perform(core, action).map((message) => this.#messages.idOf(message))
+    const sent = this.#performAction(core, action).map((message) => this.#messages.idOf(message))
     const history = [...state.history, action]
     return { next: this.#intern(state.server, core, state.recovered, history), sent }
   }
 
   #replay(state: LocalState): DrivenCore {
     const core = this.#boot(state.server, state.recovered)
-    for (const action of state.history) this.#perform(core, action)
+    for (const action of state.history) this.#performAction(core, action)
     return core
   }
 
   /** Performs an action and everything that follows immediately. Returns the messages sent. */
-  #perform(core: DrivenCore, action: LocalAction): Message[] {
+  #performAction(core: DrivenCore, action: LocalAction): Message[] {
     const { id, role, electionDeadline } = core.raft.state
     if (action === saveAction) return core.save()
     if (action === timeoutAction) return core.step({ kind: 'tick' }, electionDeadline)
@@ -398,11 +402,11 @@ class LocalStates {
   ): LocalState {
     const held = pending.map(({ thenSend }) => thenSend.map((one) => this.#messages.idOf(one)))
     const key = `${server} ${stateKey(raft.state)} ${held.join(';')}`
-    const known = this.#byKey.get(key)
+    const known = this.#statesByKey.get(key)
     if (known !== undefined) return known
     const { state } = raft
     const local: LocalState = {
-      id: this.#byKey.size,
+      id: this.#statesByKey.size,
       server,
       currentTerm: state.currentTerm,
       role: state.role.kind,
@@ -414,7 +418,7 @@ class LocalStates {
       history,
       transitions: new Map(),
     }
-    this.#byKey.set(key, local)
+    this.#statesByKey.set(key, local)
     return local
   }
 }
@@ -468,8 +472,8 @@ function peerKey(peer: Peer): string {
 
 // The messages of an exploration. Each one is stored once, and states refer to it by number.
 
-class Messages {
-  readonly #all: Message[] = []
+class MessageTable {
+  readonly #messagesById: Message[] = []
   readonly #ids = new Map<string, number>()
   /** For each message, the indexes of its receiver and its sender among the servers. */
   readonly to: number[] = []
@@ -481,7 +485,7 @@ class Messages {
   }
 
   get size(): number {
-    return this.#all.length
+    return this.#messagesById.length
   }
 
   /** Returns the message's number. Equal messages have the same number. */
@@ -491,8 +495,8 @@ class Messages {
     const key = `${from} ${to} ${requestId} ${describeMessage(message)}`
     let id = this.#ids.get(key)
     if (id === undefined) {
-      id = this.#all.length
-      this.#all.push(message)
+      id = this.#messagesById.length
+      this.#messagesById.push(message)
       this.to.push(this.#voters.indexOf(to))
       this.from.push(this.#voters.indexOf(from))
       this.#ids.set(key, id)
@@ -501,7 +505,7 @@ class Messages {
   }
 
   get(id: number): Message {
-    return this.#all[id] as Message
+    return this.#messagesById[id] as Message
   }
 
   text(id: number): string {

@@ -10,10 +10,10 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import { isRebuilding, type LogIndex, type RaftState, type Term } from 'kontiki/internal/raft'
 import {
   damageFile,
-  damageOf,
   type FileDamage,
   inspectDisk,
   logFiles,
+  pendingRepairOf,
   smallFiles,
 } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
@@ -68,7 +68,7 @@ export class SelfRepair implements Workload {
 
   /** Picks a server that may lose data now, and that has the files that a repair needs. */
   get #victim(): WorldServer | null {
-    const server = this.#world.deployment.chooseFrail(this.#random)
+    const server = this.#world.deployment.pickDamageTarget(this.#random)
     return server?.disk.files.has('cluster.copy') ? server : null
   }
 
@@ -86,7 +86,7 @@ export class SelfRepair implements Workload {
       this.#world.nemesis.note(fault, server.place, 'the files of its ledger are lost')
     } else {
       const names = this.#random.pick([logFiles, logFiles, smallFiles])
-      this.#world.nemesis.note(fault, server.place, this.#damage(server, names, how))
+      this.#world.nemesis.note(fault, server.place, this.#damageFileOf(server, names, how))
     }
     this.#restartsLeft = this.#random.integer(0, 3)
     server.disturb()
@@ -116,7 +116,7 @@ export class SelfRepair implements Workload {
   pending(): string | null {
     for (const server of this.#world.deployment.members) {
       if (server.isOutdated) return `${server.id} still runs with a stale data directory`
-      const problem = damageOf(server)
+      const problem = pendingRepairOf(server)
       if (problem !== null) return `${server.id} is not intact: ${problem}`
     }
     return null
@@ -142,7 +142,7 @@ export class SelfRepair implements Workload {
     yield* this.#world.waitForRecovery(`the loss of data on ${server.id}`)
   }
 
-  #damage(server: WorldServer, names: RegExp, how: FileDamage): string {
+  #damageFileOf(server: WorldServer, names: RegExp, how: FileDamage): string {
     server.isDamaged = true
     return damageFile(server.disk, names, how, this.#random) ?? 'no file is damaged'
   }
@@ -155,7 +155,8 @@ export class SelfRepair implements Workload {
       if (!server.isUp || server.mustRejoin) return
       this.#world.marks.hit('server restarted while its log was rebuilt')
       server.crash(this.#random.pick(['kill', 'power'] as const))
-      if (this.#random.chance(0.3)) this.#world.tell(this.#damage(server, /^terms\.json$/, 'lost'))
+      if (this.#random.chance(0.3))
+        this.#world.tell(this.#damageFileOf(server, /^terms\.json$/, 'lost'))
       server.start()
     })
   }

@@ -16,7 +16,7 @@ export class Damage implements Workload {
 
   /** Picks a server that may lose data now, or null. */
   get victim(): WorldServer | null {
-    return this.#world.deployment.chooseFrail(this.#random)
+    return this.#world.deployment.pickDamageTarget(this.#random)
   }
 
   flipBits(server: WorldServer | null = this.victim): void {

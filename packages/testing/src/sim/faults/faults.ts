@@ -20,7 +20,7 @@ import { repairFaults, SelfRepair } from './damage-repair.ts'
 import { changeMembers, emptyDirectory, transferLeadership } from './membership.ts'
 import { workerFaults } from './workers.ts'
 
-type WithDisk = FaultTarget & { readonly disk: SimDisk }
+type TargetWithDisk = FaultTarget & { readonly disk: SimDisk }
 
 const faults: readonly Fault[] = [
   {
@@ -89,7 +89,7 @@ const faults: readonly Fault[] = [
     name: 'clogs',
     description:
       'the links of several servers stall one after the other, and recover in another order',
-    strikeServer: (nemesis, _server, forMs) => clog(nemesis, forMs),
+    strikeServer: (nemesis, _server, forMs) => clogLinks(nemesis, forMs),
   },
   {
     name: 'kills',
@@ -137,7 +137,7 @@ const faults: readonly Fault[] = [
     name: 'slowDisks',
     description: 'a disk is slow for a while',
     everyMsOnHosts: { onDisk: 4500 },
-    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
+    strikeServer: (nemesis, { disk, place }: TargetWithDisk, forMs) => {
       if (disk.slowness > 1) return
       disk.slowness = nemesis.random.pick([5, 20, 100])
       nemesis.note('slowDisks', place, `its disk is ${disk.slowness} times slower`)
@@ -150,7 +150,7 @@ const faults: readonly Fault[] = [
     name: 'hungDisks',
     description: 'a disk hangs for a while',
     everyMsOnHosts: { onDisk: 4500 },
-    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
+    strikeServer: (nemesis, { disk, place }: TargetWithDisk, forMs) => {
       if (disk.isHung) return
       disk.isHung = true
       nemesis.note('hungDisks', place, `its disk hangs for ${forMs.toFixed(0)} ms`)
@@ -161,7 +161,7 @@ const faults: readonly Fault[] = [
     name: 'failingDisks',
     description: 'a write or a sync fails, or the disk cannot be read at a start',
     everyMsOnHosts: { onDisk: 4500 },
-    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
+    strikeServer: (nemesis, { disk, place }: TargetWithDisk, forMs) => {
       if (nemesis.random.chance(0.7)) {
         disk.failuresToCome = nemesis.random.integer(1, 3)
         nemesis.note('failingDisks', place, `the next ${disk.failuresToCome} writes will fail`)
@@ -178,7 +178,7 @@ const faults: readonly Fault[] = [
     name: 'fullDisks',
     description: 'a disk has little or no free space for a while',
     everyMsOnHosts: { onDisk: 4500 },
-    strikeServer: (nemesis, { disk, place }: WithDisk, forMs) => {
+    strikeServer: (nemesis, { disk, place }: TargetWithDisk, forMs) => {
       if (disk.isFull) return
       const roomBytes = nemesis.random.pick([0, 0, 500, 5000, 50_000])
       disk.fill(roomBytes, nemesis.random.chance(0.3))
@@ -201,7 +201,7 @@ const faults: readonly Fault[] = [
       if (server === null) return
       const { disk, place } = server
       disk.isLying = true
-      nemesis.world.damagePolicy.lies(place)
+      nemesis.world.damagePolicy.recordFalseSyncs(place)
       nemesis.note('lyingDisks', place, 'its disk reports syncs that it has not done')
       nemesis.later(forMs, () => {
         disk.isLying = false
@@ -304,7 +304,7 @@ const faults: readonly Fault[] = [
     mayHappen: ({ foreign }) => foreign === 0,
     isDrawnLast: true,
     strikeServer: (nemesis: RaftNemesis, server: SimServer, forMs) =>
-      redial(nemesis, server, forMs),
+      forceReconnect(nemesis, server, forMs),
   },
   {
     name: 'lags',
@@ -313,7 +313,7 @@ const faults: readonly Fault[] = [
     mayHappen: ({ foreign }) => foreign === 0,
     isHarmless: true,
     isDrawnLast: true,
-    strike: lag,
+    strike: lagFollowers,
   },
   {
     name: 'restarts',
@@ -354,7 +354,7 @@ export function faultNamed(name: FaultKind): Fault {
 }
 
 /** Stalls the links of several servers one after another, and frees them in another order. */
-function clog(nemesis: Nemesis, forMs: Milliseconds): void {
+function clogLinks(nemesis: Nemesis, forMs: Milliseconds): void {
   const { random, world } = nemesis
   const { network, servers, trace } = world
   if (servers.length < 2) return
@@ -379,7 +379,7 @@ function clog(nemesis: Nemesis, forMs: Milliseconds): void {
  * Closes the connections between a running server and one or all others. Their messages wait until
  * the new connections are open.
  */
-function redial(nemesis: RaftNemesis, server: SimServer, forMs: Milliseconds): void {
+function forceReconnect(nemesis: RaftNemesis, server: SimServer, forMs: Milliseconds): void {
   const { network, servers } = nemesis.world
   const all = servers.filter((other) => other !== server)
   if (all.length === 0) return
@@ -399,7 +399,7 @@ function redial(nemesis: RaftNemesis, server: SimServer, forMs: Milliseconds): v
  * Delays one follower's answers and slows another's disk, so that the first learns of commits
  * before its leader. The delays are too short to cause an election.
  */
-function lag(nemesis: RaftNemesis, forMs: Milliseconds): void {
+function lagFollowers(nemesis: RaftNemesis, forMs: Milliseconds): void {
   const { leader, servers, network, options } = nemesis.world
   const [ahead, behind] = nemesis.random.shuffle(servers.filter((server) => server !== leader))
   if (leader === null || ahead === undefined) return

@@ -25,7 +25,8 @@ export class LastCopies implements Workload {
     const observer: GivenParts['observer'] = {
       ...parts.observer,
       applied: (entry, outcome) => {
-        if (ledger?.filesOf(server).flaw !== 'showing') parts.observer?.applied?.(entry, outcome)
+        if (ledger?.filesOf(server).silentDamage !== 'showing')
+          parts.observer?.applied?.(entry, outcome)
       },
     }
     return { ...parts, observer }
@@ -105,15 +106,15 @@ export class LastCopies implements Workload {
     yield* this.#makeLeader(source)
     yield* world.waitForRecovery('a restart')
     world.tell(`the ledger of ${source.id} gets a flaw`)
-    ledger.filesOf(source).flaw = 'hidden'
+    ledger.filesOf(source).silentDamage = 'hidden'
     yield* this.#loseLedgers(ledger, [copy])
     yield* world.waitForRecovery('the loss of a ledger')
     yield* this.#makeLeader(intact)
     yield* addLines()
-    if (ledger.filesOf(intact).flaw !== null) return
-    if ([source, copy].some((server) => ledger.filesOf(server).flaw === null)) return
+    if (ledger.filesOf(intact).silentDamage !== null) return
+    if ([source, copy].some((server) => ledger.filesOf(server).silentDamage === null)) return
     world.tell(`the flaw shows on ${source.id} and ${copy.id}`)
-    for (const server of [source, copy]) ledger.filesOf(server).flaw = 'showing'
+    for (const server of [source, copy]) ledger.filesOf(server).silentDamage = 'showing'
     yield* addLines()
     // Wait for any repair to finish, so that a wrong one would discard the intact ledger.
     yield* world.waitUntil(

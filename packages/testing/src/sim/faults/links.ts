@@ -28,7 +28,7 @@ export class SlowLinks implements Workload {
   readonly #random: Random
   /** How often the large entry was sent to each follower. */
   readonly #sendCounts = new Map<ServerId, number>()
-  #calls = 0
+  #callCount = 0
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -65,9 +65,10 @@ export class SlowLinks implements Workload {
     const world = this.#world
     const options = { attemptTimeoutMs: 500, timeoutMs: Number.POSITIVE_INFINITY }
     const [writer, reader] = [world.createClient('w', options), world.createClient('r', options)]
-    const { leader, followers, term } = yield* this.#settle()
+    const { leader, followers, term } = yield* this.#awaitCommonLeader()
     // After these writes, both clients know the leader.
-    for (const client of [writer, reader]) yield* this.#callAndWait('a small write', client, put(1))
+    for (const client of [writer, reader])
+      yield* this.#callAndWait('a small write', client, putOfSize(1))
     const bandwidth = this.#drawBandwidth()
     const hosts = ['w', leader.name, ...followers.map(({ name }) => name)]
     for (const host of hosts) world.connections.limit(host, bandwidth)
@@ -77,7 +78,7 @@ export class SlowLinks implements Workload {
     world.tell(`a value of ${bytes} bytes is written over ${JSON.stringify(bandwidth)}`)
 
     const copyMs = bytes / bandwidth.bytesPerMs
-    const written = this.#startTimedCall(writer, put(bytes))
+    const written = this.#startTimedCall(writer, putOfSize(bytes))
     yield* world.waitUntil(() =>
       this.#sendCounts.size > 0 ? null : 'a large write does not reach the leader',
     )
@@ -96,7 +97,7 @@ export class SlowLinks implements Workload {
 
     const copies = Math.max(...this.#sendCounts.values())
     if (copies > 3) world.fail('liveness', `a follower was sent a large entry ${copies} times`)
-    this.#requireTerm(term, 'slow links')
+    this.#requireNoElectionAfter(term, 'slow links')
     for (const host of hosts) world.connections.limit(host, null)
     world.marks.hit('large write committed over slow links')
   }
@@ -106,17 +107,21 @@ export class SlowLinks implements Workload {
     const world = this.#world
     if (world.options.raft.adaptiveTimeoutMaxMs == null) return
     // Pause all servers first, so that their adaptive election timeouts grow.
-    for (let count = 0; count < 3; count++) yield* this.#pause(world.deployment.members, 2000)
-    const { leader, followers, term } = yield* this.#settle()
+    for (let count = 0; count < 3; count++)
+      yield* this.#pauseServers(world.deployment.members, 2000)
+    const { leader, followers, term } = yield* this.#awaitCommonLeader()
     const timeouts = followers.map(({ state }) => state?.options.electionTimeoutMinMs ?? 0)
     const forMs = 0.85 * Math.min(...timeouts)
     if (forMs < 4000) return
-    yield* this.#pause([leader], forMs)
-    this.#requireTerm(term, `a pause of ${Math.round(forMs)} ms, below the election timeout,`)
+    yield* this.#pauseServers([leader], forMs)
+    this.#requireNoElectionAfter(
+      term,
+      `a pause of ${Math.round(forMs)} ms, below the election timeout,`,
+    )
     world.marks.hit('leader kept through a pause that closed its connections')
   }
 
-  *#pause(servers: readonly WorldServer[], forMs: Milliseconds): Script {
+  *#pauseServers(servers: readonly WorldServer[], forMs: Milliseconds): Script {
     const world = this.#world
     for (const server of servers) {
       server.disturb(forMs)
@@ -128,7 +133,7 @@ export class SlowLinks implements Workload {
   }
 
   /** Waits until all members follow one leader. */
-  *#settle(): Script<{ leader: WorldServer; followers: WorldServer[]; term: Term }> {
+  *#awaitCommonLeader(): Script<{ leader: WorldServer; followers: WorldServer[]; term: Term }> {
     const world = this.#world
     const { members } = world.deployment
     const follows = ({ state }: WorldServer): boolean =>
@@ -147,7 +152,7 @@ export class SlowLinks implements Workload {
     const world = this.#world
     const began = world.now
     let durationMs: Milliseconds | null = null
-    world.workload(StoreClients)?.call(`link${++this.#calls}`, client, request, ({ error }) => {
+    world.workload(StoreClients)?.call(`link${++this.#callCount}`, client, request, ({ error }) => {
       if (error === null) durationMs = world.now - began
       else world.fail('liveness', `a call on a healthy cluster failed: ${error.message}`)
     })
@@ -169,7 +174,7 @@ export class SlowLinks implements Workload {
     this.#world.fail('liveness', `${what} took ${Math.round(ms)} ms, above ${Math.round(limitMs)}`)
   }
 
-  #requireTerm(term: Term, cause: string): void {
+  #requireNoElectionAfter(term: Term, cause: string): void {
     const { deployment } = this.#world
     if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
     // A higher term is no election if a damaged member has started its rebuild with it.
@@ -178,7 +183,7 @@ export class SlowLinks implements Workload {
   }
 }
 
-function put(bytes: number): StoreCommand {
+function putOfSize(bytes: number): StoreCommand {
   const [key, value] = [utf8Encode('large'), new Uint8Array(bytes)]
   return { kind: 'put', key, value, leaseId: 0n, withPrevious: false }
 }

@@ -99,7 +99,7 @@ function hasIntactMajority({ world }: RaftNemesis, voters: readonly ServerId[]):
 // server step by step, and repeats each request until it succeeds.
 
 /** Number of requests after which the operator gives up. */
-const requestsMax = 60
+const rejoinRequestsMax = 60
 
 export function emptyDirectory(nemesis: RaftNemesis): void {
   const { random, world } = nemesis
@@ -110,7 +110,7 @@ export function emptyDirectory(nemesis: RaftNemesis): void {
   nemesis.note('emptiedDisks', server.place, 'its data directory is emptied')
   server.empty()
   nemesis.startLater(server)
-  if (world.options.faults.includes('churn')) scheduleRejoinStep(nemesis, server, requestsMax)
+  if (world.options.faults.includes('churn')) scheduleRejoinStep(nemesis, server, rejoinRequestsMax)
 }
 
 function scheduleRejoinStep(nemesis: RaftNemesis, server: SimServer, requests: number): void {

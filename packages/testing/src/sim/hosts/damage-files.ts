@@ -59,7 +59,7 @@ export function damageBlock(
 function bytesBeforeLastFrames(segment: SectorFile): number {
   const starts = [sectorBytes, sectorBytes]
   for (let at = sectorBytes; at < segment.size; at += sectorBytes) {
-    if (markAt(segment, at) === 'frame') starts.push(at)
+    if (frameMarkAt(segment, at) === 'frame') starts.push(at)
   }
   return starts.at(-2) as number
 }
@@ -70,11 +70,11 @@ function isLossUndetectable(disk: SimDisk, name: string, segment: SectorFile): b
   const before = disk.files.get(
     name.replace(/\d+/, (n) => `${Number(n) - 1}`.padStart(n.length, '0')),
   )
-  if (before === undefined || markAt(segment, sectorBytes) !== 'frame') return false
-  return markAt(before, before.size - sectorBytes) !== 'continued'
+  if (before === undefined || frameMarkAt(segment, sectorBytes) !== 'frame') return false
+  return frameMarkAt(before, before.size - sectorBytes) !== 'continued'
 }
 
-function markAt(segment: SectorFile, at: number): 'frame' | 'continued' | null {
+function frameMarkAt(segment: SectorFile, at: number): 'frame' | 'continued' | null {
   const head = String.fromCharCode(...segment.read(at, at + 5))
   if (head === 'KTKM\x01') return 'frame'
   return head === 'KTKM\x03' ? 'continued' : null
@@ -86,13 +86,13 @@ export function inspectDisk(disk: SimDisk): Inspection {
 }
 
 /** Describes what a server still has to repair; null if nothing. */
-export function damageOf({ isDamaged, running, disk }: WorldServer): string | null {
+export function pendingRepairOf({ isDamaged, running, disk }: WorldServer): string | null {
   if (!isDamaged) return null
-  return running?.host.member.status().cluster?.repairs?.pending ?? damageOn(disk)
+  return running?.host.member.status().cluster?.repairs?.pending ?? describeDiskDamage(disk)
 }
 
 /** Describes the first damaged or missing file of a directory; null if all are intact. */
-function damageOn(disk: SimDisk): string | null {
+function describeDiskDamage(disk: SimDisk): string | null {
   const { segments: _, ...parts } = inspectDisk(disk)
   const problem = Object.values(parts).find((part) => part.problem !== null)?.problem
   const isLacking = [parts.identity, parts.cluster, parts.terms].some(({ value }) => value === null)

@@ -24,7 +24,7 @@ export function withCheckers(world: HostWorld, server: WorldServer, data: Member
 function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered: Recovered): void {
   if (checkers === null) return
   if (checkers.startsNewLog(id, recovered)) {
-    requireOtherLog(world, id, checkers.ledger.lastIndex)
+    requireCompleteLogElsewhere(world, id, checkers.ledger.lastIndex)
     world.tell(`${id} copies its log from the others`)
     world.marks.hit('damaged log rebuilt by the cluster')
     return
@@ -35,7 +35,7 @@ function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered
 }
 
 /** Fails the run if a server discards its log while no other log has all committed entries. */
-function requireOtherLog(world: HostWorld, id: string, commitIndex: number): void {
+function requireCompleteLogElsewhere(world: HostWorld, id: string, commitIndex: number): void {
   const isKept = world.servers.some((other) => {
     if (other.id === id) return false
     // A running server's log counts even if its files are damaged: it rewrites them from memory.

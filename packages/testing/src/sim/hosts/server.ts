@@ -101,7 +101,7 @@ export class WorldServer extends SimHost implements FaultTarget {
 
   protected prepare(process: ClusterProcess, random: Random): GivenParts | null {
     const world = this.#world
-    let plan = this.#plan()
+    let plan = this.#hostPlan()
     for (const workload of world.workloads) plan = workload.plan?.(this, plan) ?? plan
     const data = withCheckers(world, this, this.openData(process, plan, random))
     this.incarnation = data.incarnation
@@ -135,7 +135,7 @@ export class WorldServer extends SimHost implements FaultTarget {
     for (const workload of this.#world.workloads) workload.ended?.(this, kind)
   }
 
-  #plan(): HostPlan {
+  #hostPlan(): HostPlan {
     const { raft, service, snapshots, segmentBytes, reserveBytes, tailBytes } = this.#world.options
     return {
       id: this.id,

@@ -60,7 +60,7 @@ export abstract class SimHost {
   readonly #random: Random
   readonly #clockDriftMax: number
   /** The callbacks of `close` that wait for the end of the process. */
-  readonly #whenEnded: (() => void)[] = []
+  readonly #closeCallbacks: (() => void)[] = []
 
   constructor(world: HostSimulation, id: ServerId, random: Random, options: SimHostOptions) {
     this.id = id
@@ -141,7 +141,7 @@ export abstract class SimHost {
     assert(this.running !== null, 'a server that is closed is up')
     const { process, host } = this.running
     this.#world.tell(`${this.name} closes`)
-    this.#whenEnded.push(ended)
+    this.#closeCallbacks.push(ended)
     process.at(this.#world.now, () => host.close(() => {}))
   }
 
@@ -160,7 +160,7 @@ export abstract class SimHost {
     this.#world.tell(`${this.name} ${how}`)
     this.ended(kind)
     this.#world.afterTurn(this.name)
-    for (const ended of this.#whenEnded.splice(0)) ended()
+    for (const ended of this.#closeCallbacks.splice(0)) ended()
   }
 
   pause(): void {
@@ -203,10 +203,10 @@ export abstract class SimHost {
       clientDialer: world.connections.dialer(process),
       random: random.fork('host'),
       checksum: crc32,
-      hash: digestOf,
+      hash: fakeSha256,
       discovery: null,
       defer: (callback) => process.after(0, callback),
-      repeat: (everyMs, callback) => repeat(process, everyMs, callback),
+      repeat: (everyMs, callback) => runEvery(process, everyMs, callback),
       release: (done) => given.data.closeStorage(() => done()),
       ...given,
       emit: (name, event) => {
@@ -220,7 +220,11 @@ export abstract class SimHost {
 
 const crashDescriptions = { kill: 'is killed', power: 'loses power' }
 
-function repeat(process: ClusterProcess, everyMs: Milliseconds, callback: () => void): () => void {
+function runEvery(
+  process: ClusterProcess,
+  everyMs: Milliseconds,
+  callback: () => void,
+): () => void {
   let isWanted = true
   const tick = (): void => {
     if (!isWanted) return
@@ -234,7 +238,7 @@ function repeat(process: ClusterProcess, everyMs: Milliseconds, callback: () => 
 }
 
 /** A cheap substitute for SHA-256, with the same output format. */
-function digestOf(text: string): string {
+function fakeSha256(text: string): string {
   const random = new Random(text)
   return Array.from({ length: 8 }, () => random.uint32().toString(16).padStart(8, '0')).join('')
 }

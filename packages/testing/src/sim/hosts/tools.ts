@@ -11,7 +11,7 @@ import {
 import { DiskSession } from '../disk/session.ts'
 import type { SimHost } from './sim-host.ts'
 
-function soon(callback: () => void): void {
+function runAsMicrotask(callback: () => void): void {
   void Promise.resolve().then(callback)
 }
 
@@ -34,7 +34,7 @@ export class DirectoryTools {
       incarnation,
       checksum: crc32,
       random: this.#random,
-      soon,
+      soon: runAsMicrotask,
       segmentBytes: this.#segmentBytes,
       reserveBytes: 0,
       boundsTerms: this.#toolSession().list().includes('terms.json'),
@@ -50,6 +50,6 @@ export class DirectoryTools {
   }
 
   #toolSession(): DiskSession {
-    return new DiskSession(this.#server.disk, (_delayMs, callback) => soon(callback))
+    return new DiskSession(this.#server.disk, (_delayMs, callback) => runAsMicrotask(callback))
   }
 }

@@ -66,7 +66,7 @@ export interface Deployment extends Workload {
   /** Starts a server again, if it is down and should run. */
   restart(server: WorldServer): void
   /** Picks a server that may lose data now, because a majority still has the data; or null. */
-  chooseFrail(random: Random): WorldServer | null
+  pickDamageTarget(random: Random): WorldServer | null
   /** Called when the data directory of a server has been emptied. The server is down. */
   emptied(server: WorldServer, random: Random): void
 }

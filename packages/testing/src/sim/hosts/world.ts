@@ -71,7 +71,7 @@ export class HostWorld extends CheckedSimulation {
   /** When the current wait for a recovery began. */
   recoveringSince: Milliseconds = 0
   #isAbandoned = false
-  readonly #byName: ReadonlyMap<string, WorldServer>
+  readonly #serversByName: ReadonlyMap<string, WorldServer>
   readonly #clients: ClientCore[] = []
 
   constructor({ options, random, marks, faultNamed, createWorkloads }: HostWorldParts) {
@@ -83,10 +83,12 @@ export class HostWorld extends CheckedSimulation {
     const delayMs = (): number => -delayMeanMs * Math.log(1 - this.connections.random.float())
     const network = { delayMs, breakChance, halfOpenChance: 0.2, bufferBytesMax: 2 ** 24 }
     this.connections = new SimConnections(network, random.fork('connections'), this)
-    this.lines = new ServerLines(this.connections, (from, to, bytes) => this.#sent(from, to, bytes))
+    this.lines = new ServerLines(this.connections, (from, to, bytes) =>
+      this.#checkSentMessage(from, to, bytes),
+    )
     this.serverIds = Array.from({ length: servers }, (_, place) => `s${place + 1}`)
     this.servers = this.serverIds.map((id, place) => new WorldServer(this, id, place))
-    this.#byName = new Map(this.servers.map((server) => [server.name, server]))
+    this.#serversByName = new Map(this.servers.map((server) => [server.name, server]))
     this.frail = kind === 'members' && size >= 3 ? random.pick(this.servers.slice(0, size)) : null
     this.network = blockedLinks(this)
     this.nemesis = new HostNemesis(this, faultNamed)
@@ -104,7 +106,7 @@ export class HostWorld extends CheckedSimulation {
   }
 
   server(name: string): WorldServer | undefined {
-    return this.#byName.get(name)
+    return this.#serversByName.get(name)
   }
 
   /** Returns the workload of this class, if the run has one. */
@@ -129,7 +131,7 @@ export class HostWorld extends CheckedSimulation {
     if (this.options.calmMs > 0) yield* this.wait(this.options.calmMs)
     this.nemesis.begin()
     yield* this.wait(this.options.safetyMs)
-    this.#heal()
+    this.#endAllFaults()
     each('heal')
     yield* this.waitForRecovery('the faults')
     for (const workload of this.workloads) if (!this.isOver) yield* workload.afterRecovery?.() ?? []
@@ -247,7 +249,7 @@ export class HostWorld extends CheckedSimulation {
     if (addresses.length > 0) for (const client of this.#clients) client.useServers(addresses)
   }
 
-  #heal(): void {
+  #endAllFaults(): void {
     this.isHealed = true
     this.tell('all faults end')
     this.nemesis.stop()
@@ -261,7 +263,7 @@ export class HostWorld extends CheckedSimulation {
     }
   }
 
-  #sent(from: string, to: string, bytes: Uint8Array): void {
+  #checkSentMessage(from: string, to: string, bytes: Uint8Array): void {
     const checkers = this.server(from)?.checkers ?? null
     if (checkers === null || this.server(to) === undefined) return
     const decoded = decodeDatagram(bytes, from, to)

@@ -31,7 +31,7 @@ export interface ConnectionOptions {
 }
 
 /** A process that accepts connections at an address, or that did so before it ended. */
-interface Listening {
+interface ListeningProcess {
   process: SimProcess
   listener: Listener
   /** Whether its host is off, so that connection attempts get no answer at all. */
@@ -42,7 +42,7 @@ export class SimConnections {
   readonly random: Random
   readonly world: Simulation
   options: ConnectionOptions
-  readonly #listening = new Map<string, Listening>()
+  readonly #listenersByAddress = new Map<string, ListeningProcess>()
   readonly #paths = new Map<string, HostPath>()
   readonly #uplinks = new Map<string, Uplink>()
   /** Connections that still have an open end. */
@@ -60,7 +60,7 @@ export class SimConnections {
 
   /** Accepts connections to `address` in this process from now on. */
   listen(address: string, process: SimProcess, listener: Listener): void {
-    this.#listening.set(address, { process, listener, isSilent: false })
+    this.#listenersByAddress.set(address, { process, listener, isSilent: false })
   }
 
   /** Returns the dialer of a process. */
@@ -70,7 +70,7 @@ export class SimConnections {
 
   /** Ends the connections of a process. After `kill` its host is still up, and resets them. */
   ended(process: SimProcess, how: CrashKind): void {
-    for (const listening of this.#listening.values()) {
+    for (const listening of this.#listenersByAddress.values()) {
       if (listening.process === process) listening.isSilent = how === 'power'
     }
     for (const line of this.#connections) {
@@ -78,8 +78,8 @@ export class SimConnections {
         (one) => one.process === process && !one.isOver,
       )
       if (end === undefined) continue
-      end.vanish()
-      if (how === 'kill') end.other.learn(resetError, this.delay())
+      end.closeWithProcess()
+      if (how === 'kill') end.other.notifyClosed(resetError, this.delay())
       this.sweep(line)
     }
   }
@@ -124,12 +124,12 @@ export class SimConnections {
     if (line.isBroken) return
     this.broken += 1
     line.isBroken = true
-    line.losesAll = this.random.chance(0.5)
+    line.losesFramesInFlight = this.random.chance(0.5)
     let told = 0
     for (const end of [line.dialled, line.listening]) {
       if (this.random.chance(this.options.halfOpenChance)) continue
       told += 1
-      end.learn(resetError, this.delay() * this.random.between(1, 10))
+      end.notifyClosed(resetError, this.delay() * this.random.between(1, 10))
     }
     if (told < 2) this.halfOpen += 1
     this.sweep(line)
@@ -162,9 +162,9 @@ export class SimConnections {
   }
 
   #connect(process: SimProcess, address: string, events: ConnectionEvents): Connection {
-    const host = this.#listening.get(address)?.process.host ?? address
+    const host = this.#listenersByAddress.get(address)?.process.host ?? address
     const streets = [this.street(process.host, host), this.street(host, process.host)] as const
-    const line = { isBroken: false, losesAll: false } as ConnectionPair
+    const line = { isBroken: false, losesFramesInFlight: false } as ConnectionPair
     line.dialled = new ConnectionEnd(this, line, streets[0], process, address)
     line.dialled.handlers = events
     line.listening = new ConnectionEnd(this, line, streets[1], noProcess, process.host)
@@ -182,7 +182,7 @@ export class SimConnections {
     const answer = (): void => {
       if (line.isBroken) return
       if (dialled.isOver) {
-        listening.hear()
+        listening.handleRemoteClose()
         return
       }
       events.opened()
@@ -190,21 +190,23 @@ export class SimConnections {
     }
     const arrive = (): void => {
       if (dialled.isOver || line.isBroken) return
-      const there = this.#listening.get(address)
+      const there = this.#listenersByAddress.get(address)
       if (there === undefined || there.process.isGone) {
-        if (there?.isSilent !== true) dialled.learn(refusedError, this.delay())
+        if (there?.isSilent !== true) dialled.notifyClosed(refusedError, this.delay())
         return
       }
       // The host at the address may have started after the attempt began.
       dialled.street = this.street(dialled.process.host, there.process.host)
       listening.street = this.street(there.process.host, dialled.process.host)
       this.#accept(listening, there)
-      listening.street.pass(() => dialled.process.at(this.world.now + this.delay(), answer))
+      listening.street.whenUnblocked(() =>
+        dialled.process.at(this.world.now + this.delay(), answer),
+      )
     }
-    dialled.street.pass(() => this.world.later(this.delay(), arrive))
+    dialled.street.whenUnblocked(() => this.world.later(this.delay(), arrive))
   }
 
-  #accept(end: ConnectionEnd, { process, listener }: Listening): void {
+  #accept(end: ConnectionEnd, { process, listener }: ListeningProcess): void {
     end.process = process
     process.at(this.world.now, () => {
       if (end.isOver) return
@@ -216,8 +218,8 @@ export class SimConnections {
   /** Handles data for a process that has ended: if its host is up, the sender gets a reset. */
   cameTooLate(sender: ConnectionEnd): void {
     const { host } = sender.other.process
-    for (const { process, isSilent } of this.#listening.values()) {
-      if (process.host === host && !isSilent) sender.learn(resetError, this.delay())
+    for (const { process, isSilent } of this.#listenersByAddress.values()) {
+      if (process.host === host && !isSilent) sender.notifyClosed(resetError, this.delay())
     }
   }
 
@@ -242,7 +244,9 @@ export class SimConnections {
 }
 
 const resetError = new Error('the connection was reset')
-const silentError = Object.assign(new Error('the other end stopped responding'), { code: 'SILENT' })
+const silentPeerError = Object.assign(new Error('the other end stopped responding'), {
+  code: 'SILENT',
+})
 const refusedError = Object.assign(new Error('the connection was refused'), {
   systemCode: 'ECONNREFUSED',
 })
@@ -274,18 +278,18 @@ export interface SimProcess {
 /** The path from one host to another. While it is blocked, traffic waits there in order. */
 class HostPath {
   blocks = 0
-  #waiting: (() => void)[] = []
+  #blockedTraffic: (() => void)[] = []
 
-  pass(action: () => void): void {
-    if (this.blocks > 0) this.#waiting.push(action)
+  whenUnblocked(action: () => void): void {
+    if (this.blocks > 0) this.#blockedTraffic.push(action)
     else action()
   }
 
   unblock(): void {
     this.blocks -= 1
     if (this.blocks > 0) return
-    const waiting = this.#waiting
-    this.#waiting = []
+    const waiting = this.#blockedTraffic
+    this.#blockedTraffic = []
     for (const action of waiting) action()
   }
 }
@@ -295,7 +299,7 @@ interface ConnectionPair {
   listening: ConnectionEnd
   isBroken: boolean
   /** Whether the frames in flight were lost when the connection broke. */
-  losesAll: boolean
+  losesFramesInFlight: boolean
 }
 
 class ConnectionEnd implements Connection {
@@ -319,7 +323,7 @@ class ConnectionEnd implements Connection {
   #lastArrival: Milliseconds = 0
   /** Whether a frame was dropped halfway. No later frame may arrive then. */
   #isCutOff = false
-  #reportedAt: Milliseconds = 0
+  #progressReportedAt: Milliseconds = 0
   #unconfirmedBytes = 0
 
   constructor(
@@ -345,7 +349,7 @@ class ConnectionEnd implements Connection {
     const { bufferBytesMax } = this.#network.options
     if (this.isOver || this.#bytesInFlight + frame.length > bufferBytesMax) return false
     this.#bytesInFlight += frame.length
-    this.#dispatch(() => this.#send(frame))
+    this.#whenOpen(() => this.#send(frame))
     return true
   }
 
@@ -366,7 +370,7 @@ class ConnectionEnd implements Connection {
       const isAway = process === noProcess || process.isGone || process.isPaused === true
       if (!isAway && !this.line.isBroken && street.blocks === 0) this.watchSilence(0)
       else if (silentMs < serverSilenceMaxMs) this.watchSilence(silentMs + silenceCheckMs)
-      else this.#closeWith(silentError)
+      else this.#closeWith(silentPeerError)
     })
   }
 
@@ -377,33 +381,35 @@ class ConnectionEnd implements Connection {
   }
 
   /** Notifies this process, after a delay, that the connection has ended. */
-  learn(error: Error | null, delayMs: Milliseconds): void {
+  notifyClosed(error: Error | null, delayMs: Milliseconds): void {
     if (this.#isCloseReported || this.process.isGone) return
     this.#isCloseReported = true
     this.process.at(this.#network.world.now + delayMs, () => {
-      this.#end()
+      this.#markClosed()
       this.handlers?.closed(error)
     })
   }
 
   /** Closes this end because its process has ended. */
-  vanish(): void {
+  closeWithProcess(): void {
     this.#isCloseReported = true
-    this.#end()
+    this.#markClosed()
   }
 
   /** Handles the close of the other end. */
-  hear(): void {
-    if (!this.isOver) this.learn(null, 0)
+  handleRemoteClose(): void {
+    if (!this.isOver) this.notifyClosed(null, 0)
   }
 
   #closeWith(error: Error | null): void {
-    this.#dispatch(() => this.#passUplink(0, () => this.#transmit(() => this.other.hear())))
-    this.learn(error, 0)
-    this.#end()
+    this.#whenOpen(() =>
+      this.#passUplink(0, () => this.#transmit(() => this.other.handleRemoteClose())),
+    )
+    this.notifyClosed(error, 0)
+    this.#markClosed()
   }
 
-  #dispatch(action: () => void): void {
+  #whenOpen(action: () => void): void {
     if (this.#isOpen) action()
     else this.#queuedUntilOpen.push(action)
   }
@@ -444,8 +450,8 @@ class ConnectionEnd implements Connection {
   #reportProgress(): boolean {
     const { now } = this.#network.world
     this.#isCutOff ||= this.isOver || this.other.isOver || this.line.isBroken
-    if (this.#isCutOff || now < this.#reportedAt + receiptMs) return !this.#isCutOff
-    this.#reportedAt = now
+    if (this.#isCutOff || now < this.#progressReportedAt + receiptMs) return !this.#isCutOff
+    this.#progressReportedAt = now
     this.#transmit(() => {
       if (!this.other.isOver) this.other.handlers?.arriving?.('here')
       this.#acknowledgeBytes()
@@ -465,16 +471,16 @@ class ConnectionEnd implements Connection {
   #transmit(arrive: () => void): void {
     const { line, other } = this
     const network = this.#network
-    this.street.pass(() => {
+    this.street.whenUnblocked(() => {
       if (other.process.isGone) return network.cameTooLate(this)
       this.#lastArrival = Math.max(this.#lastArrival, network.world.now + network.delay())
       other.process.at(this.#lastArrival, () => {
-        if (!line.isBroken || !line.losesAll) arrive()
+        if (!line.isBroken || !line.losesFramesInFlight) arrive()
       })
     })
   }
 
-  #end(): void {
+  #markClosed(): void {
     if (this.isOver) return
     this.isOver = true
     this.#network.sweep(this.line)

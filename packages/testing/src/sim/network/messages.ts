@@ -49,7 +49,7 @@ export interface Link {
 }
 
 /** What happened to a message when it was sent. */
-export type Fate = 'sent' | 'lost' | 'cut' | 'held'
+export type SendOutcome = 'sent' | 'lost' | 'cut' | 'held'
 
 /** Delivers `message` to server `to` after a delay. */
 type Deliver<M> = (to: number, message: M, delayMs: Milliseconds) => void
@@ -60,9 +60,9 @@ export class SimNetwork<M = Message> {
   readonly #deliver: Deliver<M>
   readonly #servers: number
   /** Number of active cuts and clogs of each link. */
-  readonly #cuts: Uint16Array
-  readonly #clogs: Uint16Array
-  readonly #held: M[][]
+  readonly #cutCounts: Uint16Array
+  readonly #clogCounts: Uint16Array
+  readonly #cloggedMessages: M[][]
   /** The additional delay of each link. */
   readonly #lagsMs: Float64Array
   /** Links that work without faults for the rest of the run. */
@@ -72,7 +72,7 @@ export class SimNetwork<M = Message> {
    * from and to such servers are not repeated: their answers are indistinguishable, so a duplicate
    * would be counted wrongly (legacy-peer.ts).
    */
-  readonly #firstForeign: number
+  readonly #firstForeignServer: number
   repeated = 0
   detours = 0
 
@@ -88,33 +88,33 @@ export class SimNetwork<M = Message> {
     this.#random = random
     this.#deliver = deliver
     const links = servers * servers
-    this.#cuts = new Uint16Array(links)
-    this.#clogs = new Uint16Array(links)
+    this.#cutCounts = new Uint16Array(links)
+    this.#clogCounts = new Uint16Array(links)
     this.#lagsMs = new Float64Array(links)
     this.#isHealed = new Uint8Array(links)
-    this.#firstForeign = firstForeign
-    this.#held = Array.from({ length: links }, () => [])
+    this.#firstForeignServer = firstForeign
+    this.#cloggedMessages = Array.from({ length: links }, () => [])
   }
 
-  send(from: number, to: number, message: M): Fate {
+  send(from: number, to: number, message: M): SendOutcome {
     const link = from * this.#servers + to
-    if (this.#cuts[link] !== 0) return 'cut'
+    if (this.#cutCounts[link] !== 0) return 'cut'
     if (this.#isHealed[link] !== 0) {
-      this.#deliver(to, message, this.#calmDelay())
+      this.#deliver(to, message, this.#drawFaultlessDelay())
       return 'sent'
     }
     const random = this.#random
     const { lossChance, repeatChance } = this.#options
     if (lossChance > 0 && random.chance(lossChance)) return 'lost'
-    if (this.#clogs[link] !== 0) {
-      this.#held[link]?.push(message)
+    if (this.#clogCounts[link] !== 0) {
+      this.#cloggedMessages[link]?.push(message)
       return 'held'
     }
-    this.#deliver(to, message, this.#delay() + (this.#lagsMs[link] as number))
-    const mayRepeat = from < this.#firstForeign && to < this.#firstForeign
+    this.#deliver(to, message, this.#drawDelay() + (this.#lagsMs[link] as number))
+    const mayRepeat = from < this.#firstForeignServer && to < this.#firstForeignServer
     if (repeatChance > 0 && mayRepeat && random.chance(repeatChance)) {
       this.repeated += 1
-      this.#deliver(to, message, this.#delay())
+      this.#deliver(to, message, this.#drawDelay())
     }
     return 'sent'
   }
@@ -124,15 +124,15 @@ export class SimNetwork<M = Message> {
   }
 
   isCut(from: number, to: number): boolean {
-    return this.#cuts[from * this.#servers + to] !== 0
+    return this.#cutCounts[from * this.#servers + to] !== 0
   }
 
   cut(links: readonly Link[]): void {
-    for (const link of links) this.#add(this.#cuts, link, 1)
+    for (const link of links) this.#adjustLinkCount(this.#cutCounts, link, 1)
   }
 
   mend(links: readonly Link[]): void {
-    for (const link of links) this.#add(this.#cuts, link, -1)
+    for (const link of links) this.#adjustLinkCount(this.#cutCounts, link, -1)
   }
 
   /** Delays the messages of a link by this much more than usual. */
@@ -141,16 +141,16 @@ export class SimNetwork<M = Message> {
   }
 
   clog(links: readonly Link[]): void {
-    for (const link of links) this.#add(this.#clogs, link, 1)
+    for (const link of links) this.#adjustLinkCount(this.#clogCounts, link, 1)
   }
 
   /** Removes a clog. The messages held back are delivered, each with its own delay. */
   unclog(links: readonly Link[]): void {
     for (const link of links) {
-      if (this.#add(this.#clogs, link, -1) > 0) continue
-      const held = this.#held[link.from * this.#servers + link.to]
+      if (this.#adjustLinkCount(this.#clogCounts, link, -1) > 0) continue
+      const held = this.#cloggedMessages[link.from * this.#servers + link.to]
       if (held === undefined) continue
-      for (const message of held.splice(0)) this.#deliver(link.to, message, this.#delay())
+      for (const message of held.splice(0)) this.#deliver(link.to, message, this.#drawDelay())
     }
   }
 
@@ -159,15 +159,15 @@ export class SimNetwork<M = Message> {
     for (const { from, to } of links) {
       const link = from * this.#servers + to
       this.#isHealed[link] = 1
-      this.#cuts[link] = 0
-      this.#clogs[link] = 0
-      for (const message of this.#held[link]?.splice(0) ?? []) {
-        this.#deliver(to, message, this.#calmDelay())
+      this.#cutCounts[link] = 0
+      this.#clogCounts[link] = 0
+      for (const message of this.#cloggedMessages[link]?.splice(0) ?? []) {
+        this.#deliver(to, message, this.#drawFaultlessDelay())
       }
     }
   }
 
-  #add(counts: Uint16Array, { from, to }: Link, change: number): number {
+  #adjustLinkCount(counts: Uint16Array, { from, to }: Link, change: number): number {
     const link = from * this.#servers + to
     if (this.#isHealed[link] !== 0) return 0
     const count = (counts[link] as number) + change
@@ -175,11 +175,11 @@ export class SimNetwork<M = Message> {
     return count
   }
 
-  #calmDelay(): Milliseconds {
+  #drawFaultlessDelay(): Milliseconds {
     return this.#random.between(0.1, 2)
   }
 
-  #delay(): Milliseconds {
+  #drawDelay(): Milliseconds {
     const random = this.#random
     const { delay, delayMinMs, delayMeanMs, detourChance, detourMaxMs } = this.#options
     let ms = delayMinMs
@@ -203,14 +203,14 @@ export class SimNetwork<M = Message> {
  * response.
  */
 export class ShortRequests {
-  readonly #chance: number
+  readonly #shortenChance: number
   readonly #random: Random
   /** Shortened requests, by leader, peer, term and request id. */
-  readonly #shortened = new Set<string>()
+  readonly #shortenedRequests = new Set<string>()
   count = 0
 
   constructor(chance: number, random: Random) {
-    this.#chance = chance
+    this.#shortenChance = chance
     this.#random = random
   }
 
@@ -219,18 +219,18 @@ export class ShortRequests {
     if (message.kind !== 'appendEntriesRequest' || message.entries.length === 0) return message
     // Without an id, the response could not be matched to the request.
     if (message.requestId === 0) return message
-    if (this.#chance === 0 || !this.#random.chance(this.#chance)) return message
+    if (this.#shortenChance === 0 || !this.#random.chance(this.#shortenChance)) return message
     this.count += 1
-    this.#shortened.add(requestKey(message.from, message))
+    this.#shortenedRequests.add(requestKey(message.from, message))
     const entries = message.entries.slice(0, this.#random.integer(0, message.entries.length - 1))
     return { ...message, entries }
   }
 
   /** Whether the message is the success response to a shortened request. */
   isAnsweredBy(message: Message): boolean {
-    if (this.#shortened.size === 0) return false
+    if (this.#shortenedRequests.size === 0) return false
     if (message.kind !== 'appendEntriesResponse' || !message.success) return false
-    return this.#shortened.has(requestKey(message.to, message))
+    return this.#shortenedRequests.has(requestKey(message.to, message))
   }
 }
 

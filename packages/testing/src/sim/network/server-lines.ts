@@ -20,19 +20,19 @@ import type {
 import type { ServerId } from 'kontiki/internal/raft'
 import type { SimConnections, SimProcess } from './connections.ts'
 
-type Control = Hello | Welcome | Refusal
+type ControlFrame = Hello | Welcome | Refusal
 
 /** Called for each message from one server to another. */
 type SendObserver = (from: ServerId, to: ServerId, bytes: Uint8Array) => void
 
 export class ServerLines {
   readonly #connections: SimConnections
-  readonly #sent: SendObserver
-  readonly #controls = new WeakMap<Uint8Array, Control>()
+  readonly #onSent: SendObserver
+  readonly #controlFrames = new WeakMap<Uint8Array, ControlFrame>()
 
   constructor(connections: SimConnections, sent: SendObserver) {
     this.#connections = connections
-    this.#sent = sent
+    this.#onSent = sent
   }
 
   dialer(process: SimProcess): ServerDialer {
@@ -56,7 +56,7 @@ export class ServerLines {
       let handlers: ConnectionHandlers | null = null
       const greet = (hello: Hello): void => {
         const { serverId } = hello.from
-        const line = this.#line(connection, (bytes) => this.#sent(id, serverId, bytes))
+        const line = this.#wrapConnection(connection, (bytes) => this.#onSent(id, serverId, bytes))
         const verdict = accept(line, hello)
         if ('code' in verdict) {
           line.refuse(verdict.code, verdict.text)
@@ -67,7 +67,7 @@ export class ServerLines {
       }
       return {
         frame: (bytes) => {
-          const control = this.#controls.get(bytes)
+          const control = this.#controlFrames.get(bytes)
           if (control === undefined) {
             handlers ??= clients(connection)
             handlers.frame(bytes)
@@ -89,23 +89,25 @@ export class ServerLines {
     const connection = this.#connections.dialer(process).connect(address, {
       opened: () => {},
       frame: (bytes) => {
-        const control = this.#controls.get(bytes)
+        const control = this.#controlFrames.get(bytes)
         if (control === undefined) events.frame(bytes)
         else events.answered(control.kind === 'hello' ? null : control)
       },
       arriving: (where) => events.arriving?.(where),
-      closed: (error) => events.closed(line.problem ?? problemOf(error)),
+      closed: (error) => events.closed(line.problem ?? connectionProblemOf(error)),
     })
-    const line = this.#line(connection, (bytes) => this.#sent(process.host, hello.to, bytes))
+    const line = this.#wrapConnection(connection, (bytes) =>
+      this.#onSent(process.host, hello.to, bytes),
+    )
     line.control(hello)
     return line
   }
 
-  #line(connection: Connection, sent: (bytes: Uint8Array) => void): ServerLine {
+  #wrapConnection(connection: Connection, sent: (bytes: Uint8Array) => void): ServerLine {
     this.#connections.closeIfSilent(connection)
     return new ServerLine(connection, sent, (control) => {
       const frame = new Uint8Array(0)
-      this.#controls.set(frame, control)
+      this.#controlFrames.set(frame, control)
       connection.send(frame)
     })
   }
@@ -113,19 +115,19 @@ export class ServerLines {
 
 class ServerLine implements ServerConnection {
   readonly sendBufferBytes = 0
-  readonly control: (control: Control) => void
+  readonly control: (control: ControlFrame) => void
   /** Why this end closed the connection. */
   problem: ConnectionProblem | null = null
   readonly #connection: Connection
-  readonly #sent: (bytes: Uint8Array) => void
+  readonly #onSent: (bytes: Uint8Array) => void
 
   constructor(
     connection: Connection,
     sent: (bytes: Uint8Array) => void,
-    control: (control: Control) => void,
+    control: (control: ControlFrame) => void,
   ) {
     this.#connection = connection
-    this.#sent = sent
+    this.#onSent = sent
     this.control = control
   }
 
@@ -134,7 +136,7 @@ class ServerLine implements ServerConnection {
   }
 
   send(frame: Uint8Array): boolean {
-    this.#sent(frame)
+    this.#onSent(frame)
     return this.#connection.send(frame)
   }
 
@@ -153,6 +155,6 @@ class ServerLine implements ServerConnection {
   }
 }
 
-function problemOf(error: Error | null): ConnectionProblem | null {
+function connectionProblemOf(error: Error | null): ConnectionProblem | null {
   return error === null ? null : { code: 'CONNECTION_LOST', message: error.message }
 }

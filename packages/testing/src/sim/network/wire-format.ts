@@ -7,7 +7,7 @@ import { broken } from 'kontiki/internal/base/assert.js'
 import type { Message, ServerId } from 'kontiki/internal/raft'
 import { decodeDatagram } from 'kontiki/internal/wire'
 
-export function asListingOne(message: Message): Message {
+export function asCourseMessage(message: Message): Message {
   switch (message.kind) {
     case 'requestVoteRequest':
       return { ...message, requestId: 0, isTransfer: false }

@@ -20,7 +20,7 @@ import { impossible, Problem } from './scenario.ts'
 import { ScenarioServer } from './server.ts'
 import { describeForPlay, type ScenarioObserver, unobserved } from './transcript.ts'
 
-const nothingDurable: Recovered = { currentTerm: 0, votedFor: null, entries: [] }
+const emptyDurableState: Recovered = { currentTerm: 0, votedFor: null, entries: [] }
 
 function onEach<T>(items: readonly T[], cluster: ScenarioCluster, action: (item: T) => void): void {
   for (const item of items) cluster.turn(() => action(item))
@@ -65,7 +65,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
     const { ids } = setup
     const initialVoters = ids.filter((id) => !setup.joining.has(id))
     for (const id of ids) {
-      const initial = setup.disks.get(id) ?? nothingDurable
+      const initial = setup.disks.get(id) ?? emptyDurableState
       const server = new ScenarioServer(id, initial, setup.foreign.has(id), {
         configuration: setup.joining.has(id) ? emptyConfiguration : configuration(initialVoters),
         options: { verify: true, sizeOfEntry, ...setup.options },
@@ -98,7 +98,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
   quorumCheck(id: ServerId): void {
     const { role, options } = this.server(id).running.state
     if (role.kind !== 'leader') throw impossible(`${id} is not the leader`)
-    this.ringAt(id, this.server(id).clock.now() + options.electionTimeoutMaxMs)
+    this.fireTimerAt(id, this.server(id).clock.now() + options.electionTimeoutMaxMs)
   }
 
   /** Sends a message that no server has created. */

@@ -209,7 +209,7 @@ export function isOn(links: Links, from: ServerId, to: ServerId): boolean {
 }
 
 /** Whether the selector matches all messages. Such a selector is valid even without messages. */
-export function isEverything({ links, sort, place, name }: Selector): boolean {
+export function selectsAll({ links, sort, place, name }: Selector): boolean {
   const isAnyLink = links.from === null && links.to === null
   return isAnyLink && sort === 'message' && place === null && name === null
 }
@@ -243,40 +243,40 @@ interface Link {
 }
 
 /** `1→2` and `1->2` are one link; `1↔2` and `1<->2` are both directions. */
-const arrow = /^(.+?)(→|↔|<->|->)(.+)$/
+const linkPattern = /^(.+?)(→|↔|<->|->)(.+)$/
 
 export class Words {
   readonly #words: readonly Word[]
   readonly #servers: ReadonlySet<ServerId>
-  #next = 0
+  #nextIndex = 0
 
   constructor(text: string, servers: ReadonlySet<ServerId>) {
-    this.#words = split(text)
+    this.#words = splitIntoWords(text)
     this.#servers = servers
   }
 
   get isAtEnd(): boolean {
-    return this.#next === this.#words.length
+    return this.#nextIndex === this.#words.length
   }
 
   /** The next word; empty if it is quoted, or if there is none. */
   get #nextUnquoted(): string {
-    const word = this.#words[this.#next]
+    const word = this.#words[this.#nextIndex]
     return word === undefined || word.isQuoted ? '' : word.text
   }
 
   /** Consumes the next word. If there is none, throws an error that says `what` is missing. */
   word(what: string): string {
-    const word = this.#words[this.#next]
+    const word = this.#words[this.#nextIndex]
     if (word === undefined) throw new Problem('SYNTAX', `${what} is missing`)
-    this.#next += 1
+    this.#nextIndex += 1
     return word.text
   }
 
   /** Consumes the next word if it equals `text`, and returns whether it did. */
   take(text: string): boolean {
     if (!this.isAt(text)) return false
-    this.#next += 1
+    this.#nextIndex += 1
     return true
   }
 
@@ -289,26 +289,26 @@ export class Words {
   takeMatch(pattern: RegExp): string | null {
     const caught = pattern.exec(this.#nextUnquoted)
     if (caught === null) return null
-    this.#next += 1
+    this.#nextIndex += 1
     return caught[1] ?? caught[0]
   }
 
   require(text: string): void {
-    if (!this.take(text)) throw this.#unexpected(`"${text}"`)
+    if (!this.take(text)) throw this.#unexpectedWordError(`"${text}"`)
   }
 
   quoted(what: string): string {
-    if (!this.isAtQuoted) throw this.#unexpected(what)
+    if (!this.isAtQuoted) throw this.#unexpectedWordError(what)
     return this.word(what)
   }
 
   get isAtQuoted(): boolean {
-    return this.#words[this.#next]?.isQuoted === true
+    return this.#words[this.#nextIndex]?.isQuoted === true
   }
 
   /** Throws if there are more words. */
   end(): void {
-    if (!this.isAtEnd) throw this.#unexpected('the end of the command')
+    if (!this.isAtEnd) throw this.#unexpectedWordError('the end of the command')
   }
 
   integer(what: string): number {
@@ -338,7 +338,7 @@ export class Words {
 
   server(): ServerId {
     const text = this.word('a server')
-    if (!this.#servers.has(text)) throw this.#unknown(text)
+    if (!this.#servers.has(text)) throw this.#unknownServerError(text)
     return text
   }
 
@@ -356,34 +356,34 @@ export class Words {
   }
 
   get isAtLink(): boolean {
-    return arrow.test(this.#nextUnquoted)
+    return linkPattern.test(this.#nextUnquoted)
   }
 
   link(): Link & { readonly bothWays: boolean } {
     const text = this.word('a link such as 1→2')
-    const [, from, sign, to] = arrow.exec(text) ?? []
+    const [, from, sign, to] = linkPattern.exec(text) ?? []
     if (from === undefined || to === undefined) {
       throw new Problem('SYNTAX', `a link is written as 1→2, not "${text}"`)
     }
-    for (const id of [from, to]) if (!this.#servers.has(id)) throw this.#unknown(id)
+    for (const id of [from, to]) if (!this.#servers.has(id)) throw this.#unknownServerError(id)
     if (from === to) throw new Problem('SYNTAX', `a server cannot send to itself: ${text}`)
     return { from, to, bothWays: sign === '↔' || sign === '<->' }
   }
 
-  #unknown(id: string): Problem {
+  #unknownServerError(id: string): Problem {
     const known = [...this.#servers].join(', ')
     const hint = known === '' ? 'list the servers first' : `the servers are ${known}`
     return new Problem('SYNTAX', `there is no server ${id}: ${hint}`)
   }
 
-  #unexpected(wanted: string): Problem {
-    const word = this.#words[this.#next]
+  #unexpectedWordError(wanted: string): Problem {
+    const word = this.#words[this.#nextIndex]
     const found = word === undefined ? 'the command ends' : `there is "${word.text}"`
     return new Problem('SYNTAX', `${wanted} is expected, but ${found}`)
   }
 }
 
-function split(text: string): Word[] {
+function splitIntoWords(text: string): Word[] {
   const words: Word[] = []
   const pattern = /\s+|"((?:[^"\\]|\\.)*)"|([,=|+])|([^\s",=|+]+)|(.)/gu
   for (const [, quoted, sign, plain, stray] of text.matchAll(pattern)) {
@@ -470,7 +470,7 @@ function runLength(terms: readonly Term[], start: number, step: number): number 
  * Creates an entry for which the scenario specifies only a term. Its command contains index and
  * term, so that entries of different terms have different commands.
  */
-export function givenEntry(index: LogIndex, term: Term): Entry {
+export function placeholderEntry(index: LogIndex, term: Term): Entry {
   return entry(index, term, 'command', utf8Encode(`${index}@${term}`))
 }
 

@@ -40,9 +40,9 @@ export class ManualDisk implements Storage {
   #baseIndex: LogIndex = 0
   #snapshots: ManualSnapshots
   #pendingSave: PendingSave | null = null
-  #roomBytes: number | null = null
+  #freeBytes: number | null = null
   /** Notifies the running server that the disk's free space has changed. */
-  #changed: () => void = () => {}
+  #onSpaceChanged: () => void = () => {}
 
   constructor(tasks: Tasks, initial: Recovered, watcher: DiskWatcher) {
     this.#tasks = tasks
@@ -50,8 +50,8 @@ export class ManualDisk implements Storage {
     this.#currentTerm = initial.currentTerm
     this.#votedFor = initial.votedFor
     this.#entries = [...initial.entries]
-    this.#snapshots = this.#noSnapshots()
-    const roomBytes = (): number | null => this.#roomBytes
+    this.#snapshots = this.#createEmptySnapshots()
+    const roomBytes = (): number | null => this.#freeBytes
     this.space = {
       get isFull(): boolean {
         return roomBytes() !== null
@@ -60,7 +60,7 @@ export class ManualDisk implements Storage {
         return roomBytes() ?? 0
       },
       watch: (changed) => {
-        this.#changed = changed
+        this.#onSpaceChanged = changed
       },
       // Nothing to check: only a scenario's commands change the free space.
       recheck: () => {},
@@ -120,7 +120,7 @@ export class ManualDisk implements Storage {
    * `fails`.
    */
   finish(): void {
-    const failure = this.#failure()
+    const failure = this.#injectedFailure()
     if (this.#pendingSave === null) {
       this.#snapshots.finish(failure)
       return
@@ -158,13 +158,13 @@ export class ManualDisk implements Storage {
     this.#votedFor = null
     this.#entries = []
     this.#baseIndex = 0
-    this.#snapshots = this.#noSnapshots()
+    this.#snapshots = this.#createEmptySnapshots()
   }
 
   /** Limits the space left for the log to this number of bytes; null removes the limit. */
   fill(roomBytes: number | null): void {
-    this.#roomBytes = roomBytes
-    const changed = this.#changed
+    this.#freeBytes = roomBytes
+    const changed = this.#onSpaceChanged
     this.#tasks.add(changed)
   }
 
@@ -172,7 +172,7 @@ export class ManualDisk implements Storage {
     if (closed !== undefined) this.#tasks.add(() => closed(null))
   }
 
-  #noSnapshots(): ManualSnapshots {
+  #createEmptySnapshots(): ManualSnapshots {
     return new ManualSnapshots(this.#tasks, () => this.#publishSoon())
   }
 
@@ -185,7 +185,7 @@ export class ManualDisk implements Storage {
     })
   }
 
-  #failure(): DiskFailure | null {
+  #injectedFailure(): DiskFailure | null {
     return this.mode === 'fails' ? new DiskFailure('the disk has failed') : null
   }
 
@@ -205,7 +205,7 @@ export class ManualDisk implements Storage {
   }
 }
 
-type Publish = (error: Error | null) => void
+type PublishCallback = (error: Error | null) => void
 
 /**
  * The snapshots on a `ManualDisk`. Their chunks are written and read immediately. The server's own
@@ -213,21 +213,21 @@ type Publish = (error: Error | null) => void
  * through a save.
  */
 class ManualSnapshots extends MemorySnapshots {
-  readonly #publishing: () => void
-  #waiting: Publish | null = null
+  readonly #onReadyToPublish: () => void
+  #pendingPublish: PublishCallback | null = null
 
   /**
-   * `publishing` is called when a snapshot is ready to become durable, which {@link finish}
+   * `onReadyToPublish` is called when a snapshot is ready to become durable, which {@link finish}
    * completes.
    */
-  constructor(tasks: Tasks, publishing: () => void) {
+  constructor(tasks: Tasks, onReadyToPublish: () => void) {
     super((callback) => tasks.add(callback))
-    this.#publishing = publishing
+    this.#onReadyToPublish = onReadyToPublish
   }
 
   /** Whether a snapshot is written but not durable yet. */
   get isPublishing(): boolean {
-    return this.#waiting !== null
+    return this.#pendingPublish !== null
   }
 
   override begin(purpose: 'own' | 'received', point: SnapshotPoint): SnapshotWriter {
@@ -235,24 +235,24 @@ class ManualSnapshots extends MemorySnapshots {
     if (purpose === 'received') return writer
     const publish = writer.publish.bind(writer)
     writer.publish = (done) => {
-      this.#waiting = (error) => {
+      this.#pendingPublish = (error) => {
         if (error === null) publish(done)
         else done(error, null)
       }
-      this.#publishing()
+      this.#onReadyToPublish()
     }
     return writer
   }
 
   finish(error: Error | null): void {
-    const publish = this.#waiting
+    const publish = this.#pendingPublish
     assert(publish !== null, 'what becomes durable waited for it')
-    this.#waiting = null
+    this.#pendingPublish = null
     publish(error)
   }
 
   /** Discards a snapshot that was not durable. */
   crash(): void {
-    this.#waiting = null
+    this.#pendingPublish = null
   }
 }

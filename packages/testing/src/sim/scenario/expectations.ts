@@ -18,19 +18,19 @@ export function whatIsWrong<M extends Carried>(
   const server = (id: ServerId): PlayServer => cluster.server(id)
   switch (expectation.kind) {
     case 'leader':
-      return differs('the leader', leaderOf(running.map(server)), expectation.id ?? 'none')
+      return mismatch('the leader', latestLeader(running.map(server)), expectation.id ?? 'none')
     case 'role':
-      return firstWrong(expectation.at, (id) => differs(id, server(id).roleName, expectation.role))
+      return firstWrong(expectation.at, (id) => mismatch(id, server(id).roleName, expectation.role))
     case 'field': {
       const { field, value, at } = expectation
       return firstWrong(at ?? running, (id) =>
-        differs(`${field} of ${id}`, server(id).field(field) ?? 'none', value),
+        mismatch(`${field} of ${id}`, server(id).field(field) ?? 'none', value),
       )
     }
     case 'log':
       return firstWrong(expectation.at ?? running, (id) => {
         const found = formatLog(server(id).outline(expectation.isSaved))
-        return differs(`the log of ${id}`, found, formatLog(expectation))
+        return mismatch(`the log of ${id}`, found, formatLog(expectation))
       })
     case 'logsEqual':
       return logsEqual((expectation.at ?? running).map(server))
@@ -46,7 +46,7 @@ export function whatIsWrong<M extends Carried>(
     }
     case 'electable': {
       const found = cluster.electable().join(' ') || 'none'
-      return differs('the list of electable servers', found, expectation.ids.join(' ') || 'none')
+      return mismatch('the list of electable servers', found, expectation.ids.join(' ') || 'none')
     }
     case 'breach':
       return cluster.expectBreach(expectation.invariant)
@@ -71,16 +71,16 @@ export function whatIsWrongInRaft(
       const { at, of, field, value } = expectation
       const { role } = cluster.server(at).running.state
       const found = role.kind === 'leader' ? role.peers.get(of)?.[field] : undefined
-      return differs(`${field} of ${of} at ${at}`, found ?? 'none', value)
+      return mismatch(`${field} of ${of} at ${at}`, found ?? 'none', value)
     }
     case 'voters':
       return firstWrong(expectation.at ?? cluster.running, (id) =>
-        differs(`the voters of ${id}`, votersText(configurationOf(id)), votersText(expectation)),
+        mismatch(`the voters of ${id}`, votersText(configurationOf(id)), votersText(expectation)),
       )
     case 'learners':
       return firstWrong(expectation.at ?? cluster.running, (id) => {
-        const found = group(configurationOf(id).learners)
-        return differs(`the learners of ${id}`, found, group(expectation.learners))
+        const found = formatIds(configurationOf(id).learners)
+        return mismatch(`the learners of ${id}`, found, formatIds(expectation.learners))
       })
     default:
       return broken(`every protocol checks ${expectation.kind}`)
@@ -88,10 +88,10 @@ export function whatIsWrongInRaft(
 }
 
 function votersText({ voters, votersOld }: Pick<Configuration, 'voters' | 'votersOld'>): string {
-  return votersOld === null ? group(voters) : `${group(voters)} | ${group(votersOld)}`
+  return votersOld === null ? formatIds(voters) : `${formatIds(voters)} | ${formatIds(votersOld)}`
 }
 
-function group(ids: readonly ServerId[]): string {
+function formatIds(ids: readonly ServerId[]): string {
   return [...ids].sort().join(' ') || 'none'
 }
 
@@ -106,12 +106,12 @@ function firstWrong(
   return null
 }
 
-function differs(what: string, found: number | string, value: number | string): string | null {
+function mismatch(what: string, found: number | string, value: number | string): string | null {
   return found === value ? null : `${what} is ${found}, not ${value}`
 }
 
 /** The leader of the highest term that has a leader. */
-function leaderOf(servers: readonly PlayServer[]): ServerId | 'none' {
+function latestLeader(servers: readonly PlayServer[]): ServerId | 'none' {
   const leaders = servers.filter(({ roleName }) => roleName === 'leader')
   const latest = Math.max(...leaders.map((server) => Number(server.field('term'))))
   return leaders.find((server) => server.field('term') === latest)?.id ?? 'none'

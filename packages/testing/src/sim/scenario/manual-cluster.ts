@@ -110,7 +110,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
   readonly breaches: Breach[] = []
   protected readonly tasks: Tasks = new Tasks()
   protected readonly servers: Map<ServerId, S> = new Map()
-  readonly #expected = new Set<string>()
+  readonly #expectedViolations = new Set<string>()
   readonly #seed: string
   #startCount = 0
   /** True while several commands run as one turn. */
@@ -183,7 +183,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
 
   /** Marks a violation as expected. Returns null if it has happened, otherwise what is wrong. */
   expectBreach(invariant: string): string | null {
-    this.#expected.add(invariant)
+    this.#expectedViolations.add(invariant)
     const isBroken = this.breaches.some((breach) => breach.invariant === invariant)
     return isBroken ? null : `${invariant} is not violated`
   }
@@ -195,7 +195,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
 
   /** Checks the run as a whole after the last command. Returns the problem, or null. */
   end(): Problem | null {
-    const surprise = this.breaches.find(({ invariant }) => !this.#expected.has(invariant))
+    const surprise = this.breaches.find(({ invariant }) => !this.#expectedViolations.has(invariant))
     if (surprise === undefined) return null
     return new Problem('INVARIANT', `${surprise.invariant}: ${surprise.detail}`)
   }
@@ -236,14 +236,14 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
   timeout(id: ServerId): void {
     const { nextDeadline, roleName } = this.server(id)
     if (roleName === 'leader') throw impossible(`${id} is the leader, and has no election timeout`)
-    this.ringAt(id, nextDeadline)
+    this.fireTimerAt(id, nextDeadline)
   }
 
   /** Moves time to the leader's next heartbeat. */
   heartbeat(id: ServerId): void {
     const { nextDeadline, roleName } = this.server(id)
     if (roleName !== 'leader') throw impossible(`${id} is not the leader`)
-    this.ringAt(id, nextDeadline)
+    this.fireTimerAt(id, nextDeadline)
   }
 
   /** Lets time pass for these servers. Their alarms go off in the order of their remaining time. */
@@ -306,7 +306,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
     this.turn(() => this.server(id).start(random))
   }
 
-  protected ringAt(id: ServerId, time: Milliseconds): void {
+  protected fireTimerAt(id: ServerId, time: Milliseconds): void {
     this.setClock(id, Math.max(time, this.server(id).clock.now()))
     this.wake(id)
   }
@@ -329,17 +329,17 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
 const tasksMax = 1_000_000
 
 export class Tasks {
-  #waiting: (() => void)[] = []
+  #pendingTasks: (() => void)[] = []
 
   add(task: () => void): void {
-    this.#waiting.push(task)
+    this.#pendingTasks.push(task)
   }
 
   /** Runs all tasks, including those added meanwhile, and calls `after` after each one. */
   run(after: () => void): void {
-    for (let done = 0; this.#waiting.length > 0; done++) {
+    for (let done = 0; this.#pendingTasks.length > 0; done++) {
       assert(done < tasksMax, `a turn ends within ${tasksMax} tasks`)
-      const task = this.#waiting.shift() as () => void
+      const task = this.#pendingTasks.shift() as () => void
       task()
       after()
     }

@@ -4,7 +4,7 @@
  * only looks at a message's sender, receiver and kind.
  */
 import type { Message, ServerId } from 'kontiki/internal/raft'
-import { isEverything, isOn, type Links, type MessageSort, type Selector } from './commands.ts'
+import { isOn, type Links, type MessageSort, type Selector, selectsAll } from './commands.ts'
 import { impossible } from './scenario.ts'
 import type { Transcript } from './transcript.ts'
 
@@ -47,8 +47,8 @@ export class ManualNetwork<M extends Carried = Message> {
   #datagrams: Datagram<M>[] = []
   #delivered: Datagram<M>[] = []
   #rounds = 0
-  readonly #cut = new Set<string>()
-  readonly #held = new Set<string>()
+  readonly #cutLinks = new Set<string>()
+  readonly #heldLinks = new Set<string>()
 
   constructor(
     ids: readonly ServerId[],
@@ -104,7 +104,7 @@ export class ManualNetwork<M extends Carried = Message> {
   /** As {@link deliver}, but returns each message before it delivers it. */
   *oneByOne(which: Selector, rounds: number): Generator<Datagram<M>, void> {
     for (let round = 0; round < rounds; round++) {
-      const due = this.#due(which, round === 0)
+      const due = this.#deliverable(which, round === 0)
       if (due.length === 0) return
       if (round === roundsMax) throw impossible(`the network is not quiet after ${round} rounds`)
       this.#rounds += 1
@@ -128,7 +128,7 @@ export class ManualNetwork<M extends Carried = Message> {
   }
 
   drop(which: Selector): void {
-    for (const datagram of this.#select(which)) {
+    for (const datagram of this.#requireMatching(which)) {
       this.remove(datagram)
       this.#transcript.message(datagram.message, 'lost')
     }
@@ -139,7 +139,7 @@ export class ManualNetwork<M extends Carried = Message> {
    * command delivers it by that name.
    */
   repeat(which: Selector, name: string | null): void {
-    for (const datagram of this.#select(which)) {
+    for (const datagram of this.#requireMatching(which)) {
       this.#datagrams.push({ ...datagram, name, isHeld: name !== null })
       const remark = name === null ? 'repeated' : `repeated as "${name}"`
       this.#transcript.message(datagram.message, remark)
@@ -147,7 +147,7 @@ export class ManualNetwork<M extends Carried = Message> {
   }
 
   hold(which: Selector, name: string | null): void {
-    for (const datagram of this.#select(which)) {
+    for (const datagram of this.#requireMatching(which)) {
       const held = { ...datagram, name: name ?? datagram.name, isHeld: true }
       this.#datagrams = this.#datagrams.map((other) => (other === datagram ? held : other))
       this.#transcript.message(datagram.message, name === null ? 'held' : `held as "${name}"`)
@@ -159,8 +159,8 @@ export class ManualNetwork<M extends Carried = Message> {
    * their names.
    */
   release(which: Selector): void {
-    if (which.name !== null) this.#select(which)
-    else for (const link of this.#keysOn(which.links)) this.#held.delete(link)
+    if (which.name !== null) this.#requireMatching(which)
+    else for (const link of this.#linkKeysOf(which.links)) this.#heldLinks.delete(link)
     this.#datagrams = this.#datagrams.map((datagram) =>
       this.#isSelected(which, datagram) ? { ...datagram, isHeld: false } : datagram,
     )
@@ -168,7 +168,7 @@ export class ManualNetwork<M extends Carried = Message> {
 
   /** Whether the message or its link is held, so that only its position or name selects it. */
   isHeld(datagram: Datagram<M>): boolean {
-    return datagram.isHeld || this.#held.has(key(datagram.from, datagram.to))
+    return datagram.isHeld || this.#heldLinks.has(linkKey(datagram.from, datagram.to))
   }
 
   /** Returns the selected messages, oldest first. Position or name select even held messages. */
@@ -182,9 +182,9 @@ export class ManualNetwork<M extends Carried = Message> {
   }
 
   /** As {@link matching}, but throws if there are none, unless all messages are selected. */
-  #select(which: Selector): readonly Datagram<M>[] {
+  #requireMatching(which: Selector): readonly Datagram<M>[] {
     const selected = this.matching(which)
-    if (selected.length > 0 || isEverything(which)) return selected
+    if (selected.length > 0 || selectsAll(which)) return selected
     if (which.name !== null) throw impossible(`no message named "${which.name}" is in flight`)
     throw impossible('no such message is in flight, or it is held')
   }
@@ -195,10 +195,10 @@ export class ManualNetwork<M extends Carried = Message> {
     return isOn(links, from, to) && this.isOfSort(sort, message.kind)
   }
 
-  #due(which: Selector, isFirst: boolean): readonly Datagram<M>[] {
-    const selected = isFirst ? this.#select(which) : this.matching(which)
+  #deliverable(which: Selector, isFirst: boolean): readonly Datagram<M>[] {
+    const selected = isFirst ? this.#requireMatching(which) : this.matching(which)
     const due = selected.filter(({ from, to }) => !this.isCut(from, to))
-    if (isFirst && selected.length > 0 && due.length === 0 && !isEverything(which)) {
+    if (isFirst && selected.length > 0 && due.length === 0 && !selectsAll(which)) {
       throw impossible('these messages are on a link that is cut')
     }
     return due
@@ -207,19 +207,19 @@ export class ManualNetwork<M extends Carried = Message> {
   // Links.
 
   holdLinks(links: Links): void {
-    for (const link of this.#keysOn(links)) this.#held.add(link)
+    for (const link of this.#linkKeysOf(links)) this.#heldLinks.add(link)
   }
 
   isCut(from: ServerId, to: ServerId): boolean {
-    return this.#cut.has(key(from, to))
+    return this.#cutLinks.has(linkKey(from, to))
   }
 
   cut(links: Links): void {
-    for (const link of this.#keysOn(links)) this.#cut.add(link)
+    for (const link of this.#linkKeysOf(links)) this.#cutLinks.add(link)
   }
 
   heal(links: Links): void {
-    for (const link of this.#keysOn(links)) this.#cut.delete(link)
+    for (const link of this.#linkKeysOf(links)) this.#cutLinks.delete(link)
   }
 
   /**
@@ -227,19 +227,20 @@ export class ManualNetwork<M extends Carried = Message> {
    */
   partition(groups: readonly (readonly ServerId[])[]): void {
     const groupOf = (id: ServerId): number => groups.findIndex((group) => group.includes(id))
-    this.#cut.clear()
+    this.#cutLinks.clear()
     for (const from of this.#ids) {
-      for (const to of this.#ids) if (groupOf(from) !== groupOf(to)) this.#cut.add(key(from, to))
+      for (const to of this.#ids)
+        if (groupOf(from) !== groupOf(to)) this.#cutLinks.add(linkKey(from, to))
     }
   }
 
-  #keysOn(links: Links): string[] {
+  #linkKeysOf(links: Links): string[] {
     return this.#ids.flatMap((from) =>
-      this.#ids.filter((to) => from !== to && isOn(links, from, to)).map((to) => key(from, to)),
+      this.#ids.filter((to) => from !== to && isOn(links, from, to)).map((to) => linkKey(from, to)),
     )
   }
 }
 
-function key(from: ServerId, to: ServerId): string {
+function linkKey(from: ServerId, to: ServerId): string {
   return `${from}→${to}`
 }

@@ -24,10 +24,10 @@ import {
   type Expectation,
   type ExpectedField,
   type ExpectedRole,
-  givenEntry,
   type Links,
   type MessageSort,
   parseTerms,
+  placeholderEntry,
   type Selector,
   type Sight,
   untilQuiet,
@@ -39,13 +39,13 @@ import { Problem } from './scenario.ts'
 /** Largest number of commands in one `propose`. */
 const proposalsMax = 10_000
 
-type Parse = (words: Words, text: string) => Command
+type CommandParser = (words: Words, text: string) => Command
 
 /** Parses one command. `servers` has the server names declared so far. */
 export function parseCommand(text: string, servers: ReadonlySet<ServerId>): Command {
   const words = new Words(text, servers)
   const verb = words.word('a command')
-  const parse = verbs.get(verb)
+  const parse = parsersByVerb.get(verb)
   if (parse === undefined) throw new Problem('SYNTAX', `there is no command "${verb}"`)
   if (verb !== 'servers' && verb !== 'seed' && servers.size === 0) {
     throw new Problem('SYNTAX', `list the servers before "${verb}"`)
@@ -55,11 +55,11 @@ export function parseCommand(text: string, servers: ReadonlySet<ServerId>): Comm
   return command
 }
 
-const verbs: ReadonlyMap<string, Parse> = new Map<string, Parse>([
+const parsersByVerb: ReadonlyMap<string, CommandParser> = new Map<string, CommandParser>([
   ['servers', parseServers],
-  ['log', (words) => ({ kind: 'log', ids: idsOf(words), terms: parseTerms(words) })],
-  ['term', (words) => ({ kind: 'term', ids: idsOf(words), term: words.integer('a term') })],
-  ['vote', (words) => ({ kind: 'vote', ids: idsOf(words), candidateId: words.server() })],
+  ['log', (words) => ({ kind: 'log', ids: parseIds(words), terms: parseTerms(words) })],
+  ['term', (words) => ({ kind: 'term', ids: parseIds(words), term: words.integer('a term') })],
+  ['vote', (words) => ({ kind: 'vote', ids: parseIds(words), candidateId: words.server() })],
   ['joining', (words) => ({ kind: 'joining', ids: words.servers() })],
   ['foreign', (words) => ({ kind: 'foreign', ids: words.servers() })],
   ['options', parseOptions],
@@ -110,7 +110,7 @@ const verbs: ReadonlyMap<string, Parse> = new Map<string, Parse>([
 ])
 
 /** Parses `1 2 =`. */
-function idsOf(words: Words): readonly ServerId[] {
+function parseIds(words: Words): readonly ServerId[] {
   const ids = words.servers()
   words.require('=')
   return ids
@@ -139,12 +139,12 @@ function parseOptions(words: Words): Command {
       throw new Problem('SYNTAX', `there is no numeric option "${name}"`)
     }
     words.require('=')
-    options.set(name, name === 'preVote' ? isOn(words) : words.integer(name))
+    options.set(name, name === 'preVote' ? parseOnOff(words) : words.integer(name))
   } while (!words.isAtEnd)
   return { kind: 'options', options }
 }
 
-function isOn(words: Words): boolean {
+function parseOnOff(words: Words): boolean {
   if (words.take('on')) return true
   words.require('off')
   return false
@@ -284,7 +284,7 @@ function parseDisk(words: Words): Command {
     return { kind: 'diskSpace', ids, roomBytes: null }
   }
   if (words.take('full')) {
-    const roomBytes = words.take('but') ? roomOf(words) : 0
+    const roomBytes = words.take('but') ? parseFreeBytes(words) : 0
     return { kind: 'diskSpace', ids, roomBytes }
   }
   const mode = diskModes.find((known) => words.take(known))
@@ -294,17 +294,17 @@ function parseDisk(words: Words): Command {
 }
 
 /** Parses `for 2000 bytes`. */
-function roomOf(words: Words): number {
+function parseFreeBytes(words: Words): number {
   words.require('for')
   const bytes = words.integer('a number of bytes')
   words.require('bytes')
   return bytes
 }
 
-const sights: readonly Sight[] = ['state', 'log', 'disk', 'peers', 'timers', 'messages']
+const showTargets: readonly Sight[] = ['state', 'log', 'disk', 'peers', 'timers', 'messages']
 
 function parseShow(words: Words): Command {
-  const sight = sights.find((known) => words.take(known)) ?? 'state'
+  const sight = showTargets.find((known) => words.take(known)) ?? 'state'
   if (sight === 'messages' && isAtLinks(words)) {
     throw new Problem('SYNTAX', 'show messages has no arguments: it shows all messages')
   }
@@ -314,7 +314,7 @@ function parseShow(words: Words): Command {
 // Expectations; expectations.ts checks them.
 
 const roles: readonly ExpectedRole[] = ['follower', 'candidate', 'down', 'suspended']
-const bounds = ['most', 'least'] as const
+const boundWords = ['most', 'least'] as const
 
 function parseExpectation(words: Words): Expectation {
   if (words.take('quiet')) return { kind: 'quiet' }
@@ -337,13 +337,13 @@ function parseExpectation(words: Words): Expectation {
   if (role !== undefined) return { kind: 'role', role, at: words.servers() }
   if (words.take('logs')) {
     words.require('equal')
-    return { kind: 'logsEqual', at: servers(words) }
+    return { kind: 'logsEqual', at: parseAtServers(words) }
   }
   return parseCount(words) ?? parseField(words)
 }
 
 /** Parses `at 1 2`. Without it, returns null, which stands for every running server. */
-function servers(words: Words): readonly ServerId[] | null {
+function parseAtServers(words: Words): readonly ServerId[] | null {
   return words.take('at') ? words.servers() : null
 }
 
@@ -354,7 +354,7 @@ function parseCount(words: Words): Expectation | null {
     bound = 'exactly'
   } else {
     if (!words.take('at')) return null
-    const extreme = bounds.find((known) => words.take(known))
+    const extreme = boundWords.find((known) => words.take(known))
     if (extreme === undefined)
       throw new Problem('SYNTAX', '"at" must be followed by "most" or "least"')
     bound = `at ${extreme}`
@@ -376,15 +376,15 @@ function parseField(words: Words): Expectation {
     case 'log':
       return parseLog(words, isSaved)
     case 'term':
-      return field(isSaved ? 'savedTerm' : 'term', words.integer('a term'), words)
+      return fieldExpectation(isSaved ? 'savedTerm' : 'term', words.integer('a term'), words)
     case 'vote':
-      return field(isSaved ? 'savedVote' : 'vote', serverOrNone(words), words)
+      return fieldExpectation(isSaved ? 'savedVote' : 'vote', serverOrNone(words), words)
     case 'snapshot':
-      return field(isSaved ? 'savedSnapshot' : 'snapshot', indexOrNone(words), words)
+      return fieldExpectation(isSaved ? 'savedSnapshot' : 'snapshot', indexOrNone(words), words)
     case 'leaderId':
-      return field('leaderId', serverOrNone(words), words)
+      return fieldExpectation('leaderId', serverOrNone(words), words)
     case 'commitIndex':
-      return field('commitIndex', words.integer('an index'), words)
+      return fieldExpectation('commitIndex', words.integer('an index'), words)
     case 'matchIndex':
     case 'nextIndex': {
       const value = words.integer('an index')
@@ -402,7 +402,7 @@ function parseField(words: Words): Expectation {
 function parseLog(words: Words, isSaved: boolean): Expectation {
   const terms = parseTerms(words)
   const after = words.take('after') ? words.integer('an index') : 0
-  return { kind: 'log', isSaved, terms, after, at: servers(words) }
+  return { kind: 'log', isSaved, terms, after, at: parseAtServers(words) }
 }
 
 function indexOrNone(words: Words): number | string {
@@ -413,8 +413,8 @@ function serverOrNone(words: Words): string {
   return words.take('none') ? 'none' : words.server()
 }
 
-function field(name: ExpectedField, value: number | string, words: Words): Expectation {
-  return { kind: 'field', field: name, value, at: servers(words) }
+function fieldExpectation(name: ExpectedField, value: number | string, words: Words): Expectation {
+  return { kind: 'field', field: name, value, at: parseAtServers(words) }
 }
 
 // Membership changes, leadership transfers and expected configurations.
@@ -458,12 +458,12 @@ function isForced(words: Words): boolean {
 function parseVoters(words: Words): Expectation {
   const voters = words.servers()
   const votersOld = words.take('|') ? words.servers() : null
-  return { kind: 'voters', voters, votersOld, at: servers(words) }
+  return { kind: 'voters', voters, votersOld, at: parseAtServers(words) }
 }
 
 /** Parses `learners 4 5`. `no learners` expects none. */
 function parseLearners(words: Words, learners: readonly ServerId[]): Expectation {
-  return { kind: 'learners', learners, at: servers(words) }
+  return { kind: 'learners', learners, at: parseAtServers(words) }
 }
 
 // Messages for `forge`, in the notation of the transcript. They are messages that a correct server
@@ -477,13 +477,13 @@ const requestIdByDefault = 1
  */
 function parseMessage(from: ServerId, to: ServerId, text: string): Message {
   const [kind = ''] = text.split(/\s/u, 1)
-  const fields = new Fields(text.slice(kind.length))
-  const message = messageOf(kind, from, to, fields)
+  const fields = new MessageFields(text.slice(kind.length))
+  const message = buildMessage(kind, from, to, fields)
   fields.end()
   return message
 }
 
-function messageOf(kind: string, from: ServerId, to: ServerId, fields: Fields): Message {
+function buildMessage(kind: string, from: ServerId, to: ServerId, fields: MessageFields): Message {
   const term = fields.number('term')
   const requestId = fields.numberOr('requestId', requestIdByDefault)
   // The factories of responses expect the request, which went in the opposite direction.
@@ -521,7 +521,7 @@ function messageOf(kind: string, from: ServerId, to: ServerId, fields: Fields): 
 }
 
 /** The fields of a message, in any order. Each field is removed when it is read. */
-class Fields {
+class MessageFields {
   #text: string
 
   constructor(text: string) {
@@ -560,7 +560,7 @@ class Fields {
     if (rest !== '') throw new Problem('SYNTAX', `"${rest}" is not a list of entries`)
     return [...list.matchAll(pattern)].map(([, index, term, noop, command]) => {
       if (noop !== undefined) return entry(Number(index), Number(term), 'noop', utf8Encode(''))
-      if (command === undefined) return givenEntry(Number(index), Number(term))
+      if (command === undefined) return placeholderEntry(Number(index), Number(term))
       return entry(Number(index), Number(term), 'command', utf8Encode(command))
     })
   }
@@ -590,7 +590,7 @@ class Fields {
 // Selectors of messages and links: `1→2`, `1↔2`, `to 3`, `from 1`, `responses from 2 to 1`,
 // `1→2 #2`, `1→2 last`, or a name that a message got with `as`.
 
-const sorts: ReadonlyMap<string, MessageSort> = new Map([
+const messageSortsByWord: ReadonlyMap<string, MessageSort> = new Map([
   ['message', 'message'],
   ['messages', 'message'],
   ['request', 'request'],
@@ -612,12 +612,12 @@ const sorts: ReadonlyMap<string, MessageSort> = new Map([
 
 function parseSelector(words: Words): Selector {
   if (words.isAtEnd) return anyMessage
-  const sort = parseSort(words)
+  const sort = parseMessageSort(words)
   if (sort === null && !isAtLinks(words)) {
     return { links: anyLink, sort: 'message', place: null, name: parseName(words) }
   }
   const links = isAtLinks(words) ? parseLinks(words) : anyLink
-  return { links, sort: sort ?? 'message', place: parsePlace(words), name: null }
+  return { links, sort: sort ?? 'message', place: parsePosition(words), name: null }
 }
 
 /** Parses `1→2`, `1↔2`, `from 1`, `to 2`, `from 1 to 2`. */
@@ -635,12 +635,12 @@ function isAtLinks(words: Words): boolean {
   return words.isAtLink || words.isAt('from') || words.isAt('to')
 }
 
-function parseSort(words: Words): MessageSort | null {
-  for (const [word, sort] of sorts) if (words.take(word)) return sort
+function parseMessageSort(words: Words): MessageSort | null {
+  for (const [word, sort] of messageSortsByWord) if (words.take(word)) return sort
   return null
 }
 
-function parsePlace(words: Words): number | 'last' | null {
+function parsePosition(words: Words): number | 'last' | null {
   if (words.take('last')) return 'last'
   const place = words.takeMatch(/^#([1-9]\d*)$/)
   return place === null ? null : Number(place)

@@ -8,7 +8,7 @@ import type { Recovered } from 'kontiki/internal/ports'
 import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
 import type { Breach } from '../checkers/index.ts'
 import { ScenarioCluster } from './cluster.ts'
-import { type Command, givenEntry, type SetupCommand } from './commands.ts'
+import { type Command, placeholderEntry, type SetupCommand } from './commands.ts'
 import type { ManualCluster, PlayServer } from './manual-cluster.ts'
 import {
   impossible,
@@ -49,14 +49,14 @@ export function runScenario(
   for (const protocol of scenario.protocols) {
     const outputs: string[][] = []
     played.set(protocol, outputs)
-    failure ??= runIn(protocol, scenario, observe, outputs)
+    failure ??= runUnderProtocol(protocol, scenario, observe, outputs)
   }
   const text = rewrite(scenario, played)
   return { text, isAsRecorded: text === scenario.text, failure }
 }
 
 /** Adds the output of each paragraph to `outputs`. Returns the error, or null. */
-function runIn(
+function runUnderProtocol(
   protocol: Protocol,
   { file, blocks }: Scenario,
   observe: Observe,
@@ -114,13 +114,13 @@ function asScenarioError(error: unknown, file: string, line: number): ScenarioEr
  * command, which starts the servers.
  */
 export class CommandRunner {
-  readonly #begin: () => RunnableCluster
+  readonly #createCluster: () => RunnableCluster
   readonly #setup: SetupCommand[] = []
   #cluster: RunnableCluster | null = null
 
   /** `observe` creates the checkers for Raft servers. Other protocols bring their own. */
   constructor(observe: Observe, protocol: Protocol = 'raft') {
-    this.#begin =
+    this.#createCluster =
       protocol === 'raft'
         ? () => new ScenarioCluster(setupOf(this.#setup, observe))
         : () => createOtherCluster(protocol, this.#setup)
@@ -166,7 +166,7 @@ export class CommandRunner {
   }
 
   #startedCluster(): RunnableCluster {
-    this.#cluster ??= this.#begin()
+    this.#cluster ??= this.#createCluster()
     return this.#cluster
   }
 }
@@ -216,7 +216,7 @@ export function setupOf(commands: readonly SetupCommand[], observe: Observe): Cl
     const votedFor = all('vote').findLast(isFor)?.candidateId ?? null
     if (currentTerm < lastTerm) throw impossible(`${id} has an entry of a later term than its own`)
     if (votedFor !== null && currentTerm === 0) throw impossible(`${id} has a vote but no term`)
-    return { currentTerm, votedFor, entries: terms.map((term, i) => givenEntry(i + 1, term)) }
+    return { currentTerm, votedFor, entries: terms.map((term, i) => placeholderEntry(i + 1, term)) }
   }
   return {
     ids,

@@ -19,7 +19,7 @@ export interface Step {
 }
 
 /** The recorded output of a paragraph for each protocol. */
-type Outputs = ReadonlyMap<Protocol, readonly string[]>
+type OutputsByProtocol = ReadonlyMap<Protocol, readonly string[]>
 
 /** A paragraph: commands up to a `----`, and the output recorded below it. */
 export interface Block {
@@ -27,7 +27,7 @@ export interface Block {
   /** Comments, commands and blank lines, as written in the file. */
   readonly source: readonly string[]
   /** Null if the file ends without `----`. */
-  readonly expected: Outputs | null
+  readonly expected: OutputsByProtocol | null
 }
 
 export interface Scenario {
@@ -90,7 +90,7 @@ function parseOutputs(
   file: string,
   firstLine: number,
   protocols: readonly Protocol[],
-): Outputs {
+): OutputsByProtocol {
   const outputs = new Map<Protocol, string[]>()
   let output: string[] = []
   for (const [i, line] of lines.entries()) {
@@ -140,7 +140,7 @@ function parseLine(written: string, file: string, line: number, known: Declarati
       const [, word = null, phrases = turn] = /^\s*on\s+(\w+)\s+(.*)$/su.exec(turn) ?? []
       const commands = splitOutsideQuotes(phrases, ' and ').map((phrase) => {
         const command = parseCommand(phrase, known.servers)
-        if (command.kind === 'servers') nameServers(command.ids, known.servers)
+        if (command.kind === 'servers') declareServers(command.ids, known.servers)
         return command
       })
       return { line, commands, only: word === null ? null : protocolOf(word, known) }
@@ -173,7 +173,7 @@ function protocolOf(word: string, { protocols }: Declarations): Protocol {
   throw new Problem('SYNTAX', `this scenario runs on ${protocols.join(' and ')}, not on "${word}"`)
 }
 
-function nameServers(ids: readonly ServerId[], servers: Set<ServerId>): void {
+function declareServers(ids: readonly ServerId[], servers: Set<ServerId>): void {
   if (servers.size > 0) throw new Problem('SYNTAX', 'the servers can be listed only once')
   for (const id of ids) servers.add(id)
 }

@@ -26,7 +26,7 @@ import {
 } from 'kontiki/internal/raft'
 import { RaftDriver, type SnapshotParts, snapshotOptions } from 'kontiki/internal/replica'
 import { encodeMessage } from 'kontiki/internal/wire'
-import { asListingOne } from '../network/wire-format.ts'
+import { asCourseMessage } from '../network/wire-format.ts'
 import { type ExpectedField, membershipOf, type Sight, type WantedChange } from './commands.ts'
 import { DiskFailure, ManualDisk } from './disk.ts'
 import type { LogOutline, PlayServer, Tasks } from './manual-cluster.ts'
@@ -72,13 +72,13 @@ export class ScenarioServer implements PlayServer {
   readonly #environment: ServerEnvironment
   #server: RaftDriver | null = null
   readonly #proposals: string[] = []
-  readonly #reads: string[] = []
-  #changes = 0
-  #transfers = 0
+  readonly #readNames: string[] = []
+  #nextChangeId = 0
+  #nextTransferId = 0
   /** The state machine of the running server. */
   #machine = new ScenarioMachine()
   /** Entries applied since the last {@link reportApplied}. */
-  #applied: Entry[] = []
+  #unreportedEntries: Entry[] = []
   readonly #snapshotReporter = new SnapshotReporter()
 
   constructor(
@@ -184,7 +184,7 @@ export class ScenarioServer implements PlayServer {
     const { configuration, options } = this.#environment
     // A server that stopped by itself may have left a save in progress; it is lost too.
     this.disk.crash(0)
-    const raft = new WatchedRaft({
+    const raft = new DelayTrackingRaft({
       id: this.id,
       configuration,
       options,
@@ -193,7 +193,7 @@ export class ScenarioServer implements PlayServer {
       recovered: this.disk.recover(),
     })
     this.#machine = new ScenarioMachine()
-    this.#server = this.#driverOf(raft)
+    this.#server = this.#createDriver(raft)
     this.#observer.restarted(this.id, this.disk.recover())
     this.#server.start()
     this.#snapshotReporter.begin(this.#server.state)
@@ -206,7 +206,7 @@ export class ScenarioServer implements PlayServer {
     if (keeping > this.disk.pending) {
       throw impossible(`${this.id} has ${this.disk.pending} saves in progress, not ${keeping}`)
     }
-    const known = describeDurable(toBeDurable(server.state))
+    const known = describeDurable(stateToPersist(server.state))
     server.close()
     this.#server = null
     this.disk.crash(keeping)
@@ -220,12 +220,12 @@ export class ScenarioServer implements PlayServer {
   }
 
   read(name: string, consistency: ReadConsistency): void {
-    this.running.read(this.#reads.length, consistency)
-    this.#reads.push(name)
+    this.running.read(this.#readNames.length, consistency)
+    this.#readNames.push(name)
   }
 
   transfer(to: ServerId | null): void {
-    this.running.transfer(this.#transfers++, to)
+    this.running.transfer(this.#nextTransferId++, to)
   }
 
   change(wanted: WantedChange, force: boolean): void {
@@ -233,7 +233,7 @@ export class ScenarioServer implements PlayServer {
     const { voters, learners } = membershipOf(wanted, configuration)
     const members = [...voters, ...learners]
     const kept = [...configuration.addresses].filter(([id]) => members.includes(id))
-    const changeId = this.#changes++
+    const changeId = this.#nextChangeId++
     this.running.changeMembership({ changeId, voters, learners, addresses: new Map(kept), force })
   }
 
@@ -255,15 +255,16 @@ export class ScenarioServer implements PlayServer {
     const { transcript } = this.#environment
     const restored = this.#snapshotReporter.takeRestored()
     if (restored !== null) transcript.say(this.id, restored)
-    const applied = this.#applied
-    this.#applied = []
+    const applied = this.#unreportedEntries
+    this.#unreportedEntries = []
     if (applied.length > 0) transcript.say(this.id, `commits ${describeEntries(applied)}`)
     const { state } = this
     if (state === null) return
-    for (const what of this.#snapshotReporter.takeOwn(state)) transcript.say(this.id, what)
+    for (const what of this.#snapshotReporter.takeCompactionLines(state))
+      transcript.say(this.id, what)
   }
 
-  #driverOf(raft: WatchedRaft): RaftDriver {
+  #createDriver(raft: DelayTrackingRaft): RaftDriver {
     const { transcript, send } = this.#environment
     const waited = new WeakSet<Uint8Array>()
     return new RaftDriver({
@@ -273,18 +274,18 @@ export class ScenarioServer implements PlayServer {
       transport: { send: (to, bytes) => send(to, bytes, waited.has(bytes)) },
       encode: (message) => {
         this.#observer.sent(message)
-        const bytes = encodeMessage(this.isForeign ? asListingOne(message) : message)
+        const bytes = encodeMessage(this.isForeign ? asCourseMessage(message) : message)
         if (raft.hasWaited(message)) waited.add(bytes)
         return bytes
       },
       apply: (entry) => {
         this.#machine.apply(entry)
         this.#observer.applied(this.id, entry, this.#machine.digest)
-        this.#applied.push(entry)
+        this.#unreportedEntries.push(entry)
       },
       snapshots: this.isForeign ? null : this.#snapshotParts(),
-      answer: (answer) => this.#answer(answer),
-      notice: (notice) => this.#notice(notice),
+      answer: (answer) => this.#reportAnswer(answer),
+      notice: (notice) => this.#reportNotice(notice),
       fatal: (error) => {
         transcript.say(this.id, `stops: ${error.message}`)
         if (!(error instanceof DiskFailure)) this.#environment.broken(error)
@@ -303,7 +304,7 @@ export class ScenarioServer implements PlayServer {
     return { source, store: this.disk.snapshots, options: manualSnapshotOptions }
   }
 
-  #answer(answer: Answer): void {
+  #reportAnswer(answer: Answer): void {
     if (answer.kind === 'accepted' || answer.kind === 'changeAccepted') return
     if (answer.kind === 'changeRefused') {
       this.#writeLine(`refuses the change: ${[answer.refusal, ...answer.servers].join(' ')}`)
@@ -318,14 +319,14 @@ export class ScenarioServer implements PlayServer {
       return
     }
     if (answer.kind === 'readGranted') {
-      const name = this.#reads[answer.readId]
+      const name = this.#readNames[answer.readId]
       assert(name !== undefined, 'what may be read was asked for')
       this.#writeLine(`can answer read "${name}" at ${answer.index}`)
       return
     }
     const what =
       answer.kind === 'readRefused'
-        ? `refuses read "${this.#reads[answer.readId]}"`
+        ? `refuses read "${this.#readNames[answer.readId]}"`
         : `refuses ${describeText(this.#proposals[answer.proposalId] as string)}`
     const leader = answer.leaderId === null ? 'leader unknown' : `${answer.leaderId} leads`
     this.#writeLine(`${what}: ${answer.refusal}, ${leader}`)
@@ -335,7 +336,7 @@ export class ScenarioServer implements PlayServer {
     this.#environment.transcript.say(this.id, what)
   }
 
-  #notice(notice: Notice): void {
+  #reportNotice(notice: Notice): void {
     // A refused vote needs no line: the transcript already shows the response.
     if (notice.kind === 'voteRefused') return
     const what = describeNotice(notice)
@@ -345,23 +346,23 @@ export class ScenarioServer implements PlayServer {
 }
 
 /** The part of a server's state that must be on its disk after the next save. */
-export function toBeDurable({ currentTerm, votedFor, log, snapshot }: RaftState): Recovered {
+export function stateToPersist({ currentTerm, votedFor, log, snapshot }: RaftState): Recovered {
   const entries = log.slice((snapshot?.lastIndex ?? 0) + 1, log.lastIndex + 1)
   return { currentTerm, votedFor, entries, snapshot }
 }
 
 /** Raft's core, extended to remember which messages had to wait for the disk. */
-class WatchedRaft extends Raft {
-  readonly #waited = new WeakSet<Message>()
+class DelayTrackingRaft extends Raft {
+  readonly #delayedMessages = new WeakSet<Message>()
 
   override takeEffects(): Effects {
     const effects = super.takeEffects()
-    for (const message of effects.save?.thenSend ?? []) this.#waited.add(message)
+    for (const message of effects.save?.thenSend ?? []) this.#delayedMessages.add(message)
     return effects
   }
 
   hasWaited(message: Message): boolean {
-    return this.#waited.has(message)
+    return this.#delayedMessages.has(message)
   }
 }
 
@@ -380,7 +381,7 @@ class ScenarioMachine {
   }
 
   apply(entry: Entry): void {
-    if (entry.kind === 'command') this.#add(lineOf(entry.command))
+    if (entry.kind === 'command') this.#appendLine(withNewline(entry.command))
   }
 
   /** Returns the current state; entries applied later do not change it. */
@@ -391,16 +392,16 @@ class ScenarioMachine {
   restore(pieces: Iterable<Uint8Array>): void {
     this.#lines = []
     this.#digest = 0
-    for (const piece of pieces) this.#add(piece.slice())
+    for (const piece of pieces) this.#appendLine(piece.slice())
   }
 
-  #add(bytes: Uint8Array): void {
+  #appendLine(bytes: Uint8Array): void {
     this.#lines.push(bytes)
     this.#digest = crc32(bytes, this.#digest)
   }
 }
 
-function lineOf(command: Uint8Array): Uint8Array {
+function withNewline(command: Uint8Array): Uint8Array {
   const line = new Uint8Array(command.length + 1)
   line.set(command)
   line[command.length] = newline

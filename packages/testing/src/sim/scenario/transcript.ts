@@ -24,41 +24,41 @@ import {
 import { type CheckedServer, Checkers } from '../checkers/index.ts'
 import { formatTerms, type Sight } from './commands.ts'
 import type { Carried, ManualNetwork } from './network.ts'
-import { type ScenarioServer, toBeDurable } from './server.ts'
+import { type ScenarioServer, stateToPersist } from './server.ts'
 
 /** Longer lists are shortened to the first two entries, the last one and their number. */
-const entriesShown = 4
+const entriesShownMax = 4
 
 /** Longer commands are shortened to their beginning and their length. */
-const charactersShown = 24
+const charactersShownMax = 24
 
 export class Transcript<M extends Carried = Message> {
-  readonly #describe: (message: M) => string
+  readonly #describeMessage: (message: M) => string
   readonly #subjectWidth: number
   #lines: string[] = []
   /** Suppresses all output. */
   isMuted = false
   /** Leaves out messages, and consecutive repetitions of a server's action. */
   isBrief = false
-  readonly #lastLineOf = new Map<ServerId, string>()
+  readonly #lastLineByServer = new Map<ServerId, string>()
 
   constructor(ids: readonly ServerId[], describe: (message: M) => string) {
-    this.#describe = describe
+    this.#describeMessage = describe
     this.#subjectWidth = 2 * Math.max(...ids.map((id) => id.length)) + 1
   }
 
   /** Writes a line about a server's action. */
   say(id: ServerId, what: string): void {
-    if (this.isBrief && this.#lastLineOf.get(id) === what) return
-    this.#lastLineOf.set(id, what)
-    this.#line(id, what)
+    if (this.isBrief && this.#lastLineByServer.get(id) === what) return
+    this.#lastLineByServer.set(id, what)
+    this.#addLine(id, what)
   }
 
   /** Writes a line about a message, with a remark about what happened to it. */
   message(message: M, remark: string): void {
     if (this.isBrief) return
-    const text = this.#describe(message)
-    this.#line(`${message.from}→${message.to}`, remark === '' ? text : `${text}  (${remark})`)
+    const text = this.#describeMessage(message)
+    this.#addLine(`${message.from}→${message.to}`, remark === '' ? text : `${text}  (${remark})`)
   }
 
   /** Returns the lines written since the last call. */
@@ -68,7 +68,7 @@ export class Transcript<M extends Carried = Message> {
     return lines
   }
 
-  #line(subject: string, text: string): void {
+  #addLine(subject: string, text: string): void {
     if (!this.isMuted) this.#lines.push(`${subject.padEnd(this.#subjectWidth)}  ${text}`)
   }
 }
@@ -83,7 +83,7 @@ export function describeForPlay(message: Message): string {
 /** Formats entries: `2@1 noop, 3@1 "x"`, or `2@1 noop, 3@1 "x", … 40@1 "y": 39 entries`. */
 export function describeEntries(entries: readonly Entry[]): string {
   const described = entries.map(describeBriefly)
-  if (entries.length <= entriesShown) return described.join(', ')
+  if (entries.length <= entriesShownMax) return described.join(', ')
   const [first, second] = described
   return `${first}, ${second}, … ${described.at(-1)}: ${entries.length} entries`
 }
@@ -102,8 +102,8 @@ function describeBriefly(entry: Entry): string {
 
 /** Formats a command in quotes. A long one is shortened to its beginning and its length. */
 export function describeText(text: string): string {
-  if (text.length <= charactersShown) return `"${text}"`
-  return `"${text.slice(0, charactersShown / 2)}…" of ${text.length} bytes`
+  if (text.length <= charactersShownMax) return `"${text}"`
+  return `"${text.slice(0, charactersShownMax / 2)}…" of ${text.length} bytes`
 }
 
 /**
@@ -144,7 +144,7 @@ function stateLine(server: ScenarioServer): string {
   const { state } = server
   if (state === null) return `down, with ${describeDurable(server.durable())} on its disk`
   const role = server.isSuspended ? `suspended ${state.role.kind}` : roleOf(state)
-  return `${role}, ${describeDurable(toBeDurable(state))}, commitIndex ${state.commitIndex}`
+  return `${role}, ${describeDurable(stateToPersist(state))}, commitIndex ${state.commitIndex}`
 }
 
 function roleOf({ role }: RaftState): string {
@@ -211,24 +211,24 @@ export class SnapshotReporter {
   #state: RaftState | null = null
   #snapshotIndex: LogIndex = 0
   #baseIndex: LogIndex = 0
-  #restored: Snapshot | null = null
+  #restoredSnapshot: Snapshot | null = null
 
   /** Starts tracking a server that has just started. Its stored snapshot is not reported. */
   begin(state: RaftState): void {
     this.#state = state
-    this.#restored = null
+    this.#restoredSnapshot = null
     this.#rememberIndexes(state)
   }
 
   /** Records that the state machine has loaded a snapshot, before it applies anything else. */
   restored(snapshot: Snapshot): void {
-    if (this.#state !== null) this.#restored = snapshot
+    if (this.#state !== null) this.#restoredSnapshot = snapshot
   }
 
   /** Returns the line about a restored snapshot, to print before the applied entries. */
   takeRestored(): string | null {
-    const restored = this.#restored
-    this.#restored = null
+    const restored = this.#restoredSnapshot
+    this.#restoredSnapshot = null
     if (restored === null || this.#state === null) return null
     this.#rememberIndexes(this.#state)
     return `restores the state after ${formatLastEntry(restored)}`
@@ -238,7 +238,7 @@ export class SnapshotReporter {
    * Returns the lines about new snapshots and dropped entries. Print them after the applied
    * entries.
    */
-  takeOwn(state: RaftState): string[] {
+  takeCompactionLines(state: RaftState): string[] {
     const { snapshot, log } = state
     const told: string[] = []
     if (snapshot !== null && snapshot.lastIndex > this.#snapshotIndex) {

@@ -44,7 +44,7 @@ export function hunt(seed: number, options: HuntOptions): BrokenScenario | null 
   const ids = Array.from({ length: options.servers }, (_, i) => String(i + 1))
   const random = new Random(`${seed}/plays`)
   for (let i = 0; i < options.playsMax; i++) {
-    const performed = draw(random, ids, options)
+    const performed = drawScenario(random, ids, options)
     if (performed.breach === null) continue
     if (options.invariant !== null && performed.breach.invariant !== options.invariant) continue
     return shrink({ ids, performed }, options.observe, options)
@@ -58,9 +58,9 @@ interface WeightedCommand {
   readonly line: (dice: RandomArguments) => string
 }
 
-const restart: WeightedCommand = { weight: 6, line: (dice) => `restart ${dice.server()}` }
+const restartCommand: WeightedCommand = { weight: 6, line: (dice) => `restart ${dice.server()}` }
 
-const verbs: readonly WeightedCommand[] = [
+const weightedCommands: readonly WeightedCommand[] = [
   { weight: 40, line: (dice) => `deliver ${dice.link()} #1` },
   { weight: 10, line: (dice) => `deliver ${dice.link()} last` },
   { weight: 12, line: (dice) => `deliver ${dice.link()}` },
@@ -70,7 +70,7 @@ const verbs: readonly WeightedCommand[] = [
   { weight: 10, line: (dice) => `heartbeat ${dice.server()}` },
   { weight: 12, line: (dice) => `propose ${dice.server()} "${dice.command()}"` },
   { weight: 2, line: (dice) => `crash ${dice.server()}` },
-  restart,
+  restartCommand,
   { weight: 1, line: (dice) => `disk ${dice.server()} holds` },
   { weight: 1, line: (dice) => `disk ${dice.server()} saves` },
   { weight: 6, line: (dice) => `save ${dice.server()}` },
@@ -80,19 +80,23 @@ const verbs: readonly WeightedCommand[] = [
  * The `repeat` command. Not used with servers of another implementation: their responses have no
  * request id, so a duplicate would be counted wrongly; see legacy-peer.ts.
  */
-const repeat: WeightedCommand = { weight: 8, line: (dice) => `repeat ${dice.link()} #1` }
+const repeatCommand: WeightedCommand = { weight: 8, line: (dice) => `repeat ${dice.link()} #1` }
 
-function draw(random: Random, ids: readonly ServerId[], options: HuntOptions): Player['performed'] {
+function drawScenario(
+  random: Random,
+  ids: readonly ServerId[],
+  options: HuntOptions,
+): Player['performed'] {
   const player = new Player(ids, options.observe, options)
   if (options.foreign > 0) player.line(`foreign ${ids.slice(-options.foreign).join(' ')}`)
   // One entry in a message, and one message at a time, reveal errors that larger batches hide.
   if (random.chance(0.5)) player.line('options appendEntriesBytesMax=1')
   if (random.chance(0.3)) player.line('options inflightMessagesMax=1')
   const dice = new RandomArguments(random, ids)
-  const known = options.foreign > 0 ? verbs : [...verbs, repeat]
+  const known = options.foreign > 0 ? weightedCommands : [...weightedCommands, repeatCommand]
   // In ALPO a restart loses the vote. Half the runs skip restarts, to find other violations too.
   const mayRestart = options.protocol !== 'alpo' || random.chance(0.5)
-  const all = mayRestart ? known : known.filter((verb) => verb !== restart)
+  const all = mayRestart ? known : known.filter((verb) => verb !== restartCommand)
   const weights = all.map(({ weight }) => (random.chance(0.15) ? 0 : weight * random.float()))
   const lines = random.integer(20, options.linesMax)
   for (let i = 0; i < lines && player.performed.breach === null; i++) {

@@ -24,25 +24,25 @@ export function shrink(broken: BrokenScenario, observe?: Observe, sought?: Targe
   let best = broken
   for (;;) {
     const shorter = withoutServers(withoutLines(best, again), again)
-    if (lengthOf(shorter) >= lengthOf(best)) return shorter
+    if (scenarioSize(shorter) >= scenarioSize(best)) return shorter
     best = shorter
   }
 }
 
-function lengthOf({ ids, performed }: BrokenScenario): number {
+function scenarioSize({ ids, performed }: BrokenScenario): number {
   return performed.lines.length + ids.length
 }
 
 function withoutLines(broken: BrokenScenario, again: Replay): BrokenScenario {
   let best = broken
-  let stretch = Math.ceil(linesOf(best).length / 2)
+  let stretch = Math.ceil(commandLinesOf(best).length / 2)
   while (stretch >= 1) {
-    const before = linesOf(best).length
-    for (let at = linesOf(best).length - stretch; at > -stretch; at -= stretch) {
-      const lines = linesOf(best).filter((_, i) => i < at || i >= at + stretch)
+    const before = commandLinesOf(best).length
+    for (let at = commandLinesOf(best).length - stretch; at > -stretch; at -= stretch) {
+      const lines = commandLinesOf(best).filter((_, i) => i < at || i >= at + stretch)
       best = tryCandidate(best, best.ids, lines, again)
     }
-    if (stretch > 1 || linesOf(best).length === before) stretch = Math.floor(stretch / 2)
+    if (stretch > 1 || commandLinesOf(best).length === before) stretch = Math.floor(stretch / 2)
   }
   return best
 }
@@ -57,7 +57,7 @@ function withoutServers(broken: BrokenScenario, again: Replay): BrokenScenario {
     best = tryCandidate(
       best,
       ids,
-      linesOf(best).filter((line) => !mentions.test(line)),
+      commandLinesOf(best).filter((line) => !mentions.test(line)),
       again,
     )
   }
@@ -65,7 +65,7 @@ function withoutServers(broken: BrokenScenario, again: Replay): BrokenScenario {
 }
 
 /** Returns a scenario's lines without the first, which names the servers. */
-function linesOf({ performed }: BrokenScenario): readonly string[] {
+function commandLinesOf({ performed }: BrokenScenario): readonly string[] {
   return performed.lines.slice(1)
 }
 
@@ -79,7 +79,7 @@ function tryCandidate(
   const performed = again(ids, lines)
   if (performed.breach?.invariant !== best.performed.breach?.invariant) return best
   const other = { ids, performed }
-  return lengthOf(other) < lengthOf(best) ? other : best
+  return scenarioSize(other) < scenarioSize(best) ? other : best
 }
 
 // Runs a scenario as a list of lines. Lines that cannot be carried out are skipped, because the
@@ -176,7 +176,7 @@ export function play(
 export function writeScenario({ performed }: BrokenScenario): string {
   const { lines, breach } = performed
   const what = breach === null ? 'nothing broke' : `${breach.invariant}: ${breach.detail}`
-  const head = wrapped(
+  const head = wrapAsComment(
     `Found by the simulator, and shortened. It violated this guarantee: ${what}. ` +
       'Replace this text by the rule that prevents it, with its section (§).',
   )
@@ -184,7 +184,7 @@ export function writeScenario({ performed }: BrokenScenario): string {
 }
 
 /** Splits a text into comment lines of at most 100 characters. */
-function wrapped(text: string): string[] {
+function wrapAsComment(text: string): string[] {
   const lines: string[] = []
   for (const word of text.split(' ')) {
     const last = lines.at(-1)

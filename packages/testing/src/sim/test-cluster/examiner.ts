@@ -29,9 +29,9 @@ interface ExaminerOptions {
   readonly name?: string
   readonly agreement: Agreement
   /** Creates a new state machine of the same kind. */
-  readonly another: () => Runner
+  readonly createMachine: () => Runner
   /** An unused state machine into which the whole log is replayed for comparison; or null. */
-  readonly spare: Runner | null
+  readonly replayMachine: Runner | null
   /** Number of entries between two checks of the snapshot; Infinity disables them. */
   readonly snapshotEveryEntries: number
   readonly problem: (problem: string) => void
@@ -47,23 +47,23 @@ interface UnreadSnapshot {
 
 export class Examiner {
   readonly #options: ExaminerOptions
-  readonly #additional: readonly Examiner[]
-  #unread: UnreadSnapshot | null = null
+  readonly #additionalExaminers: readonly Examiner[]
+  #unreadSnapshot: UnreadSnapshot | null = null
   #snapshotChecks = 0
-  #replay: Applier | null = null
+  #replayApplier: Applier | null = null
 
   constructor(parts: ExaminerOptions) {
     this.#options = parts
-    this.#additional = [...parts.machine.additionalMachines()].map(([name, machine]) => {
+    this.#additionalExaminers = [...parts.machine.additionalMachines()].map(([name, machine]) => {
       // The other program may lack this state machine, but only until it is activated.
-      const another = () => parts.another().additionalMachines().get(name) as Runner
-      return new Examiner({ ...parts, machine, name, another, spare: null })
+      const createMachine = () => parts.createMachine().additionalMachines().get(name) as Runner
+      return new Examiner({ ...parts, machine, name, createMachine, replayMachine: null })
     })
-    const { spare } = parts
-    if (spare?.features === undefined || spare.diskRunners().size > 0) return
-    this.#replay = new Applier(new SessionMachine(spare))
-    spare.features.onSnapshotWanted = () => {
-      this.#replay = null
+    const { replayMachine } = parts
+    if (replayMachine?.features === undefined || replayMachine.diskRunners().size > 0) return
+    this.#replayApplier = new Applier(new SessionMachine(replayMachine))
+    replayMachine.features.onSnapshotWanted = () => {
+      this.#replayApplier = null
     }
   }
 
@@ -78,30 +78,30 @@ export class Examiner {
 
   /** Handles a restore: drops the half-read snapshot, and compares the state with a replay. */
   restored(index: LogIndex): void {
-    this.#unread = null
-    for (const one of this.#additional) one.restored(index)
+    this.#unreadSnapshot = null
+    for (const one of this.#additionalExaminers) one.restored(index)
     this.#compareWithReplay(index)
   }
 
   /** Compares a restored state with a replay, to find a `restore` bug that all servers share. */
   #compareWithReplay(index: LogIndex): void {
-    const { id, machine, spare, agreement, problem } = this.#options
-    while (this.#replay !== null && this.#replay.lastApplied < index) {
-      const entry = agreement.entries.get(this.#replay.lastApplied + 1)
+    const { id, machine, replayMachine, agreement, problem } = this.#options
+    while (this.#replayApplier !== null && this.#replayApplier.lastApplied < index) {
+      const entry = agreement.entries.get(this.#replayApplier.lastApplied + 1)
       if (entry === undefined) return
-      this.#replay.apply(entry)
+      this.#replayApplier.apply(entry)
     }
-    if (spare === null || this.#replay?.lastApplied !== index) return
+    if (replayMachine === null || this.#replayApplier?.lastApplied !== index) return
     const both = new Agreement(problem)
     const report = (by: string, runner: Runner): void => {
       const additional = runner.additionalMachines()
       for (const [name, one] of additional.size > 0 ? additional : [[undefined, runner] as const]) {
         if (one.features?.active == null) continue
-        const whole = comparable(Array.from(one.snapshot(), (chunk) => chunk.slice()))
+        const whole = comparableBytes(Array.from(one.snapshot(), (chunk) => chunk.slice()))
         both.snapshot(by, index, whole, one.compared?.digestState?.(true)?.digest, name)
       }
     }
-    report('a replay of the log', spare)
+    report('a replay of the log', replayMachine)
     report(`${id} after its restore`, machine)
   }
 
@@ -112,26 +112,26 @@ export class Examiner {
     // Skip databases: equal ones can have different files. They are compared by checksums.
     if (machine instanceof DiskRunner) return
     if (name !== undefined && machine.features?.active == null) return
-    for (const one of this.#additional) one.look(index)
+    for (const one of this.#additionalExaminers) one.look(index)
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())
-    const whole = comparable(chunks)
+    const whole = comparableBytes(chunks)
     agreement.snapshot(id, index, whole, machine.compared?.digestState?.(true)?.digest, name)
     this.#restore(index, chunks, whole)
     const rest = machine.snapshot()[Symbol.iterator]()
     const taken: Uint8Array[] = []
     // In half of the checks, reading begins before more commands are applied.
     this.#snapshotChecks += 1
-    if (this.#snapshotChecks % 2 === 0) takeNext(rest, taken)
-    this.#unread = { index, expected: whole, taken, rest }
+    if (this.#snapshotChecks % 2 === 0) takeNextChunk(rest, taken)
+    this.#unreadSnapshot = { index, expected: whole, taken, rest }
   }
 
   #restore(index: LogIndex, chunks: readonly Uint8Array[], whole: Uint8Array): void {
-    const { id, another, problem } = this.#options
+    const { id, createMachine, problem } = this.#options
     let again: Uint8Array
     try {
-      const machine = another()
+      const machine = createMachine()
       finish(machine.restoreInSteps(chunks))
-      again = comparable([...machine.snapshot()])
+      again = comparableBytes([...machine.snapshot()])
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error)
       problem(`the snapshot of ${id} after index ${index} cannot be restored: ${reason}`)
@@ -147,11 +147,11 @@ export class Examiner {
 
   /** Reads the rest of the snapshot taken at the last check, and compares it. */
   #finishReading(): void {
-    if (this.#unread === null) return
-    const { index, expected, taken, rest } = this.#unread
-    this.#unread = null
-    while (takeNext(rest, taken));
-    const read = comparable(taken)
+    if (this.#unreadSnapshot === null) return
+    const { index, expected, taken, rest } = this.#unreadSnapshot
+    this.#unreadSnapshot = null
+    while (takeNextChunk(rest, taken));
+    const read = comparableBytes(taken)
     if (bytesEqual(expected, read)) return
     const [one, other] = differenceOf(expected, read)
     this.#options.problem(
@@ -165,7 +165,7 @@ export class Examiner {
  * Joins the chunks of a snapshot. If the snapshot is a SQLite file, clears the counters in the
  * file's header (https://sqlite.org/fileformat.html), which differ between equal databases.
  */
-function comparable(chunks: readonly Uint8Array[]): Uint8Array {
+function comparableBytes(chunks: readonly Uint8Array[]): Uint8Array {
   const whole = concatBytes(chunks)
   const start = latin1Decode(whole.subarray(0, 4096)).indexOf('SQLite format 3\0')
   if (start === -1) return whole
@@ -174,7 +174,7 @@ function comparable(chunks: readonly Uint8Array[]): Uint8Array {
   return copy
 }
 
-function takeNext(from: Iterator<Uint8Array>, taken: Uint8Array[]): boolean {
+function takeNextChunk(from: Iterator<Uint8Array>, taken: Uint8Array[]): boolean {
   const next = from.next()
   if (next.done !== true) taken.push(next.value.slice())
   return next.done !== true
@@ -184,7 +184,7 @@ function takeNext(from: Iterator<Uint8Array>, taken: Uint8Array[]): boolean {
  * Compares the results and snapshots of all servers of a test cluster. The first server to report
  * one sets the expected value. All values are kept, because a restarted server reports them again.
  */
-interface Reported {
+interface ReportedValue {
   readonly by: ServerId
   readonly what: Uint8Array
   readonly digest?: number | undefined
@@ -192,16 +192,16 @@ interface Reported {
 
 export class Agreement {
   readonly entries: Map<LogIndex, Entry> = new Map()
-  readonly #results = new Map<LogIndex, Reported>()
-  readonly #snapshots = new Map<string, Reported>()
-  readonly #disagree: (problem: string) => void
+  readonly #results = new Map<LogIndex, ReportedValue>()
+  readonly #snapshots = new Map<string, ReportedValue>()
+  readonly #onDisagreement: (problem: string) => void
 
   constructor(disagree: (problem: string) => void) {
-    this.#disagree = disagree
+    this.#onDisagreement = disagree
   }
 
   result(by: ServerId, index: LogIndex, outcome: Outcome): void {
-    const what = resultOf(outcome)
+    const what = outcomeBytes(outcome)
     const said = this.#results.get(index)
     if (said === undefined) this.#results.set(index, { by, what })
     else this.#compare(`answered the command at index ${index} with`, said, { by, what })
@@ -221,18 +221,20 @@ export class Agreement {
     }
   }
 
-  #compare(doing: string, first: Reported, second: Reported): void {
+  #compare(doing: string, first: ReportedValue, second: ReportedValue): void {
     if (bytesEqual(first.what, second.what)) return
     const [one, other] = differenceOf(first.what, second.what)
     const again = first.by === second.by
     const which = again ? `the state machine of ${first.by} is` : 'the state machines are'
     const who = again ? `${first.by} the second time` : second.by
-    this.#disagree(`${which} not deterministic: ${first.by} ${doing} ${one}, and ${who} ${other}`)
+    this.#onDisagreement(
+      `${which} not deterministic: ${first.by} ${doing} ${one}, and ${who} ${other}`,
+    )
   }
 }
 
 /** Returns an outcome's bytes for comparison; empty unless the state machine produced it. */
-function resultOf(outcome: Outcome): Uint8Array {
+function outcomeBytes(outcome: Outcome): Uint8Array {
   if (outcome.kind === 'applied') return outcome.response
   if (outcome.kind !== 'refused' && outcome.kind !== 'failed') return noBytes
   return utf8Encode(`${outcome.kind}: ${outcome.message}`)
@@ -246,8 +248,11 @@ const shownCharsBefore = 40
 
 function differenceOf(one: Uint8Array, other: Uint8Array): [string, string] {
   const texts = [utf8Decode(one), utf8Decode(other)]
-  const areTexts = texts.every((text) => text !== null && isPlain(text))
-  const [first, second] = (areTexts ? texts : [hex(one), hex(other)]) as [string, string]
+  const areTexts = texts.every((text) => text !== null && isPrintable(text))
+  const [first, second] = (areTexts ? texts : [readableHex(one), readableHex(other)]) as [
+    string,
+    string,
+  ]
   let at = 0
   while (at < first.length && first[at] === second[at]) at += 1
   return [excerpt(first, at), excerpt(second, at)]
@@ -261,12 +266,12 @@ function excerpt(text: string, at: number): string {
 }
 
 /** Whether the text has no control characters. */
-function isPlain(text: string): boolean {
+function isPrintable(text: string): boolean {
   return !/\p{Cc}/u.test(text)
 }
 
 /** Formats bytes as hexadecimal, but leaves longer runs of printable characters readable. */
-function hex(bytes: Uint8Array): string {
+function readableHex(bytes: Uint8Array): string {
   return latin1Decode(bytes).replace(/[ -~]{8,1000}|./gs, (part) =>
     part.length > 1 ? `"${part}"` : part.charCodeAt(0).toString(16).padStart(2, '0'),
   )

@@ -8,20 +8,20 @@ import type { TestCluster } from './test-cluster.ts'
 import type { TestServer } from './test-server.ts'
 
 /** Mean time between two faults, about two or three elections. */
-const everyMs = 1500
+const meanFaultIntervalMs = 1500
 
 export class RandomFaults {
   readonly #cluster: TestCluster
   readonly #random: Random
-  readonly #pace: number
+  readonly #timeScale: number
   #isOver = false
 
   /** `pace` scales all durations. */
   constructor(cluster: TestCluster, pace: number = 1) {
     this.#cluster = cluster
-    this.#pace = pace
+    this.#timeScale = pace
     this.#random = cluster.random.fork('faults')
-    this.#wait()
+    this.#scheduleNextFault()
   }
 
   /** Stops causing faults. Servers that are down, paused or cut off remain in that state. */
@@ -29,14 +29,14 @@ export class RandomFaults {
     this.#isOver = true
   }
 
-  #wait(): void {
-    this.#later(-everyMs * Math.log(1 - this.#random.float()), () => {
-      this.#strike()
-      this.#wait()
+  #scheduleNextFault(): void {
+    this.#later(-meanFaultIntervalMs * Math.log(1 - this.#random.float()), () => {
+      this.#injectFault()
+      this.#scheduleNextFault()
     })
   }
 
-  #strike(): void {
+  #injectFault(): void {
     const { servers } = this.#cluster
     const well = servers.filter((server) => server.isUp && !server.isPaused)
     if (servers.length > 1 && this.#random.chance(0.3)) {
@@ -70,7 +70,7 @@ export class RandomFaults {
   }
 
   #later(delayMs: Milliseconds, action: () => void): void {
-    this.#cluster.later(delayMs * this.#pace, () => {
+    this.#cluster.later(delayMs * this.#timeScale, () => {
       if (!this.#isOver) action()
     })
   }

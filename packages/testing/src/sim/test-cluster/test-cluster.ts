@@ -76,7 +76,7 @@ export class TestCluster extends Simulation implements HostSimulation {
   /** Called after each start of a server. */
   onStart: (server: TestServer) => void = () => {}
   #agreement: Agreement
-  #blocked: [string, string][] = []
+  #blockedLinks: [string, string][] = []
 
   constructor(options: TestClusterOptions) {
     super()
@@ -125,21 +125,21 @@ export class TestCluster extends Simulation implements HostSimulation {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
     for (const { id } of this.servers) {
       for (const other of this.servers) {
-        if (groupOf(id) !== groupOf(other.id)) this.#blocked.push([id, other.id])
+        if (groupOf(id) !== groupOf(other.id)) this.#blockedLinks.push([id, other.id])
       }
       for (const host of this.clientHosts) {
         if (groupOf(host) < 0 || groupOf(host) === groupOf(id)) continue
-        this.#blocked.push([host, id], [id, host])
+        this.#blockedLinks.push([host, id], [id, host])
       }
     }
-    for (const [from, to] of this.#blocked) this.connections.block(from, to)
+    for (const [from, to] of this.#blockedLinks) this.connections.block(from, to)
     this.told(`partitioned: ${groups.map((group) => group.join(' ')).join(' | ')}`)
   }
 
   heal(): void {
-    if (this.#blocked.length === 0) return
-    for (const [from, to] of this.#blocked) this.connections.unblock(from, to)
-    this.#blocked = []
+    if (this.#blockedLinks.length === 0) return
+    for (const [from, to] of this.#blockedLinks) this.connections.unblock(from, to)
+    this.#blockedLinks = []
     this.told('healed')
   }
 
@@ -170,8 +170,8 @@ export class TestCluster extends Simulation implements HostSimulation {
       id,
       machine: runnerOf(machine),
       agreement: this.#agreement,
-      another: () => runnerOf(this.options.anotherMachine()),
-      spare: replays ? runnerOf(this.options.anotherMachine(id)) : null,
+      createMachine: () => runnerOf(this.options.anotherMachine()),
+      replayMachine: replays ? runnerOf(this.options.anotherMachine(id)) : null,
       snapshotEveryEntries: this.options.snapshotEveryEntries,
       problem: (problem) => this.problem(problem),
     })

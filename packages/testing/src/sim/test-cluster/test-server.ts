@@ -44,14 +44,14 @@ export class TestServer extends SimHost {
   /** The program that embeds the server; null while the server is down, or if there is none. */
   program: ServerProgram | null = null
   readonly #world: TestCluster
-  readonly #tools: DirectoryTools
+  readonly #directoryTools: DirectoryTools
   #examiner: Examiner | null = null
   #closeFiles: ((kind: CrashKind) => void) | undefined
 
   constructor(world: TestCluster, id: ServerId, random: Random) {
     super(world, id, random, hostOptions)
     this.#world = world
-    this.#tools = new DirectoryTools(this, random.fork('tools'), segmentBytes)
+    this.#directoryTools = new DirectoryTools(this, random.fork('tools'), segmentBytes)
   }
 
   /** Null while the server is down or has no cluster. */
@@ -92,7 +92,7 @@ export class TestServer extends SimHost {
 
   /** Opens or creates the log for a tool. Its writes take no simulated time. */
   openLog(incarnation?: number): SegmentedLog {
-    return this.#tools.openLog(incarnation)
+    return this.#directoryTools.openLog(incarnation)
   }
 
   /** Creates an empty log, and returns the server as an initial member of a cluster. */
@@ -105,13 +105,13 @@ export class TestServer extends SimHost {
 
   /** Stores the cluster to which the log of the last `openLog` belongs. */
   writeRecord(record: ClusterRecord): void {
-    this.#tools.writeRecord(record)
+    this.#directoryTools.writeRecord(record)
   }
 
   protected prepare(process: ClusterProcess, random: Random): GivenParts {
     const world = this.#world
     const { id } = this
-    const { machine, ...settings } = this.#plan()
+    const { machine, ...settings } = this.#hostPlan()
     const examiner = world.examine(id, machine)
     this.#examiner = examiner
     if (runnerOf(machine).diskRunners().size > 0) {
@@ -148,7 +148,7 @@ export class TestServer extends SimHost {
     this.program = null
   }
 
-  #plan() {
+  #hostPlan() {
     const { id } = this
     const { raft, service, snapshots, snapshotsOn, client, makeMachine } = this.#world.options
     return {

@@ -16,11 +16,11 @@ export class SimClock {
   readonly #scheduleEvent: (at: Milliseconds) => void
   /** Milliseconds of this clock per millisecond of the world. */
   #rate: number
-  /** At world time `#worldBase` this clock showed `#ownBase`. */
-  #ownBase: Milliseconds
-  #worldBase: Milliseconds
+  /** At world time `#baseWorldTime` this clock showed `#baseClockTime`. */
+  #baseClockTime: Milliseconds
+  #baseWorldTime: Milliseconds
   #deadline: Milliseconds = Number.POSITIVE_INFINITY
-  #wake: (() => void) | null = null
+  #onAlarm: (() => void) | null = null
   /** World time of the earliest scheduled event. A later alarm is rescheduled from that event. */
   #nextEventAt: Milliseconds = Number.POSITIVE_INFINITY
 
@@ -32,13 +32,13 @@ export class SimClock {
   ) {
     this.#world = world
     this.#scheduleEvent = ringAt
-    this.#ownBase = start
-    this.#worldBase = world.now
+    this.#baseClockTime = start
+    this.#baseWorldTime = world.now
     this.#rate = rate
   }
 
   now(): Milliseconds {
-    return this.#ownBase + (this.#world.now - this.#worldBase) * this.#rate
+    return this.#baseClockTime + (this.#world.now - this.#baseWorldTime) * this.#rate
   }
 
   /**
@@ -46,13 +46,13 @@ export class SimClock {
    */
   wakeAt(deadline: Milliseconds, wake: () => void): void {
     this.#deadline = deadline
-    this.#wake = wake
+    this.#onAlarm = wake
     this.#scheduleRing()
   }
 
   cancel(): void {
     this.#deadline = Number.POSITIVE_INFINITY
-    this.#wake = null
+    this.#onAlarm = null
   }
 
   /** Moves the clock ahead. */
@@ -71,7 +71,7 @@ export class SimClock {
   ring(at: Milliseconds): boolean {
     if (at !== this.#nextEventAt) return false
     this.#nextEventAt = Number.POSITIVE_INFINITY
-    const wake = this.#wake
+    const wake = this.#onAlarm
     if (wake === null) return false
     if (this.now() < this.#deadline) {
       this.#scheduleRing()
@@ -89,8 +89,8 @@ export class SimClock {
   }
 
   #rebase(rate: number, jump: Milliseconds): void {
-    this.#ownBase = this.now() + jump
-    this.#worldBase = this.#world.now
+    this.#baseClockTime = this.now() + jump
+    this.#baseWorldTime = this.#world.now
     this.#rate = rate
   }
 

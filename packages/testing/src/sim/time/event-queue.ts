@@ -12,7 +12,7 @@ export interface TimedEvent {
 
 export class EventQueue {
   readonly #heap: TimedEvent[] = []
-  #pushed = 0
+  #pushCount = 0
 
   get size(): number {
     return this.#heap.length
@@ -25,7 +25,7 @@ export class EventQueue {
 
   push(time: number, action: () => void): void {
     const heap = this.#heap
-    const event = { time, order: this.#pushed++, action }
+    const event = { time, order: this.#pushCount++, action }
     let at = heap.length
     while (at > 0 && isBefore(event, heap[(at - 1) >>> 1])) {
       const parent = (at - 1) >>> 1

@@ -12,10 +12,10 @@ export class ClusterProcess implements Clock {
   readonly #world: Simulation
   readonly clock: SimClock
   readonly #turnMs: Milliseconds
-  readonly #rate: number
+  readonly #clockRate: number
   isGone = false
   isPaused = false
-  #waiting: (() => void)[] = []
+  #deferredWhilePaused: (() => void)[] = []
 
   /**
    * `rate` is the speed of its clock relative to the world's time, `turnMs` the duration of a turn
@@ -29,7 +29,7 @@ export class ClusterProcess implements Clock {
     startMs: Milliseconds = 0,
   ) {
     this.#turnMs = turnMs
-    this.#rate = rate
+    this.#clockRate = rate
     this.host = host
     this.#world = world
     const ringAt = (at: Milliseconds): void => this.at(at, () => this.clock.ring(at))
@@ -60,7 +60,7 @@ export class ClusterProcess implements Clock {
   /** Returns a second clock for this process, with its own independent alarm. */
   anotherAlarm(): Clock {
     const ringAt = (at: Milliseconds): void => this.at(at, () => clock.ring(at))
-    const clock: SimClock = new SimClock(this.#world, ringAt, this.now(), this.#rate)
+    const clock: SimClock = new SimClock(this.#world, ringAt, this.now(), this.#clockRate)
     return {
       now: () => clock.now(),
       wakeAt: (deadline, wake) => clock.wakeAt(deadline, wake),
@@ -71,7 +71,7 @@ export class ClusterProcess implements Clock {
 
   at(time: Milliseconds, callback: () => void): void {
     this.#world.at(time, () => {
-      if (this.isPaused && !this.isGone) this.#waiting.push(callback)
+      if (this.isPaused && !this.isGone) this.#deferredWhilePaused.push(callback)
       else if (!this.isGone) callback()
       this.#world.afterTurn(this.host)
     })
@@ -84,7 +84,7 @@ export class ClusterProcess implements Clock {
   /** Resets the process for a restart. The clock keeps running. */
   restart(): void {
     this.isPaused = false
-    this.#waiting = []
+    this.#deferredWhilePaused = []
     this.clock.forget()
   }
 
@@ -92,6 +92,6 @@ export class ClusterProcess implements Clock {
   resume(): void {
     if (!this.isPaused) return
     this.isPaused = false
-    for (const action of this.#waiting.splice(0)) this.at(this.#world.now, action)
+    for (const action of this.#deferredWhilePaused.splice(0)) this.at(this.#world.now, action)
   }
 }

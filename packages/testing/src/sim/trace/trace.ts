@@ -16,7 +16,7 @@ import {
   type ServerId,
 } from 'kontiki/internal/raft'
 
-const kinds = [
+const traceKinds = [
   'send',
   'arrive',
   'notice',
@@ -32,7 +32,7 @@ const kinds = [
 ] as const
 
 /** The kind of an event. It determines the types of `what` and `detail`. */
-type TraceKind = (typeof kinds)[number]
+type TraceKind = (typeof traceKinds)[number]
 
 export interface TraceEvent {
   readonly time: Milliseconds
@@ -44,15 +44,15 @@ export interface TraceEvent {
 }
 
 const keptEventsMax = 8192
-const codes = new Map(kinds.map((kind, code) => [kind, code]))
+const codeByKind = new Map(traceKinds.map((kind, code) => [kind, code]))
 
 export class Trace {
   readonly #now: () => Milliseconds
   readonly #sink: ((event: TraceEvent) => void) | null
   /** A ring buffer of the last events. */
-  readonly #kept: TraceEvent[] = []
-  readonly #bits = new DataView(new ArrayBuffer(8))
-  #count = 0
+  readonly #recentEvents: TraceEvent[] = []
+  readonly #floatBits = new DataView(new ArrayBuffer(8))
+  #eventCount = 0
   #hash = 0
 
   constructor(now: () => Milliseconds, sink: ((event: TraceEvent) => void) | null) {
@@ -61,18 +61,18 @@ export class Trace {
   }
 
   get fingerprint(): string {
-    return `${this.#count}-${(this.#hash >>> 0).toString(16).padStart(8, '0')}`
+    return `${this.#eventCount}-${(this.#hash >>> 0).toString(16).padStart(8, '0')}`
   }
 
   add(kind: TraceKind, server: number, what: unknown, detail: unknown = null): void {
     const time = this.#now()
-    const code = codes.get(kind) as number
+    const code = codeByKind.get(kind) as number
     const event = { time, kind, server, what, detail }
-    this.#kept[this.#count % keptEventsMax] = event
-    this.#count += 1
-    this.#bits.setFloat64(0, time)
-    this.#mixIntoHash(this.#bits.getInt32(0))
-    this.#mixIntoHash(this.#bits.getInt32(4))
+    this.#recentEvents[this.#eventCount % keptEventsMax] = event
+    this.#eventCount += 1
+    this.#floatBits.setFloat64(0, time)
+    this.#mixIntoHash(this.#floatBits.getInt32(0))
+    this.#mixIntoHash(this.#floatBits.getInt32(4))
     this.#mixIntoHash(code * 64 + server)
     if (kind === 'send' || kind === 'arrive') this.#mixIntoHash((what as Message).term)
     this.#sink?.(event)
@@ -80,8 +80,10 @@ export class Trace {
 
   /** Returns up to `count` of the last events, oldest first. */
   last(count: number): TraceEvent[] {
-    const oldest = this.#count % keptEventsMax
-    return [...this.#kept.slice(oldest), ...this.#kept.slice(0, oldest)].slice(-count)
+    const oldest = this.#eventCount % keptEventsMax
+    return [...this.#recentEvents.slice(oldest), ...this.#recentEvents.slice(0, oldest)].slice(
+      -count,
+    )
   }
 
   #mixIntoHash(value: number): void {
@@ -236,7 +238,7 @@ function shortEntry(entry: Entry): string {
 // responses to them, and all but the first and the last of the entries applied together.
 
 /** Returns the events without the idle ones. */
-export function withoutIdle(events: readonly TraceEvent[]): TraceEvent[] {
+export function withoutIdleEvents(events: readonly TraceEvent[]): TraceEvent[] {
   const said = new Map<string, string>()
   return events.filter((event, i) => {
     if (event.kind === 'apply') {
@@ -244,7 +246,7 @@ export function withoutIdle(events: readonly TraceEvent[]): TraceEvent[] {
     }
     if (event.kind !== 'send' && event.kind !== 'arrive') return true
     const message = event.what as Message
-    if (!mayBeIdle(message)) return true
+    if (!mayBeHeartbeat(message)) return true
     const link = `${event.kind} ${message.from} ${message.to}`
     const text = `${messageText(message)} ${event.detail}`
     const isIdle = said.get(link) === text
@@ -253,7 +255,7 @@ export function withoutIdle(events: readonly TraceEvent[]): TraceEvent[] {
   })
 }
 
-function mayBeIdle(message: Message): boolean {
+function mayBeHeartbeat(message: Message): boolean {
   if (message.kind === 'appendEntriesRequest') return message.entries.length === 0
   return message.kind === 'appendEntriesResponse' && message.success
 }

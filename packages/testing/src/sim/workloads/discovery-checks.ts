@@ -15,9 +15,9 @@ export class DiscoveryChecks implements Workload {
   readonly #world: HostWorld
   readonly #startedAt = new Map<WorldServer, Milliseconds>()
   /** When each instance first learned that a cluster exists. */
-  readonly #metAt = new Map<WorldServer, Milliseconds>()
-  #first: { readonly clusterId: string; readonly creator: WorldServer } | null = null
-  #checked: Configuration | null = null
+  readonly #foundClusterAt = new Map<WorldServer, Milliseconds>()
+  #firstCluster: { readonly clusterId: string; readonly creator: WorldServer } | null = null
+  #checkedConfiguration: Configuration | null = null
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -30,7 +30,8 @@ export class DiscoveryChecks implements Workload {
   parts(server: WorldServer, parts: GivenParts): GivenParts {
     const { data } = parts
     const world = this.#world
-    const meets = (): void => void this.#metAt.set(server, this.#metAt.get(server) ?? world.now)
+    const meets = (): void =>
+      void this.#foundClusterAt.set(server, this.#foundClusterAt.get(server) ?? world.now)
     this.#startedAt.set(server, world.now)
     const settle = (record: ClusterRecord): void => {
       this.settles(server, record)
@@ -46,25 +47,27 @@ export class DiscoveryChecks implements Workload {
 
   afterTurn(server: WorldServer): void {
     const { state } = server
-    if (state?.role.kind !== 'leader' || state.configuration === this.#checked) return
+    if (state?.role.kind !== 'leader' || state.configuration === this.#checkedConfiguration) return
     if (state.configurations.newestIndex < state.role.firstIndexOfTerm) return
-    this.#checked = state.configuration
+    this.#checkedConfiguration = state.configuration
     this.#checkChange(server, state.configuration)
   }
 
   /** Checks for a second cluster. Called before an instance stores its cluster id. */
   settles(server: WorldServer, { clusterId, founders }: ClusterRecord): void {
     const world = this.#world
-    if (this.#first === null) {
-      this.#first = { clusterId, creator: server }
+    if (this.#firstCluster === null) {
+      this.#firstCluster = { clusterId, creator: server }
       world.clusterId = clusterId
       world.watch(founders ?? [])
     }
-    if (clusterId === this.#first.clusterId) return
+    if (clusterId === this.#firstCluster.clusterId) return
     const longAgo = world.now - 1.5 * probeValidMs
     const informed = world.running.find((one) => {
-      if (one === server) return this.#metAt.has(one)
-      const hasMet = (this.#metAt.get(one) ?? Infinity) <= longAgo || one === this.#first?.creator
+      if (one === server) return this.#foundClusterAt.has(one)
+      const hasMet =
+        (this.#foundClusterAt.get(one) ?? Infinity) <= longAgo ||
+        one === this.#firstCluster?.creator
       const isListed = this.#platform.listed.get(server)?.includes(one.address) === true
       return hasMet && isListed && (this.#startedAt.get(one) as number) <= longAgo
     })

@@ -9,17 +9,17 @@ import type { LogIndex } from 'kontiki/internal/raft'
 import type { DiskPort, Done, StoredCommands } from 'kontiki/internal/state-machine'
 import type { Schedule, SimDisk } from '../disk/disk.ts'
 
-type Line = readonly [index: LogIndex, serial: number]
+type LedgerLine = readonly [index: LogIndex, serial: number]
 
 /** A marker at the end of a snapshot, which passes hidden damage on to the receiver. */
-const hiddenDamageMarker: Line = [0, 0]
+const hiddenDamageMarker: LedgerLine = [0, 0]
 
 export const bytesOfNumber = (number: number): Uint8Array => utf8Encode(String(number))
 
 export const numberIn = (bytes: Uint8Array): number => Number(utf8Decode(bytes))
 
 /** The process that has opened the files. */
-interface Opener {
+interface OwningProcess {
   readonly schedule: Schedule
   /** Called after each new line, with the version of its batch. */
   added(serial: number, version: number): void
@@ -28,14 +28,14 @@ interface Opener {
 
 /** The files. They outlive the processes. The result of a command is the length of the list. */
 export class LedgerFiles {
-  lines: Line[] = []
+  lines: LedgerLine[] = []
   /** A fault of only these files: batches fail for lack of space, or hang until it ends. */
-  trouble: 'full' | 'hung' | null = null
+  storageFault: 'full' | 'hung' | null = null
   /** Undetectable damage that snapshots pass on. Once it is `showing`, all results are wrong. */
-  flaw: 'hidden' | 'showing' | null = null
+  silentDamage: 'hidden' | 'showing' | null = null
   /** The lengths that the list may have after a power failure, starting with the durable one. */
   #possibleLengths = [0]
-  #forgottenIndex: LogIndex = 0
+  #resultsDroppedThrough: LogIndex = 0
   readonly #disk: SimDisk
 
   constructor(disk: SimDisk) {
@@ -44,7 +44,7 @@ export class LedgerFiles {
 
   get stored(): StoredCommands {
     const results = this.lines.map(([index], at) => [index, bytesOfNumber(at + 1)] as const)
-    const kept = results.filter(([index]) => index > this.#forgottenIndex)
+    const kept = results.filter(([index]) => index > this.#resultsDroppedThrough)
     return { index: this.lines.at(-1)?.[0] ?? 0, results: kept }
   }
 
@@ -56,32 +56,34 @@ export class LedgerFiles {
   }
 
   /** Opens the files for a process. */
-  port({ schedule, added, restored }: Opener): DiskPort {
+  port({ schedule, added, restored }: OwningProcess): DiskPort {
     const disk = this.#disk
     const { random } = disk
     const call = <Value>(delayMs: number, done: Done<Value>, bytes: number, work: () => Value) => {
       const finish = (): void => {
-        if (bytes > 0 && disk.lacks(bytes)) done({ error: disk.error('ENOSPC', 'in the ledger') })
+        if (bytes > 0 && disk.lacksSpaceFor(bytes))
+          done({ error: disk.error('ENOSPC', 'in the ledger') })
         else if (bytes > 0 && disk.takeFailure())
           done({ error: disk.error('EIO', 'in the ledger') })
-        else attempt(work, done)
+        else callWithResultOf(work, done)
       }
-      const abandon = (): void => void (random.chance(0.5) && attempt(work, () => {}))
+      const abandon = (): void => void (random.chance(0.5) && callWithResultOf(work, () => {}))
       if (delayMs === 0) finish()
       else disk.begin({ schedule, finish, abandon }, delayMs)
     }
     const briefMs = (): number => (random.chance(0.5) ? 0 : disk.syncMs())
     const port: DiskPort = {
       apply: (batch, done) => {
-        if (this.trouble === 'full') return done({ error: disk.error('ENOSPC', 'in the ledger') })
-        if (this.trouble === 'hung') return schedule(100, () => port.apply(batch, done))
+        if (this.storageFault === 'full')
+          return done({ error: disk.error('ENOSPC', 'in the ledger') })
+        if (this.storageFault === 'hung') return schedule(100, () => port.apply(batch, done))
         const { commands, version } = batch
         const first = commands.slice(0, random.pick([1, 2, 256, 256]))
         call(briefMs(), done, 512, () => {
           const results = first.map(({ index, command }) => {
             this.lines.push([index, numberIn(command)])
             added(numberIn(command), version)
-            return bytesOfNumber(this.flaw === 'showing' ? 0 : this.lines.length)
+            return bytesOfNumber(this.silentDamage === 'showing' ? 0 : this.lines.length)
           })
           this.#possibleLengths.push(this.lines.length)
           return results
@@ -90,14 +92,15 @@ export class LedgerFiles {
       query: (_, done) => call(briefMs(), done, 0, () => bytesOfNumber(this.lines.length)),
       sync: (forgetThrough, done) => {
         const { length } = this.lines
-        this.#forgottenIndex = forgetThrough
+        this.#resultsDroppedThrough = forgetThrough
         call(disk.syncMs(), done, 512, () => {
           this.#possibleLengths = this.#possibleLengths.filter((end) => end >= length)
         })
       },
       snapshot: (done) => {
         call(briefMs(), done, 0, () => {
-          const rest = this.flaw === null ? [...this.lines] : [...this.lines, hiddenDamageMarker]
+          const rest =
+            this.silentDamage === null ? [...this.lines] : [...this.lines, hiddenDamageMarker]
           const chunk = () =>
             rest.length > 0 ? utf8Encode(JSON.stringify(rest.splice(0, 100))) : null
           return {
@@ -116,17 +119,17 @@ export class LedgerFiles {
   }
 
   #restore(chunks: Iterable<Uint8Array>, restored: () => void): StoredCommands {
-    this.lines = [...chunks].flatMap((chunk): Line[] => JSON.parse(utf8Decode(chunk) ?? ''))
-    this.flaw = this.lines.at(-1)?.[0] === hiddenDamageMarker[0] ? 'hidden' : null
-    if (this.flaw !== null) this.lines.pop()
+    this.lines = [...chunks].flatMap((chunk): LedgerLine[] => JSON.parse(utf8Decode(chunk) ?? ''))
+    this.silentDamage = this.lines.at(-1)?.[0] === hiddenDamageMarker[0] ? 'hidden' : null
+    if (this.silentDamage !== null) this.lines.pop()
     this.#possibleLengths = [this.lines.length]
-    this.#forgottenIndex = this.stored.index
+    this.#resultsDroppedThrough = this.stored.index
     restored()
     return this.stored
   }
 }
 
-function attempt<Value>(work: () => Value, done: Done<Value>): void {
+function callWithResultOf<Value>(work: () => Value, done: Done<Value>): void {
   let value: Value
   try {
     value = work()

@@ -36,29 +36,32 @@ export function activeVersion(
   const active = running?.parts.plan.machine.features?.active ?? null
   if (active === null) return 0
   if (!hasStore) return active.version
-  if (!versions.has(active))
-    versions.set(active, featuresOfMachine(machineName, active)?.version ?? 0)
-  return versions.get(active) as number
+  if (!versionByFeatures.has(active))
+    versionByFeatures.set(active, featuresOfMachine(machineName, active)?.version ?? 0)
+  return versionByFeatures.get(active) as number
 }
 
 /** Caches the ledger's version for each set of active features. It is read after every event. */
-const versions = new WeakMap<object, number>()
+const versionByFeatures = new WeakMap<object, number>()
 
 export class Ledger implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   readonly #folders: readonly SimFolders<LedgerFiles>[]
   /** For each server, the value of `lives` when it last replaced its files. */
-  readonly #lastRepairLife = new Map<WorldServer, number>()
+  readonly #livesAtLastRepair = new Map<WorldServer, number>()
   /** The prefix that routes a request to the ledger; empty if the servers have no store. */
   readonly #prefix: Uint8Array
   /** For each executed serial number: its position from 1, and the version that executed it. */
-  readonly #executed = new Map<number, { readonly place: number; readonly version: number }>()
+  readonly #executionsBySerial = new Map<
+    number,
+    { readonly place: number; readonly version: number }
+  >()
   /** Whether the run has an upgrade whose new version has not executed a command yet. */
   #awaitsNewVersion: boolean
   #lastSerial = 0
-  #unanswered = 0
-  #acknowledged = 0
+  #unansweredCount = 0
+  #acknowledgedPosition = 0
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -95,7 +98,7 @@ export class Ledger implements Workload {
         if (isDeleted) throw lostFiles('were deleted')
       },
       suspended: () => {
-        this.#lastRepairLife.set(server, server.lives)
+        this.#livesAtLastRepair.set(server, server.lives)
         marks.hit('files on disk replaced after damage')
       },
       quarantining: () => {
@@ -114,7 +117,7 @@ export class Ledger implements Workload {
 
   /** Whether the server may stop with this error: a process repairs its files only once. */
   excuses(server: WorldServer, error: Error): boolean {
-    return isDamage(error) && this.#lastRepairLife.get(server) === server.lives
+    return isDamage(error) && this.#livesAtLastRepair.get(server) === server.lives
   }
 
   ended(server: WorldServer, kind: CrashKind): void {
@@ -137,15 +140,16 @@ export class Ledger implements Workload {
   begin(): void {
     const world = this.#world
     const options = { attemptTimeoutMs: 150, backoffMostMs: 100, timeoutMs: 3000 }
-    if (world.options.kind !== 'onDisk') this.#work(world.createClient('d1'), 1500)
-    else for (const name of ['d1', 'd2']) this.#work(world.createClient(name, options), 200)
+    if (world.options.kind !== 'onDisk') this.#runClient(world.createClient('d1'), 1500)
+    else for (const name of ['d1', 'd2']) this.#runClient(world.createClient(name, options), 200)
   }
 
   pending(): string | null {
     if (this.#awaitsNewVersion) return 'version 2 has executed no command'
-    if (this.#unanswered > 0) return `${this.#unanswered} requests to the ledger are unanswered`
+    if (this.#unansweredCount > 0)
+      return `${this.#unansweredCount} requests to the ledger are unanswered`
     const { deployment, options } = this.#world
-    const { size } = this.#executed
+    const { size } = this.#executionsBySerial
     for (const server of deployment.members) {
       const { length } = this.filesOf(server).lines
       if (length !== size) return `${server.id} has ${length} of ${size} commands on disk`
@@ -164,8 +168,8 @@ export class Ledger implements Workload {
     if (options.kind !== 'onDisk' || deployment.members.length < 2 || leader === null) return
     if (!this.#random.chance(0.3)) return
     const files = this.filesOf(leader)
-    files.trouble = this.#random.pick(['full', 'hung'] as const)
-    world.tell(`the ledger of ${leader.id} is ${files.trouble}`)
+    files.storageFault = this.#random.pick(['full', 'hung'] as const)
+    world.tell(`the ledger of ${leader.id} is ${files.storageFault}`)
     const command = concatBytes([this.#prefix, bytesOfNumber(++this.#lastSerial)])
     let isAnswered = false
     world.createClient('d3', { timeoutMs: 20_000 }).request(command, {}, ({ error }) => {
@@ -174,7 +178,7 @@ export class Ledger implements Workload {
       else world.fail('liveness', `the ledger of ${leader.id} stops all members: ${error.message}`)
     })
     yield* world.waitUntil(() => (isAnswered ? null : 'a command is unanswered'))
-    files.trouble = null
+    files.storageFault = null
     yield* world.waitForRecovery('a stalled ledger')
   }
 
@@ -202,48 +206,48 @@ export class Ledger implements Workload {
     const intact = this.#world.servers
       .filter(({ id }) => voters.includes(id))
       .map((voter) => this.filesOf(voter))
-      .filter(({ flaw, lines }) => flaw === null && lines.length > 0)
-    const hasFlawed = this.#folders.some(({ own }) => own.flaw !== null)
+      .filter(({ silentDamage, lines }) => silentDamage === null && lines.length > 0)
+    const hasFlawed = this.#folders.some(({ own }) => own.silentDamage !== null)
     if (!hasFlawed || intact.length !== 1 || intact[0] !== this.filesOf(server)) return
     this.#world.fail('last whole copy is kept', `${server.id} discards the last intact ledger`)
   }
 
   #checkExecution(server: WorldServer, files: LedgerFiles, serial: number, version: number): void {
     const place = files.lines.length
-    if (place > this.#executed.size && !this.#executed.has(serial)) {
-      this.#executed.set(serial, { place, version })
+    if (place > this.#executionsBySerial.size && !this.#executionsBySerial.has(serial)) {
+      this.#executionsBySerial.set(serial, { place, version })
     }
     if (version > 1 && this.#awaitsNewVersion) {
       this.#awaitsNewVersion = false
       this.#world.marks.hit('command on disk executed by a new version')
     }
-    const first = this.#executed.get(serial)
+    const first = this.#executionsBySerial.get(serial)
     if (first?.place === place && first.version === version) return
     const what = `has executed ${serial} as command ${place} on disk, with version ${version}`
     this.#world.fail('exactly once', `${server.id} ${what}`)
   }
 
-  #work(client: ClientCore, pauseMaxMs: number): void {
+  #runClient(client: ClientCore, pauseMaxMs: number): void {
     const world = this.#world
     if (world.isHealed && !this.#awaitsNewVersion) return
-    for (let count = this.#random.integer(1, 8); count > 0 && this.#unanswered < 40; count--) {
-      this.#ask(client)
+    for (let count = this.#random.integer(1, 8); count > 0 && this.#unansweredCount < 40; count--) {
+      this.#sendRequest(client)
     }
-    world.later(this.#random.between(10, pauseMaxMs), () => this.#work(client, pauseMaxMs))
+    world.later(this.#random.between(10, pauseMaxMs), () => this.#runClient(client, pauseMaxMs))
   }
 
-  #ask(client: ClientCore): void {
+  #sendRequest(client: ClientCore): void {
     const world = this.#world
-    const [serial, before] = [++this.#lastSerial, this.#acknowledged]
+    const [serial, before] = [++this.#lastSerial, this.#acknowledgedPosition]
     const isQuery = this.#random.chance(0.2)
-    this.#unanswered += 1
+    this.#unansweredCount += 1
     const done = (result: RequestResult): void => {
-      this.#unanswered -= 1
+      this.#unansweredCount -= 1
       const place = result.error === null ? this.#positionIn(result.response) : null
       if (place === null) return
-      this.#acknowledged = Math.max(this.#acknowledged, place)
+      this.#acknowledgedPosition = Math.max(this.#acknowledgedPosition, place)
       if (isQuery && place < before) world.fail('linearizability', `${place} read after ${before}`)
-      if (isQuery || this.#executed.get(serial)?.place === place) return
+      if (isQuery || this.#executionsBySerial.get(serial)?.place === place) return
       world.fail('exactly once', `command ${serial} on disk got the result ${place}`)
     }
     if (isQuery) client.query(this.#prefix, {}, done)

@@ -38,7 +38,7 @@ export class Operator implements Deployment {
   readonly wanted: Set<ServerId>
   isBusy = false
   readonly #world: HostWorld
-  readonly #core: ClientCore
+  readonly #client: ClientCore
   readonly #initialMembers: readonly WorldServer[]
   /** The address of each server in the configuration. */
   readonly #configuredAddresses = new Map<ServerId, string>()
@@ -47,7 +47,7 @@ export class Operator implements Deployment {
 
   constructor(world: HostWorld) {
     this.#world = world
-    this.#core = world.createClient('operator')
+    this.#client = world.createClient('operator')
     this.#initialMembers = world.servers.slice(0, world.options.size)
     this.wanted = new Set(this.#initialMembers.map(({ id }) => id))
     for (const { id, address } of world.servers) this.#configuredAddresses.set(id, address)
@@ -61,7 +61,7 @@ export class Operator implements Deployment {
     return this.#world.servers.some((server) => server.mustRejoin || this.#hasMoved(server))
   }
 
-  chooseFrail(random: Random): WorldServer | null {
+  pickDamageTarget(random: Random): WorldServer | null {
     const { frail, servers, options } = this.#world
     // The members of a cluster with a ledger never change, so any minority may be damaged.
     const minority = servers.slice(0, Math.floor((options.size - 1) / 2))
@@ -165,14 +165,14 @@ export class Operator implements Deployment {
     const lost = servers.find(({ mustRejoin }) => mustRejoin)
     const moved = servers.find((server) => this.#hasMoved(server))
     if (lost !== undefined) this.#rejoin(lost)
-    else if (moved !== undefined) this.#update(moved)
-    else if (mayChange) this.#change(random.pick(servers))
+    else if (moved !== undefined) this.#updateAddress(moved)
+    else if (mayChange) this.#changeMembership(random.pick(servers))
   }
 
-  #change(server: WorldServer): void {
+  #changeMembership(server: WorldServer): void {
     const { random, marks } = this.#world
     if (random.chance(0.3)) this.#requestInvalidMember()
-    else if (!this.wanted.has(server.id)) this.#add(server)
+    else if (!this.wanted.has(server.id)) this.#addServer(server)
     else if (this.#mayRemove(server)) {
       this.#pursueGoal({ kind: 'remove', id: server.id }, () => {
         this.wanted.delete(server.id)
@@ -198,17 +198,17 @@ export class Operator implements Deployment {
       server.empty()
       server.mustRejoin = false
       this.#timedOutJoiners.delete(server)
-      this.#add(server)
+      this.#addServer(server)
       this.#world.marks.hit('server without its data joined again')
     })
   }
 
-  #update({ id, address }: WorldServer): void {
+  #updateAddress({ id, address }: WorldServer): void {
     this.#configuredAddresses.set(id, address)
     this.#pursueGoal({ kind: 'update', id, address }, () => {})
   }
 
-  #add(server: WorldServer): void {
+  #addServer(server: WorldServer): void {
     const { id, address } = server
     this.wanted.add(id)
     this.#configuredAddresses.set(id, address)
@@ -236,9 +236,9 @@ export class Operator implements Deployment {
   /** Asks to add a member with an invalid name or address. The leader must refuse. */
   #requestInvalidMember(): void {
     const [id, address] = this.#world.random.pick(invalidMembers)
-    this.#ask({ kind: 'members' }, (view) => {
+    this.#callAdmin({ kind: 'members' }, (view) => {
       if (view?.kind !== 'members' || !view.isSettled) return
-      this.#ask(changeWith(view, id, address), (answer) => {
+      this.#callAdmin(changeRequestWith(view, id, address), (answer) => {
         if (answer?.kind === 'refused') this.#world.marks.hit('impossible member refused')
         if (answer?.kind !== 'changed') return
         const what = `${JSON.stringify(id).slice(0, 20)} at ${JSON.stringify(address).slice(0, 20)}`
@@ -256,35 +256,35 @@ export class Operator implements Deployment {
       this.#world.tell(`the operator is done: ${JSON.stringify(goal)}`)
       done()
     }
-    this.#step(goal, end, () => {
+    this.#stepTowardGoal(goal, end, () => {
       if (givesUp()) this.isBusy = false
       return !this.isBusy
     })
   }
 
-  #step(goal: MembershipGoal, done: () => void, givesUp: () => boolean): void {
+  #stepTowardGoal(goal: MembershipGoal, done: () => void, givesUp: () => boolean): void {
     const again = (): void => {
       if (givesUp()) return
-      this.#world.later(pollEveryMs, () => this.#step(goal, done, givesUp))
+      this.#world.later(pollEveryMs, () => this.#stepTowardGoal(goal, done, givesUp))
     }
-    this.#ask({ kind: 'members' }, (view) => {
+    this.#callAdmin({ kind: 'members' }, (view) => {
       if (view?.kind !== 'members') return again()
       const step = nextMembershipStep(goal, view, false)
       if (step.kind === 'done') done()
-      else if (step.kind === 'change') this.#ask(step.question, again)
-      else if (step.kind === 'transfer') this.#ask({ kind: 'transfer', to: step.to }, again)
+      else if (step.kind === 'change') this.#callAdmin(step.question, again)
+      else if (step.kind === 'transfer') this.#callAdmin({ kind: 'transfer', to: step.to }, again)
       else again()
     })
   }
 
-  #ask(question: AdminQuestion, then: (answer: AdminAnswer | null) => void): void {
-    this.#core.call('admin', { json: JSON.stringify(question) }, {}, (result) => {
+  #callAdmin(question: AdminQuestion, then: (answer: AdminAnswer | null) => void): void {
+    this.#client.call('admin', { json: JSON.stringify(question) }, {}, (result) => {
       then(result.error === null ? (JSON.parse(result.json) as AdminAnswer) : null)
     })
   }
 }
 
-function changeWith(view: MembersAnswer, id: ServerId, address: string): AdminQuestion {
+function changeRequestWith(view: MembersAnswer, id: ServerId, address: string): AdminQuestion {
   const { index, members } = view
   const idsOf = (part: string): ServerId[] => {
     return members.filter((member) => member.part === part).map((member) => member.id)

@@ -22,8 +22,8 @@ export class StoreClients implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   readonly #history = new HistoryRecorder()
-  readonly #seen = new SeenStore()
-  readonly #writes: { readonly askedAt: Milliseconds; readonly index: LogIndex }[] = []
+  readonly #seenStore = new SeenStore()
+  readonly #acknowledgedWrites: { readonly askedAt: Milliseconds; readonly index: LogIndex }[] = []
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -33,12 +33,12 @@ export class StoreClients implements Workload {
   begin(): void {
     // Operations without a timeout have known outcomes, which keeps the history easy to check.
     const options = { timeoutMs: Number.POSITIVE_INFINITY }
-    for (const name of ['c1', 'c2']) this.#work(name, this.#world.createClient(name, options))
+    for (const name of ['c1', 'c2']) this.#runClient(name, this.#world.createClient(name, options))
   }
 
   pending(): string | null {
     const { deployment, recoveringSince } = this.#world
-    const write = this.#writes.find(({ askedAt }) => askedAt >= recoveringSince)
+    const write = this.#acknowledgedWrites.find(({ askedAt }) => askedAt >= recoveringSince)
     if (write === undefined) return 'no write is acknowledged'
     const behind = deployment.members.find(({ state }) => (state?.lastApplied ?? 0) < write.index)
     return behind === undefined ? null : `${behind.id} has not applied entry ${write.index}`
@@ -63,24 +63,24 @@ export class StoreClients implements Workload {
     const done = (result: RequestResult): void => {
       const answer = result.error === null ? decodeStoreResult(result.response) : null
       recorded(result, answer, where())
-      if (answer !== null) this.#seen.learn(answer)
+      if (answer !== null) this.#seenStore.learn(answer)
       const isWritten = result.error === null && request.kind !== 'range'
-      if (isWritten) this.#writes.push({ askedAt, index: result.index })
+      if (isWritten) this.#acknowledgedWrites.push({ askedAt, index: result.index })
       then(result)
     }
     if (request.kind === 'range') client.query(encodeStoreRequest(request), {}, done)
     else client.request(encodeStoreRequest(request), {}, done)
   }
 
-  #work(name: string, client: ClientCore): void {
+  #runClient(name: string, client: ClientCore): void {
     const world = this.#world
     const pauseMaxMs = world.options.kind === 'members' ? 150 : 700
-    this.call(name, client, this.#draw(), () => {
-      world.later(this.#random.between(10, pauseMaxMs), () => this.#work(name, client))
+    this.call(name, client, this.#drawRequest(), () => {
+      world.later(this.#random.between(10, pauseMaxMs), () => this.#runClient(name, client))
     })
   }
 
-  #draw(): StoreCommand | StoreQuery {
+  #drawRequest(): StoreCommand | StoreQuery {
     const random = this.#random
     const key = utf8Encode(`k${random.integer(1, 8)}`)
     const range = { ...wholeRange, keys: { kind: 'key', key } } as const
@@ -88,7 +88,7 @@ export class StoreClients implements Workload {
     const value = utf8Encode(String(this.#history.calls).padEnd(random.pick([0, 100]), '.'))
     const put = { kind: 'put', key, value, leaseId: 0n, withPrevious: false } as const
     if (random.chance(0.7)) return put
-    const conditions = [this.#seen.condition(key, random)]
+    const conditions = [this.#seenStore.condition(key, random)]
     return { kind: 'transaction', conditions, success: [put], failure: [range] }
   }
 }

@@ -27,7 +27,7 @@ import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { ClusterProcess } from '../time/process.ts'
 
-const everyMs: Milliseconds = 150
+const connectEveryMs: Milliseconds = 150
 /** How long the peer disturbs the servers' bootstrap before it lets them finish. */
 const bootstrapDisturbanceMs: Milliseconds = 1000
 
@@ -73,7 +73,7 @@ export class UnauthenticatedPeer implements Workload {
   }
 
   /** The servers to connect to. With discovery only running ones, as many never start. */
-  get #targets(): readonly WorldServer[] {
+  get #targetServers(): readonly WorldServer[] {
     const { options, running, servers } = this.#world
     return options.kind === 'discovery' && running.length > 0 ? running : servers
   }
@@ -88,16 +88,16 @@ export class UnauthenticatedPeer implements Workload {
    */
   #connectLater(): void {
     const world = this.#world
-    const pauseMs = this.#isBootstrapped ? everyMs : everyMs / 5
+    const pauseMs = this.#isBootstrapped ? connectEveryMs : connectEveryMs / 5
     world.later(this.#random.between(0, 2 * pauseMs), () => {
       if (this.#isBootstrapped || world.now < bootstrapDisturbanceMs)
-        this.#connect(this.#random.pick(this.#targets))
+        this.#connect(this.#random.pick(this.#targetServers))
       this.#connectLater()
     })
   }
 
   #connect(server: WorldServer): void {
-    const from = this.#identity(server)
+    const from = this.#drawIdentity(server)
     const hello: Hello = {
       kind: 'hello',
       lane: this.#random.pick(['normal', 'bulk']),
@@ -109,7 +109,7 @@ export class UnauthenticatedPeer implements Workload {
     const dialer = this.#world.lines.dialer(this.#process)
     const connection = dialer.connectToServer(server.address, hello, {
       answered: (answer) =>
-        this.#answered(connection, answer?.kind ?? null, from.serverId, server.id),
+        this.#handleHandshakeAnswer(connection, answer?.kind ?? null, from.serverId, server.id),
       frame: () => {},
       closed: () => {},
     })
@@ -121,7 +121,7 @@ export class UnauthenticatedPeer implements Workload {
    * that is just being added cannot be distinguished from an unauthenticated peer. While the
    * cluster is being created, all names are used.
    */
-  #identity({ state }: WorldServer): ServerIdentity {
+  #drawIdentity({ state }: WorldServer): ServerIdentity {
     const random = this.#random
     const configuration = state?.configuration ?? emptyConfiguration
     const known = this.#isBootstrapped
@@ -139,7 +139,7 @@ export class UnauthenticatedPeer implements Workload {
     }
   }
 
-  #answered(
+  #handleHandshakeAnswer(
     connection: ServerConnection,
     answer: Welcome['kind'] | 'refusal' | null,
     from: ServerId,
@@ -152,13 +152,13 @@ export class UnauthenticatedPeer implements Workload {
       this.#world.marks.hit('stranger accepted while the cluster was created')
     }
     for (let count = this.#random.integer(1, 5); count > 0; count--) {
-      connection.send(encodeMessage(this.#message(from, to)))
+      connection.send(encodeMessage(this.#drawMessage(from, to)))
     }
     connection.send(Uint8Array.from({ length: 50 }, () => this.#random.integer(0, 255)))
-    if (this.#random.chance(0.5)) this.#world.later(everyMs, () => connection.close())
+    if (this.#random.chance(0.5)) this.#world.later(connectEveryMs, () => connection.close())
   }
 
-  #message(from: ServerId, to: ServerId): Message {
+  #drawMessage(from: ServerId, to: ServerId): Message {
     const random = this.#random
     const state = this.#world.server(to)?.state ?? null
     const term = (state?.currentTerm ?? 0) + random.pick([0, 1, 5, 2 ** 20, 2 ** 32])

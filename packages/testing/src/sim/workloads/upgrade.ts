@@ -15,8 +15,8 @@ export class Upgrade implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** The members when the upgrade began; null before the upgrade. */
-  #firstMembers: readonly ServerId[] | null = null
-  #isActive = false
+  #membersBeforeUpgrade: readonly ServerId[] | null = null
+  #isNewVersionActive = false
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -29,7 +29,7 @@ export class Upgrade implements Workload {
   }
 
   plan(server: WorldServer, plan: HostPlan): HostPlan {
-    if (this.#firstMembers !== null) server.version = 2
+    if (this.#membersBeforeUpgrade !== null) server.version = 2
     return plan
   }
 
@@ -37,16 +37,17 @@ export class Upgrade implements Workload {
   excuses(_: WorldServer, error: Error): boolean {
     // `ProgramOutdated` may be wrapped in the error for the log entry.
     const isOutdated = [error, error.cause].some((one) => one instanceof ProgramOutdated)
-    return this.#isActive && isOutdated
+    return this.#isNewVersionActive && isOutdated
   }
 
   afterTurn(server: WorldServer): void {
-    if (this.#isActive || server.version < 2 || activeVersion(this.#world, server) < 2) return
-    this.#isActive = true
+    if (this.#isNewVersionActive || server.version < 2 || activeVersion(this.#world, server) < 2)
+      return
+    this.#isNewVersionActive = true
     const world = this.#world
     world.marks.hit('new version activated after a rolling upgrade')
     const old = this.#members().find((id) => {
-      return this.#firstMembers?.includes(id) === true && world.server(id)?.version === 1
+      return this.#membersBeforeUpgrade?.includes(id) === true && world.server(id)?.version === 1
     })
     if (old === undefined) return
     world.fail('promises are kept', `version 2 is active, but the member ${old} has version 1`)
@@ -69,10 +70,10 @@ export class Upgrade implements Workload {
     const { running, deployment } = world
     // Start only after version 1 is active: the first activation ignores members that are down.
     if (running.some((server) => activeVersion(this.#world, server) === 1))
-      this.#firstMembers ??= this.#members()
+      this.#membersBeforeUpgrade ??= this.#members()
     const old = running.filter(({ version, isActive }) => version === 1 && isActive)
     const wait = (): void => world.later(this.#random.between(50, 1000), () => this.#restartNext())
-    if (this.#firstMembers === null || old.length === 0) {
+    if (this.#membersBeforeUpgrade === null || old.length === 0) {
       wait()
       return
     }

@@ -18,7 +18,7 @@ import type { World } from './world.ts'
 const exchangesMax = 6
 
 /** The minimum length of an exchange in event loop turns, so that granted queries can begin. */
-const exchangeTurns = 50
+const exchangeTurnsMin = 50
 
 /** The leader's state when an exchange began. */
 interface Exchange {
@@ -49,7 +49,7 @@ export class AnsweredReads {
     const last = this.#exchanges.get(owner)
     const isSameState = last?.leader === leader && last.commitIndex === commitIndex
     if (last !== undefined && this.#world.now < last.endsFrom) return
-    if (isSameState && !this.#isComplete(state, last)) return
+    if (isSameState && !this.#isExchangeComplete(state, last)) return
     const { queriesWaiting: unanswered, reads = 0 } = replica.status()
     // Leave out queries that have begun: they wait only for the state machine.
     const queriesWaiting = unanswered - (life.store?.queriesInProgress ?? 0)
@@ -61,7 +61,7 @@ export class AnsweredReads {
       const what = `answers none of ${queriesWaiting} reads, although a majority answers it`
       this.#world.fail('liveness', `${owner.id} ${what}`)
     }
-    const turnsMs = exchangeTurns * this.#world.options.turnMs
+    const turnsMs = exchangeTurnsMin * this.#world.options.turnMs
     const endsFrom = this.#world.now + Math.max(state.options.heartbeatIntervalMs, turnsMs)
     const peers = new Map(
       [...leader.peers.values()].map((peer) => {
@@ -84,7 +84,7 @@ export class AnsweredReads {
    * have committed early (decision 0060). So such a follower must also have reported its disk's
    * state, and must lack the entry.
    */
-  #isComplete(state: RaftState, { peers, leader }: Exchange): boolean {
+  #isExchangeComplete(state: RaftState, { peers, leader }: Exchange): boolean {
     const answered = new Set([state.id])
     let offeredIndex = state.commitIndex
     for (const [peer, { next, condition }] of peers) {

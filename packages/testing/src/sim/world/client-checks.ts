@@ -26,7 +26,7 @@ import {
 } from '../../linearizability/index.ts'
 
 /** Reports a violation. */
-export type Complain = (what: string) => void
+export type ReportViolation = (what: string) => void
 
 const serialBytes = 4
 
@@ -80,11 +80,11 @@ export class SerialOracle {
   readonly #writes: Write[] = []
   readonly #states: StateAtIndex[] = [{ index: 0, state: emptyStore }]
   readonly #leases: LeaseTimes
-  readonly #reportViolation: Complain
+  readonly #reportViolation: ReportViolation
   /** The highest index reported to any client by a write or an up-to-date read. */
-  acknowledgedTo: LogIndex = 0
+  highestAcknowledgedIndex: LogIndex = 0
 
-  constructor(leases: LeaseTimes, complain: Complain) {
+  constructor(leases: LeaseTimes, complain: ReportViolation) {
     this.#leases = leases
     this.#reportViolation = complain
   }
@@ -144,7 +144,7 @@ export class SerialOracle {
     } else if (!bytesEqual(write.response as Uint8Array, response)) {
       this.#reportViolation(`write ${write.serial} is acknowledged with another write's response`)
     }
-    this.acknowledgedTo = Math.max(this.acknowledgedTo, index)
+    this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, index)
   }
 
   /** Checks a write for which the client got an error thrown by the state machine. */
@@ -155,7 +155,7 @@ export class SerialOracle {
         `write ${write.serial} is reported as failed in the state machine, but did not fail there`,
       )
     }
-    this.acknowledgedTo = Math.max(this.acknowledgedTo, write.index)
+    this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, write.index)
   }
 
   /** Checks a write for which the client got the answer that it has no effect and never will. */
@@ -183,7 +183,7 @@ export class SerialOracle {
         `a ${consistency} read got the state at ${index}, but ${floor} was acknowledged before`,
       )
     }
-    this.acknowledgedTo = Math.max(this.acknowledgedTo, index)
+    this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, index)
   }
 
   #checkFirstExecution(
@@ -223,24 +223,24 @@ export class SerialOracle {
 export class LeaseTimes {
   readonly #now: () => Milliseconds
   /** How much faster than the world's time a server's clock may run; null if clocks jump. */
-  readonly #rateMax: number | null
-  readonly #reportViolation: Complain
+  readonly #clockRateMax: number | null
+  readonly #reportViolation: ReportViolation
   readonly #electedAt = new Map<Term, Milliseconds>()
   /** The leases that exist, with the time until which each one lasts at least. */
-  readonly #lastsUntil = new Map<bigint, Milliseconds>()
+  readonly #earliestExpiry = new Map<bigint, Milliseconds>()
   readonly #ttlMs = new Map<bigint, Milliseconds>()
   /** When the leader revoked the expired leases. */
   readonly #expiredAt = new Map<bigint, Milliseconds>()
 
-  constructor(now: () => Milliseconds, rateMax: number | null, complain: Complain) {
+  constructor(now: () => Milliseconds, rateMax: number | null, complain: ReportViolation) {
     this.#now = now
-    this.#rateMax = rateMax
+    this.#clockRateMax = rateMax
     this.#reportViolation = complain
   }
 
   /** The leases that exist. */
   get existing(): readonly bigint[] {
-    return [...this.#lastsUntil.keys()]
+    return [...this.#earliestExpiry.keys()]
   }
 
   elected(term: Term): void {
@@ -251,33 +251,33 @@ export class LeaseTimes {
   executed({ request, askedAt }: Write, term: Term): void {
     if (request.kind === 'grantLease') {
       this.#ttlMs.set(request.leaseId, request.ttlSeconds * 1000)
-      this.#lastsUntil.set(request.leaseId, this.#endOfTtl(request.leaseId, this.#now()))
+      this.#earliestExpiry.set(request.leaseId, this.#endOfTtl(request.leaseId, this.#now()))
     }
     if (request.kind !== 'revokeLease') return
     const { leaseId } = request
-    const until = this.#lastsUntil.get(leaseId) ?? 0
-    this.#lastsUntil.delete(leaseId)
+    const until = this.#earliestExpiry.get(leaseId) ?? 0
+    this.#earliestExpiry.delete(leaseId)
     if (request.term === null) return
     this.#expiredAt.set(leaseId, askedAt)
-    this.#check(leaseId, until)
-    this.#check(leaseId, this.#endOfTtl(leaseId, this.#electedAt.get(term) ?? 0))
+    this.#checkNoEarlyExpiry(leaseId, until)
+    this.#checkNoEarlyExpiry(leaseId, this.#endOfTtl(leaseId, this.#electedAt.get(term) ?? 0))
   }
 
   /** Records a confirmed renewal. `askedAt` is when the client requested it. */
   renewed(leaseId: bigint, askedAt: Milliseconds): void {
     const until = this.#endOfTtl(leaseId, askedAt)
-    const before = this.#lastsUntil.get(leaseId)
-    if (before !== undefined) this.#lastsUntil.set(leaseId, Math.max(before, until))
-    else this.#check(leaseId, until)
+    const before = this.#earliestExpiry.get(leaseId)
+    if (before !== undefined) this.#earliestExpiry.set(leaseId, Math.max(before, until))
+    else this.#checkNoEarlyExpiry(leaseId, until)
   }
 
   #endOfTtl(leaseId: bigint, time: Milliseconds): Milliseconds {
-    return time + (this.#ttlMs.get(leaseId) ?? 0) / (this.#rateMax ?? 1)
+    return time + (this.#ttlMs.get(leaseId) ?? 0) / (this.#clockRateMax ?? 1)
   }
 
-  #check(leaseId: bigint, until: Milliseconds): void {
+  #checkNoEarlyExpiry(leaseId: bigint, until: Milliseconds): void {
     const expiredAt = this.#expiredAt.get(leaseId) ?? until
-    if (expiredAt >= until || this.#rateMax === null) return
+    if (expiredAt >= until || this.#clockRateMax === null) return
     this.#reportViolation(
       `lease ${leaseId} was ended at ${expiredAt.toFixed(0)} ms, but it lasts at least until ` +
         `${until.toFixed(0)} ms`,
@@ -304,7 +304,7 @@ export class OutcomeLedger {
       this.#outcomes.push({ outcome, by: server })
       return null
     }
-    if (isSame(first.outcome, outcome)) return null
+    if (isSameOutcome(first.outcome, outcome)) return null
     return (
       `the outcome of entry ${index} is ${describeOutcome(outcome)} on ${server}, but ` +
       `${describeOutcome(first.outcome)} on ${first.by}`
@@ -312,7 +312,7 @@ export class OutcomeLedger {
   }
 }
 
-function isSame(a: Outcome, b: Outcome): boolean {
+function isSameOutcome(a: Outcome, b: Outcome): boolean {
   if (a.kind === 'applied' && b.kind === 'applied') {
     return a.index === b.index && bytesEqual(a.response, b.response)
   }

@@ -23,7 +23,7 @@ import type { Mark, Marks } from '../trace/coverage.ts'
 import type { World } from './world.ts'
 
 /** The part of a running server that `ServiceObserver` uses. */
-export interface Serving {
+export interface ObservedServer {
   readonly state: RaftState
   readonly owner: { readonly id: string }
   /** The highest log index at which this server has answered a query. */
@@ -41,7 +41,7 @@ export class ServiceObserver {
   readonly #marks: Marks
   readonly #world: World
   /** The highest index that any server has applied. */
-  #appliedTo: LogIndex = 0
+  #highestAppliedIndex: LogIndex = 0
 
   constructor(world: World) {
     this.#marks = world.marks
@@ -49,8 +49,8 @@ export class ServiceObserver {
   }
 
   /** Observes a client's request. Returns a wrapper of `reply` that observes the response. */
-  asked(serving: Serving, request: ClientRequestMessage, reply: Reply): Reply {
-    if (request.kind === 'clientQueryRequest') return this.#query(serving, request, reply)
+  asked(serving: ObservedServer, request: ClientRequestMessage, reply: Reply): Reply {
+    if (request.kind === 'clientQueryRequest') return this.#observeQuery(serving, request, reply)
     const askedAt = this.#world.now
     return (response) => {
       const { status } = response
@@ -66,7 +66,7 @@ export class ServiceObserver {
 
   /** Records the outcome of an entry that is applied for the first time. */
   applied({ index }: Entry, outcome: Outcome): void {
-    this.#appliedTo = index
+    this.#highestAppliedIndex = index
     const mark = outcomeMarks[outcome.kind]
     if (mark !== undefined) this.#marks.hit(mark)
     else if (outcome.kind === 'sessionExpired') {
@@ -96,11 +96,11 @@ export class ServiceObserver {
     else this.#marks.hit('command without effect')
   }
 
-  #query(serving: Serving, request: RequestOf<'query'>, reply: Reply): Reply {
+  #observeQuery(serving: ObservedServer, request: RequestOf<'query'>, reply: Reply): Reply {
     const { role, commitIndex } = serving.state
     const askedAt = this.#world.now
     const { answeredTo } = serving
-    const leastIndex = request.consistency === 'stale' ? 0 : this.#appliedTo
+    const leastIndex = request.consistency === 'stale' ? 0 : this.#highestAppliedIndex
     const isEarly = role.kind === 'leader' && commitIndex < role.firstIndexOfTerm
     return (response) => {
       if (response.kind === 'clientQueryResponse') {
@@ -109,7 +109,7 @@ export class ServiceObserver {
             const what = `reads at ${response.index}, but entry ${leastIndex} was applied before`
             this.#world.fail('linearizability', `${serving.owner.id} ${what}`)
           }
-          this.#answered(serving, request, response, askedAt, answeredTo)
+          this.#checkQueryAnswer(serving, request, response, askedAt, answeredTo)
           if (isEarly && request.consistency !== 'stale') {
             this.#marks.hit('read waited for the no-op')
           }
@@ -121,8 +121,8 @@ export class ServiceObserver {
     }
   }
 
-  #answered(
-    serving: Serving,
+  #checkQueryAnswer(
+    serving: ObservedServer,
     { consistency }: RequestOf<'query'>,
     { index }: ResponseOf<'query'>,
     askedAt: Milliseconds,
@@ -138,7 +138,9 @@ export class ServiceObserver {
     }
     serving.answeredTo = Math.max(serving.answeredTo, index)
     if (consistency === 'stale') {
-      this.#marks.hit(index < this.#appliedTo ? 'stale read was stale' : 'stale read was fresh')
+      this.#marks.hit(
+        index < this.#highestAppliedIndex ? 'stale read was stale' : 'stale read was fresh',
+      )
     } else if (role.kind !== 'leader') {
       this.#marks.hit('read answered by a follower')
     } else if (consistency === 'lease' && options.leaseClockDriftMax !== null) {

@@ -36,7 +36,7 @@ import {
   OutcomeLedger,
   SerialOracle,
 } from './client-checks.ts'
-import { HistoryRecorder, ServiceObserver, type Serving } from './client-observers.ts'
+import { HistoryRecorder, type ObservedServer, ServiceObserver } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
 import { PromptReads } from './prompt-reads.ts'
@@ -49,10 +49,10 @@ import type { World } from './world.ts'
 const portMax = 9
 
 /** One write in this many makes the state machine throw. */
-const throwsEvery = 16
+const writesPerThrow = 16
 
 /** The interval of the store's upkeep: the longest at which leases still end in time. */
-const tickMs: Milliseconds = 500
+const upkeepIntervalMs: Milliseconds = 500
 
 export class Clients {
   readonly oracle: SerialOracle
@@ -65,10 +65,10 @@ export class Clients {
   readonly #history = new HistoryRecorder()
   readonly observer: ServiceObserver
   /** The running servers, by their ids. */
-  readonly #hosts = new Map<string, StoreHost & Serving>()
+  readonly #hosts = new Map<string, StoreHost & ObservedServer>()
   readonly #promptReads: PromptReads | null
-  #prober: ClientCore | null = null
-  #probes = 0
+  #probeClient: ClientCore | null = null
+  #probeCount = 0
 
   constructor(world: World, options: ClientsOptions, random: Random) {
     this.#world = world
@@ -84,7 +84,7 @@ export class Clients {
     // Only in some runs: the heartbeats of these reads repair lost messages, which can hide bugs.
     const hasPromptReads = faults.includes('lags') || world.options.raft.leaseClockDriftMax != null
     const ask = ({ id }: SimServer, request: ClientRequestMessage): void => {
-      const host = this.#hosts.get(id) as StoreHost & Serving
+      const host = this.#hosts.get(id) as StoreHost & ObservedServer
       host.life.replica.handleClient(
         request,
         this.observer.asked(host, request, () => {}),
@@ -113,7 +113,7 @@ export class Clients {
 
   /** Marks a request as forwarded by another server, to test early commits on followers. */
   #asForwarded(owner: SimServer, request: ClientRequestMessage): ClientRequestMessage {
-    const { id: origin, ticket = 0 } = owner.originOf(request.requestId) ?? {}
+    const { id: origin, ticket = 0 } = owner.pickForwarder(request.requestId) ?? {}
     if (origin === undefined) return request
     if (request.kind === 'clientRequest') return { ...request, origin, ticket }
     const { state } = this.#world.serverNamed(origin)
@@ -189,14 +189,14 @@ export class Clients {
 
   /** Sends a command that must succeed, from a separate client, to test liveness. */
   probe(): Probe {
-    this.#prober ??= patientClient(this.#world, 'prober', this.#random.fork('prober'))
-    this.#probes += 1
-    const key = utf8Encode(`probe${this.#probes}`)
+    this.#probeClient ??= patientClient(this.#world, 'prober', this.#random.fork('prober'))
+    this.#probeCount += 1
+    const key = utf8Encode(`probe${this.#probeCount}`)
     const probe = { askedAt: this.#world.now, status: 'accepted' as ProposalStatus, index: 0 }
     const put = { kind: 'put', key, leaseId: 0n, withPrevious: false } as const
     const draw = (serial: number) => ({ ...put, value: utf8Encode(`${serial},`) })
     const { command, done } = this.write('prober', draw, true)
-    this.#prober.request(command, { timeoutMs: Number.POSITIVE_INFINITY }, (result) => {
+    this.#probeClient.request(command, { timeoutMs: Number.POSITIVE_INFINITY }, (result) => {
       done(result)
       probe.status = result.error === null ? 'committed' : 'lost'
       probe.index = result.error === null ? result.index : 0
@@ -221,7 +221,7 @@ export class Clients {
   } {
     const { oracle } = this
     const request = draw(oracle.nextSerial)
-    const throws = oracle.nextSerial % throwsEvery === 0 && client !== 'prober'
+    const throws = oracle.nextSerial % writesPerThrow === 0 && client !== 'prober'
     const { write, command } = oracle.ask(request, this.#world.now, throws)
     const what = `write ${write.serial}`
     this.#trace(client, `${what}: ${requestText(request)}${hasSession ? '' : ', no session'}`)
@@ -249,7 +249,7 @@ export class Clients {
     consistency: Consistency,
   ): { readonly done: (result: RequestResult) => StoreResult | null } {
     const { oracle } = this
-    const read: ClientRead = { query, consistency, floor: oracle.acknowledgedTo }
+    const read: ClientRead = { query, consistency, floor: oracle.highestAcknowledgedIndex }
     const what = `${consistency} read`
     this.#trace(client, `${what}: ${requestText(query)}`)
     const recorded =
@@ -299,7 +299,7 @@ export class Clients {
         done()
       },
     }
-    upkeep.start(timers, tickMs)
+    upkeep.start(timers, upkeepIntervalMs)
   }
 
   /** Sends a server's own command to the leader, after a delay in which the leader may change. */

@@ -28,42 +28,42 @@ import type { SimServer } from './machine.ts'
 import type { World } from './world.ts'
 
 export class DamagePolicy {
-  readonly #frail: Set<number>
-  readonly #damaged = new Set<number>()
-  readonly #withFalseSyncs = new Set<number>()
+  readonly #damageableServers: Set<number>
+  readonly #damagedServers = new Set<number>()
+  readonly #serversWithFalseSyncs = new Set<number>()
 
   /** `voters` is the number of initial voters, which are the first servers of the cluster. */
   constructor(voters: number, random: Random) {
     const majority = Math.floor(voters / 2) + 1
     const places = Array.from({ length: voters }, (_, place) => place)
     const frailMax = voters - majority
-    this.#frail = new Set(random.shuffle(places).slice(0, random.integer(0, frailMax)))
+    this.#damageableServers = new Set(random.shuffle(places).slice(0, random.integer(0, frailMax)))
   }
 
   /** Servers whose disks may lose acknowledged data. */
   get frail(): readonly number[] {
-    return [...this.#frail].sort((a, b) => a - b)
+    return [...this.#damageableServers].sort((a, b) => a - b)
   }
 
   /**
    * Records that this server's disk is about to lose data, or to report syncs that it does not do.
    */
   damage(place: number): void {
-    assert(this.#frail.has(place), 'only frail servers are damaged')
-    this.#damaged.add(place)
+    assert(this.#damageableServers.has(place), 'only frail servers are damaged')
+    this.#damagedServers.add(place)
   }
 
   isDamaged(place: number): boolean {
-    return this.#damaged.has(place)
+    return this.#damagedServers.has(place)
   }
 
   /** Records that this server's disk will acknowledge syncs falsely, which rules out a rebuild. */
-  lies(place: number): void {
-    this.#withFalseSyncs.add(place)
+  recordFalseSyncs(place: number): void {
+    this.#serversWithFalseSyncs.add(place)
   }
 
   mayBeRebuilt(place: number): boolean {
-    return this.#damaged.has(place) && !this.#withFalseSyncs.has(place)
+    return this.#damagedServers.has(place) && !this.#serversWithFalseSyncs.has(place)
   }
 }
 

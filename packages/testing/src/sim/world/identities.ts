@@ -16,41 +16,41 @@ import {
 } from 'kontiki/internal/raft'
 import type { SimServer } from './machine.ts'
 
-interface Stamp {
+interface IncarnationStamp {
   readonly from: IncarnationClaim
   /** Incarnation expected of the receiver; 0 accepts any. */
   readonly expected: number
 }
 
-const unknownStamp: Stamp = {
+const unknownStamp: IncarnationStamp = {
   from: { incarnation: 0, committedConfigurationIndex: 0, isCurrentMember: false },
   expected: 0,
 }
 
 export class Identities {
-  readonly #stamps = new WeakMap<Message, Stamp>()
+  readonly #stamps = new WeakMap<Message, IncarnationStamp>()
   /** False until the first server is emptied; before that no check is needed. */
-  #isNeeded = false
+  #hasEmptiedServer = false
 
   /** Records that a server has lost its data and continues with an empty directory. */
   emptied(): void {
-    this.#isNeeded = true
+    this.#hasEmptiedServer = true
   }
 
   /** Attaches the sender's identity to a message that it sends. */
   stamp({ id, incarnation, state }: SimServer, message: Message): void {
     if (state === null) return
     this.#stamps.set(message, {
-      from: claimOf(id, incarnation, state),
+      from: incarnationClaimOf(id, incarnation, state),
       expected: incarnationOf(state.configuration, message.to) ?? 0,
     })
   }
 
   /** Whether the receiver accepts a message. */
   admits({ id, incarnation, state }: SimServer, message: Message): boolean {
-    if (!this.#isNeeded || state === null) return true
+    if (!this.#hasEmptiedServer || state === null) return true
     const { from, expected } = this.#stamps.get(message) ?? unknownStamp
-    const us = claimOf(id, incarnation, state)
+    const us = incarnationClaimOf(id, incarnation, state)
     const wanted = incarnationOf(state.configuration, message.from) ?? 0
     return isAccepted(from, expected, us) && isAccepted(us, wanted, from)
   }
@@ -63,8 +63,8 @@ export class Identities {
     if (server.id === other.id) return server.incarnation
     const { state } = server
     if (state === null || !other.isActive || other.state === null) return null
-    const us = claimOf(server.id, server.incarnation, state)
-    const them = claimOf(other.id, other.incarnation, other.state)
+    const us = incarnationClaimOf(server.id, server.incarnation, state)
+    const them = incarnationClaimOf(other.id, other.incarnation, other.state)
     const wanted = incarnationOf(state.configuration, other.id) ?? 0
     const expected = incarnationOf(other.state.configuration, server.id) ?? 0
     const isConnected = isAccepted(us, wanted, them) && isAccepted(them, expected, us)
@@ -72,7 +72,7 @@ export class Identities {
   }
 }
 
-function claimOf(id: ServerId, incarnation: number, state: RaftState): IncarnationClaim {
+function incarnationClaimOf(id: ServerId, incarnation: number, state: RaftState): IncarnationClaim {
   const { configurations, commitIndex } = state
   return {
     incarnation,

@@ -57,7 +57,7 @@ export class SimServer implements CheckedServer {
   incarnation: number
   /** Whether its data directory was emptied, so that it must be added to the cluster again. */
   isEmptied = false
-  #waiting: ServerEvent[] = []
+  #queuedEvents: ServerEvent[] = []
 
   constructor(world: World, id: ServerId, place: number, disk: SimDisk, random: Random) {
     this.id = id
@@ -91,7 +91,7 @@ export class SimServer implements CheckedServer {
   at(time: Milliseconds, event: ServerEvent): void {
     this.#world.at(time, () => {
       if (this.life === null || this.isPaused) {
-        if (this.isUp && this.#waiting.length < queuedEventsMax) this.#waiting.push(event)
+        if (this.isUp && this.#queuedEvents.length < queuedEventsMax) this.#queuedEvents.push(event)
         return event.missed?.()
       }
       event.take(this.life)
@@ -103,7 +103,7 @@ export class SimServer implements CheckedServer {
    * Picks a server that counts as the forwarder of a request, so that followers commit early too.
    * The servers take turns. Servers of another implementation forward nothing.
    */
-  originOf(ticket: number): ProposalOrigin | undefined {
+  pickForwarder(ticket: number): ProposalOrigin | undefined {
     const { serverIds } = this.#world
     const id = serverIds[ticket % serverIds.length] as ServerId
     return id === this.id || this.#world.isForeignLink(this.id, id) ? undefined : { id, ticket }
@@ -115,7 +115,12 @@ export class SimServer implements CheckedServer {
     const proposal = workload.propose()
     const take = ({ replica }: ServerProcess): void => {
       trace.add('propose', this.place, proposal.id)
-      replica.driver.propose(proposal.id, proposal.command, 'command', this.originOf(proposal.id))
+      replica.driver.propose(
+        proposal.id,
+        proposal.command,
+        'command',
+        this.pickForwarder(proposal.id),
+      )
     }
     const missed = (): void => {
       if (!this.isUp) proposal.status = 'refused'
@@ -218,7 +223,7 @@ export class SimServer implements CheckedServer {
     this.life?.end(kind)
     this.life = null
     this.isPaused = false
-    this.#waiting = []
+    this.#queuedEvents = []
     const { lost, torn } = this.disk.crash(kind)
     if (lost > 0) this.#world.marks.hit('sectors lost')
     if (torn > 0) this.#world.marks.hit('sector torn')
@@ -239,7 +244,7 @@ export class SimServer implements CheckedServer {
   unpause(): void {
     if (!this.isPaused) return
     this.isPaused = false
-    const waiting = this.#waiting.splice(0)
+    const waiting = this.#queuedEvents.splice(0)
     for (const kind of eventKinds) {
       for (const event of waiting) if (event.kind === kind) this.at(this.#world.now, event)
     }
@@ -267,7 +272,7 @@ export function openAsOperator<Log>(
     return open(false)
   } catch (error) {
     const isDamage = error instanceof StorageError && error.isRebuildable
-    if (!isDamage || owner.disk.errorsGiven > 0 || owner.disk.hasEnded) throw error
+    if (!isDamage || owner.disk.injectedErrors > 0 || owner.disk.hasEnded) throw error
     if (!damagePolicy.mayBeRebuilt(owner.place) || random.chance(0.2)) throw error
     trace.add(
       'fault',
@@ -294,7 +299,7 @@ export function bootFailed(world: World, owner: SimServer, error: unknown): Star
     world.fail('a full disk stops no server', `${owner.id} does not start: ${error.message}`)
     return 'refused'
   }
-  if (owner.disk.errorsGiven > 0) {
+  if (owner.disk.injectedErrors > 0) {
     marks.hit(error.code === 'FULL' ? 'restart failed on a full disk' : 'restart failed')
     return 'refused'
   }

@@ -83,8 +83,8 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
   readonly world: FaultWorld<S>
   readonly random: Random
   protected readonly faultNamed: (kind: FaultKind) => CoreFault
-  readonly #ambushes: readonly (CrashKind | 'pause' | 'cut')[]
-  readonly #counts = new Map<FaultKind, number>()
+  readonly #ambushKinds: readonly (CrashKind | 'pause' | 'cut')[]
+  readonly #faultCounts = new Map<FaultKind, number>()
   #isOver = false
 
   /** With `mayEnd` false, faults timed after an election or a proposal never end a process. */
@@ -96,13 +96,13 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     this.faultNamed = faultNamed
     this.world = world
     this.random = world.random.fork('nemesis')
-    this.#ambushes = [...(mayEnd ? (['kill', 'power'] as const) : []), 'pause', 'cut', 'cut']
+    this.#ambushKinds = [...(mayEnd ? (['kill', 'power'] as const) : []), 'pause', 'cut', 'cut']
     world.director = this
   }
 
   /** Returns how often this kind of fault has occurred. */
   count(kind: FaultKind): number {
-    return this.#counts.get(kind) ?? 0
+    return this.#faultCounts.get(kind) ?? 0
   }
 
   /** Starts all kinds of faults. Each one first occurs after a random time. */
@@ -136,7 +136,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
 
   /** Counts a fault, and adds it to the trace. `server` is -1 if it concerns several servers. */
   note(kind: FaultKind, server: number, what: string): void {
-    this.#counts.set(kind, this.count(kind) + 1)
+    this.#faultCounts.set(kind, this.count(kind) + 1)
     this.world.trace.add('fault', server, what)
   }
 
@@ -225,7 +225,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     const delayMs = random.float() ** 3 * (raft.electionTimeoutMinMs ?? 0)
     const victim = choose()
     const forMs = this.around(2 * downMs)
-    const how = random.pick(this.#ambushes)
+    const how = random.pick(this.#ambushKinds)
     this.later(delayMs, () => {
       if (how === 'pause') this.pause(victim, forMs, 'ambushes')
       else if (how === 'cut') this.#isolate(victim, forMs)
@@ -266,9 +266,9 @@ export class RaftNemesis extends Nemesis<SimServer> {
     if (server.isUp || server.isRetired) return
     const isInterrupted =
       this.world.options.faults.includes('interruptedStarts') && this.random.chance(0.3)
-    if (isInterrupted) server.disk.operationsToLive = this.random.integer(1, 3)
+    if (isInterrupted) server.disk.operationsUntilCrash = this.random.integer(1, 3)
     const outcome = server.start()
-    server.disk.operationsToLive = Number.POSITIVE_INFINITY
+    server.disk.operationsUntilCrash = Number.POSITIVE_INFINITY
     if (outcome === 'started' || outcome === 'retired') return
     if (outcome === 'ended') {
       this.note('interruptedStarts', server.place, 'its process ends during its start')

@@ -18,7 +18,7 @@ import {
   type Term,
   type TransferAnswer,
 } from 'kontiki/internal/raft'
-import type { Fate } from '../network/messages.ts'
+import type { SendOutcome } from '../network/messages.ts'
 import type { Mark, Marks } from '../trace/coverage.ts'
 import type { Trace } from '../trace/trace.ts'
 import type { SimServer } from './machine.ts'
@@ -27,15 +27,15 @@ export class TrafficObserver {
   readonly #trace: Trace
   readonly #marks: Marks
   /** Servers whose last reported role was leader. */
-  readonly #leading = new Set<SimServer>()
+  readonly #leaders = new Set<SimServer>()
   /** Granted votes by voter, candidate and term, to detect votes that are granted again. */
-  readonly #granted = new Set<string>()
+  readonly #grantedVotes = new Set<string>()
   /** The highest index that any server has applied. */
-  #appliedTo: LogIndex = 0
-  readonly #adopted = new Map<SimServer, Adopted>()
-  readonly #seen = new Map<SimServer, SnapshotProgress>()
+  #highestAppliedIndex: LogIndex = 0
+  readonly #adoptedConfigurations = new Map<SimServer, AdoptedConfiguration>()
+  readonly #snapshotProgress = new Map<SimServer, SnapshotProgress>()
   /** For each link, the offset of the last chunk. */
-  readonly #offsets = new Map<string, number>()
+  readonly #lastChunkOffsets = new Map<string, number>()
   elections = 0
   messages = 0
 
@@ -44,7 +44,7 @@ export class TrafficObserver {
     this.#marks = marks
   }
 
-  sent(owner: SimServer, message: Message, fate: Fate): void {
+  sent(owner: SimServer, message: Message, fate: SendOutcome): void {
     this.messages += 1
     this.#trace.add('send', owner.place, message, fate)
     if (fate === 'lost') this.#marks.hit('message lost')
@@ -58,7 +58,7 @@ export class TrafficObserver {
         break
       case 'appendEntriesRequest':
         if (message.entries.length > 1) this.#marks.hit('several entries in one message')
-        if (message.entries.length > 0) this.#markWindow(state, message.to)
+        if (message.entries.length > 0) this.#markInflightWindow(state, message.to)
         break
       case 'installSnapshotRequest':
         this.#chunkSent(message)
@@ -73,14 +73,14 @@ export class TrafficObserver {
 
   noticed(owner: SimServer, notice: Notice): void {
     this.#trace.add('notice', owner.place, notice)
-    this.#membersNoticed(owner, notice)
+    this.#markMembershipNotice(owner, notice)
     if (notice.kind === 'diskSpace') this.#markDiskSpace(notice.isFull)
     if (notice.kind !== 'roleChanged') return
-    const wasLeader = this.#leading.delete(owner)
+    const wasLeader = this.#leaders.delete(owner)
     const { role, cause } = notice
     if (role === 'leader') {
       this.elections += 1
-      this.#leading.add(owner)
+      this.#leaders.add(owner)
       this.#marks.hit('leader elected')
     } else if (role === 'candidate') {
       if (cause === 'electionTimedOut') this.#marks.hit('election timed out')
@@ -115,8 +115,8 @@ export class TrafficObserver {
 
   applied(owner: SimServer, entry: Entry): void {
     this.#trace.add('apply', owner.place, entry)
-    const isFirst = entry.index > this.#appliedTo
-    this.#appliedTo = Math.max(this.#appliedTo, entry.index)
+    const isFirst = entry.index > this.#highestAppliedIndex
+    this.#highestAppliedIndex = Math.max(this.#highestAppliedIndex, entry.index)
     const { state } = owner
     if (!isFirst || state === null) return
     if (entry.term < state.currentTerm) {
@@ -137,11 +137,11 @@ export class TrafficObserver {
       return
     }
     const vote = `${from} ${to} ${term}`
-    if (this.#granted.has(vote)) this.#marks.hit('vote granted again')
-    this.#granted.add(vote)
+    if (this.#grantedVotes.has(vote)) this.#marks.hit('vote granted again')
+    this.#grantedVotes.add(vote)
   }
 
-  #markWindow({ role, options }: RaftState, to: string): void {
+  #markInflightWindow({ role, options }: RaftState, to: string): void {
     if (role.kind !== 'leader') return
     const inflight = role.peers.get(to)?.inflightMessages ?? 0
     if (inflight > 1) this.#marks.hit('several messages on their way to one peer')
@@ -174,10 +174,10 @@ export class TrafficObserver {
     if (mark !== undefined) this.#marks.hit(mark)
   }
 
-  #membersNoticed(owner: SimServer, notice: Notice): void {
+  #markMembershipNotice(owner: SimServer, notice: Notice): void {
     switch (notice.kind) {
       case 'configurationAdopted':
-        this.#adoptedBy(owner, notice)
+        this.#markAdoption(owner, notice)
         break
       case 'configurationCommitted':
         if (isJoint(notice.configuration)) this.#marks.hit('joint configuration committed')
@@ -196,17 +196,17 @@ export class TrafficObserver {
     }
   }
 
-  #adoptedBy(
+  #markAdoption(
     owner: SimServer,
     { index, configuration }: Extract<Notice, { kind: 'configurationAdopted' }>,
   ): void {
-    const before = this.#adopted.get(owner)
+    const before = this.#adoptedConfigurations.get(owner)
     if (before !== undefined && index < before.index) this.#marks.hit('configuration rolled back')
     const { state } = owner
     // The entry may have been removed again within the same batch.
     const isThere = isJoint(configuration) && state?.log.has(index) === true
     const jointTerm = isThere ? state.log.termAt(index) : null
-    this.#adopted.set(owner, { index, jointTerm })
+    this.#adoptedConfigurations.set(owner, { index, jointTerm })
     const began = before?.jointTerm ?? null
     const isLeft = began !== null && index > (before?.index ?? 0) && jointTerm === null
     if (!isLeft || state?.role.kind !== 'leader' || state.currentTerm <= began) return
@@ -219,14 +219,14 @@ export class TrafficObserver {
   #chunkSent({ from, to, offset, snapshot }: InstallSnapshotRequest): void {
     const link = `${from} ${to} ${snapshot.lastIndex}`
     if (offset > 0) this.#marks.hit('snapshot sent in several chunks')
-    if (this.#offsets.get(link) === offset) this.#marks.hit('chunk sent again')
-    this.#offsets.set(link, offset)
+    if (this.#lastChunkOffsets.get(link) === offset) this.#marks.hit('chunk sent again')
+    this.#lastChunkOffsets.set(link, offset)
   }
 
   /** Records that a state machine has loaded a snapshot, at its start or later. */
   restored(owner: SimServer, { lastIndex }: Snapshot): void {
     this.#trace.add('fault', owner.place, `restores the state after entry ${lastIndex}`)
-    const seen = this.#seen.get(owner)
+    const seen = this.#snapshotProgress.get(owner)
     if (seen === undefined || seen.state !== owner.state) {
       this.#marks.hit('restart from a snapshot')
       return
@@ -242,8 +242,8 @@ export class TrafficObserver {
     const { baseIndex, lastIndex } = state.log
     const snapshotIndex = state.snapshot?.lastIndex ?? 0
     const isReceiving = state.receiving !== null
-    const seen = this.#seen.get(owner)
-    this.#seen.set(owner, { state, lastIndex, snapshotIndex, isReceiving })
+    const seen = this.#snapshotProgress.get(owner)
+    this.#snapshotProgress.set(owner, { state, lastIndex, snapshotIndex, isReceiving })
     if (seen?.state !== state) return
     const isNew = snapshotIndex > seen.snapshotIndex
     if (isNew && baseIndex < snapshotIndex) this.#marks.hit('log trimmed but for a window')
@@ -266,7 +266,7 @@ const refusalMarks: ReadonlyMap<ChangeRefusal, Mark> = new Map<ChangeRefusal, Ma
   ['wouldLoseQuorum', 'change refused since it would lose the quorum'],
 ])
 
-interface Adopted {
+interface AdoptedConfiguration {
   readonly index: LogIndex
   /** Term of the joint configuration in use; null if no change is in progress. */
   readonly jointTerm: Term | null

@@ -15,7 +15,7 @@ import type { CrashKind } from '../disk/disk.ts'
 import { ObservedStorage } from '../disk/observed-storage.ts'
 import { DiskSession } from '../disk/session.ts'
 import type { SimProcess } from '../network/connections.ts'
-import { asListingOne, messageIn } from '../network/wire-format.ts'
+import { asCourseMessage, messageIn } from '../network/wire-format.ts'
 import type { NumberedMachine } from './client-checks.ts'
 import { bootFailed, mayStartWith, openAsOperator, type SimServer } from './machine.ts'
 import type { Proposal } from './workload.ts'
@@ -38,13 +38,13 @@ export class ServerProcess {
   readonly #process: Process
   readonly #storage: SegmentedLog
   readonly #world: World
-  readonly #owner: SimServer
+  readonly #server: SimServer
   /** Proposals that this process has accepted and not settled, by index. */
   readonly #acceptedProposals = new Map<LogIndex, Proposal[]>()
 
   /** Reads the disk and starts the process, unless the disk prevents it. */
   static start(world: World, owner: SimServer, random: Random): ServerProcess | StartFailure {
-    const process = processOf(world, owner)
+    const process = createProcess(world, owner)
     const disk = new DiskSession(owner.disk, (delayMs, callback) => {
       process.at(world.now + delayMs, callback)
     })
@@ -84,7 +84,7 @@ export class ServerProcess {
     recovered: Recovered,
   ) {
     this.#world = world
-    this.#owner = owner
+    this.#server = owner
     this.#process = process
     this.#storage = storage
     const { snapshots } = world.options
@@ -108,7 +108,7 @@ export class ServerProcess {
       transport: {
         send: (to, bytes) => {
           const message = messageIn(bytes, owner.id, to)
-          world.send(owner, world.isForeignLink(owner.id, to) ? asListingOne(message) : message)
+          world.send(owner, world.isForeignLink(owner.id, to) ? asCourseMessage(message) : message)
         },
         onDisconnected: (listener) => {
           this.disconnected = listener
@@ -140,7 +140,7 @@ export class ServerProcess {
   }
 
   /** The number of accepted requests whose clients are still waiting. */
-  get unsettled(): number {
+  get pendingCount(): number {
     const { requestsWaiting, queriesWaiting } = this.replica.status()
     let count = requestsWaiting + queriesWaiting
     for (const proposals of this.#acceptedProposals.values()) {
@@ -157,7 +157,7 @@ export class ServerProcess {
   }
 
   /** Records that the process has accepted this proposal. */
-  promise(proposal: Proposal): void {
+  trackProposal(proposal: Proposal): void {
     const others = this.#acceptedProposals.get(proposal.index)
     if (others === undefined) this.#acceptedProposals.set(proposal.index, [proposal])
     else others.push(proposal)
@@ -181,16 +181,16 @@ export class ServerProcess {
       this.#world.workload.cut(proposals.filter(({ status }) => status === 'accepted'))
       this.#acceptedProposals.delete(index)
     }
-    this.#world.checkers.restored(this.#owner.id, snapshot, this.replica.digest)
-    this.#world.observer.restored(this.#owner, snapshot)
+    this.#world.checkers.restored(this.#server.id, snapshot, this.replica.digest)
+    this.#world.observer.restored(this.#server, snapshot)
   }
 
   #applied(entry: Entry, outcome: Outcome): void {
     const { checkers, observer, clients, workload } = this.#world
-    checkers.applied(this.#owner.id, entry, this.replica.digest)
-    observer.applied(this.#owner, entry)
+    checkers.applied(this.#server.id, entry, this.replica.digest)
+    observer.applied(this.#server, entry)
     if (clients === null) workload.applied(entry, this.#acceptedProposals.get(entry.index) ?? [])
-    else clients.applied(this.#owner, entry, outcome)
+    else clients.applied(this.#server, entry, outcome)
     this.#acceptedProposals.delete(entry.index)
   }
 }
@@ -198,7 +198,7 @@ export class ServerProcess {
 /** A process's event loop and its access to the host's clock. */
 type Process = Clock & SimProcess & { isGone: boolean }
 
-function processOf(world: World, owner: SimServer): Process {
+function createProcess(world: World, owner: SimServer): Process {
   const process: Process = {
     host: owner.id,
     isGone: false,

@@ -9,20 +9,20 @@ import type { SimServer } from './machine.ts'
 import type { World } from './world.ts'
 
 /** Passes a request to a running server, and checks its response. */
-type Ask = (server: SimServer, request: ClientRequestMessage) => void
+type SendRequest = (server: SimServer, request: ClientRequestMessage) => void
 
 /** The minimum time between two sets of reads. More frequent ones would slow a run down. */
-const pauseMs: Milliseconds = 200
+const readIntervalMinMs: Milliseconds = 200
 
 export class PromptReads {
   readonly #world: World
-  readonly #ask: Ask
-  #term: Term = 0
-  #readAt: Milliseconds = -Infinity
+  readonly #sendRequest: SendRequest
+  #lastReadTerm: Term = 0
+  #lastReadAt: Milliseconds = -Infinity
 
-  constructor(world: World, ask: Ask) {
+  constructor(world: World, ask: SendRequest) {
     this.#world = world
-    this.#ask = ask
+    this.#sendRequest = ask
   }
 
   /**
@@ -31,10 +31,11 @@ export class PromptReads {
    */
   applied(first: SimServer, { term }: Entry): void {
     const { now, options, servers, marks } = this.#world
-    const isAhead = first.state?.role.kind === 'follower' && now >= this.#readAt + pauseMs
-    if (now >= options.safetyMs || (!isAhead && term === this.#term)) return
-    this.#term = term
-    this.#readAt = now
+    const isAhead =
+      first.state?.role.kind === 'follower' && now >= this.#lastReadAt + readIntervalMinMs
+    if (now >= options.safetyMs || (!isAhead && term === this.#lastReadTerm)) return
+    this.#lastReadTerm = term
+    this.#lastReadAt = now
     if (isAhead) marks.hit('read everywhere after a follower answered first')
     for (const server of servers) server.at(now, { kind: 'input', take: () => this.#read(server) })
   }
@@ -42,12 +43,15 @@ export class PromptReads {
   #read(server: SimServer): void {
     // Skip a read that a pause has delayed beyond the safety phase.
     if (this.#world.now >= this.#world.options.safetyMs) return
-    this.#ask(server, clientQueryRequest(1, 'lease', readBarrier))
+    this.#sendRequest(server, clientQueryRequest(1, 'lease', readBarrier))
     if (server.state?.role.kind !== 'leader') return
-    this.#ask(server, clientQueryRequest(1, 'linearizable', readBarrier))
+    this.#sendRequest(server, clientQueryRequest(1, 'linearizable', readBarrier))
     for (const { id, state } of this.#world.servers) {
       if (state?.role.kind !== 'follower' || state.role.leaderId === null) continue
-      this.#ask(server, clientQueryRequest(1, 'linearizable', readBarrier, id, state.currentTerm))
+      this.#sendRequest(
+        server,
+        clientQueryRequest(1, 'linearizable', readBarrier, id, state.currentTerm),
+      )
     }
   }
 }

@@ -31,17 +31,17 @@ import type { World } from './world.ts'
 export const ttlSecondsMax = 3
 
 /** Chance that a client stops renewing a lease, so that it ends. */
-const forgetChance = 0.1
+const abandonLeaseChance = 0.1
 
 export class SimClient {
   readonly name: string
   readonly #world: World
   readonly #options: ClientsOptions
-  readonly #requests: Requests
+  readonly #requestGenerator: RequestGenerator
   readonly #clients: Clients
   readonly #random: Random
   readonly #readChance: number
-  #lives = 0
+  #startCount = 0
   #process: ClusterProcess
   #core: ClientCore
   #seenStore = new SeenStore()
@@ -58,12 +58,12 @@ export class SimClient {
     this.#world = world
     this.name = name
     this.#options = options
-    this.#requests = new Requests(random.fork('requests'), options)
+    this.#requestGenerator = new RequestGenerator(random.fork('requests'), options)
     this.#clients = clients
     this.#random = random
     this.#readChance = random.pick([options.readChance, options.readChance, 0.05, 1])
     this.#process = clientProcess(world, name)
-    this.#core = this.#begin()
+    this.#core = this.#startProcess()
   }
 
   /** Number of operations that are not settled. */
@@ -75,7 +75,7 @@ export class SimClient {
   ask(): void {
     if (this.#random.chance(this.#readChance)) this.#read()
     else this.#write()
-    if (this.#random.chance(this.#options.endChance)) this.#replace()
+    if (this.#random.chance(this.#options.endChance)) this.#restart()
   }
 
   /** Closes the client. Operations in progress fail. */
@@ -87,7 +87,7 @@ export class SimClient {
     const session = !this.#random.chance(this.#options.sessionlessChance)
     const [seenStore, leases] = [this.#seenStore, this.#leases]
     const draw = (serial: number): StoreCommand => {
-      return this.#requests.command(serial, seenStore, [...leases])
+      return this.#requestGenerator.command(serial, seenStore, [...leases])
     }
     const { request, command, done } = this.#clients.write(this.name, draw, session)
     const process = this.#process
@@ -109,7 +109,7 @@ export class SimClient {
   #read(): void {
     const consistency = this.#random.pick(this.#options.consistencies)
     const seenStore = this.#seenStore
-    const request = this.#requests.query(seenStore)
+    const request = this.#requestGenerator.query(seenStore)
     const { done } = this.#clients.read(this.name, request, consistency)
     const timeoutMs = this.#timeoutMs()
     const query = encodeStoreRequest(request)
@@ -125,7 +125,7 @@ export class SimClient {
     const [process, core, leases] = [this.#process, this.#core, this.#leases]
     process.at(this.#world.now + ttlMs / 3, () => {
       const isOver = this.#world.now >= this.#world.options.safetyMs
-      if (isOver || !leases.has(leaseId) || this.#random.chance(forgetChance)) return
+      if (isOver || !leases.has(leaseId) || this.#random.chance(abandonLeaseChance)) return
       const { done } = this.#clients.renew(this.name, leaseId)
       const query = encodeStoreRequest({ kind: 'renewLease', leaseId })
       core.query(query, { timeoutMs: ttlMs }, (result) => {
@@ -149,7 +149,7 @@ export class SimClient {
     })
   }
 
-  #replace(): void {
+  #restart(): void {
     const process = this.#process
     const vanish = (): void => {
       process.isGone = true
@@ -157,13 +157,13 @@ export class SimClient {
     }
     if (this.#random.chance(0.5)) this.#core.close(vanish)
     else vanish()
-    this.#core = this.#begin()
+    this.#core = this.#startProcess()
   }
 
-  #begin(): ClientCore {
+  #startProcess(): ClientCore {
     const { connections, serverIds } = this.#world
-    this.#lives += 1
-    const random = this.#random.fork(`life ${this.#lives}`)
+    this.#startCount += 1
+    const random = this.#random.fork(`life ${this.#startCount}`)
     this.#process = clientProcess(this.#world, this.name)
     this.#seenStore = new SeenStore()
     this.#leases = new Set()
@@ -228,7 +228,7 @@ const commandKinds = [
   ...(['delete', 'lease', 'compact'] as const),
 ]
 
-class Requests {
+class RequestGenerator {
   readonly #random: Random
   readonly #keys: readonly Uint8Array[]
   readonly #paddingMax: number

@@ -84,27 +84,27 @@ export class SimWatcher {
     if (hosts.length > 0) this.#connect(this.#random.pick(hosts))
     const timeoutMs = this.#world.options.raft.electionTimeoutMaxMs as Milliseconds
     this.#world.later(timeoutMs * this.#random.between(1, 20), () => {
-      this.#leave()
+      this.#disconnect()
       this.begin()
     })
   }
 
   #connect(host: StoreHost): void {
-    const connection: WatchConnection = { host, watch: this.#open(host), isAwake: false }
+    const connection: WatchConnection = { host, watch: this.#openWatch(host), isAwake: false }
     this.#connection = connection
     this.#trace(`watches ${host.owner.id} from revision ${this.#check.nextRevision} on`)
     if (this.#check.nextRevision > 2) this.#world.marks.hit('watch continued on a server')
     this.#wake(connection)
   }
 
-  #open({ machine }: StoreHost): Watch {
+  #openWatch({ machine }: StoreHost): Watch {
     const request = { ...this.#request, fromRevision: this.#check.nextRevision }
     return machine.watches.open(request, () => {
       if (this.#connection !== null) this.#wake(this.#connection)
     })
   }
 
-  #leave(): void {
+  #disconnect(): void {
     const connection = this.#connection
     this.#connection = null
     if (connection === null || connection.host.process.isGone) return
@@ -118,11 +118,11 @@ export class SimWatcher {
     connection.isAwake = true
     connection.host.process.at(this.#world.now + this.#processingMs, () => {
       connection.isAwake = false
-      if (this.#connection === connection) this.#take(connection)
+      if (this.#connection === connection) this.#takeMessage(connection)
     })
   }
 
-  #take(connection: WatchConnection): void {
+  #takeMessage(connection: WatchConnection): void {
     const { watches } = connection.host.machine
     const message = connection.watch.take()
     if (message === null) {
@@ -135,13 +135,13 @@ export class SimWatcher {
     } else if (message.kind === 'compacted') {
       this.#world.marks.hit('watch overtaken by a compaction')
       this.#failOnProblem(this.#check.compacted(message.compactRevision))
-      this.#readAgain(connection)
+      this.#relistAndWatch(connection)
     }
     this.#wake(connection)
   }
 
   /** Reads the keys, and watches from the revision after that. */
-  #readAgain(connection: WatchConnection): void {
+  #relistAndWatch(connection: WatchConnection): void {
     const query = { ...wholeRange, keys: this.#request.keys }
     const listed = connection.host.machine.answer(query)
     if (listed.kind !== 'range') return
@@ -151,7 +151,7 @@ export class SimWatcher {
       expected !== null && bytesEqual(encodeStoreResult(expected), encodeStoreResult(listed))
     if (!isRight) this.#reportViolation(`it reads wrong keys at revision ${listed.revision}`)
     this.#check.nextRevision = listed.revision + 1
-    connection.watch = this.#open(connection.host)
+    connection.watch = this.#openWatch(connection.host)
   }
 
   #failOnProblem(problem: string | null): void {
@@ -191,7 +191,7 @@ export class RemoteWatcher {
   begin(): void {
     const core = patientClient(this.#world, this.#name, this.#random)
     this.#core = core
-    this.#ask(core)
+    this.#pollChanges(core)
     this.#world.later(this.#timeoutMs * this.#random.between(5, 50), () => {
       this.#core = null
       core.close()
@@ -203,19 +203,19 @@ export class RemoteWatcher {
     return this.#world.options.raft.electionTimeoutMaxMs as Milliseconds
   }
 
-  #ask(core: ClientCore): void {
+  #pollChanges(core: ClientCore): void {
     if (this.#core !== core) return
     const from = { revision: this.#check.nextRevision, skip: 0 }
     const query = encodeStoreRequest({ kind: 'changes', keys: this.#keys, from })
     core.call('watch', { query }, { timeoutMs: Number.POSITIVE_INFINITY }, (result) => {
       if (this.#core !== core) return
       if (result.error !== null) {
-        this.#world.later(this.#timeoutMs, () => this.#ask(core))
+        this.#world.later(this.#timeoutMs, () => this.#pollChanges(core))
         return
       }
       const problem = this.#problemOf(decodeStoreResult(result.changes))
       if (problem !== null) this.#world.fail('watches are complete', `${this.#name}: ${problem}`)
-      this.#ask(core)
+      this.#pollChanges(core)
     })
   }
 

@@ -40,7 +40,7 @@ export interface Proposal {
   /** When its client learned the result. */
   settledAt: Milliseconds
   /** Whether its client has disconnected, and so never learns the result. */
-  readonly isDeaf: boolean
+  readonly isAnswerLost: boolean
 }
 
 const refusalMarks: Readonly<Record<string, Mark>> = {
@@ -75,7 +75,7 @@ export class Workload {
   }
 
   /** Selects the server for a proposal: usually the last known leader, otherwise a random one. */
-  choose(servers: readonly SimServer[], leader: SimServer | null): SimServer {
+  pickServer(servers: readonly SimServer[], leader: SimServer | null): SimServer {
     if (leader === null || this.#random.chance(this.#options.strayChance)) {
       return this.#random.pick(servers)
     }
@@ -86,13 +86,13 @@ export class Workload {
   propose(): Proposal {
     const proposal: Proposal = {
       id: this.proposals.length,
-      command: this.#command(this.proposals.length),
+      command: this.#drawCommand(this.proposals.length),
       askedAt: this.#now(),
       status: 'asked',
       index: 0,
       term: 0,
       settledAt: Number.POSITIVE_INFINITY,
-      isDeaf: this.#random.chance(this.#options.lostAnswerChance),
+      isAnswerLost: this.#random.chance(this.#options.lostAnswerChance),
     }
     this.proposals.push(proposal)
     return proposal
@@ -111,7 +111,7 @@ export class Workload {
     proposal.status = 'accepted'
     proposal.index = answer.index
     proposal.term = answer.term
-    life.promise(proposal)
+    life.trackProposal(proposal)
   }
 
   /**
@@ -144,7 +144,7 @@ export class Workload {
    * Checks an entry that is applied for the first time: it must be a proposal, committed only once.
    */
   #checkFirstApplication(entry: Entry): Proposal {
-    const proposal = this.proposals[numberOf(entry.command)]
+    const proposal = this.proposals[commandNumberOf(entry.command)]
     if (proposal === undefined) {
       throw new BrokenPromise(`entry ${entry.index} has a command that no client proposed`)
     }
@@ -166,7 +166,7 @@ export class Workload {
   }
 
   /** A command: `c12`, sometimes followed by bytes that are not text. */
-  #command(id: number): Uint8Array {
+  #drawCommand(id: number): Uint8Array {
     const name = utf8Encode(`c${id}`)
     const length = this.#random.integer(0, this.#options.paddingMax)
     // Now and then a command is too large, so that the server refuses it.
@@ -180,7 +180,7 @@ export class Workload {
 }
 
 /** Returns the number after `c`; -1 if this is not a command of the workload. */
-function numberOf(command: Uint8Array): number {
+function commandNumberOf(command: Uint8Array): number {
   if (command[0] !== 0x63) return -1
   let number = 0
   let at = 1

@@ -58,7 +58,7 @@ export class World extends CheckedSimulation {
   readonly #answeredReads = new AnsweredReads(this)
   readonly #initialConfiguration: Configuration
   readonly #mayEmptyDisks: boolean
-  readonly #places: ReadonlyMap<ServerId, number>
+  readonly #placeById: ReadonlyMap<ServerId, number>
 
   constructor(
     seed: number,
@@ -71,7 +71,7 @@ export class World extends CheckedSimulation {
     const { servers, foreign, founders, network, workload } = this.options
     this.#mayEmptyDisks = this.options.faults.includes('emptiedDisks')
     this.serverIds = Array.from({ length: servers }, (_, place) => `s${place + 1}`)
-    this.#places = new Map(this.serverIds.map((id, place) => [id, place]))
+    this.#placeById = new Map(this.serverIds.map((id, place) => [id, place]))
     const now = (): Milliseconds => this.now
     this.trace = new Trace(now, sink)
     this.observer = new TrafficObserver(this.trace, this.marks)
@@ -89,10 +89,10 @@ export class World extends CheckedSimulation {
     this.connections = connectionsOf(this)
     const { clients } = this.options
     this.clients = clients === null ? null : new Clients(this, clients, this.random.fork('clients'))
-    this.servers = this.serverIds.map((id, place) => this.#machine(id, place))
+    this.servers = this.serverIds.map((id, place) => this.#createServer(id, place))
     this.#initialConfiguration = initialConfigurationOf(this.servers.slice(0, founders), foreign)
     this.checkers = new Checkers(this.servers, {
-      logCut: (id, from) => this.#logCut(id, from),
+      logCut: (id, from) => this.#onLogTruncated(id, from),
       initialConfiguration: this.#initialConfiguration,
     })
   }
@@ -100,7 +100,7 @@ export class World extends CheckedSimulation {
   /** Whether one of the two servers speaks only Listing 1. */
   isForeignLink(from: ServerId, to: ServerId): boolean {
     const first = this.options.servers - this.options.foreign
-    return [from, to].some((id) => (this.#places.get(id) as number) >= first)
+    return [from, to].some((id) => (this.#placeById.get(id) as number) >= first)
   }
 
   /** The configuration a server starts with. It is empty for servers that wait to be added. */
@@ -111,13 +111,13 @@ export class World extends CheckedSimulation {
   }
 
   serverNamed(id: ServerId): SimServer {
-    return this.servers[this.#places.get(id) as number] as SimServer
+    return this.servers[this.#placeById.get(id) as number] as SimServer
   }
 
   // Called when a server sends or reports something.
 
   send(owner: SimServer, given: Message): void {
-    const to = this.#places.get(given.to) as number
+    const to = this.#placeById.get(given.to) as number
     const { network, shortRequests } = this
     const message = network.isCalm(owner.place, to) ? given : shortRequests.shorten(given)
     this.checkers.sent(message)
@@ -159,7 +159,7 @@ export class World extends CheckedSimulation {
   stopped(owner: SimServer, error: Error): void {
     if (error instanceof StorageError && error.code === 'FULL') {
       this.fail('a full disk stops no server', `${owner.id} stops: ${error.message}`)
-    } else if (error instanceof StorageError && owner.disk.errorsGiven > 0) {
+    } else if (error instanceof StorageError && owner.disk.injectedErrors > 0) {
       this.marks.hit('storage stopped the server')
       this.trace.add('fault', owner.place, `stops: ${error.message}`)
       // The disk may already have entries that the server has appended in this event.
@@ -184,12 +184,12 @@ export class World extends CheckedSimulation {
     if (this.clients !== null) this.#answeredReads.afterEvent(owner)
   }
 
-  #logCut(id: ServerId, from: LogIndex): void {
+  #onLogTruncated(id: ServerId, from: LogIndex): void {
     this.marks.hit('log cut')
     this.serverNamed(id).life?.cut(from)
   }
 
-  #machine(id: ServerId, place: number): SimServer {
+  #createServer(id: ServerId, place: number): SimServer {
     const random = this.random.fork(id)
     const disk = new SimDisk(`disk of ${id}`, this.options.disk, random.fork('disk'))
     return new SimServer(this, id, place, disk, random)
