@@ -1,4 +1,7 @@
-/** A follower passes a query that needs an unused feature to the leader, which activates it. */
+/**
+ * A follower passes a query that needs an unused feature to the leader, which activates it. The
+ * leader holds commands meanwhile.
+ */
 import { expect, test, vi } from 'vitest'
 import { Activator } from '../../src/host/activation.ts'
 import { clientQueryRequest, clientRequest } from '../../src/wire/index.ts'
@@ -10,9 +13,14 @@ const queryOf = (bytes: Uint8Array) => clientQueryRequest(1, 'linearizable', byt
 
 function follower(hasLeader: boolean) {
   const bench = new Bench()
-  if (hasLeader) bench.receive(appendEntries('s2', { term: 1 }))
+  return activatorOn(hasLeader ? bench.receive(appendEntries('s2', { term: 1 })) : bench)
+}
+
+function activatorOn({ state }: Bench) {
+  const handled: object[] = []
+  const replica = { state, handleClient: (request: object) => handled.push(request) }
   const call = vi.fn((_method: string, _fields: object, _options: object, _done: () => void) => {})
-  const member = { replica: { state: bench.state }, addressOf: (id: string) => `${id}:1` }
+  const member = { replica, addressOf: (id: string) => `${id}:1` }
   const lackedBy = (bytes: Uint8Array) => (bytes[0] === 1 ? ['new'] : [])
   const machine = { features: { unused: ['new'], lackedBy } }
   const parts = { plan: { machine }, defer: (action: () => void) => action() }
@@ -21,7 +29,7 @@ function follower(hasLeader: boolean) {
     {} as never,
     parts as never,
   )
-  return { activator, call }
+  return { activator, call, handled }
 }
 
 test('the follower passes on one query at a time, and holds none', () => {
@@ -49,4 +57,20 @@ test.each([
   const { activator, call } = follower(hasLeader)
   expect(activator.holds(request, () => {})).toBe(false)
   expect(call).not.toHaveBeenCalled()
+})
+
+test.each([
+  [16_384, 1],
+  [63, 2 ** 20],
+])('the leader holds %i commands of %i bytes, and refuses the next one', (count, bytes) => {
+  const { activator, handled } = activatorOn(new Bench().lead())
+  const command = new Uint8Array(bytes).fill(1)
+  const refused: object[] = []
+  for (let id = 0; id <= count; id++) {
+    activator.holds(clientRequest(id, 0, 0, 0, command), (response) => refused.push(response))
+  }
+  expect(refused).toMatchObject([{ requestId: count, status: 'overloaded' }])
+  handled.length = 0
+  activator.release()
+  expect(handled.length).toBe(count)
 })

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { defineMachine } from '../../src/index.ts'
-import { warningsOf } from './identities.ts'
+import { identityOf, warningsOf } from './identities.ts'
 import type { CounterServer, Settings } from './servers.ts'
 import { Cluster } from './simulated.ts'
 
@@ -76,4 +76,27 @@ test('a server that joins again does not take the removal in its log for its own
   await admin.addServer('c', c.address)
   await cluster.sleep(200)
   expect(events).toEqual(['added'])
+})
+
+test('a server that was promoted while it was down is refused if it loses its data', async () => {
+  const cluster = await Cluster.start(4, {}, 3)
+  await cluster.client().propose({ add: 1 })
+  const admin = cluster.admin()
+  await cluster.open('d', { join: true })
+  await admin.addServer('d', cluster.addresses.d as string, { votes: false })
+  await cluster.sleep(1000)
+  await cluster.close('d')
+  await cluster.sleep(10)
+  await admin.promoteServer('d')
+  await cluster.open('d', { join: true })
+  await cluster.sleep(3000)
+  expect(cluster.machines.get('d')?.value).toBe(1)
+  // After a restart, the members know the directory of d only from the log.
+  for (const id of 'dabc') await cluster.close(id)
+  cluster.diskOf('d').wipe()
+  for (const id of 'abc') await cluster.open(id, { servers: cluster.addresses })
+  await cluster.open('d', { join: true })
+  const leader = await cluster.leader()
+  const refusal = await cluster.waitFor('the refusal', () => identityOf(leader).refusals[0])
+  expect(refusal).toMatch(/d .*lost/)
 })

@@ -1,6 +1,8 @@
 /** The index and revision at which a cluster from old data continues. */
 import { expect, test } from 'vitest'
 import { continuationOf } from '../../src/member/index.ts'
+import { Skip } from '../../src/member/skip.ts'
+import { encodeConfiguration, entry, makeConfiguration } from '../../src/raft/index.ts'
 
 const now = Date.UTC(2027, 0, 1)
 
@@ -24,4 +26,23 @@ test('a clock that is behind the data causes a long skip', () => {
 
 test('a clock that leaves too few safe integers is refused', () => {
   expect(() => continuationOf(7, Date.UTC(2200, 0))).toThrow(/check the clock/)
+})
+
+/** Returns a configuration of voters with these incarnations. */
+function voters(incarnations: Record<string, number>): Uint8Array {
+  const known = new Map(Object.entries(incarnations))
+  return encodeConfiguration(makeConfiguration([...known.keys()], null, [], new Map(), known))
+}
+
+test.each([
+  ['the entry of a recovery', 2, 'configuration', voters({ a: 5 }), true],
+  ['the removal of all other members', 1, 'configuration', voters({ a: 5 }), false],
+  ['the recovery of another directory', 2, 'configuration', voters({ a: 6 }), false],
+  ['a configuration with other members', 2, 'configuration', voters({ a: 5, b: 6 }), false],
+  ['a configuration that cannot be read', 2, 'configuration', Uint8Array.of(99), false],
+  ['a command', 2, 'command', voters({ a: 5 }), false],
+] as const)('only a recovered log is replaced at the start: %s', (_, term, kind, bytes, isDue) => {
+  const entries = [entry(1, 1, 'command', Uint8Array.of(1)), entry(2, term, kind, bytes)]
+  const data = { storage: { recover: () => ({ entries }) }, backup: null, incarnation: 5 }
+  expect(new Skip({ data } as never).isDue).toBe(isDue)
 })

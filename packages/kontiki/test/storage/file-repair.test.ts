@@ -147,4 +147,22 @@ describe('a repair', () => {
     expect(check()).toEqual(['/fake/terms.json is damaged or missing'])
     expect(disk.read('terms.json')).toEqual(before)
   })
+
+  test('of a small file ends when it is written, so that new damage is reported', () => {
+    const { disk, repair, flip } = running()
+    const problems = ['/fake/terms.json is damaged or missing']
+    for (let times = 0; times < 2; times++) {
+      flip('terms.json', 30)
+      expect(repair.step()).toEqual({ problems, needs: null })
+    }
+    flip('terms.json', 30)
+    disk.fate = ({ what }) => {
+      if (what === 'create') throw systemError('ENOSPC')
+    }
+    const needs = { save: false, snapshotThrough: 0 }
+    expect(repair.step()).toEqual({ problems, needs })
+    expect(repair.step()).toEqual({ problems: [], needs })
+    disk.fate = () => {}
+    expect(repair.step()).toEqual({ problems: [], needs: null })
+  })
 })

@@ -3,7 +3,12 @@
 import { describe, expect, test } from 'vitest'
 import { Random } from '../../src/base/random.ts'
 import { entry } from '../../src/raft/index.ts'
-import { type Inspection, inspectDirectory, StorageError } from '../../src/storage/index.ts'
+import {
+  countStart,
+  type Inspection,
+  inspectDirectory,
+  StorageError,
+} from '../../src/storage/index.ts'
 import { diskWith, FakeDisk, systemError } from './fake-disk.ts'
 import { checksum, identity, openLog } from './harness.ts'
 import { text } from './model.ts'
@@ -154,6 +159,20 @@ describe('the inspection of a directory', () => {
     const { log: seenLog } = look(files)
     expect(seenLog.problem).toMatchObject({ code: 'LOST', file: 'segment-0000000003.log' })
     expect(opened(files)).toBe('LOST segment-0000000003.log null')
+  })
+
+  test.each([
+    ['a used log', 1, true, 'LOST'],
+    ['a blank log', 0, true, undefined],
+    ['a log whose server counts no starts', 1, false, undefined],
+  ])('reports whether %s has lost its cluster.json', (_, currentTerm, countsStarts, code) => {
+    const disk = new FakeDisk()
+    const log = openLog(disk)
+    log.recover()
+    const batch = { currentTerm, votedFor: null, truncateFrom: null, entries: [] }
+    wait(disk, (done) => log.save([batch], done))
+    if (countsStarts) countStart(disk, log.logId, 7, checksum)
+    expect(look(disk.contents()).cluster.problem?.code).toBe(code)
   })
 
   test('reports nothing for an empty directory', () => {

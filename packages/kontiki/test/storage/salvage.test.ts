@@ -89,7 +89,7 @@ describe.each([1, 2, 3, 4, 5, 6])('the salvaged log %i', (seed) => {
     }
   })
 
-  test('lacks only a segment that is missing, unreadable, or from another log', () => {
+  test('lacks only a segment that is missing, cut short, unreadable, or from another log', () => {
     const { frames, salvage } = written(seed)
     const foreign = written(seed + 100).disk.read(segmentName(1))
     for (const name of new Set(frames.map((frame) => frame.name))) {
@@ -100,6 +100,7 @@ describe.each([1, 2, 3, 4, 5, 6])('the salvaged log %i', (seed) => {
       }
       for (const harm of [
         (disk: FakeDisk) => disk.remove(name),
+        (disk: FakeDisk) => disk.create(name, disk.read(name).subarray(0, 100), 100),
         (disk: FakeDisk) => disk.create(name, foreign, foreign.length),
         failReads('EIO'),
       ]) {

@@ -99,9 +99,12 @@ describe('a save', () => {
     for (let failing = 0, hasFailed = true; hasFailed; failing++) {
       const { disk, log } = opened()
       const failingStep = disk.steps + failing
-      disk.fate = ({ number, what }) => {
+      let mustBeReported = false
+      disk.fate = ({ number, what, name }) => {
         if (number !== failingStep) return
         failedSteps.add(what)
+        // A segment that is being prepared can be created again. One that is in use cannot.
+        mustBeReported = (what === 'write' || what === 'sync') && name.endsWith('.log')
         throw systemError('EIO')
       }
       // The large saves need segments of their own.
@@ -111,9 +114,10 @@ describe('a save', () => {
         disk.run()
         return result
       })
-      log.close(() => results.push('closed'))
+      log.close((error) => results.push(error ? 'closed with an error' : 'closed'))
       disk.run()
-      expect(`${results}`).toMatch(/^(saved,)*(failed,)*closed$/)
+      expect(`${results}`).toMatch(/^(saved,)*(failed,)*closed( with an error)?$/)
+      if (mustBeReported) expect(results.at(-1), `step ${failing}`).toBe('closed with an error')
       const saved = results.filter((result) => result === 'saved').length
       expect(recoverState(disk.afterKill()).entries.length).toBeGreaterThanOrEqual(saved)
       hasFailed = disk.steps > failingStep
@@ -146,7 +150,8 @@ describe('a save', () => {
 })
 
 describe('segments', () => {
-  test('are prepared ahead: a save that needs the next one does not wait for it', () => {
+  // A save of 700 bytes fills the next segment exactly.
+  test.each([10, 700])('are prepared ahead: a save of %i bytes does not wait for one', (bytes) => {
     const { disk, log, steps } = opened()
     log.save([batch(1)], () => {})
     disk.run()
@@ -154,7 +159,7 @@ describe('segments', () => {
     log.save([batch(2)], () => {})
     disk.run()
     steps.length = 0
-    log.save([batch(3)], () => {})
+    log.save([batch(3, bytes)], () => {})
     disk.run()
     expect(names(steps).slice(0, 2)).toEqual([`write ${second}`, `sync ${second}`])
   })

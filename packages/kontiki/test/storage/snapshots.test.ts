@@ -5,6 +5,7 @@ import { crc32 } from '../../src/base/crc32.ts'
 import { Random } from '../../src/base/random.ts'
 import type { SnapshotChunk, SnapshotReader } from '../../src/ports/index.ts'
 import { openSegmentedLog, StorageError } from '../../src/storage/index.ts'
+import { blockBytes, blockPosition } from '../../src/storage/snapshot-files.ts'
 import { diskWith, endsIn, FakeDisk, WorldEnd } from './fake-disk.ts'
 import { checksum, identity, openLog } from './harness.ts'
 import {
@@ -36,6 +37,25 @@ function readChunk(disk: FakeDisk, reader: SnapshotReader, offset: number, bytes
   )
   return chunk as unknown as SnapshotChunk
 }
+
+// A sync of much data would delay the saves of the log.
+test.each([
+  [4 * 2 ** 20 - 1, 0],
+  [4 * 2 ** 20, 1],
+])('a snapshot that has grown to %i bytes has been synced %i times', (fileBytes, count) => {
+  const disk = new FakeDisk()
+  const log = openLog(disk)
+  log.recover()
+  const blocks = 63
+  const configuration = new Uint8Array(fileBytes - blockPosition(0, blocks))
+  const writer = log.snapshots.begin('own', { ...point(5), configuration })
+  let syncs = 0
+  disk.fate = ({ what }) => {
+    if (what === 'sync') syncs++
+  }
+  wait(disk, (done) => writer.append(new Uint8Array(blocks * blockBytes), done))
+  expect(syncs).toBe(count)
+})
 
 test('closing a log completes the save that replaces it with a received snapshot', () => {
   const disk = new FakeDisk(new Random('closed'))

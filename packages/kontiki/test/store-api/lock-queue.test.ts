@@ -1,9 +1,10 @@
 /** The queue of a lock among other keys, and when its store skips revisions after a restore. */
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { collectWarnings } from '../../../../test/harness/warnings.ts'
 import { noBytes, utf8Encode } from '../../src/base/bytes.ts'
 import { readStoreSnapshot, writeStoreSnapshot } from '../../src/store/index.ts'
 import { putOf } from '../../src/store-api/connection/connection.ts'
+import { StoreError } from '../../src/store-api/connection/errors.ts'
 import { type EnteredPlace, LockQueue } from '../../src/store-api/locks/lock-queue.ts'
 import { openStoreMember } from '../../src/store-api/open-store.ts'
 
@@ -43,4 +44,19 @@ test("etcd's rule also waits for data, with a warning, and the library's does no
   const candidate = { leaseId: second.id, value: noBytes, ifFree: false }
   const places = (await LockQueue.enterAll([own], candidate, {})) as Map<LockQueue, EnteredPlace>
   expect(places.get(own)?.isFirst).toBe(false)
+})
+
+test('a search among data is repeated after a compaction, but only once', async () => {
+  const member = await openStoreMember({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+  onTestFinished(() => member.close())
+  const queue = new LockQueue(member, utf8Encode('shared'), 'candidates')
+  await member.put(putOf(utf8Encode('shared/data'), noBytes, 0n))
+  const { key } = await queue.enter((await member.leases.open('1m', {})).id, noBytes, {})
+  const compacted = (): never => {
+    throw new StoreError('compacted')
+  }
+  const search = vi.spyOn(member, 'entries').mockImplementationOnce(compacted)
+  expect((await queue.holder({})).entry?.key).toEqual(key)
+  search.mockImplementationOnce(compacted).mockImplementationOnce(compacted)
+  await expect(queue.holder({})).rejects.toMatchObject({ code: 'compacted' })
 })

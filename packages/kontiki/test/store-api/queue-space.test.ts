@@ -31,6 +31,23 @@ test('add is refused only when the history has almost filled the store', async (
   await expect(addWith(86)).rejects.toThrow('the history takes much space')
 })
 
+test('a job is refused if one that is still on its way fills the store', async () => {
+  const runtime = manualClock()
+  const sizes = { bytes: 0, historyBytes: 0, quotaBytes: 1e6 }
+  const askQuietly = async () => ({ kind: 'stats', ...sizes })
+  const space = new StoreSpace({ runtime, askQuietly } as unknown as StoreConnection)
+  const add = async (): Promise<void> => {
+    await new Promise<void>((resolve) => runtime.after(10, resolve))
+    sizes.bytes += 500_000
+  }
+  const admit = () => space.admit(500_000, Deadline.start({}, runtime, 60_000), add)
+  const first = admit()
+  await runtime.pass(1)
+  const results = Promise.allSettled([first, admit()])
+  await runtime.pass(100)
+  expect(await results).toMatchObject([{ status: 'fulfilled' }, { reason: { code: 'noSpace' } }])
+})
+
 describe.each(['jobs', 'outcomes'])('the size of the store is read again for %s', (kind) => {
   // 1/256 of the quota is 10,000 bytes, and the keys of each job count as 512 bytes.
   test.each([

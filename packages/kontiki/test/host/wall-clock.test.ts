@@ -1,0 +1,69 @@
+/** A member whose clock is an hour ahead reads the clocks of the other voters. */
+import { expect, test } from 'vitest'
+import { ClusterClock } from '../../src/host/cluster-clock.ts'
+import { emptyConfiguration, makeConfiguration } from '../../src/raft/index.ts'
+import { clientRequest } from '../../src/wire/index.ts'
+
+const rightMs = 1_800_000_000_000
+
+type Answer = (result: { error: Error | null; json?: string }) => void
+
+/** The leader a. The address of a member is its name, unless `addressOf` returns another. */
+function leader(addressOf = (id: string) => id) {
+  const configuration = makeConfiguration(['a', 'b', 'c'], null, [], new Map())
+  const state = { configuration, role: { kind: 'leader' }, currentTerm: 1 }
+  const asked: { address: string; answer: Answer }[] = []
+  const handled: object[] = []
+  const call = (_: string, _fields: object, { address }: { address: string }, answer: Answer) => {
+    asked.push({ address, answer })
+  }
+  const handleClient = (request: object) => handled.push(request)
+  const host = {
+    id: 'a',
+    member: { replica: { state }, addressOf, handleClient },
+    client: { call },
+  }
+  const defer = (action: () => void) => action()
+  const parts = { clock: { now: () => 0 }, dialer: { later: () => () => {} }, defer }
+  const clock = new ClusterClock({ ...host, warn: () => {} } as never, parts as never)
+  clock.start({
+    ownWallClock: () => rightMs + 3_600_000,
+    loggedTimestamp: () => 0,
+    needsTimestamp: () => true,
+  })
+  return { clock, state, asked, handled }
+}
+
+test('a member is asked once until it answers, and not without an address', () => {
+  const { clock, asked } = leader((id) => (id === 'c' ? '' : id))
+  clock.check()
+  clock.check()
+  expect(asked.map(({ address }) => address)).toEqual(['b'])
+  asked[0]?.answer({ error: new Error('timeout') })
+  clock.check()
+  expect(asked.map(({ address }) => address)).toEqual(['b', 'b'])
+})
+
+test('the agreed time stays while a repair leaves the member without a configuration', () => {
+  const { clock, state, asked } = leader()
+  clock.check()
+  const json = JSON.stringify({ clock: { dateMs: rightMs, aheadMs: 0 } })
+  for (const { answer } of asked) answer({ error: null, json })
+  expect(clock.now()).toBe(rightMs)
+  state.configuration = emptyConfiguration
+  clock.check()
+  expect(clock.now()).toBe(rightMs)
+})
+
+test.each(['{}', '{"clock":{"dateMs":"noon"}}', 'no JSON'])(
+  'a command waits no longer if one member is down, and the other reports no clock: %s',
+  (json) => {
+    const { clock, asked, handled } = leader()
+    const request = clientRequest(1, 0, 0, 0, Uint8Array.of(1))
+    expect(clock.holds(request, () => {})).toBe(true)
+    asked[0]?.answer({ error: null, json })
+    expect(handled).toEqual([])
+    asked[1]?.answer({ error: new Error('refused') })
+    expect(handled).toEqual([request])
+  },
+)
