@@ -81,7 +81,7 @@ if ((values.random ?? values.changed) !== undefined) {
   process.exit((await run.catch((error) => refuse(error.message))) ? 0 : 1)
 }
 if ((values.seed ?? values.folder ?? values.matching) !== undefined) {
-  refuse('--seed, --folder and --matching need --random')
+  refuse('--seed, --folder and --matching do not apply to listed mutants: add --random N')
 }
 
 const seeds = Number(values.seeds)

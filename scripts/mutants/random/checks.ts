@@ -45,7 +45,9 @@ export async function runChecks(
   const hasSeeds = typeof checks[0] === 'number'
   const words = hasSeeds ? [sibling('run-seeds.js'), ...checks.map(String)] : prepareVitest(tree)
   const settings = JSON.stringify(vitestSettings(tree, checks, coverage !== undefined))
-  const env = { MUTANTS_COVERAGE: coverage, MUTANTS_VITEST: settings }
+  // A killed seed leaves its databases behind, so they go into the folder of the measurement.
+  const temporary = hasSeeds ? { TMPDIR: join(tree, '..') } : {}
+  const env = { MUTANTS_COVERAGE: coverage, MUTANTS_VITEST: settings, ...temporary }
   const program = new Program([process.execPath, ...words], { cwd: tree, env, hasGroup: true })
   let isLate = false
   const timer = setTimeout(() => {

@@ -25,6 +25,9 @@ import type { Check, Coverage } from './probes.ts'
 const batchChecks = 40
 const coverageLimitMs = 900_000
 
+/** The name of the list of mutants until the copy is complete. */
+const markerName = 'mutants.json.new'
+
 export class Experiment {
   readonly mutants: readonly Mutant[]
   readonly #folder: string
@@ -51,7 +54,8 @@ export class Experiment {
     await this.#measureCoverage(listChecks(this.#tree).filter(isChosen), journal, progress)
     // An interrupted run may have left a mutant in the copy.
     cpSync(this.#originals, this.#tree, { recursive: true })
-    return new Judge(journal.read(), new Journal(join(this.#folder, 'steps.jsonl')), this.#run)
+    const coverage = journal.read().filter(({ check }) => isChosen(check))
+    return new Judge(coverage, new Journal(join(this.#folder, 'steps.jsonl')), this.#run)
   }
 
   async #measureCoverage(
@@ -87,13 +91,19 @@ export class Experiment {
   }
 }
 
-async function create(folder: string): Promise<void> {
-  const marker = join(folder, 'mutants.json.new')
+/** Marks a new or empty folder as that of a measurement. Throws if it has other content. */
+export function reserveFolder(folder: string): void {
   mkdirSync(folder, { recursive: true })
-  if (readdirSync(folder).length > 0 && !existsSync(marker)) {
+  const names = readdirSync(folder)
+  if (names.length === 0) writeFileSync(join(folder, markerName), '')
+  else if (!names.includes(markerName) && !names.includes('mutants.json')) {
     throw new Error(`${folder} is not empty, and has no measurement of mutants`)
   }
-  writeFileSync(marker, '')
+}
+
+async function create(folder: string): Promise<void> {
+  reserveFolder(folder)
+  const marker = join(folder, markerName)
   const tree = join(folder, 'tree')
   rmSync(tree, { recursive: true, force: true })
   await copyInto(tree)

@@ -1,12 +1,13 @@
 /** `npm run mutants -- --random N`: measures which share of random mutants the tests catch. */
-import { execFileSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { mkdirSync, realpathSync, writeFileSync } from 'node:fs'
+import { realpathSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { lockDirectory } from 'kontiki/internal/disk'
 import { root } from '../workspace.ts'
 import { draw, inChangedLines, type Mutant } from './draw.ts'
-import { Experiment } from './experiment.ts'
+import { Experiment, reserveFolder } from './experiment.ts'
 import type { Judge } from './judge.ts'
 
 export interface RandomOptions {
@@ -24,13 +25,19 @@ export async function runRandom(options: RandomOptions): Promise<boolean> {
   const { count, seed, changed, folder, matching } = options
   const diff = changed === undefined ? null : diffFrom(changed)
   const given = folder ?? defaultFolder()
-  mkdirSync(given, { recursive: true })
+  reserveFolder(given)
   const path = realpathSync(given)
+  // Two runs in one folder would apply their mutants to the same copy.
+  const lock = await lockDirectory(path).catch((error: Error & { code?: string }) => {
+    throw error.code === 'LOCKED' ? new Error(`another run of mutants uses ${path}`) : error
+  })
+  process.on('exit', () => lock.release())
   console.log(`the measurement is in ${path}; the same command continues it`)
   // The handlers of `exit` end the child processes, and print the results so far.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(130))
   const experiment = await Experiment.open(path)
   const matches = experiment.mutants.filter(({ file }) => file.includes(matching))
+  if (matches.length === 0) throw new Error(`no source with mutants has ${matching} in its path`)
   const all = diff === null ? matches : inChangedLines(matches, diff)
   const sample = draw(all, count, seed)
   console.log(`${sample.length} of ${all.length} mutants, drawn with seed ${seed}`)
@@ -42,7 +49,10 @@ export async function runRandom(options: RandomOptions): Promise<boolean> {
 }
 
 function git(...words: string[]): string {
-  return execFileSync('git', words, { cwd: root, encoding: 'utf8', maxBuffer: 2 ** 30 })
+  const options = { cwd: root, encoding: 'utf8', maxBuffer: 2 ** 30 } as const
+  const { status, stdout, stderr, error } = spawnSync('git', words, options)
+  if (status !== 0) throw new Error(`git: ${error?.message ?? stderr.trim()}`)
+  return stdout
 }
 
 function diffFrom(base: string): string {
