@@ -64,6 +64,12 @@ export class Bank implements Workload {
     await call.catch((error) => this.#rethrowUnlessExpected(error, now))
   }
 
+  /** Runs one audit. */
+  read(db: Database): Promise<void> {
+    const { now } = this.#stage
+    return this.#audit(db).catch((error) => this.#rethrowUnlessExpected(error, now))
+  }
+
   *afterRecovery(): Script {
     const stage = this.#stage
     const { runtime, bytes } = stage.connect('auditor', 'app')

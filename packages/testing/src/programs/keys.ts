@@ -23,6 +23,7 @@ export class Keys {
   readonly #callsByCounter = new Map<string, number>()
   /** All counter results so far, each with its key and generation, to detect duplicates. */
   readonly #counterResults = new Set<string>()
+  #latestCount: { key: string; count: number; generation: number } | null = null
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -50,6 +51,16 @@ export class Keys {
       stage.fail('exactly once', `${name} is more than the number of calls`)
     }
     this.#counterResults.add(`${name} in ${generation}`)
+    this.#latestCount = { key, count, generation }
+  }
+
+  /** Reads the counter that was raised last, and checks that the read includes that write. */
+  async readCounter(store: Store): Promise<void> {
+    if (this.#latestCount === null) return
+    const { key, count, generation } = this.#latestCount
+    const found = Number((await store.get(key))?.value ?? 0)
+    if (found >= count || generation !== this.#stage.history.generation) return
+    this.#stage.fail('linearizability', `a read of ${key} finds ${found}, after ${count}`)
   }
 
   /** Puts a key with a time to live, always or only if the key is absent. */

@@ -41,6 +41,9 @@ export class Checks {
   readonly counts: Set<number> = new Set()
   /** Each state that the watched keys have had. */
   readonly states: Set<string> = new Set([stateText([])])
+  /** The programs that have started, and the earliest time at which all of them read again. */
+  readonly programs: Set<Program> = new Set()
+  nextReadsAtMs: Milliseconds = 0
 
   constructor(stage: Stage) {
     const { history } = stage
@@ -118,6 +121,7 @@ export class Program {
   start(chance: number): void {
     const { random, options } = this.#stage
     const activities = options.activities.filter(() => random.chance(chance))
+    this.#checks.programs.add(this)
     const queue = new QueueUser(this.#stage, this.#checks.jobs, this.#store, this)
     const tasks: Record<ActivityName, readonly (() => Promise<void>)[]> = {
       lock: [() => this.#useLock()],
@@ -138,7 +142,7 @@ export class Program {
       private: [() => usePrivateKeys(this.#stage, this.#store)],
       queue: [() => queue.call(), () => queue.work()],
       machine: [() => this.#useMachine()],
-      bank: [() => this.#checks.bank.use(this.#store.machines.bank, (ms) => this.work(ms))],
+      bank: [() => this.#useBank()],
     }
     for (const task of activities.flatMap((name) => tasks[name])) {
       this.#stage.spawn(this.#repeatWhileRunning(task))
@@ -243,8 +247,28 @@ export class Program {
     if (this.isRunning) checkOutcome(isLost)
   }
 
-  #useCounter(): Promise<void> {
-    return this.#checks.keys.count(this.#store, this.#stage.random.pick(['increment', 'update']))
+  async #useCounter(): Promise<void> {
+    const { keys } = this.#checks
+    await keys.count(this.#store, this.#stage.random.pick(['increment', 'update']))
+    this.#readEverywhere((program) => keys.readCounter(program.#store))
+  }
+
+  async #useBank(): Promise<void> {
+    const { bank } = this.#checks
+    await bank.use(this.#store.machines.bank, (ms) => this.work(ms))
+    this.#readEverywhere((program) => bank.read(program.#store.machines.bank))
+  }
+
+  /** Lets all programs read right after a write, which their members may not have applied yet. */
+  #readEverywhere(read: (program: Program) => Promise<void>): void {
+    const [stage, checks] = [this.#stage, this.#checks]
+    if (stage.isSettling || stage.now < checks.nextReadsAtMs) return
+    checks.nextReadsAtMs = stage.now + stage.drawMs(500, 1500)
+    for (const program of [...checks.programs].filter(({ isRunning }) => isRunning)) {
+      program.runtime.after(0, () => {
+        stage.spawn(read(program).catch((error) => program.rethrowUnlessExpected(error)))
+      })
+    }
   }
 
   async #useMachine(): Promise<void> {
