@@ -499,7 +499,7 @@ export const mutantsOfPrograms = [
       { file: storeApi('tasks/every'), replace: "error.outcome !== 'notApplied'", by: 'false' },
     ],
     bug: 'an interval is recorded, the answer is lost, and there is neither a run nor an error',
-    overrides: ofPrograms,
+    tests: ['packages/testing/test/task-attempts.test.ts'],
   },
   {
     name: 'interval-runs-twice',

@@ -1,6 +1,7 @@
 /** Runs of periodic tasks that fail, hang or are interrupted, in simulated time. */
 import { once } from 'node:events'
-import type { EverySettings, Slot } from 'kontiki'
+import { type EverySettings, KontikiError, type Slot } from 'kontiki'
+import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { openCluster, type SimulatedStore } from '../src/index.ts'
 import { ProcessRuntime } from '../src/simulated-program.ts'
@@ -81,6 +82,25 @@ test('failures are repeated after growing delays, and each slot has its own atte
   expect(task.times()).toEqual([0, 0, 0, 60_000, 60_000, 60_000])
   expect(task.errors.map(String)).toEqual(Array(6).fill('Error: no paper'))
   expect(new Set(task.runs.map(({ fencingToken }) => fencingToken)).size).toBe(6)
+})
+
+test('a run whose claim is stored, but not answered, is reported as missed', async () => {
+  const task = start('1m', {}, () => {})
+  await task.cluster.run(30_000)
+  const { propose } = StoreConnection.prototype
+  const spy = vi.spyOn(StoreConnection.prototype, 'propose')
+  onTestFinished(() => spy.mockRestore())
+  spy.mockImplementation(async function (this: StoreConnection, command, settings) {
+    const result = await propose.call(this, command, settings)
+    const first = command.kind === 'transaction' ? command.success[0] : undefined
+    if (first?.kind !== 'put' || !`${Buffer.from(first.value ?? [])}`.includes('T00:01:00')) {
+      return result
+    }
+    throw new KontikiError('SESSION_EXPIRED', 'unknown', 'the answer was lost')
+  })
+  await task.cluster.run(100_000)
+  expect(task.times()).toEqual([0, 120_000])
+  expect(task.errors.map(String)).toContainEqual(expect.stringContaining('did not confirm the run'))
 })
 
 test('a run that crashes each instance ends after its attempts', async () => {
