@@ -44,7 +44,12 @@ test('one seed runs a lock, a transaction, a takeover and a repair, twice alike'
 }, 600_000)
 
 test('a damaged database is replaced beside transactions', async () => {
-  await findRun(hasLocksAndSql, ['SQL transaction committed', 'damaged database replaced'])
+  // Most runs damage files too rarely for their few seconds of faults.
+  const losesFilesOften = ({ kind, activities, strikes }: ProgramOptions): boolean => {
+    const everyMs = strikes.lostFiles?.everyMs ?? Infinity
+    return kind === 'onDisk' && activities.includes('bank') && everyMs < overrides.safetyMs
+  }
+  await findRun(losesFilesOften, ['SQL transaction committed', 'damaged database replaced'])
 }, 600_000)
 
 test('keys expire on time beside a wrong clock', async () => {
