@@ -85,7 +85,9 @@ test.for(['store', 'database'] as const)(
         await writes(next)
         holder.signal('SIGCONT')
         const { stderr } = await holder.end()
-        if (fault === 'pause') expect(stderr).toContain(`taken over by process ${next.child.pid}`)
+        // The check of the lock or that of the start record may be the first to run.
+        const noticed = `taken over by process ${next.child.pid}|another process has started with`
+        if (fault === 'pause') expect(stderr).toMatch(new RegExp(noticed))
         holder = next
         mounts.reverse()
       } else {
