@@ -79,7 +79,12 @@ test('damage on all members fails a statement, and one damaged file is replaced 
   const restarted = await openDatabase({ id: 'c', servers, dataDir: join(folder, 'c') })
   onTestFinished(() => restarted.close())
   restarted.server.on('error', (error) => stopped.push(['c', (error as { code?: string }).code]))
-  await waitFor('c has stopped again', () => a.run(remove).then(() => stopped.length > 1), 30_000)
+  const hasStoppedAgain = async (): Promise<boolean> => {
+    await a.run(remove)
+    expect(stopped, JSON.stringify(restarted.server.status())).toHaveLength(2)
+    return true
+  }
+  await waitFor('c has stopped again', hasStoppedAgain, 30_000)
   expect(stopped[1]).toEqual(['c', 'DIVERGED'])
 }, 180_000)
 
