@@ -16,6 +16,9 @@ const answerTimeoutMs = 5000
 /** The longest wait for one checksum command, and for the reports after the last one. */
 const stepMsMax = 60_000
 
+/** The leader waits this many times its own time for the checksums of a slower member. */
+const slowMemberFactor = 4
+
 const pollEveryMs = 20
 
 /** Long work that yields regularly while it waits. */
@@ -46,18 +49,24 @@ export class IndependentCopies {
 
   async *#compare(): Steps<void> {
     const { id } = this.#server
-    // First run an empty comparison, which shows which members are applying commands.
-    const rollCall = this.#file.runtime.newId()
+    const { runtime } = this.#file
+    // The roll call is an empty comparison, which shows which members are applying commands.
+    const rollCall = runtime.newId()
     if (!(yield* this.#run(rollCall, [noTable]))) return
     const independent = (): string[] => {
       const answers = this.#file.reports(rollCall)
       return this.#reachablePeers().filter((peer) => answers.has(peer))
     }
     if (!(yield* this.#pollUntil(answerTimeoutMs, () => independent().length > 0))) return
-    const run = this.#file.runtime.newId()
+    const run = runtime.newId()
+    const startedAt = runtime.now()
     if (!(yield* this.#run(run, ['']))) return
     const hasReported = (member: string): boolean => this.#file.reports(run).has(member)
-    yield* this.#pollUntil(stepMsMax, () => [id, ...independent()].every(hasReported))
+    // A member that has restarted or diverged since the roll call never reports.
+    const waitMs = answerTimeoutMs + slowMemberFactor * (runtime.now() - startedAt)
+    yield* this.#pollUntil(Math.min(waitMs, stepMsMax), () =>
+      [id, ...independent()].every(hasReported),
+    )
     const groups = new Map<string, string[]>()
     for (const [member, sum] of this.#file.reports(run)) {
       groups.set(sum, [...(groups.get(sum) ?? []), member].sort())
