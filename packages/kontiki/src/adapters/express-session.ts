@@ -155,7 +155,7 @@ class Sessions {
       if (!stored.cookie?.expires && !seen.cookie?.expires) return value
       const isOutdated = JSON.stringify(value) !== JSON.stringify(seen)
       const isShorter = this.#remainingTtlMs(stored) > leftMs
-      // A request that has seen the current session may give a browser session a `maxAge`.
+      // A cookie without an expiry may get one, unless an outdated request shortens the session.
       if (!stored.cookie?.expires) return isShorter && isOutdated ? null : value
       return isShorter || (isOutdated && !seen.cookie?.expires) ? null : value
     })
@@ -207,7 +207,7 @@ function toPlainSession(session: object): StoredSession {
   return JSON.parse(JSON.stringify(session))
 }
 
-/** Passes the result to the callback outside the promise chain, so that its exceptions escape. */
+/** Calls back outside the promise chain, so that the promise does not swallow callback errors. */
 function passToCallback(result: Promise<unknown>, callback: Callback = warnOfFailure): void {
   result.then(
     (value) => process.nextTick(callback, null, value),

@@ -41,9 +41,9 @@ export class KeyvKontiki extends EventEmitter {
   }
 
   /**
-   * Adds the batch methods, such as `getMany`, for Keyv 6, the only version that reads this
-   * property. Without them, Keyv 6 waits for each key in turn. With them, Keyv 5 would skip its
-   * hooks and throw in an outage. There is no `has`: it would make Keyv 6 rename the stored keys.
+   * Installs the batch methods, such as `getMany`, since only Keyv 6 reads this getter. Without
+   * them, Keyv 6 awaits each key in turn. With them, Keyv 5 would skip its hooks and throw in an
+   * outage. `has` is left out, because it would make Keyv 6 rename the stored keys.
    */
   get capabilities(): undefined {
     this.#servesKeyv6 = true

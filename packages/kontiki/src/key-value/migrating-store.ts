@@ -1,7 +1,7 @@
 /**
- * A store whose log may begin with the commands of the key-value machine. No file is rewritten: the
+ * A store whose log may begin with commands of the old key-value machine. No file is rewritten: the
  * old entries are applied with the old rules, and one command in the log converts the keys. So all
- * members convert the same state, and a crash is like any other.
+ * members convert the same state, and a crash needs no special recovery.
  *
  * The same bytes can be a command of both machines. Therefore servers accept no other command until
  * they have applied the conversion, and every member must know how the log of its cluster begins.

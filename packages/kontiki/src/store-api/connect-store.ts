@@ -78,9 +78,9 @@ export interface WatchingClient extends ByteClient {
   close(): Promise<void>
 }
 
-/** Sends each request in the name of the member, for a client on the socket of a data directory. */
+/** Wraps a client on a data directory's socket, so that its requests have a member's rights. */
 export function withMemberRights(client: WatchingClient): WatchingClient {
-  // This process has no copy of the users, so each request is named only after a refusal.
+  // Whether access control is on is unknown here, so a request names its sender only once refused.
   const access = { isEnabled: false }
   const watching = (signal: AbortSignal) => {
     const send = (query: Uint8Array) => client.watch(query, signal)

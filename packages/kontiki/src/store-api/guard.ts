@@ -119,8 +119,8 @@ export class StoreGuard implements ServerGuard {
   }
 
   /**
-   * Whether this server has yet to apply user changes from before its start. It starts from its
-   * snapshot, or empty if it joins, and access control may still be off in that state.
+   * Whether this server has yet to apply changes to users that were made before it started. It
+   * starts from its snapshot, or empty if it joins, and access control may be off in that state.
    */
   get hasOldUsers(): boolean {
     const state = this.#server.member.replica?.state
@@ -132,7 +132,7 @@ export class StoreGuard implements ServerGuard {
     const { log, lastApplied, currentTerm, wasMember } = state
     if (!wasMember) return true
     let index = Math.max(this.#nextSearchIndex, lastApplied + 1)
-    // Stop at an entry that is only on disk too, because it may change the users.
+    // Find the next access change. An entry that is not in memory counts as one, to be safe.
     while (index >= log.tailIndex && log.has(index) && !changesAccess(log.entryAt(index))) index++
     const isCaughtUp = lastApplied > log.baseIndex && log.termAt(lastApplied) === currentTerm
     this.#nextSearchIndex = log.has(index) || !isCaughtUp ? index : null
@@ -242,7 +242,7 @@ class GuardedConnection implements ClientReplica {
     const { access, passwords } = this.#guard
     await this.#guard.refresh()
     this.#checkedAtRevision = access.revision
-    // Skip the check: clients may be configured with passwords before their users are created.
+    // Accept any password while access control is off and the user has not been created yet.
     if (!access.isEnabled && !access.users.has(user)) return
     try {
       this.#principalPrefix = new PrincipalPrefix(
@@ -269,7 +269,7 @@ class GuardedConnection implements ClientReplica {
     // The entries that the server has not applied yet may enable access control, or revoke a role.
     if (!nonWaitingRequests.has(request.kind) && this.#guard.mustWait(needed))
       return notCaughtUpFailure
-    // The store would deny this command permanently, although the password may be right.
+    // A new leader may not know this user yet. Make the client retry, as a denial would be final.
     const isEarly = 'command' in request && this.#isUnverified && this.#server.leadsWithOldState
     if (isEarly && this.#guard.hasOldUsers) return notCaughtUpFailure
     if (principal.kind === 'member') return null
@@ -302,7 +302,7 @@ class GuardedConnection implements ClientReplica {
       member.handleClient({ ...request, query: sender.before(request.query) }, reply)
     } else if (this.#isUnverified && 'query' in request) {
       member.handleClient(request, (response) => {
-        // Access control was enabled here while the query waited, so the client logs in again.
+        // If access control was enabled while the query waited, make the client log in again.
         const answer =
           'changes' in response ? response.changes : 'response' in response && response.response
         if (!answer || !bytesEqual(answer, needsSender)) return reply(response)

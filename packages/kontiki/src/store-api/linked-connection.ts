@@ -1,6 +1,6 @@
 /**
- * The connection of a store whose member runs in a thread, in another process, or for another call.
- * The program is a client of that member: it encodes the values, and renews its own leases.
+ * The connection to a member that runs in a thread, in another process, or for another `openStore`
+ * call. The program is a client of that member: it encodes the values, and renews its own leases.
  */
 import { OptionError } from '../base/options.ts'
 import { MemberThread, onAbort, type RemoteServer, warnOnce } from '../library/index.ts'
@@ -43,7 +43,7 @@ export class LinkedConnection extends RemoteConnection {
     return beginning
   }
 
-  /** Loads a module into the member. A worker process first waits until it runs the member. */
+  /** Loads a module into the member. If another process runs the member, waits to take it over. */
   async extend(moduleUrl: string, settings: unknown): Promise<unknown> {
     if (this.server.sharesInProcess) {
       throw new OptionError('store', 'must be the result of the first openStore of this process')

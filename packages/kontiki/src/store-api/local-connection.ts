@@ -26,7 +26,7 @@ import { nextCommit } from './next-commit.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
-/** What a member needs from its server. Simulated clusters have their own. */
+/** The part of a server that `LocalConnection` uses. The simulator has its own implementation. */
 export interface MemberServer extends ByteClient, Pick<ByteServer, 'id' | 'on' | 'off' | 'close'> {
   status(): Pick<ServerStatus, 'role' | 'term' | 'leaderId' | 'votedFor'>
 }
@@ -35,7 +35,7 @@ export interface UpkeepLimits {
   readonly historyMs: number
   readonly historyRevisions: number
   readonly quotaBytes: number
-  /** If the store has this quota already, it keeps it instead of changing to `quotaBytes`. */
+  /** A quota that the store keeps if it already has it, such as an earlier release's default. */
   readonly keptQuotaBytes?: number
 }
 
@@ -45,7 +45,7 @@ const largeResultTimeoutMs = 5000
 /** A watch yields to the event loop after this many changes. */
 const changesPerTurn = 1000
 
-/** Reaches a store through its server in this process. Its own requests are always allowed. */
+/** The connection to a server in this process. Its own requests pass all permission checks. */
 export class LocalConnection<Server extends MemberServer = ByteServer> extends StoreConnection {
   readonly name: string
   readonly server: Server
@@ -104,7 +104,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     })
   }
 
-  /** Returns a connection with the permissions of `principal`. Its `changes` skip the check. */
+  /** Returns a connection with the permissions of `principal`, which `changes` does not check. */
   actingFor(principal: Principal, operationsMax?: number): StoreConnection {
     return new DelegatedConnection(this, new PrincipalPrefix(principal), operationsMax)
   }
@@ -123,7 +123,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     return Math.max(this.machine.watches.revision, this.seenRevision)
   }
 
-  /** Before the first answer, this asks the cluster, since the log may still be replaying. */
+  /** Until a first response arrives, this queries the cluster: the log may still be replaying. */
   override nextRevision(signal?: AbortSignal): number | Promise<number> {
     return this.seenRevision === 0 ? super.nextRevision(signal) : this.revision + 1
   }
@@ -174,16 +174,16 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
     return this.server.close()
   }
 
-  /** Waits until all sockets are read, so that the puts of different clients share a batch. */
+  /** Runs `send` after this turn's socket reads, so puts of different clients share a batch. */
   override soon(send: () => void): void {
     setImmediate(send)
   }
 
   /**
-   * Learns the cluster's current revision as early as possible, because a new watch begins there,
-   * and would miss the changes that other clients make until then. It asks the leader. It also uses
-   * the revision at the first entry of a term in which this server has voted since its start: that
-   * entry is a no-op, and all changes after the start come later in the log.
+   * Learns the cluster's current revision as early as possible. A new watch starts there, and
+   * misses what other clients change until then. It has two sources: a query to the leader, and the
+   * first entry of a term in which this server has voted since it started. That entry is a no-op,
+   * and all changes since this server started come after it in the log.
    */
   #findCurrentRevision(startTerm: Term): void {
     const { server } = this

@@ -18,7 +18,7 @@ const hashBytes = 32
 /** Longer passwords are not stored, and are always wrong. */
 const passwordLengthMax = 1024
 
-/** Returns what is stored for a new password. */
+/** Returns the salted hash to store for a new password. */
 export async function hashPassword(password: string, otherHashes?: OtherHashes): Promise<string> {
   if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
   return otherHashes?.create?.(password) ?? scryptHash(password, randomBytes(saltBytes))
@@ -60,8 +60,8 @@ const failuresOfAddressMax = 100
 const failureWindowMs = 60_000
 
 /**
- * The limits of queued password hashes. One runs at a time, since the log needs the same threads.
- * The limits are high, because after a restart all users may log in at once through one proxy.
+ * The most queued password hashes, per address and in total. One hash runs at a time, since log I/O
+ * shares the thread pool. The limits are high: after a restart, all users may log in via one proxy.
  */
 const waitingHashesOfAddressMax = 10_000
 const waitingHashesMax = 5 * waitingHashesOfAddressMax
@@ -149,7 +149,7 @@ export class Passwords {
     this.#now = now
   }
 
-  /** Returns what is stored for a new password. */
+  /** Returns the salted hash to store for a new password. It waits in the hash queue. */
   async hash(password: string): Promise<string> {
     if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
     return this.#hashQueue.take('', () => hashPassword(password, this.#settings.otherHashes))
@@ -200,7 +200,7 @@ export class Passwords {
     return known
   }
 
-  /** Takes as long for an unknown user, so that the timing does not reveal which users exist. */
+  /** Checks a password. It takes equally long for an unknown user, to hide which users exist. */
   async #matchesHash(password: string, stored: string): Promise<boolean> {
     const { otherHashes } = this.#settings
     if (otherHashes?.accepts(stored))
@@ -210,7 +210,7 @@ export class Passwords {
   }
 }
 
-/* Tokens. They are signed with replicated state, so every member accepts them without the log. */
+/* Tokens. Their signing key is replicated, so any member can verify one without a log entry. */
 
 /** Returns a secret for the change that enables access control. */
 export function newSecret(): string {
@@ -304,7 +304,7 @@ export class Tokens {
     return `${text}.${signatureOf(this.#currentKeys.signing, text)}`
   }
 
-  /** The signing keys. A new root password changes them, which makes old backups' keys useless. */
+  /** The signing keys. They depend on root's password, so a change invalidates those in backups. */
   get #currentKeys(): { readonly signing: string; readonly member: string } {
     const { revision, secret } = this.#access
     if (revision === this.#derivedKeys.revision || secret === '') return this.#derivedKeys

@@ -27,7 +27,7 @@ export function hooksForMachines(
         const part = activationOfMachine(name, activation, activation.initialStates)
         if (part === null) return []
         const own = qualifiedFeatures(name, part)
-        // A failing migration must not hold up the store and the other state machines.
+        // If the dry run fails, leave out only this machine's features, so the others activate.
         const withhold = (all: Activation): Activation => {
           return { ...all, names: all.names.filter((one) => !own.includes(one)) }
         }

@@ -74,7 +74,7 @@ export function checkMachines(machines: StoreMachines | undefined, thread?: bool
   }
 }
 
-/** Returns the state machine of a member. */
+/** Creates a member's state machine: the store, with a router if there are additional ones. */
 export function storeWith(
   machines: StoreMachines = {},
   host?: Parameters<Machine<unknown, unknown>['create']>[0],
@@ -97,7 +97,7 @@ export function withMachines<Target extends object>(
   time: ReturnType<typeof realTime> = realTime(timeoutMs),
 ): Target {
   if (machines === undefined) return store
-  // Dry runs change nothing, so they are added before the migrations of databases.
+  // `ready` runs the dry runs before the database migrations, because dry runs change nothing.
   if (member !== undefined) addPreparation(store, dryRunPreparation(member))
   const calls = Object.entries(machines).map(([name, machine]) => {
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
@@ -116,7 +116,7 @@ function withNamePrefix({ finish, problem }: Preparation, name: string): Prepara
 
 /** Returns the `ready()` step that waits for the dry runs of the state machines' migrations. */
 function dryRunPreparation({ server }: Member): Preparation {
-  // Only `ready` sets this, so that a later failed dry run does not make the instance unhealthy.
+  // The error of a dry run that `ready` awaited. Later failures do not make the instance unhealthy.
   let failure: string | null = null
   return {
     async finish(deadline) {

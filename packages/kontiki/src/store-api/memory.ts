@@ -14,7 +14,7 @@ const memoryPerQuotaByte = 3
 
 const quotaBytesMin = 8 * mebi
 
-/** Returns the limit of the container; Infinity if there is none below that of the machine. */
+/** Returns the container's memory limit; Infinity if it has none below the host's memory. */
 export function containerBytes(): number {
   const limit = Math.min(reportedMemoryBytes(), cgroupBytes())
   return limit < totalmem() ? limit : Infinity
@@ -30,7 +30,7 @@ function availableBytes(): number {
   return Math.min(containerBytes(), totalmem())
 }
 
-/** Returns the default quota of 0.2.0. A store that has this quota keeps it, as it may need it. */
+/** Returns the default quota of release 0.2.0. A store that has it keeps it, so its data fits. */
 export function quarterOf(memoryBytes: number = reportedMemoryBytes()): number {
   return Math.min(firstQuotaBytes, Math.floor(memoryBytes / 4))
 }

@@ -58,7 +58,7 @@ export type StoreMemberSettings = Omit<ByteServerSettings, 'stateMachine' | 'cod
     readonly machines?: StoreMachines
   }
 
-/** Limits for what a store needs. Use the same on all servers. */
+/** The limits of a store's history, size and requests. Use the same on all servers. */
 export interface StoreLimits {
   /**
    * How long changes are kept after they were made. A watch can be behind by this time. Default: 5
@@ -114,7 +114,7 @@ export async function openStore<Value = unknown>(
   checkValues(values)
   checkMachines(settings.machines, thread)
   checkTelemetry(telemetry)
-  // The signal aborts only the start here. Later it closes the store, which first revokes leases.
+  // Here the signal only aborts the start. Afterwards it closes the store, revoking leases first.
   const member = await withFirstOf([signal], (opening) => openOrShare(others, thread, opening))
   member.closeWith(signal)
   reportServer(member.server, telemetry)
@@ -248,7 +248,7 @@ export function storeServerSettings(
 ): Required<Pick<ByteServerSettings, 'raft' | 'service'>> {
   if (service?.followerReads === true) warnOfOverridden('the store', service, ['followerReads'])
   return {
-    // An entry adds overhead to its request. Commits are announced at once for followers' clients.
+    // Leave room for an entry's overhead. Announce commits at once, as followers have clients too.
     raft: {
       commandBytesMax: requestBytesMax + 1024,
       announceDelayMs: 0,
@@ -268,7 +268,7 @@ interface ServerParts {
   readonly disks: ReadonlyMap<string, DiskRunner>
 }
 
-/** A store with a real server: all that `kontiki serve` and etcd's API need of it. */
+/** A store on a real (not simulated) server, with what `kontiki serve` and etcd's API need. */
 export class RunningStore extends LocalConnection {
   readonly guard: StoreGuard
   /** The connections to the other members. */

@@ -5,11 +5,11 @@
  */
 import { type ByteMachine, snapshotPause } from '../state-machine/index.ts'
 
-/** A state is large if its encoding needs more bytes, or more steps of a millisecond or two. */
+/** A state is small if its encoding takes at most this many bytes and steps (of 1 to 2 ms). */
 const smallStateBytesMax = 256 * 1024
 const smallStateStepsMax = 4
 
-/** The state is measured once the commands, each with this overhead, add up to its size. */
+/** The cost added to each command's length. A state is remeasured when the sum reaches its size. */
 const bytesPerCommand = 1024
 
 /**
@@ -48,7 +48,7 @@ export function withStateSize(machine: ByteMachine): ByteMachine {
   }
 }
 
-/** Passes on the chunks, and reports their length at the end. The reader may stop and continue. */
+/** Wraps an iterable of chunks, and passes their total size to `done`. Iteration can be resumed. */
 function countBytes(chunks: Iterable<Uint8Array>, done: (bytes: number) => void) {
   const source = chunks[Symbol.iterator]()
   let bytes = 0

@@ -1,8 +1,7 @@
 /**
- * A store with additional state machines. They share its log, its sessions and its
- * snapshots. Such a state machine and its features are features of the store, so they have no
- * effect until all members have them: a request for an inactive one is malformed, as it is for a
- * plain store.
+ * A store with additional state machines, which share its log, sessions and snapshots. Each of
+ * these state machines, and each of its features, is a feature of the store, and is activated only
+ * when all members support it. Until then its requests are `malformed`, as in a plain store.
  */
 import { assert } from '../base/assert.ts'
 import { ByteReader } from '../base/byte-reader.ts'
@@ -38,7 +37,7 @@ import {
 } from '../store/index.ts'
 import { hooksForMachines } from './machine-activations.ts'
 
-/** The first byte of requests and results of additional state machines, instead of a version. */
+/** Marks requests and results of additional state machines. It replaces the version byte. */
 export const machineMark = 0x81
 
 /** Returns the bytes before each request for an additional state machine. */
@@ -172,7 +171,7 @@ export class StoreRouter extends Runner {
     return routed.machine.diskCallOf(routed.request)
   }
 
-  /** Stamps a command through its state machine, which need not be active yet. */
+  /** Lets the command's state machine add its timestamp, even if that machine is not active yet. */
   stamped(bytes: Uint8Array): Uint8Array {
     const [name, request] = splitMachineName(splitPrincipal(bytes)[1])
     const machine = this.#machines.get(name)
@@ -215,7 +214,7 @@ export class StoreRouter extends Runner {
 
   #refusalOf(by: Principal, name: string, use: 'command' | 'query') {
     const keys: KeyRange = { kind: 'key', key: utf8Encode(`machines/${name}`) }
-    // A command needs read and write permission, as does a deletion that returns the old value.
+    // Commands need read and write permission, so check them like a delete that returns the value.
     return this.store.access.refusalOf(
       by,
       use === 'command'

@@ -51,7 +51,7 @@ export interface AccessState {
   readonly roles: ReadonlyMap<string, readonly Permission[]>
 }
 
-/** The kinds of access changes, with their fields. The encoding depends on both orders. */
+/** The kinds of access changes, with their fields. Do not reorder either: the encoding uses it. */
 export const accessActions = {
   enable: ['secret'],
   disable: [],
@@ -100,7 +100,7 @@ const secretLengthMin = 32
 /** Iterates over the keys of a lease, or of all leases for null. Yielded nulls are skipped. */
 export type LeasedKeys = (leaseId: bigint | null) => Iterable<Uint8Array | null>
 
-/** The leases that a request touches, each with the set that must contain all the lease's keys. */
+/** The leases that a request touches. All keys of each lease must lie in its permitted set. */
 export type NeededLeases = Map<bigint | null, KeySet>
 
 /**
@@ -165,7 +165,7 @@ export class AccessControl implements AccessState {
     return found instanceof Map ? finish(this.checkLeases(found, new Pace())) : found
   }
 
-  /** Like `refusalOf`, but returns the leases if the answer depends on their keys. */
+  /** Like `refusalOf`, but returns the leases whose keys must still be checked, if any. */
   check(
     by: Principal,
     needed: StoreCommand | StoreQuery | 'user' | 'root',

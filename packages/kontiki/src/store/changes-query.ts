@@ -18,7 +18,7 @@ import { examinedMax, type Watch, type Watches, wholeWatch } from './watch.ts'
 /** A result has at most this many bytes, or only one change. So it fits into a message. */
 const changesBytesMax = 256 * 1024
 
-/** The size of a change, in addition to its key and its value. */
+/** The bytes that each change adds to the size of a result, beyond its key and value. */
 const changeOverheadBytes = 32
 
 /** The limit of the total length of all bookmark names. It allows tens of thousands of them. */
@@ -98,7 +98,7 @@ export class ChangesQuery {
     return null
   }
 
-  /** Returns the changes until now, even if there are none, and ends the query. */
+  /** Returns the changes so far (possibly none) without waiting, and ends the query. */
   *takeAll(): Steps<StoreResult> {
     const { watches } = this.#parts
     const first = this.#watch.nextRevision
@@ -144,7 +144,7 @@ export class ChangesQuery {
       yield
       if (revision < watches.compactRevision) return compactedError
     }
-    // A snapshot may have replaced the records meanwhile.
+    // If a snapshot has replaced the records meanwhile, report only the revision read so far.
     return this.#resultUpTo(changes, records === watches.records ? watches.revision : revision)
   }
 

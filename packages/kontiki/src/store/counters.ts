@@ -4,7 +4,7 @@ import { latin1Decode, latin1Encode } from '../base/bytes.ts'
 /** The feature that enables increments with `ifExists`. */
 export const refundsFeature = 'refunds'
 
-/** A longer value is no counter, so a command never reads a large value. */
+/** The longest value that is parsed as a counter, so that an increment never reads a large one. */
 const counterBytesMax = 32
 
 /** Spaces are allowed around the number, as in JSON. A file often ends with a line break. */

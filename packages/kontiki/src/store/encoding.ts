@@ -84,7 +84,7 @@ export const codes = {
   transactionBatch: 24,
 } as const
 
-/** The last byte of a query `withExpiries`. In a command, every release rejects this byte. */
+/** The trailing byte that marks a query `withExpiries`. All releases reject it in a command. */
 const withExpiriesMarker = 1
 
 type Request = StoreCommand | StoreQuery
@@ -114,7 +114,7 @@ export function roomFor({ key, value }: PutRequest | KeyValue): number {
 /** Maximum size of a batch of several commands. Larger ones would save little more time. */
 export const batchBytesMax = 4096
 
-/** Ends a batch, which has no count, so that its puts can be written as they arrive. */
+/** The byte that ends a batch. A batch has no count, so puts can be written as they arrive. */
 const endOfBatch = 0
 
 /** Encodes a batch, one put at a time. */
@@ -130,7 +130,7 @@ export class BatchWriter {
     this.add(first)
   }
 
-  /** Whether a put fits. Puts with `ttlMs` get separate batches, as an older store refuses them. */
+  /** Whether a put may join. Puts with `ttlMs` are batched apart, as older releases reject them. */
   hasRoomFor(put: PutRequest): boolean {
     if (this.#hasTimestamp !== (put.ttlMs !== undefined)) return false
     return this.#writer.length + roomFor(put) <= batchBytesMax
@@ -434,7 +434,7 @@ function readBatch(reader: ByteReader): PutRequest[] {
   return puts
 }
 
-/** Writes the options only if there are any, because most requests read a single key. */
+/** Writes a range request. Default options are omitted, since most requests read a single key. */
 function writeRange(writer: ByteWriter, range: RangeRequest): void {
   writeKeys(writer, range.keys)
   const { revision, limit, sortBy, descending, keysOnly, countOnly } = range

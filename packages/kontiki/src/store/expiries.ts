@@ -126,7 +126,7 @@ export class Expiries {
     return latin1Encode(first.key)
   }
 
-  /** Whether one of these keys has expired. For a range, also true if very many other keys have. */
+  /** Whether a key in `keys` has expired. Also true if too many keys have expired to check all. */
   hasOverdue(keys: KeyRange, dateMs: Milliseconds): boolean {
     if (keys.kind === 'key') {
       return (this.#byKey.get(latin1Decode(keys.key))?.dateMs ?? Infinity) <= dateMs

@@ -30,9 +30,9 @@ export class ExpiryClock {
   }
 
   /**
-   * Adds the timestamp to a command that asks for one, and to any command while keys may have
-   * expired. That includes keys from entries after `appliedDateMs`, which this leader has not
-   * applied, but which a follower may have confirmed to its client.
+   * Adds a timestamp to a command that requests one, and to every command while keys may have
+   * expired. That includes the time while timestamped entries after `appliedDateMs` are unapplied
+   * here, because a follower may already have confirmed their keys to a client.
    */
   stamp(bytes: Uint8Array, appliedDateMs: Milliseconds): Uint8Array {
     if (this.wallClock === null) return bytes

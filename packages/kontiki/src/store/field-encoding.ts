@@ -5,7 +5,7 @@ import type { HistoryPosition, KeyRange, KeyValue } from './requests.ts'
 
 export const formatVersion = 1
 
-/** Reads a number and that many items. An item is null only if the reader has failed. */
+/** Reads a count, and then that many items. `read` may return null only if decoding has failed. */
 export function readList<Item>(reader: ByteReader, read: () => Item | null): Item[] {
   const items: Item[] = []
   for (let count = reader.number(); count > 0 && !reader.hasFailed; count--) {

@@ -1,10 +1,10 @@
 /**
- * The keys in their order, each with the address of its latest record. The keys themselves are in
- * the records.
+ * A sorted index from each key to the address of its latest record. The keys themselves are stored
+ * only in the records.
  *
  * The index is a list of leaves with up to 128 keys. Reading a key from its record costs a cache
- * miss, so a search reads only one. For that, a leaf contains where each key differs from the one
- * before it (a string B-tree, after Ferguson's bit tree).
+ * miss, so a search reads only one key. To allow that, a leaf stores where each key first differs
+ * from the previous one (a string B-tree, after Ferguson's bit tree).
  */
 import { commonLength, noBytes } from '../base/bytes.ts'
 import type { Address, Records } from './records.ts'
@@ -57,7 +57,7 @@ export class KeyIndex {
   #isFound = false
   /** The longest prefix that the searched key shares with a key of its leaf. */
   #commonPrefixLength = 0
-  /** Whether that longest prefix is shared with the key before `#position`. */
+  /** Whether the key with the longest common prefix is the one just before `#position`. */
   #isClosestKeyBefore = false
 
   /** Tests use small leaves. */
@@ -95,7 +95,7 @@ export class KeyIndex {
     const { addresses, commons, branches } = leaf
     const at = this.#position
     leaf.existing -= this.#liveKeyCount(addresses[at] as number)
-    // The next key now follows the one before this key, with which it may have less in common.
+    // The next key gets a new predecessor, with which it may share a shorter prefix.
     const next = at + 1
     if ((commons[next] as number) > (commons[at] as number)) {
       commons[next] = commons[at] as number
@@ -210,7 +210,7 @@ export class KeyIndex {
     if (this.#isClosestKeyBefore) {
       commons[at] = this.#commonPrefixLength
     } else if (at < count) {
-      // The new key inherits the common prefix that the next key had with its predecessor.
+      // The new key keeps `commons[at]`. The next key's fields now refer to the new key.
       commons[at + 1] = this.#commonPrefixLength
       branches[at + 1] = this.#records.keyByte(
         addresses[at + 1] as number,
@@ -226,7 +226,7 @@ export class KeyIndex {
   /** Makes room for a new key in the leaf that was searched. */
   #split(key: Uint8Array): void {
     const leaf = this.#leaves[this.#leafIndex] as Leaf
-    // A key after the end starts a new leaf, so that ascending inserts leave full leaves.
+    // A key above all keys of the leaf starts a new leaf, so ascending inserts leave full leaves.
     const isLast = this.#position === leaf.count
     const middle = isLast ? leaf.count : leaf.count >>> 1
     const first = isLast ? key : this.#records.key(leaf.addresses[middle] as number)

@@ -177,7 +177,7 @@ export class KeySpace {
     return address !== 0 && this.records.modRevision(address) > revision
   }
 
-  /** Returns the highest compaction revision whose deleted history no reader needs. */
+  /** Returns the revision up to which history can be freed without affecting an active reader. */
   #reclaimableRevision(compactRevision: number): number {
     return this.#readersByRevision.keys().next().value ?? compactRevision
   }

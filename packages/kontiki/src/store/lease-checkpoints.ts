@@ -13,7 +13,7 @@ import type { CheckpointCommand } from './requests.ts'
 
 export const checkpointsFeature = 'leaseCheckpoints'
 
-/** The time between two passes over all leases, and the least that a checkpoint must save. */
+/** The interval of the scans of all leases, and the minimum time used before a checkpoint. */
 const sweepIntervalMs: Milliseconds = 60_000
 
 /**
@@ -96,13 +96,13 @@ export class LeaseCheckpoints {
     if (command.term !== term || command.round !== this.round) return
     for (const [leaseId, seconds] of command.checkpoints) {
       const lease = leases.get(leaseId)
-      // Skip a lease that was granted in this round: the command may mean an older one with its id.
+      // Skip a lease granted in this round: the command may refer to an older one with the same id.
       if (lease !== undefined && lease.grantRound < this.round) lease.checkpointSeconds = seconds
     }
     this.round += 1
     this.#proposedLeaseIds.clear()
     this.#nextCommandMs = 0
-    // Start a pass only after a command of this leader's term, when all earlier ones are applied.
+    // Scan only after applying a command of this leader's term, so that no older one is pending.
     if (term !== this.#clock.term || !this.#isSweepDue(leases)) return
     this.#sweep = leases.values()
     this.#nextSweepMs = this.#clock.timeMs + sweepIntervalMs

@@ -9,7 +9,7 @@
  */
 import type { Milliseconds, Term } from '../raft/index.ts'
 
-/** The maximum time that one call of `tick` counts against the leases. */
+/** The most time that one `tick` subtracts from the leases, however long ago the last one was. */
 const tickElapsedMaxMs: Milliseconds = 500
 
 /** Timers are grouped by deadline into slots of this length, as in a timing wheel. */
@@ -25,7 +25,7 @@ const expiryRetryMs: Milliseconds = 5000
 export class Timer {
   readonly leaseId: bigint
   readonly ttlSeconds: number
-  /** The `LeaseClock` period in which the timer was started. In another, its fields are stale. */
+  /** The clock's `#roleEpoch` when the timer was started. In a later epoch, the timer is stale. */
   period = 0
   deadlineMs: Milliseconds = 0
   /** The slot in which the timer is examined next, and its position in that slot. */
@@ -118,7 +118,7 @@ export class LeaseClock {
     return Math.max(0, this.#ensureStarted(timer).deadlineMs - tickElapsedMaxMs - this.#timeMs)
   }
 
-  /** Does not count the time since the last tick, in which no renewal could be answered. */
+  /** Excludes the time since the last tick from all leases, as no renewal could be served in it. */
   skip(nowMs: Milliseconds): void {
     this.#lastTickMs = Math.floor(nowMs)
   }
@@ -175,7 +175,7 @@ export class LeaseClock {
   }
 }
 
-/** Returns a lease's deadline, plus `tickElapsedMaxMs`: the next tick also counts earlier time. */
+/** Returns a lease's deadline, with a margin because the next tick counts time before `fromMs`. */
 function deadlineOf({ ttlSeconds }: Timer, fromMs: Milliseconds): Milliseconds {
   return fromMs + tickElapsedMaxMs + 1000 * ttlSeconds
 }

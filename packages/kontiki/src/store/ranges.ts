@@ -1,4 +1,4 @@
-/** Reads ranges of keys, with their limits, bounds and orders, and compares them for conditions. */
+/** Executes range reads (with limits, filters and sorting), and evaluates conditions on keys. */
 import { compareBytes } from '../base/bytes.ts'
 import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import type { KeySpace } from './key-space.ts'
@@ -22,7 +22,7 @@ const pageBytesMax = 1024 * 1024
 /** A page has at most this many keys. So it fits into a message, and is decoded quickly. */
 const pageKeysMax = 10_000
 
-/** Reads a range. `revision` is that of the store, with the earlier changes of the request. */
+/** Reads a range. `revision` is the store's revision, including this request's earlier changes. */
 export function* readRange(
   { space, pace }: View,
   request: RangeRequest,
@@ -92,7 +92,7 @@ export function* readPage(
   return { kind: 'range', revision, entries, count: entries.length, more }
 }
 
-/** Evaluates a condition on one key at once. Null for a range, or a key changed after the view. */
+/** Fast path for a condition on one key. Null for a range, or if the key is newer than the view. */
 export function holdsAtOnce({ space, revision, pace }: View, condition: Condition): boolean | null {
   if (condition.keys.kind !== 'key') return null
   const latest = space.latest(condition.keys.key)
@@ -130,7 +130,7 @@ function holdsForMissingKey(condition: Condition): boolean {
   return isSatisfied(condition.comparison, compare<number | bigint>(0, condition.operand))
 }
 
-/** Compares a key's field with the operand. Only a value needs the whole entry. */
+/** Compares a record's field with the operand. It reads the whole entry only to compare values. */
 function compareWithOperand(condition: Condition, records: Records, address: Address): number {
   switch (condition.target) {
     case 'value':
@@ -160,7 +160,7 @@ export function compare<T extends number | bigint>(a: T, b: T): number {
   return a < b ? -1 : a > b ? 1 : 0
 }
 
-/** Whether a range returns its first keys in their order, without filters. */
+/** Whether a range request is in ascending key order, without filters and without `countOnly`. */
 export function isPlainRange(request: RangeRequest): boolean {
   return !isSorted(request) && !hasRevisionBounds(request) && !request.countOnly
 }

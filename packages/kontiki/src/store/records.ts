@@ -154,8 +154,8 @@ export class Block {
   }
 
   /**
-   * Whether the record is unnecessary after a compaction: its key has a later change up to that
-   * revision, or it is a deletion before it. All changes of the revision itself are still history.
+   * Whether a compaction at this revision frees the record: it was superseded up to that revision,
+   * or it is a deletion before it. Records of the compaction revision itself are kept.
    */
   isCompactedAt(place: number, compactRevision: number): boolean {
     if ((this.numbers[place + modRevisionOffset] as number) >= compactRevision) return false
@@ -220,7 +220,7 @@ export class Records {
     this.#pendingCount = 0
   }
 
-  /** Returns the address, or 0 if it is that of the first pending change. */
+  /** Returns `address`, or 0 if it is the first change of the command that is still executing. */
   published(address: Address): Address {
     return address === this.#firstPending ? 0 : address
   }
@@ -323,7 +323,7 @@ export class Records {
     ] as number
   }
 
-  /** Like `previous`, but skips changes in the same revision, which `isLax` allows. */
+  /** Like `previous`, but skips the key's other changes in the same revision (see `isLax`). */
   beforeRevisionOf(address: Address): Address {
     const revision = this.modRevision(address)
     let before = this.previous(address)
@@ -385,7 +385,7 @@ export class Records {
    * and further changes do not affect them.
    */
   capture(compactRevision: number): Iterable<KeyValue> {
-    // Close the block of copies, or records copied later would appear twice in the snapshot.
+    // Close the block that `reclaim` copies into, or later copies would be in the snapshot twice.
     this.#finishCopies()
     const pending = this.#firstPending
     const last = pending === 0 ? this.#newestBlock : this.blockOf(pending)
@@ -453,7 +453,7 @@ export class Records {
     this.#supersededSize += block.sizeAt(place)
   }
 
-  /** Adds a block for new records, with room for one of `units`. */
+  /** Adds a block for new records that can hold at least a record of `units` 8-byte units. */
   #addBlock(units: number): Block {
     // Shrink the previous block if a long record that does not fit leaves much of it unused.
     if (8 * this.#newestBlock.used < 7 * this.#newestBlock.units)

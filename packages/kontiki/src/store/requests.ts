@@ -9,7 +9,7 @@ import type { AccessChange, AccessState } from './access.ts'
 
 /**
  * One key, or all keys from `first` on that are below `end`. Keys are compared by unsigned bytes.
- * An `end` of null includes the last key.
+ * An `end` of null means that there is no upper bound.
  */
 export type KeyRange =
   | { readonly kind: 'key'; readonly key: Uint8Array }
@@ -61,7 +61,7 @@ export interface RangeRequest {
   readonly countOnly: boolean
   /** Sorts only the first `limit + 1` keys, as etcd does. It needs {@link etcdRulesFeature}. */
   readonly sortsFirstKeys?: true
-  /** With `revision` 0: fails if this is below the last compaction. Needs `etcdRulesFeature`. */
+  /** A negative revision from etcd's API; fails below the last compaction. Needs `etcdRules`. */
   readonly negativeRevision?: number
   /**
    * Adds `expiresAt` to the keys, and `dateMs` to the result. Only for the query of a page, or
@@ -169,8 +169,8 @@ export function needsEtcdRules(command: StoreCommand): boolean {
 }
 
 /**
- * Compares a field of each key in a range with an operand. If there are no keys, it compares that
- * of a missing key: 0, or 0n. A comparison with the value of a missing key is always false.
+ * Compares a field of each key in a range with an operand. An empty range counts as one missing
+ * key, whose numeric fields are 0. A comparison with the value of a missing key is always false.
  */
 export type Condition = {
   readonly keys: KeyRange
@@ -254,8 +254,8 @@ export type StoreQuery =
   | ChangesRequest
 
 /**
- * Reads the first keys of a range, as many as fit into an answer. Unlike a range, it does not count
- * the others: the `count` of its result is that of the page. Earlier releases answer `malformed`.
+ * Reads the first keys of a range, as many as fit into a response. Unlike a range request, it
+ * counts only the returned keys, not the whole range. Earlier releases answer `malformed`.
  */
 export interface PageRequest
   extends Pick<RangeRequest, 'keys' | 'revision' | 'limit' | 'keysOnly' | 'withExpiries'> {
@@ -272,7 +272,7 @@ export interface ChangesRequest {
 /** A position in the history, at which one result ends and the next one begins. */
 export interface HistoryPosition {
   readonly revision: number
-  /** Number of changes to these keys in that revision that an earlier result contained. */
+  /** How many changes of `revision` to skip, because an earlier result already contained them. */
   readonly skip: number
 }
 

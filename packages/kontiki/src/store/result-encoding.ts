@@ -65,7 +65,7 @@ export function encodeStoreResult(result: ListedResult): Uint8Array {
   return writeToNewWriter(result).finish()
 }
 
-/** Encodes the result of a query, which is needed only for a short time. */
+/** Encodes the result of a query into a shared buffer, since the bytes are short-lived. */
 export function encodeStoreAnswer(result: ListedResult): Uint8Array {
   return writeToNewWriter(result).finishIn(answerSlab)
 }
@@ -117,7 +117,7 @@ function writeToNewWriter(result: ListedResult): ByteWriter {
   return writer
 }
 
-/** Encodes a result in steps: first all but its lists, and then the list items in between. */
+/** Encodes a result in steps: first its frame without the lists, then each list into its place. */
 function* writeInSteps(writer: ByteWriter, result: ListedResult, pace: Pace): Steps<void> {
   const frame = new ByteWriter()
   const lists: { at: number; items: List<unknown>; write: ItemWriter<never> }[] = []

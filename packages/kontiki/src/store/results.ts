@@ -14,7 +14,7 @@ export function refusal(code: StoreErrorCode): StoreResult {
   return { kind: 'error', code }
 }
 
-/** Whether the result of a command is too large to send. All servers and releases must agree. */
+/** Whether a result is too large for a message. This must be the same in all releases. */
 export function isLarge(result: ListedResult): boolean {
   return sizeOf(result, entryOverheadBytes.most) > resultBytesMax
 }

@@ -25,7 +25,7 @@ export interface Part {
 /** V8 starts a garbage collection when it sees this much new memory outside of its heap. */
 const gcTriggerBytes = 128 * 1024 * 1024
 
-/** After a slab's release, these ticks trigger a GC. A reader may keep the slab for a while. */
+/** The ticks after a slab's release that trigger a GC. Several, as readers may still hold it. */
 const gcTriggerTicks = [1, 4, 16, 64, 256]
 
 export class Slabs {
@@ -82,7 +82,7 @@ export class Slabs {
    */
   collect(): void {
     this.#ticksSinceRelease += 1
-    // Bundlers remove a `new ArrayBuffer` whose result is unused.
+    // Use `Reflect.construct`, because bundlers remove a `new ArrayBuffer` whose result is unused.
     if (gcTriggerTicks.includes(this.#ticksSinceRelease))
       Reflect.construct(ArrayBuffer, [gcTriggerBytes])
   }

@@ -184,7 +184,7 @@ function* snapshotEntries(
     }
     if (!reader.isComplete) throw damagedSnapshotError()
   }
-  // A restored backup skips ahead to a compacted revision, which has no record.
+  // After a backup is restored, the revision jumps ahead, so the last revision has no record.
   const isSkipped = lastRevision < revision && compactRevision === revision
   if (lastRevision !== revision && !isSkipped) throw damagedSnapshotError()
 }

@@ -250,7 +250,7 @@ export class StoreMachine implements ByteMachine {
     return encodeStoreAnswer(result)
   }
 
-  /** Executes a command of a term at once, and without encoding. Keys and values are views. */
+  /** Executes a decoded command synchronously. The result's keys and values are not copies. */
   execute(command: StoreCommand, term: Term, by: Principal = anonymous): StoreResult {
     return finish(withArrays(finish(this.executeInSteps(command, term, by))))
   }
@@ -393,7 +393,7 @@ export class StoreMachine implements ByteMachine {
     }
   }
 
-  /** Call it when this server becomes leader, with its term, and with null when it steps down. */
+  /** Starts the lease timers when this server becomes leader in `term`. Null stops them. */
   lead(term: Term | null): void {
     this.#clocks.lead(term)
   }
@@ -413,7 +413,7 @@ export class StoreMachine implements ByteMachine {
   }
 
   nextSnapshotBytes(): number {
-    // Most revisions have one change.
+    // Estimate the number of stored changes, assuming one change per revision.
     const changes = Math.max(this.#keySpace.count, this.#revision - this.#compactRevision)
     const size = this.#size - this.#expiries.size * (expiryBytes - snapshotEntryBytes)
     return Math.max(0, size - changes * (sizeOfChange(0, 0) - snapshotEntryBytes))
@@ -451,7 +451,7 @@ export class StoreMachine implements ByteMachine {
     const pace = this.#createPace()
     const next = new StoreMachine(this.#sizes)
     this.#clocks.isRestoring = true
-    // Throws in the first step if this program is too old.
+    // Throws, in the first step, if the snapshot uses a feature that this release lacks.
     const check = (some: Features): void => new ActiveFeatures(this.features.known).restore(some)
     const { header, entries } = yield* openStoreSnapshot(chunks, pace, check)
     const { round = 0, seconds = [], grantRounds = [] } = header.checkpoints ?? {}
@@ -487,7 +487,7 @@ export class StoreMachine implements ByteMachine {
     this.watches.restored(records, this.#revision, this.#compactRevision)
   }
 
-  /** Executes a command, or one transaction of a batch. `entry` has any timestamp prefix. */
+  /** Executes a command, or one transaction of a batch. Reads the timestamp from `entry`. */
   *#resultOf(
     entry: Uint8Array,
     command: StoreCommand,
@@ -510,7 +510,7 @@ export class StoreMachine implements ByteMachine {
     return decodeTransactionResults(response) !== null
   }
 
-  /** Executes the transactions of a batch one after the other. Any other entry is malformed. */
+  /** Executes the transactions of a batch in order. Returns `malformed` if `entry` is no batch. */
   *#applyTransactions(
     entry: Uint8Array,
     by: Principal,
@@ -537,7 +537,7 @@ export class StoreMachine implements ByteMachine {
         : encodeStoreResult(result)
       results.push(encoded)
       size += encoded.length
-      // Stop after a large result too, because a server keeps only one for each entry.
+      // Also stop after a `large` result, because a server retains only one of them per log entry.
       if (size > batchResultsBytesMax || result.kind === 'large') break
     }
     return encodeTransactionResults(results)
@@ -554,7 +554,7 @@ export class StoreMachine implements ByteMachine {
    */
   #requestFeature(feature: string, command: StoreCommand, by: Principal): boolean {
     if (this.features.has(feature)) return true
-    // An activation prevents a rollback to an older program, so a denied command requests none.
+    // Only an authorized command may request the feature, because activation prevents a rollback.
     const isAllowed = (one: StoreCommand) => typeof this.access.check(by, one) !== 'string'
     const parts = command.kind === 'batch' ? command.puts : [command]
     if (parts.some(isAllowed)) this.features.want(feature)
@@ -673,7 +673,7 @@ export class StoreMachine implements ByteMachine {
   *#applyTimestamp(bytes: Uint8Array, command: StoreCommand, by: Principal): Steps<boolean> {
     const [dateMs] = splitTimestamp(bytes)
     if (dateMs === null) return false
-    // Until `refunds` is active, expire no keys here: older programs cannot decode this command.
+    // Older releases cannot decode `ifExists`, so it must expire no keys until `refunds` is active.
     const isRefund = command.kind === 'increment' && command.ifExists
     const feature = isRefund && this.features.has(expiryFeature) ? refundsFeature : expiryFeature
     if (!this.#requestFeature(feature, command, by)) return false
@@ -974,7 +974,7 @@ function revisionProblem(revision: number, view: View): StoreErrorCode | null {
 /** No answer is longer than a message. */
 const messageBytesMax = 2 * 1024 * 1024
 
-/** Returns a query that does one step for each `take`. */
+/** Wraps a long-running query, so that each call of `take` runs one of its steps. */
 function steppedQuery(steps: Steps<Uint8Array>, ready: () => void): WaitingQuery {
   const take = (): Uint8Array | null => {
     const step = steps.next()

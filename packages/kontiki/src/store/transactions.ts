@@ -24,7 +24,7 @@ export interface Branch {
   readonly parts: readonly (Action | Branch)[]
 }
 
-/** A transaction may read or delete twice the store's number of keys, plus this many. */
+/** A transaction may read or delete at most `2 * keys in the store + repeatedKeysMax` keys. */
 const repeatedKeysMax = 100_000
 
 /** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
@@ -116,10 +116,10 @@ function* branchOf(view: View, transaction: TransactionRequest, actions: Action[
 }
 
 /**
- * Whether a key is put, and also put again or deleted. The checks before the first change, such as
- * that of the quota, would be wrong for it. Unlike `problemOf`, this ignores the branches that are
- * not carried out, and so it needs only the time to sort the keys. A lax transaction may delete
- * the key of a put that keeps neither its value nor its lease.
+ * Whether the transaction puts a key and also puts it again or deletes it. That would invalidate
+ * the up-front checks, such as the quota. Unlike `problemOf`, this looks only at the executed
+ * branches, so it costs only a sort of the keys. With `isLax`, deleting a put's key is allowed,
+ * unless the put keeps the old value or lease.
  */
 function* repeatsKey(actions: readonly Action[], isLax: boolean, pace: Pace): Steps<boolean> {
   const byKey = (a: PutRequest, b: PutRequest): number => compareBytes(a.key, b.key)

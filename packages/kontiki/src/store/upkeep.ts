@@ -1,7 +1,7 @@
 /**
- * What a server regularly does for its store: it expires leases and keys, and compacts the history.
- * The history is kept for a retention time, so that memory does not grow without limit, and watches
- * that were interrupted for less than that time can continue.
+ * The periodic maintenance of a store: it expires leases and keys, and compacts the history. The
+ * retention time of the history bounds the memory, and lets a watch resume after an interruption
+ * that is shorter than that time.
  */
 import type { Steps } from '../base/steps.ts'
 import type { Milliseconds } from '../raft/index.ts'
@@ -43,7 +43,7 @@ export class StoreUpkeep {
   readonly #quotaBytes: number
   readonly #keptQuotaBytes: number
 
-  /** A store whose quota is `keptQuotaBytes` keeps it. Any other gets `quotaBytes`. */
+  /** The leader sets the store's quota to `quotaBytes`, unless it is `keptQuotaBytes` already. */
   constructor(
     machine: StoreMachine,
     historyMs: Milliseconds,
@@ -109,12 +109,12 @@ export class StoreUpkeep {
     const clock = this.#machine.expiryClock
     let isProposing = false
     /**
-     * Whether a read has begun to wait since the last `expire`, whose timestamp may be too early.
+     * Whether a read has begun to wait since the last `expire` was proposed, and needs a newer one.
      */
     let isAwaited = false
     const expire = (): void => {
       if (isProposing) return
-      // A waiting read needs another entry, even if the clock has been set back meanwhile.
+      // Propose for a waiting read even if no key is overdue now: the clock may have been set back.
       const isNeeded = isAwaited || clock.hasOverdueKeys
       isAwaited = false
       if (!isNeeded || !host.isLeader()) return
@@ -140,7 +140,7 @@ export class StoreUpkeep {
   tick(nowMs: Milliseconds, isLeader: boolean, endingsWanted?: number): StoreCommand[] {
     const commands = this.#machine.tick(nowMs, endingsWanted)
     const stats = this.#machine.describe()
-    // A quota from an import or a backup is about to be replaced, so use the configured quota.
+    // The configured quota replaces any other, such as one from an import or a backup.
     const isReplaced = ![this.#quotaBytes, this.#keptQuotaBytes].includes(stats.quotaBytes)
     const quotaBytes = isReplaced ? this.#quotaBytes : stats.quotaBytes
     const revision = this.#compaction.tick(nowMs, { ...stats, quotaBytes })
@@ -183,7 +183,7 @@ export class PeriodicCompaction {
     const old = this.#revisionSamples.findIndex(({ timeMs }) => nowMs - timeMs < this.#retentionMs)
     const olderHalf = isShort ? Math.ceil(this.#revisionSamples.length / 2) : 0
     const aged = this.#revisionSamples.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
-    // A practically infinite retention takes no samples, so compact half of the history instead.
+    // With a near-infinite retention, ignore the samples and compact half of the revisions.
     const isUnmarked = this.#retentionMs >= Number.MAX_SAFE_INTEGER && !stats.isFull
     const middle = isUnmarked ? Math.ceil((stats.compactRevision + stats.revision) / 2) : Infinity
     const due = Math.min(aged, isShort ? middle : stats.revision - this.#retainedRevisions)
@@ -192,7 +192,7 @@ export class PeriodicCompaction {
   }
 }
 
-/** Whether the history takes more than two thirds of the space that the current state leaves. */
+/** Whether the history takes over two thirds of the quota that the current data leaves free. */
 function isShortOfSpace({ bytes, historyBytes, quotaBytes }: StoreStats): boolean {
   return historyBytes > 2 * (quotaBytes - bytes)
 }

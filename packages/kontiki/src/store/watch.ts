@@ -32,7 +32,7 @@ export interface WatchRequest {
   readonly withoutDeletions: boolean
 }
 
-/** Reports all changes from now on. Use it for the options of other watches. */
+/** The default request: watches all keys from now on. Spread it to build other requests. */
 export const wholeWatch: WatchRequest = {
   keys: everyKey,
   fromRevision: null,
@@ -59,11 +59,11 @@ export function bytesOfChange({ entry, previous }: Change): number {
 }
 
 export type WatchMessage<Changes = readonly Change[]> =
-  /** All changes of one revision, or of several up to it, in the order in which they were made. */
+  /** All changes of `revision`, and possibly of earlier revisions, in the order they were made. */
   | { readonly kind: 'changes'; readonly revision: number; readonly changes: Changes }
   /**
-   * The last message. Changes that were not reported are deleted: read the keys again, and watch
-   * from the revision after that.
+   * The watch has ended, because a compaction has deleted changes that it had not reported. Read
+   * the keys again, and start a new watch after the revision of that read.
    */
   | { readonly kind: 'compacted'; readonly compactRevision: number }
   /** Many changes were examined, and no message is complete. Call `take` again in a later turn. */
@@ -90,7 +90,7 @@ class ChangeList implements List<Change> {
     return this.#entries.length
   }
 
-  /** The sum of {@link bytesOfChange}. */
+  /** The approximate size of these changes in a message; see {@link bytesOfChange}. */
   get bytes(): number {
     const count = this.length + this.#previous.length
     return this.#entries.bytes + this.#previous.bytes + count * sizeOfChange(0, 0)
@@ -208,7 +208,7 @@ export class Watch {
     return !this.isUpToDate
   }
 
-  /** Continues at a later `nextRevision`, because the reader has the changes before it already. */
+  /** Advances the watch to `nextRevision`, because the reader already has the earlier changes. */
   skipTo(nextRevision: number): void {
     this.#nextRevision = nextRevision
     this.#partialChanges = null
@@ -235,7 +235,7 @@ export class Watch {
   restored(revision: number): void {
     this.#partialChanges = null
     if (this.isUpToDate) this.#nextRevision = Math.max(revision + 1, this.#firstRevision)
-    // The revision can decrease when the store is rebuilt. No revision may be reported twice.
+    // A rebuilt store can have a lower revision. Raise the floor, so no revision is reported twice.
     this.#firstRevision = this.#nextRevision
     this.#locateNextChange()
     if (!this.isUpToDate) this.#onReady()
@@ -284,7 +284,7 @@ export class Watches {
   #affectedWatches: Map<Set<Watch> | Watch, Address> | null = null
   /** The watches that were opened during `prepare`, which may have missed them. */
   readonly #openedDuringPrepare = new Set<Watch>()
-  /** Called at each compaction. During that call, watches can still take the changes before it. */
+  /** Listeners for compactions. While they run, watches can still read the compacted changes. */
   readonly onCompaction: Set<() => void> = new Set()
 
   constructor(records: Records) {
@@ -431,7 +431,7 @@ class WatchTable {
     this.lengths.set(text.length, (this.lengths.get(text.length) ?? 0) + 1)
   }
 
-  /** Returns false if the watch is not here. */
+  /** Removes a watch. Returns false if this table does not have it under this key. */
   delete(key: Uint8Array, watch: Watch): boolean {
     const text = latin1Decode(key)
     const watches = this.#watches.get(text)

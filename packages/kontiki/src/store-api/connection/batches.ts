@@ -15,7 +15,7 @@ export abstract class Batch {
   abstract send(): void
 }
 
-/** A batch is sent early if this many are waiting, so the leader can begin with them. */
+/** Once this many batches are waiting, they are sent early, so that the leader can start. */
 const waitingBatchesMax = 8
 
 /** The batches of a connection that wait for the end of the turn, in the order of their calls. */

@@ -76,7 +76,7 @@ const nodeRuntime: StoreRuntime = {
   instance: { host: hostname(), pid: process.pid },
 }
 
-/** The connected leader of a TCP client, and the method to request its status. */
+/** The part of a TCP client that health checks use: its leader, and the request for a status. */
 export type LeaderContact = Pick<
   TcpClient<unknown, unknown, unknown, unknown>,
   'connectedLeader' | 'statusAt'
@@ -90,7 +90,7 @@ export abstract class StoreConnection {
   /** Maximum number of conditions, and of operations in each branch, of a transaction. */
   readonly operationsMax: number
   #configuredTimeoutMs: number | null = null
-  /** Adds a span to the caller's trace for a request that it shares. Null without telemetry. */
+  /** Adds a span for a batched request to one caller's trace. Null without telemetry. */
   reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
   /** The time at which a leader last answered a call of this store. */
   confirmedAtMs: number = Number.NEGATIVE_INFINITY
@@ -119,7 +119,7 @@ export abstract class StoreConnection {
     const result = await this.#resultOf(command, response, unexpected)
     return result.kind === 'sum' ? result.sum : unexpected(result)
   }
-  /** The concurrent transactions per second from which batching begins. Simulations lower it. */
+  /** Batching starts at this many concurrent transactions per second. Simulations lower it. */
   sharingMin = 100
   readonly #transactions = new TransactionBatches(this.#batches, {
     propose: (command, settings) => this.#client.propose(command, settings),
@@ -226,17 +226,17 @@ export abstract class StoreConnection {
     return signal === undefined ? run(this.closed) : withFirstOf([this.closed, signal], run)
   }
 
-  /** Sends a command. Throws at once if it is invalid: it is not `async`, which saves memory. */
+  /** Sends a command. It throws synchronously for an invalid one, as `async` would cost memory. */
   propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
     return this.#propose(command, settings, (result) => this.inTurns(withArrays(result)))
   }
 
-  /** Like `propose`, but the keys of a large result need not be in arrays. */
+  /** Like `propose`, but a large result may list its keys lazily instead of in arrays. */
   proposeListed(command: StoreCommand, settings?: ProposeSettings): Promise<ListedResult> {
     return this.#propose(command, settings, (result) => result)
   }
 
-  /** A raw client for the additional state machines. It keeps the order with batched commands. */
+  /** The client of the additional state machines. It first sends waiting batches, to keep order. */
   readonly bytes: ByteClient = {
     propose: (command, settings) => {
       this.#batches.send()
@@ -295,7 +295,7 @@ export abstract class StoreConnection {
       result = resultOf(response, 'notApplied')
     }
     if (settings?.consistency !== 'stale') this.confirmedAtMs = this.runtime.now()
-    // A stale read must not set the first `seenRevision`, which a member takes to be current.
+    // Ignore the revision of a stale read until one is known: a member treats the first as current.
     if (settings?.consistency !== 'stale' || this.#seenRevision > 0) this.answered(result.revision)
     return result
   }
@@ -322,7 +322,7 @@ export abstract class StoreConnection {
   #withTimeLeft(settings: QuerySettings = {}, startedAt: number): QuerySettings {
     const { timeoutMs = this.timeoutMs } = settings
     const waitedMs = this.runtime.now() - startedAt
-    // If the local read was refused at once, keep the caller's timeout for the error message.
+    // After a negligible wait, keep the caller's timeout, so that an error reports that value.
     if (waitedMs < confirmationMsMax / 10) return settings
     return { ...settings, timeoutMs: Math.max(confirmationMsMax, Math.ceil(timeoutMs - waitedMs)) }
   }
@@ -470,7 +470,7 @@ export function putOf(key: Uint8Array, value: Uint8Array, leaseId: bigint | null
   return { kind: 'put', key, value, leaseId, withPrevious: false }
 }
 
-/** Half of a surrogate pair would be stored as U+FFFD, so that different keys become equal. */
+/** Matches an unpaired surrogate. UTF-8 stores it as U+FFFD, so different keys would collide. */
 const loneSurrogate = /\p{Surrogate}/u
 
 /** Encodes a key with its prefix. */
@@ -489,6 +489,6 @@ export function textOf(bytes: Uint8Array): string {
 
 /** Returns a random positive 63-bit lease id, as other clients of etcd do. */
 export function randomLeaseId(): bigint {
-  // `randomInt` is faster than `randomBytes`, as it buffers. That matters for the ids of jobs.
+  // `randomInt` buffers, so it is faster than `randomBytes`. Each job id calls this function too.
   return (BigInt(randomInt(2 ** 31)) << 32n) | BigInt(randomInt(2 ** 32)) | 1n
 }

@@ -23,8 +23,8 @@ export function secondsOf(option: string, given: number | string, daysMax?: numb
 }
 
 /**
- * Warns of a number of seconds that was probably meant as milliseconds: a multiple of 1000 that is
- * not whole hours up to two days, whole days up to a year, or a few whole years.
+ * Warns of a number of seconds that was probably meant as milliseconds: a multiple of 1000, unless
+ * it is a round duration (whole hours up to 48, whole days up to 366, or whole years up to 10).
  */
 export function warnOfMilliseconds(time: unknown, option = 'ttl'): void {
   if (typeof time !== 'number' || time % 1000 !== 0) return

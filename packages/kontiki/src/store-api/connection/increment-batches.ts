@@ -32,7 +32,7 @@ export class IncrementBatch extends Batch {
     this.#first = first
   }
 
-  /** Whether an increment can join. Signs must match, so that all partial sums stay safe. */
+  /** Whether an increment can join. Equal signs keep all partial sums within the safe integers. */
   accepts(command: IncrementRequest): boolean {
     const first = this.#first
     return (

@@ -38,9 +38,9 @@ export function isReserved(key: Uint8Array): boolean {
 }
 
 /**
- * Whether an entry belongs to a lock, an election, a task or a queue. A program may also name a key
- * after the key's lease. Such a key counts as data if `values` can decode its value, unless the
- * value is empty or this release has granted the lease for a lock or an election.
+ * Whether an entry belongs to a lock, an election, a task or a queue. A program's own key may end
+ * in its lease id too, as a lock's key does. Such a key counts as data if `values` can decode its
+ * value, unless the value is empty or the lease id has the tag of locks (`lockTag`).
  */
 export function isInternal(
   { key, value, leaseId }: Pick<KeyValue, 'key' | 'value' | 'leaseId'>,

@@ -13,7 +13,7 @@ interface LeaseActions {
   ended?(): void
 }
 
-/** The abort reason after `close`. It is shared, to save a stack trace for each lock. */
+/** The abort reason of closed leases. One shared error avoids capturing a stack for each lock. */
 const closedByOwner = new StoreError('leaseNotFound')
 
 /**
@@ -88,7 +88,7 @@ export class Lease {
   async #renew(): Promise<void> {
     const sentAt = this.#actions.runtime.now()
     try {
-      // Allow a third of the TTL even past `#validUntil`, as the wall clock may only have jumped.
+      // Allow a third of the TTL even if the lease seems expired: the wall clock may have jumped.
       await this.#actions.renew(Math.max(this.#ttlMs / 3, this.#validUntil - sentAt))
       if (this.#endReason === null) this.#extend(sentAt)
     } catch (error) {

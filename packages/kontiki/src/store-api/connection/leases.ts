@@ -23,8 +23,8 @@ export interface LockOfLease {
   /** Checks the lock's keys at each renewal. A rejection with `leaseNotFound` ends the lease. */
   confirm(timeoutMs: number): Promise<void>
   /**
-   * Deletes the keys of the lease, in place of a revocation. Resolves with true if no key is left,
-   * and no command that would put one is on its way. Another lock can then use the lease.
+   * Deletes the lease's keys instead of revoking the lease. Resolves with true if no key is left
+   * and no put of one is in flight, so that another lock can reuse the lease.
    */
   readonly release?: (() => Promise<boolean>) | undefined
   /** Called when the lease is closed or lost. */
@@ -75,7 +75,7 @@ export class Leases {
     const takesSpare = lock?.release !== undefined && !lock.needsGrant
     const spare = takesSpare ? await this.#takeSpare(ttlSeconds, lock, settings) : null
     const grant = spare ?? (await this.#grant(ttlSeconds, lock, settings))
-    // If the store has closed meanwhile, the lease was revoked or has no keys, and expires.
+    // If the store has closed meanwhile, just throw: the lease is revoked, or is empty and expires.
     this.#connection.closed.throwIfAborted()
     const lease = new Lease(grant.id, ttlSeconds * 1000, grant.renewedAt, this.#connection.closed, {
       runtime: this.#clock,
@@ -105,7 +105,7 @@ export class Leases {
     return grant
   }
 
-  /** Awaits a grant or renewal while the lock puts its keys. Revokes the lease on failure. */
+  /** Lets the lock put its keys while `request` is pending. Revokes the lease if that fails. */
   async #awaitWhilePuttingKeys(
     grant: Grant,
     lock: LockOfLease | undefined,
@@ -166,8 +166,8 @@ export class Leases {
   }
 
   async #revoke({ id: leaseId }: Grant): Promise<void> {
-    // A watch that is beginning must report the deleted keys. The result of a revocation does not
-    // show whether it has deleted any, so the watch first gets the revision before it.
+    // A starting watch must report the keys that this deletes. A revocation's result does not show
+    // whether it deleted any, so first read the current revision, as a bound for the watch's start.
     if (this.#watchBeginnings.isWaiting) await this.#connection.ask({ kind: 'stats' })
     await this.#connection.propose({ kind: 'revokeLease', leaseId, term: null })
   }
@@ -187,7 +187,7 @@ export class Leases {
     }
   }
 
-  /** Revokes all leases. Waits are limited: an action may ignore its signal, or await this. */
+  /** Revokes all leases. Each wait has a timeout, as an action may never end, or await `close`. */
   async close(): Promise<void> {
     const unused = [...this.#spareLeases.takeAll(this.#clock.now()), ...this.#pendingGrants]
     const leases = this.#leases.entries()

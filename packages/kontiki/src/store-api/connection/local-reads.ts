@@ -24,7 +24,7 @@ import { clientQueryRequest } from '../../wire/index.ts'
 /** The timeout for a read index. A slower member is behind, or has lost its leader. */
 export const confirmationMsMax = 200
 
-/** `guess` searches this many unapplied entries for a change of the key. */
+/** How many of the newest unapplied log entries `guess` searches for a change of its key. */
 const searchedEntriesMax = 16
 
 const readBarrierRequest = clientQueryRequest(1, 'linearizable', readBarrier)
@@ -39,9 +39,9 @@ export class LocalReads {
   readonly #member: ReadingMember
   readonly #machine: StoreMachine
   readonly #setTimer: SetTimer
-  /** The next read index request, not sent yet. New reads join it, as a sent one may be too old. */
+  /** The unsent read index request that new reads join. One already sent could be too old. */
   #nextReadIndex: Promise<boolean> | null = null
-  /** Set after a read index has timed out. Reads go to the leader until one arrives in time. */
+  /** Whether a read index has timed out. Reads go to the leader until one is answered in time. */
   #isReadIndexSlow = false
   /** The number of read index requests that have neither an answer nor a timeout. */
   #pendingReadIndexes = 0

@@ -13,7 +13,7 @@ import {
 
 /** The locks that one action holds. */
 export interface HeldKeys {
-  /** The common prefix of all keys of each lock. */
+  /** The key prefix of each held lock. */
   readonly prefixes: readonly Uint8Array[]
   /** The revision of the connection's first deletion that includes one of these prefixes. */
   deletedAt: number | null

@@ -20,8 +20,8 @@ const temporaryCodes: ReadonlySet<KontikiErrorCode> = new Set([
 export const retryMs = 100
 
 /**
- * Repeats an attempt while the cluster has no leader, or after a lease or the history has ended
- * because of that. Throws the reason of the signal if it aborts.
+ * Retries `attempt` after temporary errors: the cluster has no leader, or an outage has made a
+ * lease expire or a needed revision get compacted. Throws the signal's reason if it aborts.
  */
 export async function patiently<Result>(
   connection: StoreConnection,
@@ -43,7 +43,7 @@ export async function patiently<Result>(
   })
 }
 
-/** Resolves when some keys may have changed after `revision`, so that they must be read again. */
+/** Resolves when `keys` may have changed after `revision`, which includes temporary errors. */
 export async function changedOrFailed(
   connection: StoreConnection,
   keys: KeyRange,

@@ -53,8 +53,8 @@ export class SpareLeases {
 }
 
 /**
- * A lease is used again only within its first time to live. A restored backup can bring back a key
- * of the lease, and that key would block its lock for as long as other locks renew the lease.
+ * Whether a spare lease may be reused: only within its first TTL. A restored backup can bring back
+ * a key of the lease, and that key would block its lock for as long as other locks renew the lease.
  */
 function isUsable({ grantedAt, ttlSeconds }: Grant, now: number): boolean {
   return now - grantedAt < 1000 * ttlSeconds

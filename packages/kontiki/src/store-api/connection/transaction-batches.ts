@@ -21,7 +21,7 @@ import { Batch, type Batches } from './batches.ts'
 /** What the batches need from the connection of their store. */
 export interface TransactionSender extends Pick<ByteClient, 'propose'> {
   now(): number
-  /** Transactions are batched once this many in one second have been concurrent. */
+  /** Returns the number of concurrent transactions per second at which batching starts. */
   sharingMin(): number
   startDeadline(settings: ProposeSettings): Deadline
 }
@@ -42,7 +42,7 @@ export class TransactionBatches {
   readonly #sender: TransactionSender
   /** The number of transactions that wait for their response. */
   #pendingCount = 0
-  /** Whether the cluster accepts batches. A refused batch would reorder commands. */
+  /** Whether the cluster accepts batches. None is sent before, as a refusal reorders commands. */
   #isBatchingActive = false
   #nextProbeAt = -Infinity
   /** Counts the transactions that could have been batched, in the second that ends at `endsAt`. */
@@ -96,7 +96,7 @@ export class TransactionBatches {
     }
   }
 
-  /** Counts unbatched transactions. True if the load is worth activating the batch feature. */
+  /** Counts unbatched transactions. Returns true if their rate justifies activating batches. */
   #countUnbatched(count: number): boolean {
     const now = this.#sender.now()
     if (now >= this.#unbatchedCounter.endsAt)
@@ -121,8 +121,8 @@ export class TransactionBatches {
   }
 
   /**
-   * Sends an empty batch to find out whether batches are active. The first one requests their
-   * activation, which prevents a rollback, so no probe follows a refused transaction.
+   * Sends an empty batch to test whether batches are active. That also requests their activation,
+   * which prevents a rollback. So it is sent only if the store accepted the transaction `after`.
    */
   readonly #probeBatching = (after: Uint8Array): void => {
     if (this.#isBatchingActive || this.#sender.now() < this.#nextProbeAt) return
@@ -169,7 +169,7 @@ class TransactionBatch extends Batch {
 
 type ReadExtent = 'none' | 'limited' | 'unlimited'
 
-/** Returns whether the result of an operation can contain keys. */
+/** Returns whether an operation returns keys and, if so, whether it limits their number. */
 function readsOf(operation: Operation): ReadExtent {
   if (operation.kind === 'range') return operation.limit > 0 ? 'limited' : 'unlimited'
   if (operation.kind !== 'transaction') return operation.withPrevious ? 'unlimited' : 'none'

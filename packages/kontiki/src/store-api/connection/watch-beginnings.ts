@@ -1,8 +1,8 @@
 /**
  * Finds the start revision of a watch "from now on" when this client lacks the current revision.
  * The watch queries the revision, but later requests of the same client can overtake that query. So
- * their answers also limit the start: the watch must report this client's later changes, and every
- * change that its later reads do not contain.
+ * the revisions in their responses are upper bounds for the start: the watch must report this
+ * client's later writes, and every change that its later reads do not contain.
  */
 import type { StoreResult } from '../../store/index.ts'
 

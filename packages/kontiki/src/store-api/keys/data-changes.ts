@@ -49,7 +49,7 @@ export class DataChanges {
     return this.#loadLockKeys(modRevision - 1).then(() => !wasCandidate())
   }
 
-  /** Finds all lock keys in one scan. A read per deletion would be slow for data with hex ids. */
+  /** Loads all lock keys in one scan. Otherwise each deleted key with a hex suffix needs a read. */
   #loadLockKeys(revision: number): Promise<void> {
     const connection = this.#connection
     const range = { ...wholeRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }
@@ -64,7 +64,7 @@ export class DataChanges {
         }
         this.#hasAllLockKeys = true
       } catch (error) {
-        // Without the history, the deletion is reported, since the key may have been user data.
+        // If the revision is compacted, the watch reports the deletion: the key may be user data.
         if (!(error instanceof StoreError && error.code === 'compacted')) throw error
       }
     })

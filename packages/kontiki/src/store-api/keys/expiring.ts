@@ -28,7 +28,7 @@ import { StoreError } from '../connection/errors.ts'
 import type { EndOfPut } from './key-end.ts'
 import type { Updates } from './updates.ts'
 
-/** How long calls wait for a feature's activation, which the first refused command requests. */
+/** How long calls wait for a feature to be activated after the first command was refused. */
 const activationWaitMs = 2000
 
 /** The first pause between attempts while a feature is activated. Each next pause is doubled. */
@@ -79,7 +79,7 @@ export class ExpiringWrites {
 
   transaction(command: TransactionRequest, settings: ProposeSettings): Promise<StoreResult> {
     const send = (left: NextRequestSettings) => this.#connection.propose(command, left())
-    // Send an invalid transaction directly, or its `malformed` would look like an inactive feature.
+    // Skip the fallback for an invalid transaction: its `malformed` looks like an inactive feature.
     if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
     return this.#tryWithFallback(send, (left) => this.#transactWithLeases(command, left), settings)
   }

@@ -6,7 +6,7 @@ import type { PutRequest, RangeResult } from '../../store/index.ts'
 
 export type EndOfPut = Pick<PutRequest, 'leaseId' | 'ttlMs'>
 
-/** All times are those of the program's monotonic clock. */
+/** The last known expiry or lease of a key. Its times are on the program's monotonic clock. */
 export class KeyEnd {
   #leaseId = 0n
   #expiresAtMs = Infinity

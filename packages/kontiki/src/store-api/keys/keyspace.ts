@@ -180,7 +180,7 @@ function leaseIdOf(lease: Lease | undefined): bigint {
   return lease?.id ?? 0n
 }
 
-/** Throws if the callback of `update` has returned nothing or a promise, to keep the old value. */
+/** Throws if the callback of `update` has returned undefined or a promise, so nothing is stored. */
 function checkUpdateResult(value: unknown): void {
   if (value === undefined) {
     const advice = 'return the new value, or call delete to remove the key'
@@ -192,7 +192,7 @@ function checkUpdateResult(value: unknown): void {
 function refusePromise(what: string, value: unknown): void {
   const promise = value as Partial<PromiseLike<unknown>> | null | undefined
   if (typeof promise?.then !== 'function') return
-  // The call fails anyway, and a rejection of this promise would end the process.
+  // Avoid an unhandled rejection, which would end the process. The call fails anyway.
   promise.then(undefined, () => {})
   throw new OptionError(what, 'has returned a promise: it must not be an async function')
 }
@@ -202,7 +202,7 @@ function codecWithCheck<Value>(check: (value: unknown) => Value): Codec<Value> {
   return jsonCodec((value) => {
     const checked = check(value)
     refusePromise('the check of a keyspace', checked)
-    // For null, keep the undefined result, because a check may map null to "no value".
+    // An undefined result means "unchanged", except for null, which a check may map to undefined.
     return checked === undefined && value !== null ? (value as Value) : checked
   })
 }
@@ -464,10 +464,10 @@ export class Keyspace<Value = unknown> {
 
   /**
    * Changes a value depending on the current one, which is undefined if the key does not exist. If
-   * the value that `change` has received is not the latest one, `change` is called again.
-   * `change` must return the new value, or undefined to leave a missing key missing. The key keeps
-   * its lease or its expiry, unless the call has a `ttl`. If the key ends during a call without
-   * `ttl`, the new value ends with it. `timeoutMs` limits the whole call.
+   * the value that `change` has received is not the latest one, `change` is called again. `change`
+   * must return the new value, or undefined to leave a missing key missing. The key keeps its lease
+   * or its expiry, unless the call has a `ttl`. If the key or its lease expires during a call
+   * without `ttl`, the new value expires too. `timeoutMs` limits the whole call.
    *
    * @example
    * ```ts
@@ -626,7 +626,7 @@ export class Keyspace<Value = unknown> {
     for (let last: { revision: number; state?: string } = { revision: 0 }; ; ) {
       const { revision, found } = await patiently(connection, signal, read)
       const isNew = ({ modRevision }: KeyValue): boolean => modRevision > last.revision
-      // The revisions identify the data, so a change of only internal keys is not reported.
+      // Compare the data keys by their revisions, so that changes of internal keys go unreported.
       const state = found.map(({ modRevision }) => modRevision).join()
       if (state !== last.state) {
         yield found.flatMap((entry) => {

@@ -7,7 +7,7 @@
 import { createHash } from 'node:crypto'
 import type { StoreConnection } from '../connection/connection.ts'
 
-/** The TTL of the priority lease, which ends it if its program crashes. */
+/** The TTL of the lease that grants priority, so that a crashed program loses its priority. */
 const priorityTtlSeconds = 2
 
 /** How often a frequent updater checks whether another program has priority for the key. */
@@ -16,7 +16,7 @@ const checkEveryMs = 100
 /** The polling interval while another program has priority. */
 const pollIntervalMs = 20
 
-/** Updated keys are forgotten after this time, so rare updates never check for priority. */
+/** How long an updated key is remembered. Less frequent updates never check for priority. */
 const forgetKeysAfterMs = 1000
 
 export class UpdateTurns {

@@ -59,7 +59,7 @@ interface Queue {
   readonly calls: Set<Call>
   /** When the cluster last answered a write of this key. */
   answeredAtMs: number
-  /** When the most urgent call has used half its timeout, and stops waiting for other programs. */
+  /** When to stop yielding to other programs: the first time a call has used half its timeout. */
   urgentAtMs: number
 }
 
@@ -96,7 +96,7 @@ const roundCallsMax = 1000
 /** A call's timer waits this much longer, so that its request can time out first. */
 const timeoutGraceMs = 50
 
-/** The default timeout is rounded up to this step, so that rounds can share a command. */
+/** The default timeout is rounded up to this step, as only equal timeouts can share a batch. */
 const timeoutStepMs = timeoutGraceMs / 2
 
 /** After conflicts for this long, a round requests priority for its key: see update-turns.ts. */
@@ -206,7 +206,7 @@ export class Updates {
     } catch (error) {
       round.isWriting = false
       if (round.calls.size > 1 && isSizeError(error)) {
-        // One large value must not fail the other calls.
+        // Retry each call alone, so that one oversized value does not fail the others.
         for (const call of round.calls) await this.#runRound(queue, [call])
       } else for (const call of round.calls) call.settle({ error })
     }
@@ -224,7 +224,7 @@ export class Updates {
     let attempt = await this.#attemptOnLocalValue(round, query, reading)
     const { end, calls: laterCalls } = round.queue
     if (attempt?.kind === 'stored') {
-      // Only calls that are already queued may inherit the expiry from the pending read.
+      // If no call is queued, forget the key's expiry, so that future calls do not inherit it.
       if (laterCalls.size === 0) round.queue.end = new KeyEnd()
       settleCalls(round, attempt.failures)
     }
@@ -243,8 +243,8 @@ export class Updates {
   }
 
   /**
-   * Tries the update on the local replica's value, before `reading` is answered. A write is safe,
-   * since it is conditional. Any other result counts only if `reading` confirms the value.
+   * Tries the update optimistically on the local replica's value, while `reading` is pending. The
+   * write is conditional, so it is safe. Other outcomes count only if `reading` confirms the value.
    */
   async #attemptOnLocalValue(
     round: UpdateRound,
@@ -291,7 +291,7 @@ export class Updates {
       kind: 'transaction',
       conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
       success: [Object.assign(putOf(queue.key, value, null), end)],
-      // With a limit, the transaction can share a command (transaction-batches.ts).
+      // Only reads with a `limit` can be batched with other transactions (transaction-batches.ts).
       failure: [{ ...wholeRange, keys, limit: 1 }],
     }
     round.isWriting = true
@@ -374,7 +374,7 @@ export class Updates {
   }
 }
 
-/** Settles a round's calls. Errors come only now, as an earlier call's change may cause them. */
+/** Settles a round's calls. Errors wait until now, as they may depend on an unwritten change. */
 function settleCalls({ calls }: UpdateRound, failures: ErrorsByCall): void {
   for (const call of calls) call.settle(failures.get(call))
 }
@@ -384,8 +384,8 @@ function emptyQueue(key: Uint8Array, name: string): Queue {
 }
 
 /**
- * Applies the changes of calls in their order. `value` is null if no function has made a change.
- * `changes` has the calls that have made one.
+ * Runs the calls' `change` functions in order, each on the previous result. Returns the final
+ * `value` (null if unchanged), the calls that changed it (`changes`), and the errors.
  */
 function applyChanges(calls: ReadonlySet<Call>, entry: KeyValue | undefined) {
   const failures = new Map<Call, { readonly error: unknown }>()
@@ -430,7 +430,7 @@ function nullIfLeaseEnded(error: unknown): null {
   throw error
 }
 
-/** Only a conflict returns a value, so a result that is too large means that the write failed. */
+/** Rethrows any error but an oversized result, which means a conflict: only those return data. */
 function unlessResultTooLarge(error: unknown): 'tooLarge' {
   const isLost = error instanceof KontikiError && error.code === 'ANSWER_LOST'
   if (isLost && error.outcome === 'applied') return 'tooLarge'

@@ -15,7 +15,7 @@ export interface LockHolder {
 
 /** The fields of a connection that identify its process. */
 interface Identity {
-  /** `MEMBER`, `MEMBER:PID` for a worker, `HOST:PID` for a client, or a simulated program. */
+  /** The connection's name: `MEMBER`, `MEMBER:PID` (worker), `HOST:PID` (client), or simulated. */
   readonly name: string
   readonly runtime: { readonly instance?: LockHolder; now(): number }
 }
@@ -35,7 +35,7 @@ export function encodeHolder(holder: LockHolder): Uint8Array {
 /** Longer values are not parsed. The name of a host has at most 255 bytes. */
 const holderBytesMax = 2048
 
-/** Returns null for an invalid value. Any client can write the texts: escape them for display. */
+/** Decodes a holder; null if it is invalid. Its strings are untrusted: escape them for display. */
 export function decodeHolder(value: Uint8Array): LockHolder | null {
   if (value.length > holderBytesMax) return null
   try {

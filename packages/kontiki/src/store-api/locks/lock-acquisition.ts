@@ -40,12 +40,12 @@ export interface LockSettings {
   readonly wait?: boolean | number | string | undefined
 }
 
-/** The locks that one call holds, with the key of the first lock. All end with the lease. */
+/** The locks that one `lock` call holds under one lease. `key` is that of the first lock. */
 export interface Holding extends Place, HeldKeys {
   readonly lease: Lease
   /** Resolves with false if a lock was lost. In an outage, the lease's local expiry decides. */
   wasKept(): Promise<boolean>
-  /** Whether the lease is valid, and the clock has not jumped since the locks were acquired. */
+  /** A local check, without a request: the lease is valid, and the clock has not jumped. */
   seemsKept(): boolean
   /** Resolves with whether `revision` deleted all the keys, and no client has queued since. */
   areUnusedSince(revision: number): Promise<boolean>
@@ -56,10 +56,10 @@ export interface Holding extends Place, HeldKeys {
 /** The minimum timeout of a request, so that a free lock is acquired however short `wait` is. */
 const requestTimeoutMinMs = 1000
 
-/** A call for several locks requeues after this time if it blocks others. The time doubles. */
+/** The initial wait before a call for several locks requeues because it blocks other clients. */
 const firstRequeueMs = 1000
 
-/** The delay before a lock's key is watched. A shorter lock detects a deletion at its release. */
+/** A lock's key is watched only after this delay. Shorter locks check the key at their release. */
 const watchDelayMs = 10
 
 /** A warning is emitted if a lock waits this long for an action of the same program. */
@@ -69,7 +69,7 @@ const nestedLockWarningMs = 10_000
 interface OwnLocks {
   /** The lease of each lock that the connection holds. */
   readonly held: BusyMap<string, Lease>
-  /** For each name: settles when all calls so far have got their leases, or have failed. */
+  /** For each lock name: settles when all earlier `lock` calls have a lease, or have failed. */
   readonly requested: BusyMap<string, Promise<unknown>>
 }
 
@@ -169,7 +169,7 @@ class LockAttempt {
     }
   }
 
-  /** Gets a lease, after earlier calls for the same locks have theirs, to keep the order. */
+  /** Gets a lease. Resolves only after earlier calls for the same locks, to keep their order. */
   #obtainLease(): Promise<Lease> {
     const { names, ttl, signal, sharesLease } = this.#request
     const { requested } = this.#ownLocks
@@ -180,7 +180,7 @@ class LockAttempt {
       release: sharesLease ? () => this.#release() : undefined,
       requested: earlier.length === 0 ? (leaseId) => this.#putKeysEarly(leaseId) : undefined,
       stopped: () => this.#onLeaseStopped(),
-      // A grant of its own makes this call fail by its own timeout, not that of an earlier call.
+      // Request a new lease, so that this call fails by its own timeout, not by an earlier call's.
       needsGrant: earlier.length > 0,
     })
     const inOrder = (lease: Lease) => Promise.allSettled(earlier).then(() => lease)
@@ -201,7 +201,7 @@ class LockAttempt {
     return isLimited && error instanceof KontikiError && error.code === 'TIMEOUT'
   }
 
-  /** A limited `wait` also limits each request, so an outage does not extend it. */
+  /** Returns a request's settings. A finite `wait` limits its timeout, even in an outage. */
   #requestSettings(signal: AbortSignal | undefined): OperationSettings {
     const { waitMs, deadline } = this.#request
     const leftMs = Math.ceil(deadline - this.#connection.runtime.now())
@@ -282,10 +282,10 @@ class LockAttempt {
   }
 
   /**
-   * Calls for several locks cannot deadlock each other: all queues have the same order. But the
-   * holder of `a` may ask for `b` in its action, behind a call that is first for `b` and waits for
-   * `a`. So such a call requeues if it makes no progress while it blocks another client. Its wait
-   * doubles each time, so that it eventually outlasts the other actions.
+   * Breaks a deadlock with a nested lock. Calls for several locks have the same order in all
+   * queues. But the holder of `a` may request `b` in its action, behind a call that is first in
+   * line for `b` and waits for `a`. So a call requeues if it makes no progress while it blocks
+   * another client. Its wait doubles each time, so that it eventually outlasts the other actions.
    */
   async #yieldToOthers(signal: AbortSignal): Promise<never> {
     for (;;) {
@@ -371,7 +371,7 @@ class LockAttempt {
     const sentAt = connection.runtime.now()
     const places = [...this.#queuePlaces.values()]
     const hasLeft = await LockQueue.leaveAll(connection, places, this.#holdingLease.id)
-    // A slow release does not count, as the lease may have expired after the action had ended.
+    // Ignore missing keys after a slow release: the lease may have expired only after the action.
     this.#wasGoneAtRelease = !hasLeft && connection.runtime.now() - sentAt <= requestTimeoutMinMs
     return hasLeft
   }

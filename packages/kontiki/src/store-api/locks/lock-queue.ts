@@ -42,9 +42,9 @@ export function exists({ key, revision: operand }: Place): Condition {
 }
 
 /**
- * Selects the keys below a lock's name that a candidate waits for. In etcd, these are all earlier
- * keys. The library skips data keys and the locks with longer names. Mutual exclusion holds across
- * both rules, because each rule waits for all earlier candidates.
+ * Which earlier keys under a lock's prefix block a candidate: all of them, as in etcd, or only this
+ * lock's candidates, without data keys and locks with longer names. Clients with different rules
+ * still exclude each other, because both rules wait for all earlier candidates.
  */
 export type Blockers = 'allKeys' | 'candidates'
 
@@ -102,9 +102,9 @@ export class LockQueue {
   }
 
   /**
-   * Puts the keys of a new lease into several queues in one revision. So all queues order their
-   * candidates alike, and that revision is a fencing token for each of the locks. With `ifFree`, it
-   * puts nothing and returns a queue if that queue begins with another candidate.
+   * Enters several queues with one lease in one revision. So all queues order their candidates
+   * alike, and that revision is a fencing token for each of the locks. With `ifFree`, if another
+   * candidate heads one of the queues, it puts nothing and returns that queue.
    */
   static async enterAll(
     queues: readonly LockQueue[],
@@ -170,9 +170,9 @@ export class LockQueue {
   }
 
   /**
-   * Waits until a key is the oldest. Resolves with the revision of the store, or with null if the
-   * key is gone by then. Also with null after a restore or a recovery: later holders may have been
-   * lost with the old cluster, so the revision of this key is too low for a fencing token.
+   * Waits until a key is first in the queue, and resolves with the store's revision. Resolves with
+   * null if the key is gone, or after a restore or recovery: the old cluster may have had later
+   * holders, so this key's revision is too low for a fencing token.
    */
   async waitForTurn(place: EnteredPlace, signal: AbortSignal): Promise<number | null> {
     const earlier = { descending: true, keysOnly: true, maxCreateRevision: place.revision - 1 }
@@ -228,8 +228,8 @@ export class LockQueue {
   }
 
   /**
-   * Returns `found`, the result of `query`, if that key blocks the lock. Otherwise it scans all
-   * keys below the name for the candidate that `query` should have found.
+   * Returns `found`, the result of `query`, if that key blocks the lock. Otherwise `query` has hit
+   * an unrelated key, so this scans all keys under the lock's prefix for a matching candidate.
    */
   async #findBlocker(
     found: KeyValue | undefined,

@@ -80,7 +80,7 @@ interface HandleUsage {
 }
 
 /**
- * The lazy `signal` property of all lock handles. V8 would allocate a getter per handle in the old
+ * The lazy `signal` getter, shared by all lock handles. V8 would put a getter per handle in the old
  * generation, where it would keep the lock's objects alive until a full garbage collection.
  */
 const lazySignalProperty: PropertyDescriptor = {

@@ -19,7 +19,7 @@ export interface JobRun<Value = unknown> {
    * its lease. If a handler reads this property and returns after the abort, the job is not done.
    */
   readonly signal: AbortSignal
-  /** Returns whether this attempt still has the job. It notices a pause before the signal does. */
+  /** Whether this attempt still owns the job. It detects a process pause before `signal` does. */
   readonly isHeld: () => boolean
 }
 
@@ -66,7 +66,7 @@ export class Attempt {
     this.#stopSignal = stopped
   }
 
-  /** Aborts the signal. `setback` is the outcome, unless the handler ignores it and succeeds. */
+  /** Aborts the handler's signal. The outcome is `setback`, unless the handler still succeeds. */
   interrupt(setback: Setback): void {
     this.#interruption ??= setback
     this.#controller?.abort(setback.error)
@@ -106,7 +106,7 @@ export class Attempt {
       if (this.#handlerChecksAbort && this.#interruption) return this.#interruption
       return { kind: 'done', result, changes: run.changes }
     } catch (error) {
-      // An error after the worker's own signal has aborted does not count: it may be that abort.
+      // Do not count the attempt if the worker is stopping: the abort may have caused the error.
       const isExcused = this.#stopSignal.aborted && !(error instanceof PermanentError)
       return this.#interruption ?? { kind: isExcused ? 'returned' : 'failed', error }
     }

@@ -13,7 +13,7 @@ import { type Candidate, Lane, pageSize } from './lane.ts'
 import { lanes } from './layout.ts'
 import { readPage } from './requests.ts'
 
-/** The bounds of the delay unit for which a worker leaves a job to other workers. */
+/** The bounds of one delay unit. A worker waits some units before it claims another's job. */
 const delayUnitRangeMs = { min: 5, max: 100 }
 
 /** For at most this time, a worker prefers its assigned jobs to earlier jobs of other workers. */
@@ -72,11 +72,11 @@ export class Backlog {
 
   /**
    * Removes and returns a due job that this worker may claim now; null if there is none until
-   * `changed` is called. A worker keeps its last free slot for a higher-priority job that it has
-   * left to others, because those may all be busy.
+   * `changed` is called. A worker reserves its last free slot while a higher-priority job waits for
+   * another worker, because all other workers may be busy.
    *
-   * A worker takes its assigned jobs first. It then takes the jobs of others in a pseudo-random
-   * order, because a slower worker is probably claiming its own first jobs just now.
+   * A worker takes its assigned jobs first. It then takes the jobs of other workers in
+   * pseudo-random order, because a slower worker is probably claiming its own first jobs now.
    */
   take(isLastSlot: boolean, exceptId?: string): Candidate | null {
     const { runtime } = this.#queue.connection

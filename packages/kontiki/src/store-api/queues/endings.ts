@@ -24,7 +24,7 @@ const backoffMsMax = 600_000
 /** The limits of a stored error. The short length applies if the store is nearly full. */
 const storedErrorLimits = { length: 2000, shortLength: 40, parts: 10 }
 
-/** A failed job that is kept at most this long gets its expiry even if the store is nearly full. */
+/** A retention up to this long is applied to failed jobs even if the store is nearly full. */
 const shortRetentionMs = 60_000
 
 /** A job that a worker has claimed. */
@@ -76,7 +76,7 @@ export class Endings {
     return this.#failureTransaction(job, outcome.error, 1)
   }
 
-  /** Fails a job whose result or changes cannot be stored. A retry would repeat its effects. */
+  /** Fails a job permanently if its result or changes cannot be stored: a retry repeats effects. */
   refused(job: ClaimedJob, cause: unknown): Promise<TransactionRequest> {
     const problem = `the result or the changes cannot be stored: ${messageOf(cause)}`
     const error = new PermanentError(problem, { cause })
@@ -85,8 +85,8 @@ export class Endings {
   }
 
   /**
-   * Fails the attempt of a worker that has died. One job may have crashed it, so each job gets a
-   * random part of the backoff. Otherwise all would run together again, and use up their attempts.
+   * Fails an attempt whose worker has died. Any of its jobs may have caused the crash, so the
+   * backoff is randomized. Otherwise they would all run together again, and use up their attempts.
    */
   orphaned(job: ClaimedJob, error: unknown): Promise<TransactionRequest> {
     const share = Number(this.#worker.connection.runtime.leaseId() % 1001n) / 1000
@@ -132,7 +132,7 @@ export class Endings {
     if (record.attempt >= rules.attempts || error instanceof PermanentError) {
       if (!storesError) record.error = record.error.slice(0, storedErrorLimits.shortLength)
       const failed = encodeRecord({ ...record, finishedAt: now })
-      // An expiry takes space, so it is omitted when space is short: many could fill the store.
+      // If space is short, store the job without an expiry: expiries count against the quota.
       const expires = storesError || retention.failed <= shortRetentionMs
       return this.#moveToFinalState(job, 'failed', failed, expires ? retention.failed : undefined)
     }

@@ -11,7 +11,7 @@ import type { Worker } from './worker.ts'
 /** The most transactions that are combined. The job records of this many fit into one answer. */
 const groupSizeMax = 24
 
-/** The most pending flushes. Further transactions are collected for the next flush. */
+/** The most flushes of queued transactions in flight. Later transactions wait for the next one. */
 const pendingFlushesMax = 2
 
 interface QueuedTransaction {

@@ -154,7 +154,7 @@ export async function* listQueues(
     const key = page.entries[0]?.key
     if (key === undefined) return
     const end = key.indexOf('/'.charCodeAt(0), prefix.length)
-    // The character `0` follows `/`, so this skips all keys below the name.
+    // Continue after `NAME0`, which sorts just after `NAME/`, to skip this queue's other keys.
     after = end < 0 ? key : concatBytes([key.subarray(0, end), bytesOf('0')])
     const encoded = textOf(key.subarray(prefix.length, Math.max(end, 0)))
     const name = decodeName(encoded)
@@ -197,7 +197,7 @@ export async function cancelJob(
     const changes = [remove(entry.key)]
     const record = open && decodeRecord(open.value)
     if (claim) {
-      // The worker watches its own key, and aborts the handler of the claim that appears there.
+      // Write the claim to the worker's key. The worker watches that key, and aborts the handler.
       const worker = keys.of('workers', workerOfClaim(claim.value))
       changes.push(remove(claim.key), when([present(worker)], [putOf(worker, claim.value, null)]))
     } else if (record) changes.push(remove(keys.waiting(record, id)))

@@ -1,7 +1,7 @@
 /**
- * A worker's cache of the first waiting jobs of one lane (see layout.ts). Pages extend it, and the
- * worker's watch keeps it current. So a worker reads each key once: it never reads the start of the
- * lane again, where the store keeps the deleted keys until it compacts its history.
+ * A worker's cache of the first waiting jobs of one lane (see layout.ts). Paged reads extend it,
+ * and the worker's watch keeps it current. So a worker reads each key once, and never rescans the
+ * start of the lane, where deleted keys pile up until the next compaction.
  */
 import { latin1Decode, latin1Encode } from '../../base/bytes.ts'
 import { crc32 } from '../../base/crc32.ts'
@@ -18,9 +18,9 @@ export interface Candidate {
   readonly id: string
   /** The wall-clock time from which the job may start. */
   readonly dueMs: number
-  /** Decides which worker tries the job first. It has 30 bits, so V8 divides it as an integer. */
+  /** The hash that assigns the job to a worker. It has 30 bits, to keep V8's modulo in integers. */
   readonly hash: number
-  /** When this worker first left the job to another worker; null if it has not. */
+  /** When this worker first skipped the job as assigned to another worker; null if it has not. */
   passedAtMs: number | null
 }
 
@@ -63,7 +63,7 @@ export class Lane {
     for (const change of missed) this.apply(change)
   }
 
-  /** Applies a watched change. If the cache is already newer, later changes repair the result. */
+  /** Applies a change from the watch. An outdated change is corrected by the ones that follow. */
   apply(change: KeyValue): void {
     const { candidates } = this
     const key = latin1Decode(change.key)

@@ -12,8 +12,8 @@ export const priorities = ['high', 'normal', 'low'] as const
 export type JobPriority = (typeof priorities)[number]
 
 /**
- * Each priority has two lanes: lists of waiting jobs, which workers serve in numeric order. The
- * first has the delayed jobs. The second has all others, which are due whatever the clock shows.
+ * The lanes: lists of waiting jobs, which workers serve in numeric order. Each priority has two.
+ * The first has the delayed jobs. The second has all others, which are due regardless of the clock.
  */
 export const lanes: readonly number[] = [0, 1, 2, 3, 4, 5]
 
@@ -72,7 +72,7 @@ export function decodeRecord(value: Uint8Array): JobRecord | null {
 /** The error of a job whose record cannot be decoded. */
 export const invalidRecord = 'the stored record of the job is not valid'
 
-/** Returns the value of `running/ID`: the worker's name and its claim counter, so it is unique. */
+/** Encodes a claim, the value of `running/ID`. The worker's name and counter make it unique. */
 export function encodeClaim(worker: string, count: number): Uint8Array {
   return bytesOf(`"${worker}/${count}"`)
 }

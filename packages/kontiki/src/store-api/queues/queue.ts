@@ -122,7 +122,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       const { id, command } = this.#buildAddCommand(input, settings)
       const given: ProposeSettings = pick(settings, proposeOptions)
       const result = await space.admit(sizeOf(command.success), deadline, () => {
-        // Keep the caller's settings after a short wait, because only equal settings share a batch.
+        // Reduce the timeout only after a long wait, because only equal settings share a batch.
         const hasWaited = deadline.leftMs < 0.9 * deadline.timeoutMs
         return parts.send(command, hasWaited ? { ...given, ...deadline.settings } : given)
       })

@@ -1,4 +1,4 @@
-/** Recovers the running jobs of workers whose leases have ended. All other workers attempt it. */
+/** Recovers the running jobs of workers whose leases have ended. Every live worker tries to. */
 import { noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import type { Condition, KeyValue } from '../../store/index.ts'
@@ -11,7 +11,7 @@ import { sendPatiently } from './sending.ts'
 import type { Worker } from './worker.ts'
 
 /**
- * Requeues or fails the jobs of dead workers, and skips those of `living` ones. It also recovers
+ * Requeues or fails the jobs of dead workers, that is, of those not in `living`. It also recovers
  * claims that this worker has already finished (`hasEnded`), which a restore can bring back.
  */
 export function recoverJobs(

@@ -7,16 +7,16 @@ import { isTemporary } from '../connection/retry.ts'
 import { asTransaction, type TransactionResult } from './requests.ts'
 import type { Worker } from './worker.ts'
 
-/** The bounds of the doubling pause between retries. Refusals are reported at the longest pause. */
+/** The first and the longest pause between retries. Refusals are reported only at the longest. */
 const pauseMs = { first: 10, longest: 1000 }
 
 /** With no timeout, the client session retries a command until the outage is over. */
 export const endless: ProposeSettings = { timeoutMs: Infinity }
 
 /**
- * Repeats a transaction after an outage and while the store is full. An attempt whose answer was
- * lost may have been applied, so the transaction must be safe to repeat. The signal ends only the
- * repetitions.
+ * Sends a transaction, and retries it during an outage or while the store is full. An attempt whose
+ * response was lost may have been applied, so the transaction must be idempotent. The signal stops
+ * the retries, but does not abort a pending request.
  */
 export async function sendPatiently(
   worker: Worker,
@@ -35,7 +35,7 @@ export async function sendPatiently(
   }
 }
 
-/** Whether the error is transient, as `malformed` is until expiring keys are activated. */
+/** Whether a retry can succeed. `malformed` is returned until expiring keys are activated. */
 function isTransient(error: unknown): boolean {
   if (!(error instanceof StoreError)) return isTemporary(error)
   return error.code === 'noSpace' || error.code === 'malformed'

@@ -9,7 +9,7 @@ import { secondsOf, warnOfMilliseconds } from '../connection/durations.ts'
 import type { StoreCondition, StoreOperation } from '../keys/keyspace.ts'
 import type { JobPriority } from './layout.ts'
 
-/** Settings of `store.queue`. For each job, the settings of the worker that ends it apply. */
+/** Settings of `store.queue`. Each job is kept by the settings of the worker that finishes it. */
 export interface QueueSettings {
   /**
    * How long a job that is done keeps its result and its id: seconds, or a text such as `1d`. False

@@ -1,7 +1,7 @@
 /**
- * A worker's activity under one lease. Each of its `concurrency` slots runs one job after another,
- * and ends a job in the transaction that claims the next. Those transactions require the worker's
- * key, which ends with the lease. So a worker that was paused for too long changes nothing.
+ * A shift: the work that a worker does under one lease. Each of its `concurrency` slots runs jobs
+ * one by one, and finishes a job in the transaction that claims the next. These transactions apply
+ * only while the worker's leased key exists, so a worker that was paused too long changes nothing.
  */
 import { bytesEqual, latin1Encode, noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
@@ -87,7 +87,7 @@ export class Shift {
     onAbort(lease.signal, () => this.#abortShift(lease.signal.reason))
   }
 
-  /** Runs jobs until the worker stops or loses its lease. Then it drains them, and rejects. */
+  /** Runs jobs until the worker stops or loses its lease. Rejects once the running jobs end. */
   async run(): Promise<void> {
     const stopped = this.#stopSignal
     // Interrupt at once, since a handler that uses the same signal throws before `#drain` runs.
@@ -201,7 +201,7 @@ export class Shift {
     return read ? { stored: read.entries[0]?.value ?? noBytes, revision: result.revision } : null
   }
 
-  /** Returns the transaction that claims and reads a job. A retry also accepts its own claim. */
+  /** Returns the transaction that claims and reads a job. A retry succeeds if the first try did. */
   #claimTransaction({ candidate, value }: Claim, isRepeated: boolean): Operation {
     const { keys } = this.#worker
     const [waiting, running] = [latin1Encode(candidate.key), keys.of('running', candidate.id)]
@@ -242,7 +242,7 @@ export class Shift {
     }
   }
 
-  /** Ends the shift. Running attempts count as failed, as one may have blocked the renewals. */
+  /** Ends the shift. Running attempts count as failed, as a handler may have blocked renewals. */
   #abortShift(reason: unknown): void {
     this.#lossController.abort(reason)
     const hasExpired = reason instanceof StoreError && reason.code === 'leaseNotFound'

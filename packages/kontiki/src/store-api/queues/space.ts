@@ -8,7 +8,7 @@ import { type StoreConnection, unexpected } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { adviceOnSpace } from './survey.ts'
 
-/** No job is added above this share of the quota. The history does not count. */
+/** `add` is refused once the data, not counting history, exceeds this fraction of the quota. */
 const quotaShareMax = 0.8
 
 /** How much of a job's outcome is kept once the store uses more than `share` of its quota. */
@@ -16,7 +16,7 @@ export interface Allowance {
   readonly share: number
   /** The longest time for which a done job is kept. A failed job is never deleted early. */
   readonly keepMs: number
-  /** Whether a job's record may grow by the full error text, and by an expiry after its failure. */
+  /** Whether there is room to store a failed job's full error text, and an expiry for the job. */
   readonly storesError: boolean
 }
 
@@ -27,7 +27,7 @@ const reducedAllowances: readonly Allowance[] = [
   { share: 0.85, keepMs: 1000, storesError: false },
   // Close to `quotaShareMax`: done jobs expire soon, to leave room for new jobs.
   { share: 0.7, keepMs: 10_000, storesError: true },
-  // Under a steady load, the usage settles at this share.
+  // Under a steady load, this shorter retention holds the usage near 60 % of the quota.
   { share: 0.6, keepMs: 60_000, storesError: true },
 ]
 
@@ -87,7 +87,7 @@ export class StoreSpace {
     return added
   }
 
-  /** Counts an outcome of this size, and returns how much of it may be kept. It never refuses. */
+  /** Counts an outcome's bytes as written, and returns how much may be stored. Never rejects. */
   async allowanceFor(bytes: number): Promise<Allowance> {
     try {
       while (this.#isOutdated) await this.#refreshStats()

@@ -87,7 +87,7 @@ export const queueGauges: Readonly<Record<string, QueueGauge>> = {
   },
 }
 
-/** Backslashes are doubled, so that no name looks like the escaped form of another one. */
+/** Returns a queue's metric label. Backslashes are doubled, so escaped names cannot collide. */
 function labelOf({ name }: QueueFigures): { queue: string } {
   return { queue: printable(name.replaceAll('\\', '\\\\')) }
 }

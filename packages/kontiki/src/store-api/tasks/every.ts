@@ -1,7 +1,7 @@
 /**
- * `store.every`: a task that runs once in each time slot. A lock prevents overlapping runs, and a
- * key, the record, has the time of the last slot. A client runs a slot only after writing the
- * record. An operator can request an extra run, which takes the lock but leaves the record alone.
+ * `store.every`: a task that runs once in each time slot. A lock prevents overlapping runs. Before
+ * a client runs a slot, it writes the slot's time to a key, called the task's record. An operator
+ * can request an extra run, which takes the lock but does not change the record.
  */
 import { withSubject } from '../../base/errors.ts'
 import { checkCount } from '../../base/options.ts'
@@ -35,9 +35,9 @@ export interface EverySettings {
    */
   readonly onError?: (error: unknown) => void
   /**
-   * How often the run of one slot may begin. A run that fails or is interrupted is tried again, on
-   * any instance, until the slot ends. The delays double from 5 seconds to 10 minutes. A run that
-   * returns after its signal has aborted counts as interrupted. Default: 1.
+   * The maximum number of attempts for one slot. A run that fails or is interrupted is tried again,
+   * on any instance, until the slot ends. The delays double from 5 seconds to 10 minutes. A run
+   * that returns after its signal has aborted counts as interrupted. Default: 1.
    */
   readonly attempts?: number | undefined
   /**
@@ -79,7 +79,7 @@ export class MissedRunsError extends KontikiError<'MISSED_RUNS'> {
  */
 const clockErrorMaxMs = 60_000
 
-/** The clock is read again after this time: it can be set, and the host can be suspended. */
+/** The longest single sleep. The wall clock can be changed, or the host suspended, meanwhile. */
 const sleepMaxMs = 60_000
 
 /** A stopping task waits this long for a pending claim of a slot, and again to undo that claim. */
@@ -87,7 +87,7 @@ const stopTimeoutMs = 2000
 
 const timeCodec = jsonCodec<string>()
 
-/** Returns NaN for a record that has no time. The next run replaces such a record. */
+/** Returns the time in a task's record. NaN if it is invalid: the next run then replaces it. */
 function recordedTime(record: Uint8Array): number {
   try {
     return Date.parse(timeCodec.decode(record))
@@ -102,14 +102,14 @@ export class PeriodicTask {
   readonly #name: string
   readonly #schedule: Schedule
   readonly #onError: (error: unknown) => void
-  /** The name of the lock, and the key of the record. */
+  /** The key that stores the time of the task's last slot. It is also the name of its lock. */
   readonly #key: string
   readonly #requestKey: string
   readonly #runner: TaskRunner
   readonly #attempts: TaskAttempts
   /** The earliest slot that is run if the task has no record yet. */
   readonly #firstSlotMs: number
-  /** The first slot that can count as missed. Earlier ones predate this client, or had a run. */
+  /** The first slot that can be reported as missed. Earlier slots ran, or predate this client. */
   #firstDueSlotMs: number
   /** The last slot that this client has tried to claim. */
   #lastTriedSlotMs = 0
@@ -160,7 +160,7 @@ export class PeriodicTask {
           return holdLock(connection, this.#key, runOnce, { signal: ended })
         })
       } catch (error) {
-        // A member refuses requests before it has finished closing.
+        // Stop quietly: a closing member rejects requests before this task's signal aborts.
         if (error instanceof KontikiError && error.code === 'CLOSED') return
         const isDenied = error instanceof StoreError && error.code === 'permissionDenied'
         const need = `the task ${quoted(this.#name)} reads and writes the prefix ${tasksPrefix}`
@@ -168,7 +168,7 @@ export class PeriodicTask {
         if (!ended.aborted) this.#onError(isDenied ? withSubject(error, need) : error)
         this.#attempts.postpone()
       }
-      // Wait only for the slot that was tried, so that a slot that has begun since is not skipped.
+      // Wait for the end of the tried slot, not of the current one, which would then be skipped.
       await this.#waitForNextAttempt(this.#lastTriedSlotMs, ended)
     }
   }
@@ -231,7 +231,7 @@ export class PeriodicTask {
   async #runOnce(lock: HeldLock, held: Holding, ended: AbortSignal): Promise<void> {
     const keys = { kind: 'key', key: bytesOf(this.#key) } as const
     const { entry: last } = await readKey(this.#connection, this.#key)
-    // Read the clock after the record, or a new record could seem to be in the future.
+    // Read the clock after the stored time, or a time just written could seem to be in the future.
     const now = this.#connection.runtime.wallClock()
     const slotMs = this.#schedule.slotAt(now)
     this.#lastTriedSlotMs = slotMs

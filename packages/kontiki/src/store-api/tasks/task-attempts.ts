@@ -45,7 +45,7 @@ export class TaskAttempts {
   readonly #connection: StoreConnection
   readonly #key: string
   readonly #attemptsMax: number
-  /** The failed attempt in its backoff: the revision of its claim, and the backoff's end. */
+  /** The backoff after a failed attempt: the revision that claimed it, and when the wait ends. */
   #backoff: { readonly revision: number; readonly until: number } | null = null
 
   constructor(connection: StoreConnection, key: string, max: number) {

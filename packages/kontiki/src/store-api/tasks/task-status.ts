@@ -35,7 +35,7 @@ export function taskKeys(name: string): TaskKeys {
   }
 }
 
-/** All times are milliseconds since 1970, on the clock of the instance that has written them. */
+/** A task's schedule and latest runs. Times are milliseconds since 1970, by the writer's clock. */
 export interface TaskStatus {
   /** The interval or the cron expression. */
   readonly schedule: string
@@ -63,7 +63,7 @@ export interface EndedRun extends TaskRun {
   /** `stopped`: the task threw after its program had stopped it. `lost`: no end was reported. */
   readonly outcome: (typeof outcomes)[number]
   readonly tookMs: number | null
-  /** The beginning of the result, or of the error. */
+  /** The result or the error as text, truncated. */
   readonly text: string
 }
 
@@ -77,7 +77,7 @@ const statusBytesMax = 16 * 1024
 /** A status update is abandoned after this many conflicts with other instances. */
 const attemptsMax = 5
 
-/** Returns null for an invalid value. Any client can write the texts: escape them for display. */
+/** Decodes a status; null if it is invalid. Its strings are untrusted: escape them for display. */
 export function decodeTaskStatus(value: Uint8Array): TaskStatus | null {
   if (value.length > statusBytesMax) return null
   try {
@@ -141,7 +141,7 @@ export class StatusWriter {
     return this.#updateStatus((status) => status)
   }
 
-  /** Marks the running run as lost if its lock is older than `lock`. Never rejects. */
+  /** Marks the recorded run as lost if it began under a lock older than `lock`. Never rejects. */
   async noteLock(lock: number): Promise<void> {
     await this.#updateStatus((status) => {
       const { running } = status
@@ -190,7 +190,7 @@ export class StatusWriter {
   }
 }
 
-/** Records the start of a run, unless a later run is recorded: a paused instance reports late. */
+/** Records a run's start, unless a later run is recorded already, as after a process pause. */
 function withRunStarted(status: TaskStatus, run: TaskRun): TaskStatus {
   const { running, last } = status
   if (((running ?? last)?.lock ?? 0) > run.lock) return status
