@@ -11,11 +11,11 @@ import { reasonFor } from './cli/errors.ts'
 import { Interrupted } from './cli/signals.ts'
 
 export interface CommandGroup {
-  /** The line above the commands in the help. */
+  /** The heading of this group of commands in `--help`. */
   readonly heading: string
   readonly commands: readonly {
     readonly name: string
-    /** The line in the help. */
+    /** The command's one-line description in `--help`. */
     readonly summary: string
     readonly load: () => Promise<Command>
   }[]

@@ -18,7 +18,7 @@ import {
 } from 'kontiki/internal/transport'
 import { systemReason } from '../cli/errors.ts'
 
-/** A server or a client. A client has no host. */
+/** The server or client that a certificate is issued to. A client has no host. */
 export interface CertificateHolder {
   readonly name: string
   readonly host?: string
@@ -43,7 +43,7 @@ export function writeCertificates(
   const lines = holders.map((holder) => {
     const folder = join(directory, holder.name)
     const { caFile, certFile, keyFile } = tlsFilesIn(folder)
-    // A renewal changes one file, so a server never reads a certificate with the wrong key.
+    // Reuse the key, so that a renewal changes one file and a server never reads a mismatched pair.
     const key = openKey(keyFile)
     if (!existsSync(caFile)) writePrivateFile(caFile, authority.certificate)
     const [purposes, cluster] = [purposesOf(holder.host), clusterId ?? existingClusterId(certFile)]

@@ -154,7 +154,7 @@ function nameProblem(id: string): string | null {
   return `${JSON.stringify(id)} is not a valid server name; ${rule}`
 }
 
-/** Parses the name of a server that need not be in a list. */
+/** Parses and validates a server name, without looking it up in a list of servers. */
 export function serverName(given: string): string {
   const text = given.trim()
   const problem = nameProblem(text)
@@ -204,7 +204,7 @@ export function tlsOption(): Option {
     .argParser(tlsFolder)
 }
 
-/** Adds the option `--discover` to a client command. One lookup supplies `--servers`. */
+/** Adds `--discover` to a client command. It looks up the servers once, and sets `--servers`. */
 export function acceptDiscover(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
   if (!has('--servers') || !has('--tls') || has('--discover')) return
@@ -220,7 +220,7 @@ export function acceptDiscover(command: Command): void {
   })
 }
 
-/** Adds the option `--data-dir` to a client command. The member there supplies `--servers`. */
+/** Adds `--data-dir` to a client command. It sets `--servers` from the member running there. */
 export function acceptDataDir(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
   if (!has('--servers') || !has('--tls') || has('--data-dir')) return
@@ -240,7 +240,7 @@ export function acceptDataDir(command: Command): void {
   })
 }
 
-/** Adds the option `--secret-file` to a command with `--tls`. The secret supplies `--tls`. */
+/** Adds `--secret-file` to a command with `--tls`. It sets `--tls` from the secret. */
 export function acceptSecret(command: Command): void {
   const has = (flag: string): boolean => command.options.some(({ long }) => long === flag)
   if (!has('--tls') || has('--secret-file')) return

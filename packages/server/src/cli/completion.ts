@@ -5,7 +5,7 @@
  */
 import { Argument, Command, type Option } from 'commander'
 
-/** Returns the program with the command that these arguments call. */
+/** Builds the command-line program, and loads the subcommand that `args` name. */
 export type ProgramLoader = (args: readonly string[]) => Promise<Command>
 
 const scripts = {

@@ -1,6 +1,6 @@
 /**
- * Interruption by Ctrl-C and similar signals. One abort signal serves a whole command: each wait
- * ends, and cleans up in its own `finally`. A second signal ends the process at once.
+ * Handles Ctrl-C and similar signals. A command has one abort signal, which ends everything that it
+ * awaits, so cleanup runs in `finally` blocks. A second signal ends the process at once.
  */
 import { setMaxListeners } from 'node:events'
 import { constants } from 'node:os'
@@ -44,7 +44,7 @@ export function interruption(): AbortSignal {
   setMaxListeners(0, controller.signal)
   const stop = (signal: NodeJS.Signals): void => {
     const reason = new Interrupted(signal)
-    // The exit also kills the child processes of a `Program`.
+    // A second signal exits at once, which also kills the child processes of any `Program`.
     if (controller.signal.aborted) process.exit(reason.status)
     controller.abort(reason)
   }

@@ -22,7 +22,7 @@ const passwordVariable = 'KONTIKI_NEW_PASSWORD'
 const prefixHelp = 'all keys that begin with this one'
 const permissionTypes = { read: 'read', write: 'write', readwrite: 'readWrite' } as const
 
-/** The first change activates access control, which takes a moment, so changes are retried. */
+/** Retry settings. The first change activates the access-control feature, which takes a moment. */
 const [attemptsMax, pauseMs] = [25, 200]
 
 export function accessCommand(): Command {

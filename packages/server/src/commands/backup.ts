@@ -115,19 +115,19 @@ async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Pro
   return size
 }
 
-/** Throws unless the path is free or a regular file: the rename would destroy a device or pipe. */
+/** Throws if the path exists and is not a regular file: a rename would destroy a device or pipe. */
 async function requireReplaceable(file: string): Promise<void> {
   const existing = await stat(file).catch(() => null)
   if (existing === null) return
   if (existing.isDirectory()) throw new Error(`${file} is a directory; name a file in it`)
-  // With a redirection, /dev/stdout is a link to a regular file.
+  // Exclude /dev/stdout and the like, which are links to a regular file if output is redirected.
   if (existing.isFile() && !/^\/dev\/(std(out|err)$|fd\/)/.test(file)) return
   throw new Error(`${file} is not a regular file; save the backup in one, and copy that`)
 }
 
 /**
- * Removes the `.part` files of processes that do not run on this host. A backup that runs on
- * another host may lose its file; it then fails without causing damage.
+ * Removes the `.part` files of backups whose process has ended. A backup that runs on another host
+ * looks ended too and may lose its file; it then fails without causing damage.
  */
 function removeAbandonedPartFiles(file: string): void {
   const prefix = basename(file)
@@ -210,7 +210,7 @@ function warnOfSpaceToStart(dataDir: string, backupBytes: number): void {
   complain('kontiki restore', noSpaceText(dataDir, 'the first start', neededBytes))
 }
 
-/** The file of a restored directory with a line `name=host:port` for each voter of its backup. */
+/** The file in a restored directory that lists the backup's voters, as `name=host:port` lines. */
 export const formerMembersName = 'former-members'
 
 function writeFormerMembers(dataDir: string, voters: CheckedBackup['voters']): void {
@@ -278,7 +278,7 @@ function checkEtcdSnapshot(file: ReadableFile): CheckedBackup {
   return { origin, voters, lastIndex, lastTerm: 1, isStore: true, content, digest }
 }
 
-/** Reads a snapshot or a database of etcd. Throws if it is damaged, or if a user would be lost. */
+/** Opens an etcd snapshot or database. Throws if it is damaged or has an unusable password hash. */
 export function openEtcdSnapshot(file: ReadableFile): EtcdSnapshot {
   const snapshot = new EtcdSnapshot(file)
   const [unusable] =
@@ -323,7 +323,7 @@ function headerIn(line: Buffer): BackupHeader | null {
 }
 
 interface Restoration {
-  /** The incarnation that the new log must have: the initial members skip to the highest one. */
+  /** The new log's incarnation. The cluster's index starts at the highest among its members. */
   readonly incarnation: number
   readonly write: (log: SegmentedLog) => Promise<ClusterRecord>
 }

@@ -23,7 +23,7 @@ export function explainCommand(): Command {
       const reports = await askAll(clientsFor(given), addressList(given.servers), given.timeout)
       const view = viewOf(reports)
       const found = findingsOf(clustersIn(reports), view)
-      // The first finding is a fault unless one cluster has a leader with a majority.
+      // Read the queues only if the cluster works, in which case the first finding is a note.
       if (found[0]?.weight === 'note' && storeStatsOf(view))
         found.push(...(await findQueueProblems(given)))
       if (given.json) printLines([JSON.stringify({ findings: found, servers: view.servers })])
@@ -32,7 +32,7 @@ export function explainCommand(): Command {
     })
 }
 
-/** Returns findings about queues; none if the user may not read them or the store is silent. */
+/** Returns findings about job queues; none if access is denied or the store does not answer. */
 async function findQueueProblems(given: StatusFlags): Promise<Finding[]> {
   const settings = { servers: addressList(given.servers), timeoutMs: given.timeout }
   const store = new StoreClient({ ...settings, ...accessSettings(given) })

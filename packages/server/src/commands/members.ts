@@ -40,7 +40,7 @@ interface NamedServer {
 type Members = MembersAnswer | { readonly joinToken: string }
 type AdminAction = (admin: Admin, settings: GuideSettings & { force: boolean }) => Promise<Members>
 
-/** The longest time limit is a week. Leave the option out to wait without a limit. */
+/** The maximum of `--timeout`: one week. Without the option, a command has no time limit. */
 const timeoutMaxMs = 7 * 24 * 3_600_000
 
 const defaultStallMs = 30_000
@@ -170,7 +170,7 @@ function addingCommand(name: string, description: string): Command {
     .option('--no-token', 'accept the server that answers at the address')
 }
 
-/** Whether this run only prints a join token. The operator then repeats the command. */
+/** Whether a join token must be printed first. The operator then runs the command again. */
 async function needsToken(
   admin: Admin,
   id: string,

@@ -19,7 +19,7 @@ export interface MergedLog {
   readonly sources: readonly { readonly path: string; readonly range: Range }[]
   /** The entries of which no directory has an intact copy. */
   readonly lost: readonly Range[]
-  /** Entries that are the only copy at their index, but not proven to precede the next term. */
+  /** Indexes of kept entries that are the only copy, but may not belong before the next entry. */
   readonly assumed: readonly LogIndex[]
 }
 
@@ -39,7 +39,7 @@ export function mergeLogs(
     }
   }
   const chain = latestEntryChain(byIndex)
-  // The snapshot is committed, so an entry that does not follow its last entry is uncommitted.
+  // Drop the entries if they do not follow the snapshot's last entry: they were never committed.
   const [first] = chain
   const previousTerm = first?.entry.index === base.lastIndex + 1 ? first.previousTerm : null
   if (previousTerm !== null && previousTerm !== base.lastTerm) chain.length = 0

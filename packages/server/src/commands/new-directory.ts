@@ -76,7 +76,7 @@ async function fillDirectory(
   const { path, flag } = directory
   const lock = await lockDirectory(path)
   try {
-    // Another command or a server may have had the lock since the first check.
+    // Check again: another process may have written to the directory before it was locked.
     requireUsable(flag, path)
     try {
       removeData(path)
@@ -124,7 +124,7 @@ function listDataFiles(path: string): string[] {
   })
 }
 
-/** The names that `restore` and `recover` write. A repeated command deletes no other file. */
+/** The file names that `restore` and `recover` write. A retry may delete only these files. */
 const ownFilePatterns: readonly RegExp[] = [
   /^(segment-\d+\.log|snapshot-\d+\.snap|identity\.json|cluster\.json)(\.tmp)?$/,
   /^(snapshot-received\.tmp|machines|former-members|store)$/,

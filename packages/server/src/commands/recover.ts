@@ -205,7 +205,7 @@ export interface OldData {
   readonly entries: readonly Entry[]
   /** Whether the data belongs to a store without additional state machines. */
   readonly isStore: boolean
-  /** Whether the log of the store begins with the key-value state machine. */
+  /** Whether the log began with the key-value state machine, and was later migrated to a store. */
   readonly isMigrated?: boolean
   /** The first term of the new cluster: higher than all terms in the remaining directories. */
   readonly term: number
@@ -252,8 +252,8 @@ async function copyDurably(from: string, to: string): Promise<void> {
 }
 
 /**
- * Fills the new log. A store gets one snapshot, at a later index and revision. Any other state
- * machine gets the old snapshot and log, and its server skips the indexes when it first starts.
+ * Fills the new log. A store gets a single snapshot with a raised index and revision. Any other
+ * state machine gets the old snapshot and log, and its server raises the index at its first start.
  */
 export async function writeRecoveredState(
   log: SegmentedLog,
@@ -271,7 +271,7 @@ export async function writeRecoveredState(
   if (isStore && bumpRevision !== 0) {
     const store = new MigratingStore()
     if (isMigrated) store.beginAsKeyValue()
-    // The old log may lack the migration command. Applying that command twice has no effect.
+    // Append the migration command in case the old log lacks it. Applying it twice has no effect.
     const conversion = isMigrated ? [entry(lastIndex + 1, term, 'command', migrationCommand)] : []
     const all = entries.concat(conversion)
     const content = snapshotAfter(store, snapshot?.content ?? null, all, crc32)
@@ -288,16 +288,16 @@ export async function writeRecoveredState(
   for (const portion of entryBatches(entries)) {
     await save(log, { ...state, entries: portion.map(entryForNewCluster) })
   }
-  // The server skips indexes only if the configuration is the first entry of its term.
+  // The server skips indexes if its term begins with a configuration. A no-op prevents that.
   const last = bumpRevision === 0 ? [entry(lastIndex + 1, term, 'noop', noBytes)] : []
   last.push(entry(lastIndex + last.length + 1, term, 'configuration', alone))
   await save(log, { ...state, entries: last })
 }
 
 /**
- * Removes from a configuration what does not apply to the new cluster. The incarnations identify
- * the old data directories: a joining server reads them first, and would reject the server that
- * sends it the rest of the log. Unusable addresses would cause warnings.
+ * Removes the incarnations and the invalid addresses from a configuration. Incarnations identify
+ * the old data directories: a joining server would read them first, and then reject the server that
+ * sends it the rest of the log. Invalid addresses would cause warnings.
  */
 function withoutIncarnations(bytes: Uint8Array): Uint8Array {
   const configuration = decodeConfiguration(bytes)

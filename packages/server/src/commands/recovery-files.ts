@@ -20,7 +20,7 @@ export interface StoredFiles {
   readonly path: string
   /** The check result of each state machine with files, by name; null if it is not a database. */
   readonly machines: ReadonlyMap<string, DatabaseCheck | null>
-  /** For each state machine whose files the snapshot omits: the entry that they must contain. */
+  /** By state machine, if the snapshot omits its files: the last entry those files must contain. */
   readonly needed: ReadonlyMap<string, FileMark>
   /** The directory's log. Absent if it is damaged or being rebuilt, and so may lack entries. */
   readonly intactLog?: Log | undefined
@@ -67,7 +67,7 @@ function checkMachines(path: string): StoredFiles['machines'] {
   )
 }
 
-/** Returns the file marks in a snapshot. Each follows the name and the features in its section. */
+/** Returns the files that a snapshot needs. Each section starts with name, features and mark. */
 function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles['needed'] {
   const needed = new Map<string, FileMark>()
   const reader = new SectionReader(snapshot === null ? [] : snapshotContent(disk, snapshot, crc32))
@@ -80,7 +80,7 @@ function neededFiles(disk: ReadableDisk, snapshot: Snapshot | null): StoredFiles
       if (name !== null && mark !== null && !mark.hasFiles && mark.index > 0) needed.set(name, mark)
     }
   } catch (error) {
-    // A program that drives the core itself has snapshots without sections.
+    // Ignore a snapshot without sections, as written by a program that uses the Raft core directly.
     if (!(error instanceof SnapshotError)) throw error
   }
   return needed
@@ -114,7 +114,7 @@ function fileProblem(kind: keyof typeof problemWeights, problem: string): FilePr
 /** Returns the problems that make the files of a directory unsuitable for a recovery. */
 export function problemsOfFiles(files: StoredFiles, all: readonly StoredFiles[]): FileProblem[] {
   const { path, machines, needed } = files
-  // A recovery can take the later entries from any directory.
+  // Compare the files with every directory's log, since a recovery can take entries from any.
   const logs = [files, ...all].map(({ intactLog }) => intactLog)
   return [...new Set([...machines.keys(), ...needed.keys()])].flatMap((name) => {
     const own = machines.get(name)
@@ -139,7 +139,7 @@ export function problemsOfFiles(files: StoredFiles, all: readonly StoredFiles[])
   })
 }
 
-/** Returns why a server would refuse a database beside this log; null if the two match. */
+/** Returns why a server would refuse to open a database with this log; null if the two match. */
 function mismatchOf(
   { index, seed }: Extract<DatabaseCheck, { kind: 'intact' }>,
   mark: FileMark | undefined,

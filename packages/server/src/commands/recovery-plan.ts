@@ -127,7 +127,7 @@ function requireSurvivor({ path, inspection }: Directory, all: readonly Director
 
 type ProblemWeigher = (directory: { readonly path: string }) => number
 
-/** Takes the state from one directory, and each later entry from any directory. */
+/** Plans with the snapshot and files of one directory, and later entries from all directories. */
 function planFromMergedLogs(
   directories: readonly Directory[],
   weightOf: ProblemWeigher,
@@ -152,7 +152,7 @@ function planFromMergedLogs(
   const logs = new Map(read.map(({ path, salvaged }) => [path, salvaged]))
   const mergeAfter = ({ inspection }: Directory): MergedLog =>
     mergeLogs(logs, inspection.snapshot.value ?? { lastIndex: 0, lastTerm: 0 })
-  // Prefer the best files, unless the logs no longer have the entries that follow their snapshot.
+  // Use the least damaged directory whose snapshot the merged log continues without a gap.
   const base =
     read.find((one) => mergeAfter(one).lost.length === 0) ?? (read[0] as (typeof read)[number])
   const merged = mergeAfter(base)
@@ -171,7 +171,7 @@ function hasDamagedLog({ inspection: { log, snapshot } }: Directory): boolean {
   return isUnusableLog(log.problem) || isUnusableLog(snapshot.problem)
 }
 
-/** Describes a directory as if its log had these entries. */
+/** Returns a damaged directory as a `Survivor` whose log consists of `entries`. */
 function salvagedSurvivor(
   { path, inspection }: Directory,
   salvaged: SalvagedLog,
@@ -286,7 +286,7 @@ export function planRecovery(
 }
 
 function requireOneCluster(survivors: readonly Survivor[]): void {
-  // An instance that starts on a new volume creates a log, and waits for its cluster.
+  // Reject an empty log, as left by an instance that started on a new volume and never joined.
   const empty = survivors.find(({ clusterId, log, isDamaged }) => {
     return clusterId === null && log.lastIndex === 0 && isDamaged !== true
   })

@@ -63,7 +63,7 @@ export function serveCommand(): Command {
   return command.action(async () => void (await serve(settingsFrom(command))))
 }
 
-/* From a row of the table to an option of commander. */
+/* Conversion of the rows of the flag table to commander options. */
 
 type Range = NonNullable<FlagRow['range']>
 
@@ -128,11 +128,11 @@ function addressesOrOff(text: string): string {
   throw new InvalidArgumentError('give an address in the form host:port, or off.')
 }
 
-/* From the options to the settings. */
+/* Conversion of the parsed options to server settings. */
 
 /**
- * Turns on the switches that the environment enables. commander would do so for any value of a
- * variable, even `false`, which is dangerous for a switch that creates a new cluster.
+ * Sets the boolean flags from environment variables. commander would enable a flag for any value,
+ * even `false`, which is dangerous for a flag that creates a new cluster.
  */
 function readSwitches(command: Command): void {
   for (const option of command.options.filter((one) => one.isBoolean())) {
@@ -153,8 +153,8 @@ function readSwitches(command: Command): void {
 }
 
 /**
- * Rejects `--bootstrap` together with `--join`. As an exception, `--join` overrides `bootstrap` in
- * the config file, so a new server can reuse that file. The reverse could create a second cluster.
+ * Rejects `--bootstrap` together with `--join`. Only `bootstrap` in the config file is overridden
+ * by `--join`, so a new server can reuse that file. The reverse could create a second cluster.
  */
 function checkStart(command: Command): void {
   if (!command.getOptionValue('bootstrap') || !command.getOptionValue('join')) return

@@ -72,7 +72,7 @@ async function* wholeLines(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer>
   yield Buffer.concat(unfinished)
 }
 
-/** An unfinished statement of this length or more is parsed again only after it has doubled. */
+/** Beyond this length, an unfinished statement is parsed again only when its length has doubled. */
 const rereadLengthMax = 1024 * 1024
 
 /** Collects lines, and returns each statement when it is complete. */

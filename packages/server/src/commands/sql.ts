@@ -113,7 +113,7 @@ function connect(flags: SqlFlags): [Database, { close(): Promise<void> }] {
   return [store.machines[machine] as Database, store]
 }
 
-/** Runs the argument or standard input, up to the first error. */
+/** Runs the SQL in `text`, or else in standard input, and stops at the first error. */
 async function runScript(shell: Shell, text: string | undefined): Promise<void> {
   const { db, session, flags } = shell
   const input = text === undefined ? process.stdin : Readable.from([Buffer.from(text)])

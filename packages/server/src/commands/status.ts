@@ -217,7 +217,7 @@ export function statusLines(view: ClusterView, paint: Paint): string[] {
   return [...tableLines(columns, rows, paint), '', ...summary, ...problemLines(view)]
 }
 
-/** Returns a description of the problem, and the status of each cluster. */
+/** Returns the output for servers of several clusters: a warning, then each cluster's status. */
 export function clustersLines(clusters: readonly ClusterPart[], paint: Paint): string[] {
   const each = clusters.flatMap(({ view }) => ['', ...statusLines(view, paint)])
   return [`${paint('red', '!')} ${clustersLine(clusters)}`, ...each]

@@ -18,7 +18,7 @@ import { base64, leaseName, previewOf, readRange } from './keys.ts'
 import { firstFew, leaseTimesOf } from './leases.ts'
 import type { Instance, LockCandidate, LockList, LockRow, ShownFinding } from './messages.ts'
 
-/** The limits of one search. */
+/** Limits on how much one search for locks reads and returns. */
 const leasesMax = 100_000
 const keysOfLeaseMax = 100
 const keyLengthMax = 4096
@@ -29,7 +29,7 @@ const candidatesMax = 50
 /** The pause after a search is this many times as long as the search took. */
 const pauseFactor = 20
 
-/** Waiting this long for one holder is reported as a note, and `stuckAfterMs` as a fault. */
+/** A wait for one holder is a note after this time, and a fault after `stuckAfterMs`. */
 const noteAfterMs = 5000
 const stuckAfterMs = 60_000
 
@@ -183,7 +183,7 @@ export function lockFindings(lock: LockRow, now: number): ShownFinding[] {
   if (holder.lease === null) return found('fault', 'and the key that holds it never expires')
   const who =
     holder.instance === null ? 'the holder' : `the holder, ${instanceText(holder.instance)},`
-  // Clients renew a lease after a third of its TTL, so less than half left means no renewal.
+  // Clients renew a lease every third of its TTL, so with less than half left they have stopped.
   if (times?.remainingMs != null && times.remainingMs < (times.ttlSeconds * 1000) / 2) {
     const left = Math.ceil(times.remainingMs / 1000)
     return found('fault', `and ${who} does not renew its lease, which ends in ${left} s`)

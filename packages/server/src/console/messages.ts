@@ -43,7 +43,7 @@ export interface Measurement {
   readonly number: number
   readonly at: number
   readonly server: string
-  /** When the store on `server` was last found up to date; null if it never was. */
+  /** The last time at which the store on `server` was up to date; null if it never was. */
   readonly currentAt: number | null
   readonly problems: readonly HealthProblem[]
   readonly findings: readonly ShownFinding[]
@@ -62,7 +62,7 @@ export interface Health extends Measurement {
   readonly isLimited: boolean
 }
 
-/** A few words for the health line. `isOutage`: the cluster does not accept writes. */
+/** A problem, in a few words for the console's summary. `isOutage`: writes are not accepted. */
 export interface HealthProblem {
   readonly text: string
   readonly isOutage: boolean
@@ -226,7 +226,7 @@ export interface LockRow {
   readonly name: Base64
   readonly kind: 'lock' | 'election' | 'task'
   readonly holder: LockCandidate
-  /** The holder's lease. It is read only for locks with waiters. */
+  /** The TTL and remaining time of the holder's lease. They are read only if a lock has waiters. */
   readonly times: LeaseTimes | null
   readonly waiterCount: number
   /** The first few waiters, in queue order. */

@@ -22,7 +22,7 @@ import { Events, Plots } from './past.ts'
 import { alarmFinding, outageOf, problemsOf } from './problems.ts'
 import { TaskSearch } from './tasks.ts'
 
-/** Time between two measurements while a console is open, and while none is. */
+/** The measurement interval while a console is open. `unwatchedEveryMs` applies otherwise. */
 const watchedEveryMs = 500
 const unwatchedEveryMs = 5000
 
@@ -46,7 +46,7 @@ export class Monitor {
   #nextMeasurement: Promise<Measurement> | null = null
   #latencyMs: number | null = null
   #readingSince: number | null = null
-  /** The commit indexes of the last two measurements. A member behind the older one lags. */
+  /** The commit indexes of the last two measurements. A member below the older index is lagging. */
   #commitIndexes: readonly number[] = []
 
   constructor(parts: MonitorParts) {
@@ -57,14 +57,14 @@ export class Monitor {
 
   /** Measures until the server is closed. */
   start(): void {
-    // A failure is reported to the next console that asks.
+    // Ignore errors here: the next console that requests a measurement gets the error itself.
     const measure = (): void => void this.after(-1).catch(() => {})
     const timer = setInterval(measure, unwatchedEveryMs).unref()
     this.#parts.member.server.on('closed', () => clearInterval(timer))
     measure()
   }
 
-  /** Resolves with a recent measurement whose number differs from `number`. */
+  /** Resolves with a recent measurement, other than the one with the sequence number `number`. */
   after(number: number): Promise<Measurement> {
     const latest = this.#latestMeasurement
     const ageMs = latest === null ? Infinity : Math.abs(Date.now() - latest.at)

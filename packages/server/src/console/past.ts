@@ -10,7 +10,7 @@ const pointEveryMs = 1900
 /** A write rate that no cluster reaches. A faster rise of the revision is not caused by writes. */
 const writesPerMsMax = 1000
 
-/** More events than all servers report at once, so that none is dropped and then added again. */
+/** The event limit. It exceeds what all servers report at once, so a dropped event stays gone. */
 const eventsKept = 500
 const eventsShown = 50
 
@@ -38,7 +38,7 @@ export class Plots {
       0,
     )
     const syncs = pairs.flatMap(({ status, old }) => meanSyncMs(status, old))
-    // A restore makes the revision jump, and so does a server that receives its first snapshot.
+    // Ignore jumps of the revision, as after a restore or a server's first received snapshot.
     const isCounted = writes >= 0 && writes <= writesPerMsMax * (at - before.at)
     const rate = (count: number) => (!isCounted ? null : (count * 1000) / (at - before.at))
     const point = {

@@ -1,4 +1,4 @@
-/** The words of the health line: the problems of a cluster, the worst first. */
+/** Summarizes the problems of a cluster for the console's health line, the worst first. */
 import { majorityOf } from 'kontiki/internal/raft'
 import { answeringVoters, type ClusterView } from '../diagnosis/cluster-view.ts'
 import { type Finding, fault, leaderFindings } from '../diagnosis/findings.ts'
@@ -24,7 +24,7 @@ export function outageOf(view: ClusterView): string | null {
   return leaderFindings(view).some(({ weight }) => weight === 'fault') ? 'No majority' : null
 }
 
-/** Returns the finding for an etcd alarm. The diagnosis cannot, since a status lists no alarms. */
+/** Returns the finding for an etcd alarm. A status lists no alarms, so `findings` omits them. */
 export function alarmFinding(kind: string): Finding {
   const remedy = 'remove the cause, then run etcdctl alarm disarm'
   return fault(null, `etcd's API rejects writes, because the alarm ${kind} is raised; ${remedy}`)

@@ -237,7 +237,7 @@ export class ConsoleSession implements StoreReader {
 
   /** The store with the permissions of the user. */
   get #store(): StoreConnection {
-    // A store without users does not accept the name in a certificate.
+    // A store without users would reject the user named in a certificate, so act anonymously.
     return this.member.actingFor(this.member.guard.access.users.size > 0 ? this.user : anonymous)
   }
 

@@ -14,7 +14,7 @@ const timeoutMs = 5000
 export async function runQuery(client: ByteClient, name: string, sql: string): Promise<SqlResult> {
   const advice = 'use kontiki sql for a statement that changes the database'
   const refusal = new SqlError('REFUSED', `the console runs only queries: ${advice}`)
-  // Reject writes here: their dry run is sent as a query, and could keep the server busy.
+  // Reject a write early: its dry run would be sent as a query, and could keep the server busy.
   if (!isRead(sql)) throw refusal
   const readOnly: ByteClient = {
     query: (query, settings) => client.query(query, settings),

@@ -17,10 +17,10 @@ import {
 import { readRange } from './keys.ts'
 import type { ShownFinding, TaskList, TaskRow } from './messages.ts'
 
-/** The most keys to read. A task has two, and one for each holder or waiter of its lock. */
+/** Maximum number of keys to read. Each task has two, plus one per holder or waiter of its lock. */
 const keysMax = 2000
 
-/** A run may begin this late, for example while the lock of a crashed instance expires. */
+/** A run is overdue after this delay, which allows for a crashed instance's lock to expire. */
 const overdueAfterMs = 15_000
 
 /** The keys of one task: `entries` by their suffix, and the lock's `candidates`, oldest first. */
@@ -156,7 +156,7 @@ export function taskTitle({ name }: TaskRow): string {
   return `the task "${printable(name).replace(/^(.{60}).+/u, '$1…')}"`
 }
 
-/** Reports a task's problems. Being overdue is only a note, since its program may be retired. */
+/** Reports a task's problems. An overdue task is only a note: its program may be gone for good. */
 export function taskFindings(task: TaskRow): ShownFinding[] {
   const { isOverdue, failures } = task
   const found = (weight: ShownFinding['weight'], text: string): ShownFinding[] => {

@@ -23,8 +23,8 @@ export interface ClusterView {
   /** The highest reported term; null if no server answers. */
   readonly term: number | null
   /**
-   * The server that reports itself as leader of that term, or null. A leader of an earlier term has
-   * been replaced and has not noticed yet.
+   * The server that reports itself as leader of `term`, or null. A leader of an earlier term is
+   * ignored: it has been replaced and has not noticed yet.
    */
   readonly leader: ServerStatus | null
   /** The voters according to the leader, or else to the server with the highest commit index. */
@@ -106,7 +106,7 @@ export function clustersIn(reports: readonly ServerReport[]): ClusterPart[] {
   })
 }
 
-/** Describes how servers are spread over several clusters, and how to move all into the largest. */
+/** Lists the servers of each cluster, and explains how to move them all into the largest one. */
 export function clustersLine(clusters: readonly ClusterPart[]): string {
   const each = clusters.map(({ clusterId, ids }) => `${clusterId}: ${ids.join(', ')}`)
   const [largest, ...others] = [...clusters].sort((a, b) => b.ids.length - a.ids.length)

@@ -240,7 +240,7 @@ function voteRefusalFindings({ servers }: ClusterView): Finding[] {
   )
 }
 
-/** Reports the decisions that servers with discovery have made about members, oldest first. */
+/** Reports the membership decisions that servers have made through discovery, oldest first. */
 function discoveryFindings({ servers }: ClusterView): Finding[] {
   const all = servers.flatMap(({ id, status }) => {
     return (status?.cluster?.decisions ?? []).map((decision) => ({ id, ...decision }))
@@ -377,7 +377,7 @@ function fullDiskEffect({ id }: ServerStatus, leader: ServerStatus | null): stri
   return `too many voters have this problem, so ${leader.id}, the leader, rejects commands`
 }
 
-/* Findings. */
+/* The type `Finding`, and helpers that create and format findings. */
 
 export interface Finding {
   /** The server that the finding is about; null if it is about the cluster. */

@@ -15,7 +15,7 @@ export interface EtcdDirectory {
   readonly members: readonly EtcdMember[]
   /** The term and index of the last entry in etcd's log. */
   readonly last: Position
-  /** The index of the last entry that the database has applied. `revision` is the one after it. */
+  /** The index of the last entry that the database has applied. `revision` is as of that entry. */
   readonly appliedIndex: number
   readonly revision: number
   /** Whether the directory has keys of etcd's v2 API, which `content` leaves out. */
@@ -25,7 +25,7 @@ export interface EtcdDirectory {
   close(): void
 }
 
-/** The advice that makes etcd apply its whole log and save the result in its database. */
+/** Advice for error messages: how to make etcd apply its whole log and save its database. */
 export const catchUp: string =
   'start etcd again on all members, write or delete one key, stop the clients, and stop etcd ' +
   'with SIGTERM'
@@ -77,7 +77,7 @@ export function openEtcdDirectory(
     const database = openEtcdSnapshot({ ...file, read })
     const isCorrupt = database.alarms().some(({ alarm }) => alarm === alarmTypes.corrupt)
     if (isCorrupt) throw new Error('it has the alarm CORRUPT')
-    // Estimate the progress from the bytes read so far, because free pages are never read.
+    // Free pages are never read, so the bytes read so far estimate the size of the later passes.
     const usedBytes = Math.min(pass.bytes, file.size)
     const { lastIndex: appliedIndex, header } = database
     const snapshot = lastRaftSnapshot(join(dataDir, 'member', 'snap'), appliedIndex)

@@ -81,7 +81,7 @@ export function membersOf(
   const isWhole = changes[0]?.index === 1
   const first = snapshot?.members ?? (isWhole ? [] : [...stored.values()])
   const members = new Map(first.map((one) => [one.id, withAddress(one, stored, changes)]))
-  // Without the earlier addresses, a rejected update is not recognizable, so trust the database.
+  // Without earlier addresses, a rejected address update is undetectable, so trust the database.
   const knowsPast = snapshot === null ? isWhole : first.some(({ address }) => address !== '')
   const removed = changes.filter(({ type }) => type === changeTypes.remove)
   const accepted = new Set([...stored.keys(), ...removed.map(({ given }) => given.id)])
@@ -96,7 +96,7 @@ export function membersOf(
       if (before && isValid)
         members.set(id, { ...given, name: before.name, isLearner: before.isLearner })
     } else if (given.address === '') {
-      // A promotion is an addition without an address.
+      // etcd logs a promotion as an addition without an address.
       if (before) members.set(id, { ...before, isLearner: false })
     } else if (before === undefined) {
       const isLearner = type === changeTypes.addLearner

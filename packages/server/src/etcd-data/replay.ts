@@ -57,7 +57,7 @@ type Database = Pick<EtcdSnapshot, 'header' | 'content' | 'alarms'>
 /** A command with its sender, or a description of an entry that cannot be replayed. */
 type ReplayStep = { readonly command: StoreCommand; readonly by: Principal } | string
 
-/** Returns a snapshot with the entries applied, or a description of one that cannot be applied. */
+/** Returns a snapshot with the entries applied, or a text that names an unsupported entry. */
 export function replay(
   database: Database,
   entries: readonly WalEntry[],
@@ -83,7 +83,7 @@ export function replay(
   return sessions.snapshot()
 }
 
-/** Whether etcd rejects a step during the alarm NOSPACE. etcd ignores nested transactions here. */
+/** Whether etcd rejects a step while NOSPACE is raised. etcd does not check nested transactions. */
 function needsSpace(step: ReplayStep): boolean {
   if (typeof step === 'string') return false
   const { command } = step
@@ -133,7 +133,7 @@ function stepOf(
   }
   const command = changeOf(field, bytes)
   if (command === null) return `an unknown request (${field})`
-  // etcd rejects a sender that was authenticated before the last change of users or roles.
+  // etcd rejects a request whose login predates the last change of users or roles.
   const sender = request.message(requestFields.header)
   const name = Buffer.from(sender.bytes(2)).toString()
   const isCurrent = sender.number(3) > (access?.revision ?? 0)

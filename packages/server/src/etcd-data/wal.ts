@@ -52,7 +52,7 @@ export function readWal(
     else if (type === recordTypes.snapshot) {
       const snapshot = { index: data.number(1), term: data.number(2) }
       if (snapshot.term <= last.term && snapshot.index <= last.index) continue
-      // A leader has sent this snapshot, and it replaces the entries.
+      // A snapshot beyond the last entry came from a leader, and replaces all entries so far.
       last = snapshot
       entries = []
     } else if (type === recordTypes.entry) {
@@ -109,7 +109,7 @@ function* recordsIn(
 /** Whether a record is a torn write: a crash left one of its sectors empty. */
 function isTornWrite(file: Buffer, start: number, end: number): boolean {
   const nextSector = (at: number): number => at - (at % sectorBytes) + sectorBytes
-  // The record exceeds the file. That is a torn write, unless no request can be that long.
+  // A record past the end of the file is a torn write, unless its length is implausibly large.
   if (end > file.length) return end - start < 2 ** 24
   for (let at = start; at < end; at = nextSector(at)) {
     if (isZero(file.subarray(at, nextSector(at)))) return true

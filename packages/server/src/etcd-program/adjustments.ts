@@ -12,7 +12,7 @@ type AdjustmentRule = (
   flags: Flags,
 ) => readonly [value: string, effect: string] | false
 
-/** A larger request does not fit into a message between the servers. */
+/** The highest request limit. A larger request would not fit into a message between servers. */
 const largestRequestBytes = 15 * 1024 * 1024
 
 /** The longest interval in days. A Node.js timer of more than about 24.8 days fires at once. */

@@ -25,7 +25,7 @@ const sections: ReadonlyMap<string, string> = new Map([
   ['discovery-client', 'discovery-'],
 ])
 
-/** Maps the keys in those sections to their flags, where the names differ. */
+/** Maps the keys in `sections` to their flags, where the two names differ. */
 const flagOfKey: ReadonlyMap<string, string> = new Map([
   ['allowed-cn', 'client-cert-allowed-cn'],
   ['allowed-hostname', 'client-cert-allowed-hostname'],
@@ -81,8 +81,8 @@ function load(path: string, lineCounter: LineCounter) {
 }
 
 /**
- * Converts a YAML value to command-line text. YAML parses `01` as the number 1, so etcd uses the
- * name `1`. A name or directory stays as written, unless etcd's form of it is already in use.
+ * Converts a YAML value to command-line text. etcd reads `name: 01` as the number 1, and so uses
+ * the name `1`. Here a name or directory stays as written, unless etcd's form is already in use.
  */
 function textOf(
   name: string,

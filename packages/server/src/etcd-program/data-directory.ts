@@ -5,7 +5,7 @@ import { changeName, readTextFile } from 'kontiki/internal/disk'
 import { clusterRecordName, copyNames } from 'kontiki/internal/storage'
 import { systemReason } from '../cli/errors.ts'
 
-/** The file of an imported directory with the fingerprint of etcd's files. */
+/** The name of the file in which an import records the fingerprint of etcd's database. */
 export const fingerprintFileName = 'etcd-source'
 
 export function hasEtcdFiles(dataDir: string): boolean {
@@ -17,7 +17,7 @@ export function importDirectoryIn(dataDir: string): string {
   return join(dataDir, 'kontiki')
 }
 
-/** Returns the directory with Kontiki's files, also after etcd's imported files were deleted. */
+/** Returns where Kontiki's files are: in the import subdirectory, or else in `dataDir` itself. */
 export function ownDirectoryIn(dataDir: string): string {
   const isImported = existsSync(join(importDirectoryIn(dataDir), fingerprintFileName))
   return isImported && contentOf(dataDir) === 'nothing' ? importDirectoryIn(dataDir) : dataDir
@@ -46,7 +46,7 @@ export function storedIdIn(dataDir: string): string | null {
   return readJsonField(dataDir, 'identity.json', 'serverId')
 }
 
-/** Returns the paths of a file and of its second copy, as far as they exist. */
+/** Returns the paths of a file and of its redundant copy, omitting any that is missing. */
 function pathsOf(dataDir: string, file: string): string[] {
   return [file, copyNames.get(file) ?? file].map((name) => join(dataDir, name)).filter(existsSync)
 }
@@ -63,7 +63,7 @@ function readJsonField(dataDir: string, file: string, field: string): string | n
   return null
 }
 
-/** The id of a server in the configuration of Raft, and where the other servers reach it. */
+/** A server's id in the Raft configuration, and the address at which its peers reach it. */
 export interface MemberIdentity {
   readonly id: string
   readonly address: string

@@ -1,4 +1,4 @@
-/** The flags that `kontiki-etcd` accepts, and its help. A flag with an effect has one row. */
+/** The flags that `kontiki-etcd` accepts, and its help. Ignored flags are only listed by name. */
 
 /** One flag. A switch has no placeholder. Parentheses in `help` describe a computed default. */
 type Row = readonly [placeholder: string, help: string, defaultValue?: string]
@@ -76,7 +76,7 @@ const generalRows = {
 
 export type GeneralFlag = keyof typeof generalRows
 
-/** The flags with an effect, except those for TLS. */
+/** The flags that `kontiki-etcd` implements, except those for TLS. */
 export const generalFlags: Readonly<Record<GeneralFlag, Row>> = generalRows
 
 /** Flags that select what the program does. */
@@ -142,7 +142,7 @@ const ignoredFlags = splitWords(`
   snapshot-catchup-entries snapshot-catch-up-entries peer-local-addr wait-cluster-ready-timeout
 `)
 
-/** Further flags that need no value. As in all Go programs, they take a value only after `=`. */
+/** Boolean flags without a table row. As in all Go programs, they take a value only after `=`. */
 const otherSwitches = splitWords(`
   help h socket-reuse-port socket-reuse-address
   pre-vote enable-v2 enable-pprof enable-log-rotation debug

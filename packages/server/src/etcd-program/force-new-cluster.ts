@@ -15,7 +15,7 @@ import { clusterIdOf, nameOf, tagOf } from '../etcd/index.ts'
 import type { ServerLog } from '../service/log.ts'
 import { isOutdatedAddress } from './peer-urls.ts'
 
-/** Returns the id for a new cluster, which etcd's clients see as `etcdId`. */
+/** Returns a new random cluster id whose tag makes etcd clients still see `etcdId`. */
 export function successorClusterId(etcdId: bigint): string {
   return randomBytes(8).toString('hex') + tagOf(etcdId.toString(16), true)
 }
@@ -58,7 +58,7 @@ export async function forceNewCluster(
     const alone = makeConfiguration([serverId], null, [], addresses, incarnations)
     const { lastIndex } = survivor.log
     const currentTerm = survivor.log.currentTerm + 1
-    // Append the configuration twice, because a server also connects to the previous one's members.
+    // Append the configuration twice, since a server stays connected to members of the prior one.
     const entries = [1, 2].map((more) => {
       return entry(lastIndex + more, currentTerm, 'configuration', encodeConfiguration(alone))
     })

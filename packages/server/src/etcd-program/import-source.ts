@@ -9,10 +9,10 @@ import { NodeDisk, readTextFile } from 'kontiki/internal/disk'
 import { databaseIn, fingerprintOf } from '../etcd-data/index.ts'
 import { fingerprintFileName, importDirectoryIn } from './data-directory.ts'
 
-/** The file with two `identityOf` lines: one for the fingerprint file, one for etcd's database. */
+/** The file that records `identityOf` the fingerprint file and of etcd's database, a line each. */
 const identitiesFileName = 'etcd-source-files'
 
-/** The longest time that a copy of a small directory takes. */
+/** Modification times that differ by less than this may come from one copy of the directory. */
 const copyDurationMaxMs = 1000
 
 /** Records the source of an import in `directory`, which may be renamed afterwards. */
@@ -49,7 +49,7 @@ function recordIdentities(directory: string, dataDir: string): void {
   writeTextFile(directory, identitiesFileName, files.map(identityOf).join('\n'))
 }
 
-/** Identifies a file across renames and owner changes. Includes times, since inodes are reused. */
+/** Identifies a file by its inode, which survives a rename, and by times, as inodes are reused. */
 function identityOf(path: string): string {
   const { ino, birthtimeNs, mtimeNs } = statSync(path, { bigint: true })
   return `${ino} ${birthtimeNs} ${mtimeNs}`

@@ -51,7 +51,7 @@ export interface ImportSettings extends ServeSettings {
   readonly probes: EarlyProbes
 }
 
-/** A member of etcd that waits for the import. */
+/** An etcd member that is waiting for the import, and may be chosen to bootstrap the cluster. */
 interface Candidate extends EtcdMember {
   readonly serverId: string
   /** Identifies the member's directory; null for this member, whose directory will be rewritten. */
@@ -186,7 +186,7 @@ function checkAddresses(members: readonly EtcdMember[], log: ServerLog): void {
   }
 }
 
-/** Returns all members if this member has the newest data, or null once it has joined another. */
+/** Returns all members if this one has the newest data; null once it has joined a new cluster. */
 async function waitForOtherMembers(
   own: Candidate,
   etcd: EtcdDirectory,
@@ -246,7 +246,7 @@ function candidateOf(
   return { ...member, serverId: status.id, incarnation, progress }
 }
 
-/** Sorts the newest data first. It uses only reported values, so all members get the same order. */
+/** Orders voters first, then by newest data. It uses only reported values, so all members agree. */
 function byProgress(a: Candidate, b: Candidate): number {
   const differences = progressNames.map((name) => b.progress[name] - a.progress[name])
   const voterFirst = Number(wantsVote(b.serverId)) - Number(wantsVote(a.serverId))

@@ -16,7 +16,7 @@ async function isSameEndpoint(one: string, other: string): Promise<boolean> {
   return ofA.some((address) => ofB.includes(address))
 }
 
-/** Returns the first candidate that equals one of the addresses, or else resolves to the same. */
+/** Returns the first candidate that is one of `addresses`: literally, or else after DNS lookup. */
 export async function findEndpoint(
   candidates: readonly string[],
   addresses: readonly string[],
@@ -57,7 +57,7 @@ export async function isOutdatedAddress(
   return (await reachesListener(stored, listeners)) && !(await reachesListener(address, listeners))
 }
 
-/** Returns the listener for the member with this address. By default that is the first one. */
+/** Returns the listen address that matches the member's `address`, or else the first one. */
 export async function listenerFor(address: string, listeners: readonly string[]): Promise<string> {
   const found = listeners.length > 1 ? await findEndpoint(listeners, [address]) : undefined
   return found ?? (listeners[0] as string)

@@ -76,7 +76,7 @@ function askedLogOutputs(flags: ReadonlyMap<string, string>): string[] {
 export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
   const id = flagValue(all, 'name')
   const dataDir = flagValue(all, 'data-dir') || `${id}.etcd`
-  // As in etcd, existing data determines the cluster.
+  // As in etcd, the flags for a first start are ignored once the directory has data.
   const isIgnored = (name: string) => /^(initial-cluster|discovery)/.test(name) && hasData(dataDir)
   const flags = new Map([...adjust(all).flags].filter(([name]) => !isIgnored(name)))
   const given = (name: GeneralFlag): string => flagValue(flags, name)
@@ -136,8 +136,8 @@ export function advertisedAddresses(flags: ReadonlyMap<string, string>): string[
 }
 
 /**
- * Returns the addresses of `--listen-peer-urls`, with the default first: an advertised address, or
- * else the only address that other hosts can reach.
+ * Returns the addresses of `--listen-peer-urls`, the preferred one first. That is an address which
+ * is also advertised, or else the only one that other hosts can reach.
  */
 export function peerListeners(flags: ReadonlyMap<string, string>): string[] {
   const all = [...new Set(addressesOf(flags, 'listen-peer-urls').map(listeningAddress))]
@@ -154,7 +154,7 @@ function checkName(flag: GeneralFlag, name: string): void {
   if (problem !== null) throw new Error(`--${flag} ${problem}`)
 }
 
-/** Rejects unsupported flags, and a switch with an effect that is neither on nor off. */
+/** Rejects unsupported flags, and implemented boolean flags whose value is not a boolean. */
 function checkSwitches(flags: ReadonlyMap<string, string>): void {
   for (const [name, value] of flags) {
     if (hasEffect(name) && isSwitch(name) && parseSwitch(value) === null) {
@@ -372,7 +372,7 @@ function bytesOf(flag: GeneralFlag, text: string): number {
   throw new Error(`--${flag} must be a size above 0, such as 64MiB or 1.5GB; it is '${text}'`)
 }
 
-/** Returns how much history is kept. A number counts hours or revisions, and 0 keeps all. */
+/** Parses `--auto-compaction-retention`: hours or revisions, depending on `mode`. 0 keeps all. */
 function historyRetentionOf(mode: string, text: string): EtcdOptions {
   if (!['', 'periodic', 'revision'].includes(mode)) {
     throw new Error(`--auto-compaction-mode must be periodic or revision; it is '${mode}'`)

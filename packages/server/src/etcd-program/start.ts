@@ -96,7 +96,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
     if (readMemberIdentity(dataDir)?.address !== place.address) writeMemberIdentity(dataDir, place)
   }
   const listen = await listenerFor(place.address, listeners)
-  // The advertised address may be outdated, but with TLS the certificate may fit no other.
+  // The advertised address may be outdated, but TLS needs it: the certificate may name no other.
   const ownAddress = settings.tls === undefined ? dialable(listen) : place.address
   const etcd = { ...settings.etcd, ownAddress }
   const own = { ...(known === null ? {} : alone), listen, etcd, onReady, stopAfterRemovalMs }
@@ -111,9 +111,9 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
 }
 
 /**
- * Returns the settings with which a restored directory bootstraps its cluster. A member's
- * `--initial-cluster` lists only the members that existed when it was added. So if all listed
- * servers are in the backup, the backup's remaining members become initial members too.
+ * Returns the settings with which a restored directory bootstraps its cluster. `--initial-cluster`
+ * lacks the members that joined after this one. So if every server in that flag is in the backup,
+ * all of the backup's members become initial members.
  */
 function asInitialMember(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
   const listed = readMembers(settings.servers).map(({ id, address }) => `${id}=${address}`)
@@ -166,7 +166,7 @@ function hasName({ id }: MemberIdentity, name: string): boolean {
   return nameOf(id) === name || id === name
 }
 
-/** As in etcd, another `--name` is accepted, unless the flags show that this is another member. */
+/** Warns if `--name` is not the stored name. Throws if the flags show another member's data. */
 function checkOtherName(
   place: MemberIdentity,
   given: ServeSettings,
@@ -193,8 +193,8 @@ export function belongsTo(dataDir: string, name: string): boolean {
 }
 
 /**
- * Renames the server in an empty log. A start without `--initial-cluster-state existing` creates
- * such a log under the plain name, which lacks the tag of the added member.
+ * Sets the server id of an empty log to `serverId`. An earlier start without
+ * `--initial-cluster-state existing` may have created the log under the name without its tag.
  */
 async function renameBlankLog(dataDir: string, name: string, serverId: string): Promise<void> {
   if (!existsSync(join(dataDir, 'identity.json'))) return
@@ -210,7 +210,7 @@ async function renameBlankLog(dataDir: string, name: string, serverId: string): 
   }
 }
 
-/** Gives this server's name to the member that was added with one of its addresses. */
+/** Finds the member that was added with this server's address, and gives it this server's name. */
 async function claimMember(
   { id: name, tls }: ServeSettings,
   listed: string,

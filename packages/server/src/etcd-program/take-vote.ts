@@ -1,4 +1,4 @@
-/** A voter that etcd's API has added begins as a learner, and requests its promotion. */
+/** Promotes a server that etcd's API has added as a voter, since it starts as a learner. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ServerStatus } from 'kontiki'
 
@@ -15,7 +15,7 @@ export async function promoteUntilVoter(
   retryMs: number = voteRetryMs,
 ): Promise<void> {
   for (let now = status(); now.part !== 'voter' && now.role !== 'stopped'; now = status()) {
-    // A server that restarts with a snapshot from before its addition counts as removed at first.
+    // A server that restarts from a snapshot older than its addition looks removed at first.
     if (now.part !== 'removed') await promote()
     await delay(retryMs)
   }

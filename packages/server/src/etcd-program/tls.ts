@@ -141,7 +141,7 @@ function cipherOf(name: string): string {
   throw new Error(`--cipher-suites has ${name}, which is unknown or too weak; remove it`)
 }
 
-/** Returns the further checks of a signed certificate: allowed names and hosts, and revocation. */
+/** Returns the checks beyond a certificate's signature: allowed names and hosts, and revocation. */
 function certificateRulesOf(flags: Flags, side: TlsSide): CertificateRules {
   const names = listOf(flags.get(flagNamesBySide[side].names))
   const hosts = listOf(flags.get(flagNamesBySide[side].hosts))
@@ -177,7 +177,7 @@ function peerRulesOf(flags: Flags): CertificateRules {
   }
 }
 
-/** Whether a certificate fits the peer's IP address, directly or by DNS, or names no host. */
+/** Whether a certificate matches the peer's IP address, directly or by DNS, or names no host. */
 async function allowsSource(certificate: X509Certificate, address: string): Promise<boolean> {
   // Splitting at commas is safe, because Node.js escapes a comma within a name.
   const entries = certificate.subjectAltName?.split(', ') ?? []

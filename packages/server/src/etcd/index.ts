@@ -44,7 +44,7 @@ export { operationOf } from './services/key-values.ts'
 export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'
 
-/** Options of etcd's API, with etcd's defaults. The last two also apply to the member itself. */
+/** Options of etcd's API, with etcd's defaults. Size and history limits also bind the member. */
 export interface EtcdOptions extends HashChecks {
   /** The URLs at which clients reach this member. Default: the addresses for clients. */
   readonly clientUrls?: readonly string[]
@@ -77,7 +77,7 @@ export interface EtcdOptions extends HashChecks {
   readonly quotaBytes?: number
   /** Whether a change of the members requires enough running members. Default: true. */
   readonly checksChanges?: boolean
-  /** The limit of concurrent calls per connection (65,536), and in the gateway (none). */
+  /** Maximum concurrent calls. Default: 65,536 per gRPC connection, no limit in the gateway. */
   readonly callsMax?: number
   /** Maximum number of watches on this server. Default: 250,000. */
   readonly watchesMax?: number
@@ -85,7 +85,7 @@ export interface EtcdOptions extends HashChecks {
   readonly hasCheckpoints?: boolean
   /** Maximum number of learners. Default: 1. */
   readonly learnersMax?: number
-  /** The longest request that may change something. Default: 1.5 MiB. */
+  /** Maximum size of a write request. Default: 1.5 MiB. */
   readonly requestBytesMax?: number
   /** Maximum number of operations in a transaction. Default: 128. */
   readonly operationsMax?: number
@@ -95,11 +95,11 @@ export interface EtcdSettings extends EtcdOptions {
   /** The addresses for clients. Port 0 selects a free one. */
   readonly clients: readonly HostAndPort[]
   /**
-   * Whether the client address is the loopback default. Such an address is not stored in the
-   * cluster, so `onReady` is called at once. The member stays open if the port is not available.
+   * Whether the client address is the loopback default. If so, it is not published to the cluster,
+   * `onReady` is called at once, and the member stays open if the port is not available.
    */
   readonly isDefault?: boolean
-  /** The files for TLS with which the member was opened. Clients then need certificates. */
+  /** The TLS files with which the member was opened. If set, clients need certificates. */
   readonly tls?: TlsSetting | undefined
   /** The map for the call counters, if `serveMonitoring` reports them too. */
   readonly calls?: CountedCalls
@@ -111,7 +111,7 @@ export interface EtcdSettings extends EtcdOptions {
   readonly onReady?: (clientUrls: readonly string[]) => void
   /** Whether gRPC clients get no answer until `onReady`, so that they use other members. */
   readonly holdsClients?: boolean
-  /** Receives `drain`, which stops accepting clients and resolves when their calls have ended. */
+  /** Registers a shutdown hook: `drain` refuses new clients and waits for the running calls. */
   readonly beforeStop?: (drain: () => Promise<void>) => void
 }
 
@@ -258,7 +258,7 @@ function listenerOptionsFactory(
   { tls, clientTls, unencrypted = [], onError }: EtcdSettings,
 ): (place: HostAndPort | string) => Omit<GrpcServerOptions, 'methods'> {
   const credentials = credentialsOf(clientTls ?? tls, server.id)
-  // Watch only a separate client certificate for expiry. The member already watches its own.
+  // Watch the expiry of `clientTls` only. The member already watches its own certificate.
   if (credentials !== null && clientTls) server.on('closed', credentials.watchExpiry())
   if (credentials !== null) credentials.warn = (text) => onError(new Error(text))
   return (place) => {

@@ -28,9 +28,9 @@ export interface ConsoleAuditEvent {
   readonly task?: string
   /** The queue of the job that was retried or cancelled. */
   readonly queue?: string
-  /** The id of that job. */
+  /** The id of the job that was retried or cancelled. */
   readonly job?: string
-  /** The new leader. */
+  /** The member to which the leadership was transferred. */
   readonly member?: string
 }
 
@@ -64,7 +64,7 @@ export async function serveConsole<Value>(
   const channel = randomUUID()
   const events = new BroadcastChannel(channel)
   events.onmessage = (message) => onAudit?.((message as { data: ConsoleAuditEvent }).data)
-  // In a worker, `extend` waits for a takeover, and the store can be closed before that.
+  // Subscribe before `extend`: in a worker it waits to run the member, and the store may close.
   store.server.on('closed', () => events.close())
   try {
     return (await member.extend(routes.href, { port, channel })) as string

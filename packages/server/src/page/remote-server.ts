@@ -20,7 +20,7 @@ export class RemoteServer implements ShownServer {
   readonly #address: () => string
   #observer: ((observation: Observation) => void) | null = null
   #isPolling = false
-  /** The number of the last observation; 0 to begin with the whole state. */
+  /** The sequence number of the last received observation; 0 requests the whole state. */
   #lastObservation = 0
   /** The offset of the server's clock. The precision is the measurement's round-trip time. */
   #clockOffset = { aheadMs: 0, precisionMs: Number.POSITIVE_INFINITY }

@@ -1,9 +1,9 @@
 /**
- * The page that shows a running cluster: an HTTP server, which serves the built page and streams
- * what the servers do as Server-Sent Events. `kontiki serve --page` uses it, and the demo.
+ * The web page that shows a running cluster. An HTTP server serves the built page, and streams the
+ * servers' activity as Server-Sent Events. Both `kontiki serve --page` and the demo use it.
  *
- * The page needs the token in the address that is printed. Requests that come from other web pages
- * are rejected. The servers report only while a page is open.
+ * The page needs the token from the printed URL. Cross-origin requests are rejected. The
+ * servers report their activity only while a page is open.
  */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { once } from 'node:events'
@@ -35,8 +35,8 @@ const connectionsMax = 128
 const streamEveryMs = 50
 
 /**
- * Time between two reports of the whole state of all servers. If the beginning of the recording was
- * deleted, a viewer starts from the next such report.
+ * The interval at which all servers report their whole state. If the oldest events have been
+ * dropped, a new viewer starts from the next such report.
  */
 const fullStateEveryMs = 30_000
 
@@ -71,9 +71,9 @@ type Report = Observation & { readonly server: string; readonly isRemoved?: bool
 export interface PageParts {
   /** Returns the servers. Called often while a page is open, since the members may change. */
   readonly servers: () => readonly ShownServer[]
-  /** The first words of the lines that `perform` accepts, such as `kill`. */
+  /** The commands that `perform` accepts, such as `kill`. */
   readonly words: readonly string[]
-  /** Executes a line that the page has sent. Rejects with the reason if that is impossible. */
+  /** Executes a command line that the page has sent. Rejects with the reason if it fails. */
   readonly perform: (line: string, request: IncomingMessage) => Promise<void>
   /**
    * Answers a POST to `console/NAME`. If this handler is set, the page opens with the console.
@@ -87,7 +87,7 @@ export interface PageParts {
   ) => unknown
   /** How long reports are buffered for sorting, since they arrive out of order. */
   readonly sortingMs: number
-  /** Access control besides the token. Resolves with a check of whether the request is allowed. */
+  /** Authenticates a request, beyond the token. The returned function rechecks its permission. */
   readonly admit?: (request: IncomingMessage, path: string) => Promise<() => boolean>
   /** Encrypts the page with this certificate. */
   readonly tls?: Credentials | null
@@ -242,7 +242,7 @@ export class ClusterPage {
     const ids = new Set(members.map(({ id }) => id))
     for (const server of this.#servers.filter(({ id }) => !ids.has(id))) {
       server.observe(null)
-      // A fast clock can date reports after the removal. Drop them, or the server would reappear.
+      // Drop reports that a fast clock has dated after the removal, or the server would reappear.
       this.#reports = this.#reports.filter((one) => one.server !== server.name || one.at <= time)
       this.#reports.push({ ...stoppedReport(server, time), isRemoved: true })
     }
@@ -285,7 +285,7 @@ export class ClusterPage {
     if (ready.length > 0) this.#stream.send(this.#withNames(JSON.stringify(ready)))
   }
 
-  /** Replaces the servers' ids in JSON by their names. No command contains such an id. */
+  /** Replaces server ids by names in a JSON text. This is safe: no command contains such an id. */
   #withNames(text: string): string {
     return this.#servers.reduce((result, { id, name }) => {
       return id === name ? result : result.replaceAll(`"${id}"`, `"${name}"`)
@@ -315,7 +315,7 @@ function isSameToken(token: string, other: string): boolean {
   return given.length === needed.length && timingSafeEqual(given, needed)
 }
 
-/** Returns the request's token. The page sends it in the URL, since the header holds a password. */
+/** Returns the request's token. The page puts it in the URL: `Authorization` is for passwords. */
 function tokenOf({ url = '', headers }: IncomingMessage): string {
   const inAddress = new URLSearchParams(url.split('?')[1]).get('token')
   return inAddress ?? headers.authorization?.replace(/^Bearer /, '') ?? ''
@@ -368,7 +368,7 @@ export function diskView(dataDir: string): DiskView | null {
  * Server-Sent Events. Recent events are kept, so that a viewer can continue after an interruption.
  */
 
-/** Maximum length of the recent events: some minutes of a quiet cluster. */
+/** Maximum total length of the buffered events: several minutes of an idle cluster. */
 const recentLengthMax = 8 * 1024 * 1024
 
 /** A viewer with more unread bytes than this is disconnected. It resumes when it reconnects. */

@@ -1,7 +1,6 @@
 /**
- * The page of a store, on one of its servers: the console, and the animation of the whole cluster.
- * For the animation, that server asks all of them several times a second what they do, but only
- * while it is open.
+ * The web page of a store, served by one of its servers: the console, and an animation of the
+ * cluster. While the animation is open, that server polls all servers several times a second.
  */
 import type { IncomingMessage } from 'node:http'
 import { BroadcastChannel } from 'node:worker_threads'

@@ -85,7 +85,7 @@ export class ServerLog {
 
   /** Writes one line. `event` and `fields` are for programs, `line` is for people. */
   write(level: LogLevel, event: LogEvent, line: string, fields: EventFields = {}): void {
-    // Write audit lines at any level, and the page's address, which is shown nowhere else.
+    // Ignore the log level for audit lines, and for the page's URL, which is shown nowhere else.
     const isNeeded = event === 'page' || event.startsWith('audit')
     if (logLevels[level] < this.#levelMin && !isNeeded) return
     const msg = line.replace(/\s*\n\s*/g, ' ').replace(/\p{Cc}/gu, ' ')
@@ -136,7 +136,7 @@ export class ElectionLines {
     return this.#candidacies > candidaciesLoggedInFull
   }
 
-  /** Returns the log line for a change of role, or null if it would only repeat the last ones. */
+  /** Returns the log line for a role change; null if repeated candidacies are being throttled. */
   line({ role, term, why }: RoleEvent, nowMs: number): string | null {
     const line = `became ${role} in term ${term}: ${why}`
     if (role === 'leader') this.leaderIsKnown()

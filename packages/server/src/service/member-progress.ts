@@ -28,7 +28,7 @@ export class MemberProgress {
   #logBytes = 0
   #receivedIndex = 0
 
-  /** Call it before the member opens its directory. `settings.onSlow` is only for that start. */
+  /** Create it before the member opens its directory. `onSlow` applies only to the startup. */
   constructor(log: Pick<ServerLog, 'write'>, settings: ProgressSettings = {}) {
     const { onSlow: _, ...later } = settings
     this.#log = log

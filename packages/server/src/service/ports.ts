@@ -1,4 +1,4 @@
-/** The ports beside the server's own: for the clients of etcd, for metrics and for the page. */
+/** Opens a server's additional ports: for etcd clients, for metrics and for the console. */
 import { once } from 'node:events'
 import { rm, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
@@ -100,8 +100,8 @@ async function acceptsConnections(address: HostAndPort): Promise<boolean> {
 }
 
 /**
- * Opens the console. A failure is only logged. Logs are often shipped elsewhere, so the address
- * with the full token goes only to the data directory, whose readers can read the keys anyway.
+ * Opens the console; a failure is only logged. The URL with the full token is not logged, as logs
+ * are often shipped elsewhere. It goes to the data directory, which exposes the keys anyway.
  */
 export async function openPage(
   address: string,
@@ -124,7 +124,7 @@ export async function openPage(
   }
 }
 
-/** Returns an address to listen on. `[::]` means IPv6 and IPv4, or only IPv4 without IPv6. */
+/** Returns the address to bind: `[::]` becomes `0.0.0.0` on a host without IPv6. */
 export function bindable(address: string): string {
   return address.startsWith('[::]:') && !hasIpv6() ? address.replace('[::]', '0.0.0.0') : address
 }
@@ -164,7 +164,7 @@ export function encryptionProblem(settings: ServeSettings, ...own: string[]): st
   return null
 }
 
-/** Logs what programs that start etcd wait for: `published`, `ready to serve`, `enabled`. */
+/** Logs the phrases that launchers of etcd wait for: `published`, `ready to serve`, `enabled`. */
 function readyForEtcd(log: ServerLog, urls: string): void {
   log.write('info', 'published', `published the address for clients of etcd: ${urls}`, { urls })
   const version = `enabled capabilities for version ${minorVersion}`

@@ -2,7 +2,7 @@
 import { sizeText } from 'kontiki/internal/base/space.js'
 import type { ServerLog } from './log.ts'
 
-/** Work that ends within this time shows nothing. */
+/** No progress is shown for work that ends within this time. */
 const slowMs = 1000
 const lineIntervalMs = 5000
 const barIntervalMs = 100
@@ -23,7 +23,7 @@ export class Progress {
   readonly #now: () => number
   #nextBarAt: number
   #nextLineAt = 0
-  /** The step in the last line; null while the work has shown nothing. */
+  /** The step named in the last log line; null before the first line. */
   #shownStep: string | null = null
 
   constructor(log: Pick<ServerLog, 'write'>, settings: ProgressSettings = {}) {

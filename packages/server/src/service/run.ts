@@ -40,9 +40,8 @@ const node20Flags = [
 ]
 
 /**
- * V8 flags. The heap may grow to three times its size before a full garbage collection. V8 also
- * counts the log and the store, which are outside of the heap, and would otherwise collect several
- * times a second under load.
+ * V8 flags. They let the heap triple before a full garbage collection. V8 also counts the off-heap
+ * memory of the log and the store, and would otherwise collect several times a second under load.
  */
 const engineFlags = [
   '--heap-growing-percent=200',
@@ -104,8 +103,8 @@ function locationOf(settings: ServeSettings, log: ServerLog): Partial<StoreMembe
   const { address } = findStoreServer(servers, id)
   const problem = encryptionProblem(settings, listen ?? address)
   if (problem !== null) {
-    // The first release had no TLS, and its command line must still work on its directories. So for
-    // those, only warn about the server's own port, the only one that the release had.
+    // Release 0.1 had no TLS, and its command lines must keep working on its data directories. For
+    // those, an unencrypted peer port, the only port of that release, causes just a warning.
     const refusal = isMigratedDirectory(dataDir) ? encryptionProblem(settings) : problem
     if (refusal !== null) throw new Error(refusal)
     log.write('warn', 'flags', problem)
@@ -189,7 +188,7 @@ function snapshotBounds(logBytesMax: number | undefined): GivenSnapshotOptions |
   return { logBytesMax, logBytesMin: Math.min(logBytesMax, defaultSnapshotOptions.logBytesMin) }
 }
 
-/** Returns the size of the log that is kept for slow followers: at most a quarter of the limit. */
+/** Limits the log that is kept for slow followers to at most a quarter of `logBytesMax`. */
 function trailingLogOptions(logBytesMax: number | undefined): { trailingBytesMax?: number } {
   if (logBytesMax === undefined) return {}
   const { trailingBytesMax } = defaultOptions

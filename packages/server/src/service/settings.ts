@@ -7,7 +7,7 @@ import type { TlsSetting } from 'kontiki'
 import { bcryptCosts, type EtcdOptions } from '../etcd/index.ts'
 import type { LogFormat, LogLevel } from './log.ts'
 
-/** The types of flags, and the value that each gives to its setting. */
+/** Maps each type of flag to the TypeScript type of its parsed value. */
 export interface FlagTypes {
   switch: boolean
   text: string
@@ -38,29 +38,29 @@ export interface FlagRow {
   readonly flag: string
   /** The flag's old name, which still works but is hidden in the help. */
   readonly alias?: string
-  /** The heading in the help. */
+  /** The heading under which `--help` lists the flag. */
   readonly group: string
   readonly type: keyof FlagTypes
-  /** The lowest and the highest time, size or count. */
+  /** The minimum and maximum value, for a flag that is a time, a size or a count. */
   readonly range?: readonly [string, string]
   readonly isRequired?: true
   /** The value if the flag is not given. */
   readonly default?: string
-  /** The help's description of the default, if the code that uses the setting computes it. */
+  /** How `--help` describes the default, for a default that is computed at run time. */
   readonly otherwise?: string
   /** The value if the flag is given without one, or turned on like a switch. */
   readonly preset?: string
   /** The help text. Line breaks count as spaces, here and in `details`. */
   readonly help: string
-  /** Further sentences for the reference. */
+  /** Further text about the flag, shown only in the reference manual. */
   readonly details?: string
   /** The document that explains the flag. */
   readonly see?: string
 }
 
 /**
- * The flags, by the names of their settings. Errors about a library option of the same name show
- * the flag. The rows are literals, because `isolatedDeclarations` infers no other type.
+ * The flags of `kontiki serve`, by setting name. An error about a library option of that name is
+ * reworded to name the flag. Rows must be literals, for the sake of `isolatedDeclarations`.
  */
 const rows = {
   id: {
@@ -407,7 +407,7 @@ export type ServeSettings = FlagSettings & {
   readonly renewsTokens?: boolean
   /** Options of etcd's API that only the program `kontiki-etcd` has. */
   readonly etcd?: EtcdOptions
-  /** Called when the cluster serves the clients of etcd. */
+  /** Called once the server is ready for etcd clients. */
   readonly onReady?: () => void
   /** The delay between the server's removal and the process's exit. Default: it keeps running. */
   readonly stopAfterRemovalMs?: number

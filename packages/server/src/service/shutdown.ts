@@ -78,9 +78,9 @@ export class Shutdown {
 }
 
 /**
- * Whether SIGHUP is ignored. `nohup` ignores the signal, but Node.js resets that at its start. So
- * `nohup` is recognized by output that goes to no terminal. A `kontiki serve` whose log goes to
- * another program, such as systemd, can still be stopped with SIGHUP.
+ * Whether to ignore SIGHUP. Node.js undoes the effect of `nohup` at startup, so `nohup` is assumed
+ * if no output goes to a terminal. The exception is a `kontiki serve` that logs to another program,
+ * such as systemd: SIGHUP still stops it.
  */
 function ignoresHangup({ etcd }: ServeSettings): boolean {
   if (isatty(1) || isatty(2)) return false

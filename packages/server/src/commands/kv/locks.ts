@@ -96,7 +96,7 @@ async function renewLease(
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
       if (error.code === 'leaseNotFound') return noLease(id)
-      // The leader has just changed.
+      // Retry after `notLeader`, which means that the leader has just changed.
       if (error.code !== 'notLeader') throw error
       await sleep(100, signal)
     }
@@ -253,7 +253,7 @@ async function runProgram(
   const stop = (): void => {
     const { reason } = ended
     const name = reason instanceof Interrupted ? reason.signal : 'SIGTERM'
-    // Windows cannot send this signal, but ends all programs of a console that is closed.
+    // Windows cannot send SIGHUP, but itself ends all programs of a console window that is closed.
     if (name === 'SIGHUP' && isWindows()) return
     // A terminal already sends Ctrl-C to the child too.
     if (name !== 'SIGINT' || !process.stdin.isTTY) child.kill(name)

@@ -231,7 +231,7 @@ interface ChangeResult {
   readonly entry: StoreEntry<Uint8Array> | null
 }
 
-/** Makes a change if the conditions hold. The returned entry has a value only if they failed. */
+/** Applies `change` if the conditions hold. The entry's value is fetched only if they fail. */
 async function changeIf(
   { connection, settings }: OperationContext,
   key: string,

@@ -123,7 +123,7 @@ function reportFailure({ json }: KvSettings, naming: OperationLabel, error: unkn
   return error.cause instanceof Interrupted ? error.cause.status : 1
 }
 
-/** Removes the leading call and key from a library message, since the command prints them too. */
+/** Strips the prefix `call "key": ` from a library error, since the command prints both itself. */
 function withoutCallPrefix(message: string, key: string): string {
   const subject = `${message.split(' ', 1)[0]} ${quoted(key)}: `
   return message.startsWith(subject) ? message.slice(subject.length) : message

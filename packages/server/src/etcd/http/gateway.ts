@@ -77,7 +77,7 @@ function routesOf(methods: Methods): ReadonlyMap<string, Route> {
 /* Requests. */
 
 export interface GatewaySettings {
-  /** The longest request in protobuf. A body can be 50% longer, for base64 and names. */
+  /** Maximum size of a request as protobuf. Its JSON may be 50% longer, for base64 and names. */
   readonly messageBytesMax: number
   /** The maximum memory for all requests and responses. Default: 256 MiB. */
   readonly heldBytesMax?: number
@@ -134,7 +134,7 @@ export class Gateway {
   }
 }
 
-/** Limits the concurrent calls. As in etcd, the whole gateway has the limit of one connection. */
+/** Limits concurrent calls. As in etcd, the whole gateway counts as one gRPC connection. */
 class CallQueue {
   readonly #waitingCalls = new Set<() => void>()
   #freeSlots: number

@@ -118,7 +118,7 @@ async function problemOf(member: EtcdBackend, check: string): Promise<string> {
   if (check === 'data_corruption' && isCorrupt) return 'alarm activated: CORRUPT'
   if (check !== 'non_learner') return ''
   const { part, cluster } = member.server.status()
-  // With discovery, a new instance gets its vote only when a deploy stops an old one.
+  // With discovery, use `wasReady`: a new instance becomes a voter only when an old one stops.
   if (cluster?.wasReady === undefined) return part === 'voter' ? '' : 'this server has no vote'
   return cluster.wasReady ? '' : 'it is not safe yet to stop another instance'
 }

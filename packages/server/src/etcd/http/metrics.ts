@@ -71,7 +71,7 @@ export class Metrics {
     const member = this.#member
     // If the queues cannot be read, still report the other metrics.
     const queues = await surveyQueues(localStoreReader(member.store)).catch(() => null)
-    // Ping after this turn, so that the time to build this response does not inflate the result.
+    // Ping the peers after this turn, so that building this response does not inflate their times.
     setImmediate(() => this.#measureRoundTrips())
     const status = member.server.status()
     const gauges = { ...raftGauges(status), ...storeGauges(member), ...processGauges(status) }
@@ -121,7 +121,7 @@ function raftGauges(status: ServerStatus): MetricTable {
   const peers = (status.peers ?? []).map((peer) => {
     return { ...peer, label: labelText({ peer: peer.id }) }
   })
-  // A running follower answers several heartbeats in this time.
+  // A peer counts as reachable if it answered within this time, which spans several heartbeats.
   const [, contactMaxMs] = status.electionTimeoutMs
   const [id, cluster] = [idOf(status.id).toString(16), minorVersion.replace(/\.0$/, '')]
   return {

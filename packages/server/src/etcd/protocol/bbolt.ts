@@ -36,7 +36,7 @@ const metaOffsets = {
 const headerBytes = 16
 const elementBytes = 16
 const metaBytes = 80
-/** The size of a bucket's value: root page and counter. With page 0, a leaf follows inline. */
+/** The size of a bucket header: root page and counter. Root page 0 means an inline leaf follows. */
 const bucketBytes = 16
 
 /** Returns the checksum of a meta page: 64-bit FNV-1a. */
@@ -54,7 +54,7 @@ export const pageBytes = 4096
 
 const freeListPage = 2
 
-/** A node with its place in the file. The values of a branch are the pages of its children. */
+/** A B+tree node and its pages in the file. A branch's values are its children's page numbers. */
 export interface BoltNode {
   readonly kind: 'branch' | 'leaf' | 'buckets'
   readonly page: number
@@ -73,7 +73,7 @@ export function* layOut(buckets: Buckets): Generator<BoltNode> {
   yield* layOutTree('buckets', roots, next)
 }
 
-/** Yields a level of a tree, and then those above it. Returns the page of the root. */
+/** Yields the nodes of a tree level by level, from `all` upwards. Returns the root's page. */
 function* layOutTree(
   kind: BoltNode['kind'],
   all: Iterable<BoltItem>,
@@ -128,7 +128,7 @@ function* groupIntoNodes(items: Iterable<BoltItem>): Generator<BoltItem[]> {
   else yield [...full, ...group]
 }
 
-/** Yields the bytes of a file. The meta pages come first, so `root` is from an earlier `layOut`. */
+/** Yields the file's bytes. The leading meta pages need `root`, from an earlier `layOut`. */
 export function* writeBolt(buckets: Buckets, root: BoltNode): Generator<Buffer> {
   yield encodeMeta(0, root)
   yield encodeMeta(1, root)

@@ -10,7 +10,7 @@ import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
 
-/** The types of fields that are not messages. */
+/** The scalar field types, and the JavaScript type of each. */
 interface Scalars {
   readonly bytes: Uint8Array
   readonly text: string
@@ -324,7 +324,7 @@ export const messages = {
     blob: [3, 'bytes'],
     version: [4, 'text'],
   },
-  /** A lease in the file of a snapshot. */
+  /** A lease as it is stored in a snapshot file. */
   StoredLease: {
     ID: [1, 'id'],
     TTL: [2, 'number'],
@@ -366,7 +366,7 @@ export const messages = {
   // Auth
   Permission: { permType: [1, 'number'], key: [2, 'bytes'], range_end: [3, 'bytes'] },
   UserAddOptions: { no_password: [1, 'flag'] },
-  /** A user and a role in the file of a snapshot. */
+  /** A user, and below it a role, as they are stored in a snapshot file. */
   StoredUser: {
     name: [1, 'text'],
     password: [2, 'text'],
@@ -465,7 +465,7 @@ export interface Field {
   readonly type: string
   /** The protobuf tag that precedes each value: the field number and the wire type. */
   readonly tag: number
-  /** Whether a length follows the tag. */
+  /** Whether the field is length-delimited. */
   readonly hasLength: boolean
   readonly isRepeated: boolean
   /** The value of a missing field. */
@@ -657,7 +657,7 @@ export function fieldsOf(name: MessageName): readonly Field[] {
   return (schemas.get(name) as MessageSchema).fields
 }
 
-/** Yields each field and value of a message that this server encoded. Nested ones stay encoded. */
+/** Yields the fields and values of a message from this server. Nested messages stay encoded. */
 export function* fieldsIn(name: MessageName, bytes: Uint8Array): Iterable<[Field, unknown]> {
   const reader = new ByteReader(bytes)
   const { byTag } = schemas.get(name) as MessageSchema

@@ -108,7 +108,7 @@ export function* endOfMessage<Item>(
 /** The measured lengths of a large message, which the encoding pass needs. */
 interface Layout {
   readonly length: number
-  /** The values above `partBytes`, by position: a nested message's layout, or null for bytes. */
+  /** By position, the values larger than `partBytes`: a nested message's layout; null for bytes. */
   readonly largeValues: ReadonlyMap<number, Layout | null>
 }
 

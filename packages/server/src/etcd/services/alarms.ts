@@ -1,10 +1,10 @@
 /**
- * etcd's alarms. The store raises and clears the alarm for its quota itself. Clients, and the
- * comparison of hashes, raise others. Until they are disarmed, etcd's API refuses writes.
+ * etcd's alarms. The store itself raises and clears the quota alarm. Clients and the checksum
+ * comparison raise the others. Until an alarm is disarmed, etcd's API refuses writes.
  *
- * The store replicates a list of strings for each name, in which members publish their URLs. A
- * raised alarm is such a list under a name that no server can have. So it needs no format of its
- * own, and survives on members of earlier releases, which only do not act on it.
+ * The store replicates named lists of strings, which members use to publish their URLs. A raised
+ * alarm is such a list under a name that no server can have. So it needs no new format, and members
+ * of earlier releases keep it, although they do not enforce it.
  */
 import { Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
@@ -18,7 +18,7 @@ import type { Requester } from './requester.ts'
 
 export type Alarm = Message<'AlarmMember'>
 
-/* The enums of etcd. */
+/* The values of etcd's protobuf enums for alarms. */
 const alarmActions = { get: 0, activate: 1, deactivate: 2 } as const
 const alarmKinds = { any: 0, noSpace: 1, corrupt: 2 } as const
 

@@ -81,7 +81,7 @@ function changeMethods(member: EtcdBackend): Methods {
   ): Method => {
     return member.unary(name, async (request, _, by) => {
       const revision = await propose(by, await changeOf(request))
-      // The client's next request to this member must find the change.
+      // Wait until this member has applied the change, so that the client's next request sees it.
       await member.confirm()
       return encode('AuthChangeResponse', { header: member.header(revision) })
     })
@@ -127,7 +127,7 @@ async function propose(by: Requester, change: AccessChange): Promise<number> {
   throw etcdError(Status.FAILED_PRECONDITION, `${problem}: start or upgrade them`)
 }
 
-/** Returns the password hash to store. A client can send a bcrypt hash in base64 instead. */
+/** Hashes the request's password, or returns the bcrypt hash that the client sent in base64. */
 async function hashOf(
   { guard }: EtcdBackend,
   { password, hashedPassword }: Message<'AuthUserChangePasswordRequest'>,

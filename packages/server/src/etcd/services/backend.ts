@@ -40,7 +40,7 @@ const learnerMethods = /\/(Range|RangeStream|Status|Snapshot|Authenticate)$/
 const userMethods =
   /\.(KV|Lease|Lock|Election)\/|\/(Status|Alarm|MemberList|AuthStatus|UserGet|RoleGet)$/
 
-/** The methods whose handlers decide whether they need a user. */
+/** The methods that do their own authentication, and so can be called without a login. */
 const optionalUserMethods = /\/(Authenticate|LeaseTimeToLive|Watch)$/
 
 /** The maximum size of the cache of requesters. A full cache is cleared. */
@@ -57,7 +57,7 @@ function tokenOf(call: Call): string {
 /** How long a member waits to receive an entry. The limit matters if it is partitioned. */
 const entryWaitMs = 1000
 
-/** Resolves when an entry has arrived at this member, or after {@link entryWaitMs} without it. */
+/** Polls until `hasArrived` returns true, but for at most {@link entryWaitMs}. */
 export async function waitBriefly(hasArrived: () => boolean): Promise<void> {
   const deadline = performance.now() + entryWaitMs
   while (!hasArrived() && performance.now() < deadline) await delay(5)
@@ -142,7 +142,7 @@ export class EtcdBackend {
     })
   }
 
-  /** The settings of an admin client. Both addresses are listed, since either may be outdated. */
+  /** Settings for an admin client. It gets both of this server's addresses, as one may be stale. */
   get admin(): AdminSettings {
     const { configuredAddress = this.ownAddress } = this.server.status()
     return { servers: [...new Set([this.ownAddress, configuredAddress])], tls: this.#tls }
@@ -159,20 +159,20 @@ export class EtcdBackend {
   get isLearner(): boolean {
     if (this.#isVoter) return false
     const { id, part, cluster } = this.server.status()
-    // With discovery, any instance can be a learner, and clients cannot choose a voter.
+    // With discovery, even a learner serves all calls, because clients cannot choose a voter.
     this.#isVoter = part === 'voter' || wantsVote(id) || cluster?.discovers === true
-    // An id with a tag shows that the server was added, even if its log lacks that entry so far.
+    // A joining server whose id has a tag is a learner already, even if its log does not show it.
     return !this.#isVoter && (part === 'learner' || (part === 'joining' && nameOf(id) !== id))
   }
 
   /**
-   * Whether the store may be older than before a restart. A server begins with its last snapshot,
-   * and applies its log only when a leader has sent the commit index.
+   * Whether the store may still lack changes that it had before a restart. A server starts from its
+   * last snapshot, and applies its log only once a leader has sent the commit index.
    */
   get isReplaying(): boolean {
     if (this.#replayIndex === 0) return false
     const { lastApplied, lastLogIndex } = this.server.status()
-    // A leader can remove entries from the end of the log. These were never applied.
+    // A new leader may have truncated the log below `#replayIndex`. Such entries were uncommitted.
     if (lastApplied >= Math.min(this.#replayIndex, lastLogIndex)) this.#replayIndex = 0
     return this.#replayIndex > 0
   }
@@ -218,7 +218,7 @@ export class EtcdBackend {
     return this.inTurns(call, responseOf(name, message))
   }
 
-  /** Runs the first step now, and the others in later turns. Rejects if the call ends first. */
+  /** Runs the first step now, the others in later event-loop turns. Rejects if the call ends. */
   inTurns<Result>(call: Call, steps: Steps<Result>): Result | Promise<Result> {
     const first = steps.next()
     return first.done === true ? first.value : this.store.inTurns(whileOpen(call, steps))
@@ -240,7 +240,7 @@ export class EtcdBackend {
       await this.publishList(this.server.id, urls, Infinity)
       return !this.store.closed.aborted && this.server.status().part !== 'removed'
     } catch (error) {
-      // The other members learn the URLs at the next start.
+      // If the member is closing, its next start publishes the URLs.
       if (!(error instanceof KontikiError && error.code === 'CLOSED')) throw error
       return false
     }
@@ -257,7 +257,7 @@ export class EtcdBackend {
     await waitBriefly(() => isDeepStrictEqual(this.machine.clientUrls.get(name), urls))
   }
 
-  /** Returns a method with one request of limited size and one response. */
+  /** Creates a unary gRPC method, which rejects a request above `bytesMax`. */
   unary<Name extends MessageName>(
     name: Name,
     handle: (request: Message<Name>, call: Call, by: Requester) => Promise<Answer>,
@@ -285,7 +285,7 @@ export class EtcdBackend {
     }
   }
 
-  /** Returns a method with one request and any number of responses. */
+  /** Creates a server-streaming gRPC method: one request, and any number of responses. */
   serverStreaming<Name extends MessageName>(
     name: Name,
     handle: (request: Message<Name>, call: ServerStreamingCall, by: Requester) => Promise<void>,
@@ -299,18 +299,18 @@ export class EtcdBackend {
     }
   }
 
-  /** Returns a method with any number of requests and responses. */
+  /** Creates a bidirectional gRPC method: any number of requests and responses. */
   bidirectional(handle: (call: BidirectionalCall, by: () => Requester) => Promise<void>): Method {
     return {
       bidirectional: (call) => {
         this.#admit(call)
         const served = this.#authorize(call).then((first) => {
           let by = first
-          // A stream keeps its user when the token expires. An anonymous stream is identified again
-          // each time, because access control may have been enabled since it began.
+          // A logged-in stream keeps its user even after the token expires. An anonymous stream is
+          // authenticated again for each request, since access control may be enabled later.
           return handle(call, () => {
             if (by === this.#anonymous) by = this.requesterOf(call)
-            // As in etcd, each renewal and each new watch is a use of the token.
+            // As in etcd, each lease renewal and each new watch extends the token's lifetime.
             else this.guard.tokens.renew(tokenOf(call))
             return by
           })
@@ -368,7 +368,7 @@ export class EtcdBackend {
     this.requireLeader(call)
   }
 
-  /** Throws on a learner, with the code that makes the client's version try another member. */
+  /** Throws on a learner. The status code depends on the client's version, so that it retries. */
   requireVoter(call: Call): void {
     if (!this.isLearner) return
     const isOld = /^3\.[45](\.|$)/.test(call.header('client-api-version') ?? '')
@@ -427,7 +427,7 @@ export class EtcdBackend {
     return this.machine.watches.revision >= revision
   }
 
-  /** Resolves when this member has applied a compaction, which has no revision of its own. */
+  /** Resolves when this member has compacted its history up to `revision`. */
   async compactedAt(revision: number): Promise<void> {
     while (this.machine.watches.compactRevision < revision) await this.#whenCompacted()
   }

@@ -1,9 +1,9 @@
 /**
- * etcd's service `Cluster`, on the membership changes of Raft.
+ * etcd's service `Cluster`, implemented with Raft membership changes.
  *
  * etcd adds a member before it has a name. Such a member is a learner whose server id is only a
- * tag, such as `.v1f…`. Its server puts its name before the tag when it starts, and takes its vote
- * when it has caught up. See docs/decisions/0018-members-of-etcd-have-tags.md.
+ * tag, such as `.v1f…`. When its server starts, it prepends its name to the tag, and asks for
+ * promotion once it has caught up. See docs/decisions/0018-members-of-etcd-have-tags.md.
  */
 import { randomBytes } from 'node:crypto'
 import { type Call, type GrpcError, Status } from '@kontiki/grpc'
@@ -20,7 +20,7 @@ import type { Requester } from './requester.ts'
 import type { StoredMember } from './snapshots.ts'
 
 export interface MembershipRules {
-  /** Whether a change needs enough members that have started, and that answer. */
+  /** Whether a membership change is refused if too few members have started or are reachable. */
   readonly checksChanges: boolean
   readonly learnersMax: number
   /** Whether the certificate of a member must contain its id. */
@@ -242,15 +242,15 @@ async function changeMembership(
 }
 
 /*
- * The membership changes, with etcd's checks. The leader accepts a step only if the members are
- * still those for which it was planned. So the checks also hold for concurrent requests.
+ * Plans for membership changes, with etcd's safety checks. The leader rejects a step if the members
+ * have changed since it was planned, so the checks also hold for concurrent requests.
  */
 
 function planAddition(added: ListedMember, addresses: Addresses, rules: MembershipRules): NextStep {
   const { id, address } = added
   return (view): MembershipStep => {
     const known = findMember(view, idOf(id))
-    // The member was added. Its server may already have started and prepended its name to the id.
+    // Done if the member exists, even if its server has since prepended its name to the id.
     if (known !== undefined && view.isSettled) return { kind: 'done' }
     if (view.isSettled) {
       requireUnusedAddresses(view, id, addresses)
@@ -296,7 +296,7 @@ function planRemoval(memberId: bigint, rules: MembershipRules): NextStep {
   }
 }
 
-/** Throws if a removal would cost the majority. Most checks apply even without `checksChanges`. */
+/** Throws if a removal would lose the quorum. Most checks apply even without `checksChanges`. */
 function checkRemoval(view: MembersAnswer, leaving: Member, rules: MembershipRules): void {
   const staying = view.members.filter((one) => one !== leaving && !isLearner(one))
   const voters = staying.filter(({ part }) => part === 'voter')

@@ -68,7 +68,7 @@ export function electionMethods(member: EtcdBackend): Methods {
   }
 }
 
-/** Yields each leader's key, with the revision, whenever it changes. A compaction can skip some. */
+/** Yields the leader's key and the revision whenever the key changes. Compaction can skip some. */
 async function* observeLeaders(
   { store }: Requester,
   name: Uint8Array,
@@ -152,7 +152,7 @@ async function waitUntilElected(
   }
 }
 
-/** Puts the key of a candidate, and waits until it is the oldest. */
+/** Creates the candidate's key, and waits until it is the oldest key in the lock's queue. */
 async function enqueueAndWait(
   by: Requester,
   { name, value, lease }: Candidacy,
@@ -161,7 +161,7 @@ async function enqueueAndWait(
   const queue = new LockQueue(by.store, name)
   const place = await queue.enter(lease, value, by.proposeSettings)
   const winner = { name, lease, key: place.key, rev: place.revision }
-  // If the holder repeats its call, a failure below must not delete its key.
+  // Return early if the key is first, so that a failure below cannot delete the holder's key.
   if (place.isFirst && !(place.isNew && signal.aborted)) {
     return { ...winner, revision: place.enteredAt }
   }

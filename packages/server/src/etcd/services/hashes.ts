@@ -1,10 +1,10 @@
 /**
- * Checksums of the store, and their comparison between the members. It finds damaged keys and
- * values, which the digests of results (replica/state-digests.ts) do not cover.
+ * Compares checksums of the store between the members. This finds damaged keys and values, which
+ * the digests of command results (replica/state-digests.ts) do not cover.
  *
- * A member begins a round by publishing its checksum, in a list like those of alarms. The others
- * publish theirs for the same revision, and the first one raises the alarms. Members of earlier
- * releases do not answer.
+ * One member starts a round by publishing a revision in a replicated list (see alarms.ts). Each
+ * member answers with its checksum at that revision, and the initiator raises the alarms. Members
+ * of earlier releases do not answer.
  */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -102,7 +102,7 @@ export class HashComparison {
     // Wait for the previous round, which can take longer than the interval on a large store.
     const isOver = this.#round === null || this.#isComplete(this.#round)
     const isDue = leaderId === server.id && elapsedMs >= this.#intervalMs && isOver
-    // Repeat the startup check now if a compaction left a member without a checksum.
+    // Repeat the startup check now if a member answered without a checksum, due to a compaction.
     const lacksOne =
       this.#round?.isStartupCheck && this.#answersIn(this.#round).some(([, one]) => !one)
     const isStartupCheck = this.#isStartupCheckDue || lacksOne === true
@@ -150,7 +150,7 @@ export class HashComparison {
     return hasAll || performance.now() - round.beganMs > answerTimeoutMs
   }
 
-  /** Raises CORRUPT for each member that differs from the majority, or for id 0 without one. */
+  /** Raises CORRUPT for each member that disagrees with the majority; for id 0 if no majority. */
   async #raiseAlarms(report: (error: unknown) => void): Promise<void> {
     const round = this.#round
     if (round === null) return

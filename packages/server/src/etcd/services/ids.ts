@@ -9,7 +9,7 @@ import {
   serversMax,
 } from 'kontiki/internal/base/server-address.js'
 
-/** Matches the tag that ends an added or imported server's id: `v`oter or `l`earner, etcd's id. */
+/** Matches the tag at the end of a server id: `.v` (voter) or `.l` (learner), then etcd's id. */
 const tagPattern = /\.([vl])([0-9a-f]{16})$/
 
 export function tagOf(hexId: string, votes: boolean): string {
@@ -50,8 +50,8 @@ export function idOf(name: string): bigint {
 }
 
 /**
- * Returns etcd's id of a cluster. A cluster with a tag keeps the id of its predecessor. Other ids
- * get 16 hex digits, because etcdctl pads shorter ones with spaces, which scripts do not expect.
+ * Returns the id that etcd clients see for a cluster. An id in a tag is kept as it is. Other ids
+ * are raised to 16 hex digits, because etcdctl pads shorter ones with spaces, which breaks scripts.
  */
 export function clusterIdOf(name: string): bigint {
   const id = idOf(name)

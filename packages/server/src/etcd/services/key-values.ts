@@ -156,7 +156,7 @@ function withoutEtcdRules(operation: Operation): Operation {
   }
 }
 
-/* Requests, as the store understands them. */
+/* Conversion of etcd's requests to operations of the store. */
 
 /** Converts etcd's `key` and `range_end` to a key range. */
 export function keysOf(key: Uint8Array, end: Uint8Array): KeyRange {
@@ -169,7 +169,7 @@ function invalidArgument(text: string): Error {
   return etcdError(Status.INVALID_ARGUMENT, text)
 }
 
-/* The enums of etcd, by their numbers. */
+/* The values of etcd's protobuf enums for sorting and comparing. */
 const sortTargets: readonly SortTarget[] = [
   'key',
   'version',
@@ -204,7 +204,7 @@ function rangeOf(request: Message<'RangeRequest'>): RangeRequest {
     keysOnly: request.keys_only,
     countOnly: request.count_only,
   }
-  // Without an order and without filters, etcd applies the limit before it sorts.
+  // etcd applies the limit before it sorts if a request has neither a sort order nor a filter.
   if (order !== 0 || sortBy === 'key' || range.limit === 0) return range
   const modBounds = request.min_mod_revision || request.max_mod_revision
   const hasFilter = modBounds || request.min_create_revision || request.max_create_revision
@@ -289,7 +289,7 @@ function conditionOf(compare: Message<'Compare'>): Condition {
   }
 }
 
-/* Results, as etcd returns them. */
+/* Conversion of the store's results to etcd's responses. */
 
 type Header = Uint8Array | Given<'ResponseHeader'>
 

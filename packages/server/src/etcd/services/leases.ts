@@ -41,7 +41,7 @@ export function leaseMethods(member: EtcdBackend): Methods {
         const header = member.header(lease?.revision ?? member.revision)
         if (lease === null) return encode('LeaseTimeToLiveResponse', { header, ID, TTL: -1 })
         by.require('user')
-        // Only a leader has the remaining time, so the answering server no longer leads.
+        // Only a leader reports the remaining time. Without it, the server has lost its leadership.
         if (lease.remainingMs === null) throw new StoreError('notLeader')
         return member.respond(call, 'LeaseTimeToLiveResponse', {
           header,
@@ -122,7 +122,7 @@ async function leaseTimeOf(
   }
 }
 
-/** Reads the keys of a lease from this member, because they may not fit into a message. */
+/** Reads a lease's keys locally, because they may not fit into a message from the leader. */
 async function keysOf(
   member: EtcdBackend,
   by: Requester,

@@ -16,10 +16,10 @@ import { checkAlarms } from './alarms.ts'
 import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf, throwEtcdError } from './errors.ts'
 
-/** The keys per millisecond that a busy host changes. Timeouts grow with the store at this rate. */
+/** How many keys a busy host changes per millisecond. It scales timeouts with the store's size. */
 const keysPerMs = 25
 
-/** The pauses while the leader activates a feature. `etcdctl` waits for five seconds. */
+/** Retry delays while the leader activates a feature. Their sum is below etcdctl's 5 s timeout. */
 const activationPausesMs = [10, 40, 150, 300, 500, 1000, 1000, 1000]
 
 type SuccessResult = Exclude<ListedResult, { readonly kind: 'error' }>
@@ -50,7 +50,7 @@ export class Requester {
     this.name = principal.kind === 'user' ? principal.name : ''
     this.store = store
     this.#member = member
-    // Use no session, which would resend a command whose answer was lost: etcd's clients do that.
+    // No session: it would retry after a lost answer, and etcd's clients do their own retries.
     this.proposeSettings = { timeoutMs: member.timeoutMs, session: false }
   }
 
@@ -60,7 +60,7 @@ export class Requester {
     if (refusal !== null) throw new StoreError(refusal)
   }
 
-  /** Returns the settings of an admin client. An authorized user gets the member's login. */
+  /** Returns admin client settings. An authorized user's client logs in as this member. */
   async admin(needed: 'user' | 'root'): Promise<AdminSettings> {
     const { admin, guard } = this.#member
     if (this.principal.kind === 'anonymous') return admin

@@ -9,7 +9,7 @@ import { listed, smallResponseOf } from '../protocol/responses.ts'
 import type { EtcdBackend } from './backend.ts'
 import { keyValueOf } from './key-values.ts'
 
-/** A watch, with what its responses need. */
+/** A watch, with the data that it needs to share encoded responses with other watches. */
 export interface Subscriber {
   readonly watch: Watch
   /** The watch's keys and filters as a string. Watches with equal subjects get equal events. */
@@ -29,14 +29,14 @@ interface CachedMessage {
   readonly bytesWanted: number
   /** The store's revision when the message was taken. */
   readonly storeRevision: number
-  /** The encoded fields before the watch id. `events` are the fields after it. */
+  /** The encoded response up to the watch id. `events` is the part after the id. */
   readonly start: Uint8Array
   readonly events: Uint8Array
 }
 
 export class SharedEvents {
   readonly #member: EtcdBackend
-  /** The last message of each subject. */
+  /** The most recent message for each `subject` (the keys and filters of a watch). */
   readonly #lastMessages = new Map<string, CachedMessage>()
 
   constructor(member: EtcdBackend) {
@@ -78,7 +78,7 @@ export class SharedEvents {
     return last?.message === message ? Buffer.concat([last.start, idField, last.events]) : null
   }
 
-  /** Frees the messages. Call it after each turn of the event loop in which one was taken. */
+  /** Empties the cache. Call it after each turn of the event loop in which `take` was called. */
   clear(): void {
     this.#lastMessages.clear()
   }

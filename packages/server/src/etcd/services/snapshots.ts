@@ -54,7 +54,7 @@ const revisionBytes = 17
 /** The suffix of the revision key of a deletion (a tombstone). */
 const deletionMark = 't'
 
-/** The `meta` keys of the last compaction. Clients cannot read history once that is scheduled. */
+/** The keys in the bucket `meta` for the last compaction. A scheduled one already hides history. */
 const compactionKeys = ['finishedCompactRev', 'scheduledCompactRev']
 
 const indexKey = 'consistent_index'
@@ -74,12 +74,12 @@ export interface StoredMember {
   readonly isLearner: boolean
 }
 
-/* From a store to a file. */
+/* Export: writing the store as an etcd snapshot. */
 
 /** About this many bytes are encoded in one turn of the event loop, and sent in one message. */
 const bytesPerTurn = 64 * 1024
 
-/** The storage version of the server, as in `Status`. The file has the layout of etcd 3.4. */
+/** The storage version that is reported, as in `Status`. The file has the layout of etcd 3.4. */
 const version = '3.6.0'
 
 /** Streams a snapshot of the current store, without copying it. Writes can continue meanwhile. */
@@ -89,7 +89,7 @@ export async function sendSnapshot(
   call: Pick<ServerStreamingCall, 'write' | 'drained'>,
   members: readonly StoredMember[] = [],
 ): Promise<void> {
-  // Wait for a running command: it has changed the expiries, but its records are not visible yet.
+  // Wait for a command that is partly applied: its expiries are visible, but its changes are not.
   while (machine.isExecuting) await nextTurn()
   const header = machine.snapshotHeader()
   const expiring = new ExpiryLeases(header, Date.now())
@@ -170,7 +170,7 @@ function bucketsOf(
   }
 }
 
-/** Returns the buckets of users and roles. etcd keeps an scrypt hash, but cannot log in with it. */
+/** Returns the buckets of users and roles. etcd stores an scrypt hash, but cannot verify it. */
 function accessBuckets(access: AccessState | undefined): Buckets {
   if (access === undefined) return { auth: [], authRoles: [], authUsers: [] }
   const users = [...access.users].map(([name, { passwordHash: password, roles }]) => {
@@ -241,7 +241,7 @@ function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
   }
 }
 
-/* From a file to a store. */
+/* Import: reading an etcd snapshot into a store. */
 
 /** The largest accepted revision or index. Half of the safe integers remain for later changes. */
 const revisionOrIndexMax = 2 ** 52
@@ -267,7 +267,7 @@ export class EtcdSnapshot {
     const index = [...this.#bolt.items('meta')].find(({ key }) => key.toString() === indexKey)
     this.lastIndex = index === undefined ? 0 : this.#numberIn(Buffer.from(index.value))
     const compactRevision = this.#compactRevision()
-    // A compaction can remove the last change, if that is a deletion.
+    // Start at the compacted revision: a compaction removes the last change if it is a deletion.
     let revision = Math.max(firstRevision, compactRevision)
     for (const { modRevision } of this.#changes()) revision = Math.max(revision, modRevision)
     const others = { clientUrls: new Map(), quotaBytes: firstQuotaBytes, isFull: false }
@@ -299,7 +299,7 @@ export class EtcdSnapshot {
     return Array.from(this.#bolt.items('alarm'), ({ key }) => this.#decode('AlarmMember', key))
   }
 
-  /** Returns the stored members. Before etcd 3.6, some can be left from before a restore. */
+  /** Returns the stored members. Before etcd 3.6, they may include those from before a restore. */
   members(): StoredMember[] {
     return Array.from(this.#bolt.items('members'), ({ key, value }) => {
       try {
@@ -361,7 +361,7 @@ export class EtcdSnapshot {
     const compactRevision = this.#compactRevision()
     for (const item of this.#bolt.items('key')) {
       const modRevision = this.#revisionIn(item.key)
-      // etcd's `--bump-revision` adds a change without content, and compacts it.
+      // Skip the empty placeholder that etcd's `--bump-revision` adds and marks as compacted.
       if (item.value.length === 0 && modRevision <= compactRevision) continue
       const stored = this.#decode('KeyValue', item.value)
       const { key, value, version, create_revision: createRevision, lease: leaseId } = stored

@@ -155,7 +155,7 @@ async function moveLeader(
     if (!(error instanceof KontikiError)) throw error
     if (error.code === 'REFUSED') throw etcdError(Status.FAILED_PRECONDITION, error.message)
     if (error.code !== 'TIMEOUT') throw error
-    // Use etcd's code and first words. After UNAVAILABLE, etcd's client would try again.
+    // Use etcd's status code and wording. With UNAVAILABLE, etcd's client would retry.
     const text = `request timed out, leader transfer took too long: ${error.message}`
     throw etcdError(Status.UNKNOWN, text)
   } finally {

@@ -50,14 +50,14 @@ export function watchMethods(
 /** Maximum number of watches in all streams of a server. */
 const defaultWatchesMax = 250_000
 
-/** A watch counts once more towards the limit for each block of this many bytes in its keys. */
+/** A watch with long keys counts as one more watch for every this many bytes of its keys. */
 const keyBytesPerSlot = 1024
 
 /** The limits that all streams of a server share. */
 interface WatchLimits {
   /** How many more watches the server accepts. */
   free: number
-  /** The one stream that may send large messages now. After a failover, many streams need them. */
+  /** The only stream that may send large messages now. After a failover, many streams want to. */
   largeSender: WatchStream | null
   /** The work that all streams have done in this turn of the event loop, counted in changes. */
   turnWork: number
@@ -67,13 +67,13 @@ interface WatchLimits {
 /** The id in responses that belong to no watch. */
 const noWatchId = -1
 
-/** How many compacted watches a stream remembers. Some clients never cancel them. */
+/** Maximum number of watches ended by compaction that a stream tracks. Some are never canceled. */
 const compactedIdsMax = 1024
 
 /** How many messages a stream sends in one turn of the event loop. */
 const messagesPerTurn = 100
 
-/** The fixed cost of a message, counted in changes. `turnWorkMax` limits the work of one turn. */
+/** The overhead of sending one message, in changes, which counts towards `turnWorkMax`. */
 const messageWork = 4
 const turnWorkMax = 2 * defaultStepWork
 
@@ -81,14 +81,14 @@ const turnWorkMax = 2 * defaultStepWork
 const fragmentBytesMax = 1.5 * 1024 * 1024
 
 /**
- * The approximate size limit of a message with past revisions. `large` needs fragments, because
- * many clients refuse a message above 4 MiB.
+ * The approximate size limit of a message with past revisions. `large` is only for watches that
+ * allow fragments, because many clients refuse a message above 4 MiB.
  */
 const historyBytes = { small: 256 * 1024, large: 8 * fragmentBytesMax }
 
 /**
  * A stream with more than `watches` watches batches new revisions into messages of about `bytes`,
- * because its client spends more time on messages than on events. etcd batches once it is behind.
+ * because clients pay more per message than per event. etcd also batches, once a watch is behind.
  */
 const batching = { watches: 16, bytes: 16 * 1024 }
 
@@ -98,7 +98,7 @@ const batching = { watches: 16, bytes: 16 * 1024 }
  */
 const batchDelayMs = 15
 
-/** Go's names of status codes. Go clients compare a cancel reason with their own error text. */
+/** Go's names of gRPC status codes, for cancel reasons, which Go clients compare as text. */
 const statusNames: Readonly<Partial<Record<Status, string>>> = {
   [Status.INVALID_ARGUMENT]: 'InvalidArgument',
   [Status.PERMISSION_DENIED]: 'PermissionDenied',
@@ -125,7 +125,7 @@ class WatchStream {
   readonly #progressMs: number
   readonly #limits: WatchLimits
   readonly #watches = new Map<number, OpenWatch>()
-  /** The latest watches that a compaction has ended. As in etcd, they remain until canceled. */
+  /** The ids of watches recently ended by a compaction. As in etcd, they exist until canceled. */
   readonly #compactedIds = new Set<number>()
   /** The watches that may have messages, in the order in which they are served. */
   readonly #readyWatches = new Set<OpenWatch>()
@@ -134,7 +134,7 @@ class WatchStream {
   #batchTimer: NodeJS.Timeout | undefined
   /** The number of unanswered progress requests. While there are any, events are not delayed. */
   #progressRequests = 0
-  /** The watch whose changes were taken, and are not sent yet. */
+  /** The watch whose next message has been read from the store, but not yet written. */
   #sendingWatch: OpenWatch | null = null
   /** Resolves when the last request for progress is answered. */
   #progressAnswered: Promise<void> | undefined
@@ -165,7 +165,7 @@ class WatchStream {
       this.#receive(request, (typeof next === 'number' ? next : await next) - 1)
       await this.#call.drained()
     }
-    // Java's client ends its requests to close a stream, and never cancels the call.
+    // The Java client closes a stream by ending its requests, and never cancels the call.
     if (this.#watches.size === 0) return this.#progressAnswered
     // Keep the call open: its watches continue after the client's last request.
     const { signal } = this.#call
@@ -279,7 +279,7 @@ class WatchStream {
     one.prefetched = null
   }
 
-  /** Queues a watch for sending. It runs while a command is applied, so it sends nothing. */
+  /** Marks a watch as ready. It is called while a command is applied, so sending is deferred. */
   #wake(one: OpenWatch): void {
     if (this.#delayedWatches.size > batching.watches && this.#delayedWatches.has(one)) return
     this.#readyWatches.add(one)
@@ -307,7 +307,7 @@ class WatchStream {
       const reported = message.kind === 'searching' || this.#sendWatchMessage(one, message)
       const canSend = typeof reported === 'boolean' ? reported : await reported
       sent += 1
-      // Reading history is long work, of which all streams and requests share one step per turn.
+      // Reading history is slow, so queue behind other long work, which runs one step per turn.
       if (isHistory || message.kind === 'searching') await this.#member.store.inTurns(pause())
       else if (sent % messagesPerTurn === 0) await nextTurn()
       // `drained` rejects if the call has ended.
