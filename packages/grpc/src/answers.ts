@@ -58,7 +58,7 @@ export class AnswerQueue {
   }
 
   add(answer: Answer): void {
-    // A short Buffer can be a part of Node's pool, and would keep the whole pool in memory.
+    // Copy a short Buffer: it may be a slice of Node's pool, and would keep that pool in memory.
     const mayBePooled = Buffer.isBuffer(answer) && answer.length < Buffer.poolSize / 2
     this.#answers.push(mayBePooled ? new Uint8Array(answer) : answer)
     this.#adjustByteCounts(answer, 1)

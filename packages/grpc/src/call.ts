@@ -30,9 +30,9 @@ export interface Call {
   readonly signal: AbortSignal
   /** Returns the first header with this name. */
   header(name: string): string | undefined
-  /** Adds metadata before the first answer. */
+  /** Adds a response header. Call it before the first response message. */
   addHeader(name: string, value: string): void
-  /** Adds metadata after the last answer. */
+  /** Adds a trailer, which is sent after the last response message. */
   addTrailer(name: string, value: string): void
 }
 
@@ -43,7 +43,7 @@ export interface ServerStreamingCall extends Call {
    * fast enough: then wait for {@link drained}. Does nothing if the call has ended.
    */
   write(message: Answer): boolean
-  /** Resolves when most answers have been sent. Rejects if the call ends before. */
+  /** Resolves when the send queue has room again. Rejects if the call ends first. */
   drained(): Promise<void>
 }
 
@@ -57,9 +57,9 @@ export interface BidirectionalCall extends ServerStreamingCall, AsyncIterable<Ui
 }
 
 /**
- * The handler of a method. Its property names the kind. Requests can be views of larger buffers:
- * copy what you keep for long. A {@link GrpcError} sets the status of the call; for other errors it
- * is UNKNOWN.
+ * The handler of a method, under a key that names its kind. A request can be a view of a larger
+ * buffer, so copy it before keeping it for long. Throw a {@link GrpcError} to set the status of the
+ * call; any other error gives UNKNOWN.
  */
 export type Method =
   | { readonly unary: (request: Uint8Array, call: Call) => Answer | Promise<Answer> }
@@ -225,8 +225,8 @@ export class ServerCall implements BidirectionalCall {
   }
 
   /**
-   * Receives the payload of a DATA frame, or the end of the request without one. `frameBytes`
-   * includes the padding, which counts against the window too.
+   * Receives the payload of a DATA frame, which is empty if the request ends without one.
+   * `frameBytes` includes the padding, which also counts against the flow-control window.
    */
   receive(bytes: Buffer, start: number, end: number, frameBytes: number, isLast: boolean): void {
     if (this.#clientIsDone) {
@@ -427,7 +427,7 @@ export class ServerCall implements BidirectionalCall {
       .catch((error: unknown) => this.#connection.crash(error))
   }
 
-  /** Runs the handler, with the only request if the method has one. */
+  /** Runs the handler. `request` is null for a bidirectional method, which reads its requests. */
   #run(request: Uint8Array | null): void {
     const method = this.#method as Method
     let result: unknown
@@ -567,7 +567,7 @@ export class ServerCall implements BidirectionalCall {
     if (!this.isOpen || (request === null && !this.#clientIsDone)) return
     this.#reader = null
     if (request !== null) reader.resolve(request)
-    // Wait a turn: Node's clients end the stream just before they cancel the call.
+    // Delay the end of the stream by a turn: Node's clients end it just before they cancel.
     else setImmediate(() => this.read().then(reader.resolve, reader.reject))
   }
 

@@ -32,23 +32,23 @@ export interface Limits {
   /** The size of a call's headers, counting 32 bytes of overhead for each header (16 KiB). */
   readonly headerBytesMax: number
   /**
-   * The memory for buffered requests and responses of all connections (256 MiB). Above it, the
-   * server closes the connection that uses most, or only a call that uses over half of that.
+   * The memory limit for all buffered requests and responses (256 MiB). Above it, the server closes
+   * the connection that buffers most, or ends only one of its calls if that call holds over half.
    */
   readonly waitingBytesMax: number
-  /** Connections at the same time (10,000). */
+  /** The maximum number of open connections (10,000). */
   readonly connectionsMax: number
   /**
-   * Frames in a second that do not belong to successful calls, such as pings and settings (10,000).
-   * A cancelled call counts as five.
+   * The maximum frames per second and connection that serve no successful call, such as pings and
+   * settings (10,000). A cancelled call counts as five frames.
    */
   readonly idleFramesMax: number
   /**
-   * Closes a connection whose client reads nothing for this time while answers wait (60 s). Also
-   * ends a call whose window stays closed for this long while more than 16 MiB wait.
+   * How long a client may read nothing while responses wait, before its connection closes (60 s). A
+   * call also ends if its flow-control window stays closed this long with over 16 MiB queued.
    */
   readonly stalledMs: number
-  /** Sends a ping if a connection was silent for this time, and closes it 20 s later (120 s). */
+  /** Idle time before the server pings (120 s). It disconnects if the next 20 s are silent too. */
   readonly silentMs: number
 }
 
@@ -77,9 +77,9 @@ const socketBytesMax = 256 * 1024
 const cancelledCallFrames = 5
 /** Each DATA frame of a response allows the client this many control frames, such as pings. */
 const framesPerAnswer = 4
-/** A smaller DATA frame earns no control frames, because the client's small window caused it. */
+/** Smaller DATA frames (except the last) allow no extra pings, since a tiny window causes many. */
 const usefulDataBytesMin = 1024
-/** The limit on concurrent plain HTTP requests, and the cost of each toward `idleFramesMax`. */
+/** The limit on concurrent plain HTTP requests per connection. */
 const pagesMax = 4
 const idleFramesPerPage = 50
 const pingTimeoutMs = 20_000
@@ -262,7 +262,7 @@ export class Connection implements FrameReceiver {
     return true
   }
 
-  /** Ends the reservation of a call, so that others can continue. */
+  /** Releases the memory reserved for a call's large request, so that waiting uploads continue. */
   release(call: ServerCall): void {
     if (call.reservedBytes === 0) return
     this.#reservedBytes -= call.reservedBytes
@@ -279,7 +279,7 @@ export class Connection implements FrameReceiver {
     this.service.hold(bytes)
   }
 
-  /** Frees memory: ends a call that uses over half of this connection's, or else the connection. */
+  /** Frees memory: ends a call that holds over half of `heldBytes`, or else the connection. */
   evict(): void {
     const calls = [...this.calls.values()]
     const largest = calls.find((call) => 2 * call.heldBytes > this.heldBytes)
@@ -329,7 +329,7 @@ export class Connection implements FrameReceiver {
     setTimeout(() => this.#socket.destroy(), closeGraceMs).unref()
   }
 
-  /** Reports an error of this package, and closes the connection. */
+  /** Reports an internal server error, and closes the connection. */
   crash(error: unknown): void {
     this.service.report(error, null)
     this.#fail(ErrorCode.internalError, 'internal error')
@@ -536,7 +536,7 @@ export class Connection implements FrameReceiver {
     const more = window - this.initialSendWindow
     if (more === 0) return
     this.initialSendWindow = window
-    // Charge more for this frame, because it updates the window of every call.
+    // Count this frame extra toward `idleFramesMax`, because it updates the window of every call.
     this.#countIdleFrames(this.calls.size >>> 4)
     for (const call of this.calls.values()) {
       call.sendWindow += more
@@ -655,7 +655,7 @@ function isValidSetting(id: number, value: number): boolean {
   return id !== Setting.maxFrameSize || (value >= payloadBytesMax && value < 2 ** 24)
 }
 
-/** Priorities are ignored, but they must belong to a stream and depend on another one. */
+/** Validates a priority, which is otherwise ignored: a stream must not depend on itself. */
 function checkPriority(id: number, bytes: Buffer, at: number): void {
   const other = bytes.readUInt32BE(at) & windowMax
   if (id === 0 || other === id) throw protocolError(`an invalid priority for the id ${id}`)

@@ -4,8 +4,8 @@ import { GrpcError, Status } from './status.ts'
 import { inTurns } from './turns.ts'
 
 /**
- * Resolves with the decompressed request, or rejects with the status for the client. A few small
- * requests can take long, so they wait for their turn. The thread pool stays free for the disk.
+ * Resolves with the decompressed request, or rejects with a `GrpcError`. Even a small request can
+ * take long, so the work is spread over event loop turns. It leaves the thread pool to disk I/O.
  */
 export function decompressed(
   request: Uint8Array,

@@ -200,7 +200,7 @@ export class HeaderDecoder {
     }
   }
 
-  /** Reads an integer that begins in the bits of `mask`. It may read past the end of the block. */
+  /** Reads an HPACK integer whose prefix bits are `mask`. It may read past the end of the block. */
   #integer(mask: number): number {
     let value = (this.#bytes[this.#offset++] as number) & mask
     if (value < mask) return value
@@ -252,7 +252,7 @@ const hasSymbol = 1 << 16
 const isEndOfText = 1 << 17
 /** The Huffman decoding table: the next node and any symbol, for each node and four input bits. */
 const huffmanSteps = new Int32Array(256 * 16)
-/** The nodes where a text may end: after up to 7 bits of padding, which are ones. */
+/** Flags the Huffman tree nodes at which a string may end: after up to 7 one-bits of padding. */
 const isValidEndNode = new Uint8Array(256)
 
 /** Builds the Huffman tree. Each node has two children: a node's index, or `~symbol` for a leaf. */
@@ -360,14 +360,14 @@ export class HeaderEncoder {
   #usesTable = true
   #mustEmptyTable = false
 
-  /** Stops using the table if the client wants a smaller one than usual. */
+  /** Stops using the dynamic table if the client limits it to less than the default size. */
   limitTable(bytesMax: number): void {
     if (bytesMax >= tableBytesMax || !this.#usesTable) return
     this.#usesTable = false
     this.#mustEmptyTable = true
   }
 
-  /** Returns the headers of an answer. */
+  /** Returns the encoded header block that begins a response. */
   opening(): Buffer {
     if (!this.#usesTable) return this.#withoutTable(plainOpening)
     if (this.#fieldsAdded === 2) return openingAtSecond

@@ -1,4 +1,4 @@
-/** One connection with HTTP/1.1, which Node's server reads and writes. */
+/** Limits and graceful shutdown for one HTTP/1.1 connection. Node's server does its I/O. */
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { type Limits, tickMs } from './connection.ts'
@@ -33,7 +33,7 @@ export class HttpConnection {
       this.#lastResponse = null
       if (this.#isDraining) this.#socket.destroySoon()
     })
-    // Node still reports the other requests that it has read from a destroyed socket.
+    // After a socket is destroyed, Node still emits the requests that it has already parsed.
     return !this.#socket.destroyed
   }
 

@@ -11,7 +11,7 @@ export function messageLength(bytes: Buffer, at: number): number {
 const noBytes = Buffer.alloc(0)
 
 export class MessageReader {
-  /** Bytes are only added at the end, so that messages can be views of this buffer. */
+  /** The received bytes. They are never overwritten, so messages can be views of this buffer. */
   #bytes: Buffer = noBytes
   #start = 0
   #end = 0
@@ -48,8 +48,8 @@ export class MessageReader {
   }
 
   /**
-   * Moves the unread bytes to a larger buffer. It has at most twice the received size, and ends
-   * with an incomplete first message, so a length prefix alone cannot allocate much memory.
+   * Moves the unread bytes to a larger buffer: at most twice the received size, and no larger than
+   * an incomplete first message. So a length prefix alone cannot allocate much memory.
    */
   #grow(neededBytes: number): void {
     const first = this.firstBytes

@@ -31,7 +31,7 @@ export interface GrpcServerOptions {
    * and returns another object when the keys or certificates have changed.
    */
   readonly tls?: TlsOptions | (() => TlsOptions)
-  /** With `tls`: is called after each handshake. If it returns false, the connection is closed. */
+  /** Called after each TLS handshake. If it returns false, the connection is closed. */
   readonly admits?: (socket: TLSSocket) => boolean
   /** With `tls`: receives each failed handshake, such as one with an untrusted certificate. */
   readonly onTlsError?: (error: Error, socket: TLSSocket) => void
@@ -52,7 +52,7 @@ export interface GrpcServerOptions {
   readonly onError?: (error: unknown, path: string | null) => void
 }
 
-/** Decides which connections stay open. It can destroy their sockets at any time. */
+/** The caller's own connection limiter. It may destroy any of the sockets at any time. */
 export interface ConnectionPlaces {
   /** Receives each new socket, before the handshake of TLS. */
   add(socket: Socket): void
@@ -204,7 +204,7 @@ class NodeGrpcServer implements GrpcServer, Service {
     this.#heldBytes += bytes
     if (this.#heldBytes <= this.limits.waitingBytesMax || this.#isReleasingMemory) return
     this.#isReleasingMemory = true
-    // Free memory before the next connection is read, because that could allocate as much again.
+    // Free memory before the next socket is read, since each read could buffer much more.
     process.nextTick(() => {
       this.#isReleasingMemory = false
       this.#releaseMemory()

@@ -6,7 +6,7 @@
 /** Does a little work, such as sending a frame. Returns whether it has more. Does not throw. */
 export type Step = () => boolean
 
-/** The time that all connections of the process have in one turn of the event loop. */
+/** The time budget per turn of the event loop, shared by all connections of the process. */
 const turnMs = 3
 
 const steps = new Set<Step>()

@@ -28,8 +28,8 @@ export function adapterSettings<Settings extends AdapterSettings>(
 const realParameter = /\(\+CAST\((\?\d*) AS REAL\)\)/g
 
 /**
- * Casts the number parameters of a statement to REAL: all, or those that `asReal` selects.
- * Otherwise integers are bound as INTEGER. The plus removes the CAST's affinity, as in a parameter.
+ * Wraps number parameters in `+CAST(? AS REAL)`: all, or those that `asReal` selects. Other
+ * integers are bound as INTEGER. The `+` removes the CAST's affinity, as a plain `?` has none.
  */
 export function bind(
   sql: string,

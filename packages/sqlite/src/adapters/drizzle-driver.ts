@@ -77,7 +77,7 @@ function withObjectRows<Orm extends Builder>(
       },
       { casing, logger } as DrizzleConfig,
     )
-  // A batch runs through the ORM's own proxy, which returns arrays, so convert those too.
+  // In a batch, rows arrive as arrays from the ORM's own proxy, so convert them to objects too.
   const mapFirst = ({ columns, rows: row }: DrizzleResult) =>
     row && rowObjects({ columns, rows: [row as SqlValue[]] })[0]
   orm.all = <Row>(query: RawQuery) =>

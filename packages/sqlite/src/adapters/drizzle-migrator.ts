@@ -44,15 +44,15 @@ export async function migrateDrizzle(
     await runNext(Infinity)
   } catch (error) {
     if (!isLostCascade(error)) throw error
-    // One migration turns foreign keys off, and another needs them. The record keeps only the
-    // latest time, so single transactions would skip a migration that is out of order.
+    // Retry with one transaction per migration, since only some want foreign keys off. Give up if
+    // the timestamps are out of order: a migration older than the last recorded would be skipped.
     const times = (await pending(db)).map((one) => one.folderMillis)
     if (times.some((time, i) => time <= (times[i - 1] ?? -1))) throw error
     for (const _ of times) await runNext(1)
   }
 }
 
-/** Migrations put COMMIT and BEGIN around `PRAGMA foreign_keys`, which works here without them. */
+/** Splits a migration, and drops COMMIT and BEGIN: `PRAGMA foreign_keys` works without them. */
 function statementsToRun(script: string): string[] {
   return statementsOf(script).filter((sql) => {
     const control = transactionControl(sql)

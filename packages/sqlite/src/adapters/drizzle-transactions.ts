@@ -21,9 +21,9 @@ export class DrizzleTransaction {
   /** Resolves when the nested transactions have ended. Savepoints cannot overlap. */
   #nestedEnded: Promise<unknown> = Promise.resolve()
   #savepointCount = 0
-  /** The outcome of a raw COMMIT statement, which Drizzle's own later commit reports too. */
+  /** The result of a raw COMMIT statement, kept so that Drizzle's later commit returns it too. */
   #commit: Promise<void> | null = null
-  /** A `PRAGMA foreign_keys` between a raw COMMIT and the next BEGIN. */
+  /** A `PRAGMA foreign_keys` received after a raw COMMIT, kept for the next BEGIN. */
   #pragma: string | null = null
 
   constructor(begin: () => Promise<TransactionHandle>, outermost?: DrizzleTransaction) {

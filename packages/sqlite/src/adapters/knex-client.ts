@@ -21,7 +21,7 @@ import {
 
 /** The part of Knex's configuration that connects it to a database. */
 export interface KnexConfig {
-  /** A subclass of Knex's `Client`. Its type fits the `client` of each version of Knex. */
+  /** A subclass of Knex's `Client`, typed `never` so that every version of Knex accepts it. */
   readonly client: never
   readonly connection: { readonly filename: string }
   readonly useNullAsDefault: true
@@ -105,7 +105,7 @@ export function knexConfig(
     }
 
     _query(connection: Connection, query: KnexQuery): Promise<KnexQuery> {
-      // The migrator has a copy of the client, and removes these two hooks for its own statements.
+      // Detect the migrator's own statements: it runs them on a client copy without these hooks.
       const { wrapIdentifier, postProcessResponse } = this.config
       const hasNoHooks = wrapIdentifier === null && postProcessResponse === null
       const isOfMigrator = hasNoHooks && !(#isOriginal in this)
@@ -129,7 +129,7 @@ async function runQuery(
 ): Promise<KnexQuery> {
   // Knex binds undefined for a column that one of several inserted rows lacks.
   const params = query.bindings?.map((one) => (one instanceof Date ? +one : (one ?? null)))
-  // Leave the statements on the migrator's lock unchanged: `execute` matches their text.
+  // Add no casts to the migrator's lock statements, which `execute` recognizes by their text.
   const asReal = nativeValues && !/_lock` (set |\()`is_locked`/.test(query.sql)
   const table = await connection.execute(...bind(query.sql, params, asReal), query.method, settings)
   const hasCounts = nativeValues && query.method === 'raw' && table.columns.length === 0
@@ -213,7 +213,7 @@ class Connection extends HookConnection {
     method?: string,
     limits?: OperationSettings,
   ): Promise<Table> {
-    // A raw BEGIN is refused, because its connection would return to the pool.
+    // Only Knex's own transactions may BEGIN: a raw query's connection returns to the pool.
     const isKnexs = this.__knexTxId !== undefined || this.#state !== 'idle'
     const control = isKnexs ? transactionControl(given) : null
     if (control !== null) return this.control(control, method === 'raw')
@@ -233,7 +233,7 @@ class Connection extends HookConnection {
     const transaction = await this.#state
     // In a transaction, Knex leaves foreign keys on, and dropping the old table would cascade.
     if (rebuildsTable.test(sql) && (await transaction.table('PRAGMA foreign_keys')).rows[0]?.[0]) {
-      // Turn them off, but record that cascades are expected: a statement that needs one fails.
+      // Turn foreign keys off. The ON only makes a later statement fail if it needs a cascade.
       for (const pragma of [foreignKeysOff, foreignKeysOn]) await transaction.exec(pragma)
     }
     return transaction.table(sql, params)
@@ -260,7 +260,7 @@ class Connection extends HookConnection {
     const state = this.#state
     this.#state = 'idle'
     if (typeof state !== 'string') {
-      // The first statement has already reported a failure to begin.
+      // A rollback ignores a failed BEGIN, which the first statement has already reported.
       const transaction = await (how === 'commit' ? state : state.catch(() => null))
       await transaction?.[how]()
     }

@@ -15,7 +15,7 @@ const tuningPragmas = new RegExp(
 )
 
 export class HookConnection {
-  /** The ORM's shared session while the hook runs; then a new session for each acquisition. */
+  /** The ORM's shared session during `afterCreate`; later a new one at each pool checkout. */
   session: Session
   #statements: Promise<unknown> = Promise.resolve()
 
@@ -35,7 +35,7 @@ export class HookConnection {
     for (const sql of statementsOf(script).filter((one) => !tuningPragmas.test(one))) {
       const keys = parseForeignKeys(sql)
       const run = () => session.table(sql, rest.flat() as Params)
-      // The hook runs again when the pool grows, which must not undo a later pragma.
+      // Set only the initial value: the hook reruns as the pool grows, perhaps after other pragmas.
       if (keys !== null) session.foreignKeys ??= keys === 'on'
       else this.#statements = this.#statements.then(run)
     }

@@ -1,8 +1,8 @@
 /**
- * Kysely's builders copy the counters of each write into a result of their own. In a transaction,
- * that would make the counters conditions of the commit. But for a query with an OUTPUT clause,
- * which SQLite lacks, a builder returns the driver's rows as they are. So the dialect reports such
- * a clause when the builder asks, and supplies the builder's usual result as the only row.
+ * Makes Kysely read `changes` and `lastInsertRowid` lazily, since reading them can cause a commit
+ * conflict. Kysely's builders read both after each write, unless the query has an OUTPUT clause
+ * (which SQLite lacks): then they return the driver's rows unchanged. So the dialect claims that
+ * clause, and returns the builder's usual result, with getters, as the only row.
  */
 import { withGetters } from '../client/recorded-statement.ts'
 import type { Table } from '../engine/values.ts'
@@ -50,7 +50,7 @@ export function deferredResult(table: Table, kysely: object, node?: KyselyNode):
   const rows = rowObjects(table)
   const [className = '', ...counters] = builderResults[node?.kind ?? ''] ?? []
   const BuilderResult = Reflect.get(kysely, className)
-  // A plugin that has read the result may have passed other rows to the builder.
+  // Once a plugin has read the result, claim no OUTPUT clause: it may have replaced the rows.
   let wasRead = false
   const read = (name: string): unknown => {
     wasRead = true

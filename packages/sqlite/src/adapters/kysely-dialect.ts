@@ -92,7 +92,7 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
       Object.defineProperties(new kysely.SqliteAdapter(), {
         // Otherwise Kysely 0.29 would run one query at a time.
         supportsMultipleConnections: { value: true },
-        // See kysely-counters.ts.
+        // Claim OUTPUT support, so that row counts can be read lazily (see kysely-counters.ts).
         supportsOutput: { value: true },
         acquireMigrationLock: onLock('lock'),
         releaseMigrationLock: onLock('unlock'),
@@ -114,8 +114,8 @@ export function kyselyDialect<Adapter, Introspector, Compiler, Kysely>(
 }
 
 /**
- * The Migrator's lock is a transaction, so a killed instance leaves neither a lock nor half of a
- * migration. A transaction that a migration opens itself becomes a savepoint.
+ * A Kysely connection. The Migrator's lock is a transaction, so a killed instance leaves neither a
+ * lock nor half of a migration. A transaction that a migration opens itself becomes a savepoint.
  */
 class Connection implements KyselyConnection {
   readonly #kysely: object
@@ -189,7 +189,7 @@ class Connection implements KyselyConnection {
       this.#migrationRecord = new MigrationRecord(this.#transaction)
     } catch (error) {
       if (!(error instanceof SqlError) || error.code !== 'NOT_ACTIVE') throw error
-      // Some members run an older release. An instance without new migrations must still start.
+      // Some members run an older release. Defer the error: only a new migration must fail.
       this.#notActiveError = error
     }
   }
@@ -215,7 +215,7 @@ class Connection implements KyselyConnection {
   }
 
   async #table(sql: string, params?: Params, limits?: OperationSettings): Promise<Table> {
-    // Wait a turn, so that Kysely's pending release makes a late statement fail.
+    // Let Kysely's pending `release` run first, so a statement after the transaction's end fails.
     if (this.#transaction === null && this.#endedTransaction !== null) await nextTurn()
     return this.#transaction?.table(sql, params) ?? this.#session.table(sql, params, limits)
   }

@@ -8,7 +8,7 @@ import { refusal } from '../engine/errors.ts'
 import type { Params, Table } from '../engine/values.ts'
 import type { KyselyNode } from './kysely-counters.ts'
 
-/** Matches what the Migrator runs before its lock: it lists all tables, and creates its own two. */
+/** The Migrator's statements before it locks: it lists all tables, and creates its own two. */
 const setupStatementPatterns = [
   /"sqlite_master" where "type" in \(\?, \?\) and "name" not like \? order by /i,
   /^create table .* primary key, "timestamp" varchar\(255\) not null\)$/i,
@@ -49,7 +49,7 @@ export class MigrationRecord {
     return result
   }
 
-  /** Undoes the statements after the last recorded migration. Throws if that loses a record. */
+  /** Rolls back to the last recorded migration. Throws if that changes the migrations table. */
   async undoUnrecorded(): Promise<void> {
     if (this.#query === undefined || !this.#hasUnrecorded) return
     const { sql, params } = this.#query

@@ -141,7 +141,7 @@ function queryable(
  * P2002. Any other error stays as it is, because the program needs its `outcome`.
  */
 function throwForPrisma(error: unknown): never {
-  // Put the outcome into `meta`: Prisma keeps only that, the code and the message.
+  // Put the outcome into `meta`, because Prisma keeps only an error's `meta`, code and message.
   if (error instanceof KontikiError) Object.assign(error, { meta: { outcome: error.outcome } })
   if (!(error instanceof SqlError) || error.outcome !== 'notApplied') throw error
   const cause = {

@@ -55,7 +55,7 @@ export class Session {
     return acquired
   }
 
-  /** Ends a pooled session. If it only set `PRAGMA foreign_keys`, that applies to the whole ORM. */
+  /** Ends a pooled session. If its only call set `PRAGMA foreign_keys`, the ORM keeps the value. */
   release(acquired: Session): void {
     if (acquired.#callCount === 1 && acquired.#hasSetForeignKeys)
       this.foreignKeys = acquired.foreignKeys
@@ -96,7 +96,7 @@ export class Session {
     return this.#db.tables(batch)
   }
 
-  /** Runs with foreign keys off, as the program has set, so that DROP and DELETE do not cascade. */
+  /** Runs `work` in a transaction with foreign keys off, so that DROP and DELETE do not cascade. */
   #withoutForeignKeys<Result>(
     work: (tx: InteractiveTransaction) => Promise<Result>,
     settings?: OperationSettings,

@@ -60,7 +60,7 @@ const noSettings: QuerySettings = {}
 const noTimeout = { timeoutMs: Number.POSITIVE_INFINITY }
 const importPartBytes = 512 * 1024
 
-/** How often the callback of a transaction runs before a conflict is reported. */
+/** The maximum number of times that a transaction's callback runs before a conflict is thrown. */
 const attemptsMax = 10
 
 /** Error codes that may be specific to one server, so that a failed migration is tried again. */
@@ -147,8 +147,8 @@ export class Database extends Statements {
   }
 
   /**
-   * Begins a serializable transaction, which the caller ends with `commit` or `rollback`. Nothing
-   * repeats it: after a conflict, its calls reject with the code `CONFLICT`.
+   * Begins a serializable transaction, which the caller ends with `commit` or `rollback`. It is not
+   * retried: after a conflict, its calls reject with the code `CONFLICT`.
    */
   async begin(given: TransactionSettings = {}): Promise<OpenTransaction> {
     const settings = knownOptions('a transaction', given, transactionOptions)
@@ -182,7 +182,7 @@ export class Database extends Statements {
     }
   }
 
-  /** Resolves when the cluster answers and the migrations have run. By default, without a limit. */
+  /** Resolves when the cluster answers and the migrations have run. Has no default timeout. */
   async ready(given: OperationSettings = {}): Promise<void> {
     const route = this.#route
     const deadline = Deadline.start(knownOptions('ready', given, operationOptions), route.runtime)
@@ -206,8 +206,8 @@ export class Database extends Statements {
   }
 
   /**
-   * On a member, writes a plain SQLite file with every write that was completed before. Writes go
-   * on. The timeout applies only to the wait for those writes.
+   * On a member, writes a plain SQLite file that includes all writes completed before this call.
+   * New writes are not blocked. The timeout covers only the wait for the local copy to catch up.
    */
   async backup(path: string, given: OperationSettings = {}): Promise<void> {
     const settings = knownOptions('backup', given, operationOptions)
@@ -237,7 +237,7 @@ export class Database extends Statements {
       throw new SqlError('REFUSED', `${log} has changes: open and close the file with SQLite first`)
     }
     checkSchema(new Map(), schemaOfFile(path))
-    // If the file already has the migrations' tables, run them now: the file inherits their record.
+    // If the file has tables of the migrations, migrate first, so the import marks them as applied.
     if (!this.#isMigrated && migrationsCollideWith(path, this.#migrations, this.#route.runtime)) {
       await this.#awaitMigrations(settings)
     }
@@ -320,7 +320,7 @@ export class Database extends Statements {
     return run.length
   }
 
-  /** Runs the migrations. While other members lack the database, only tries them in memory. */
+  /** Runs the migrations, or only tests them in memory while the database is not active yet. */
   async #runOrTryMigrations(deadline: Deadline): Promise<void> {
     while (!this.#isMigrated) {
       const timeoutMs = Math.min(activationMs, Math.ceil(deadline.settings.timeoutMs / 2))

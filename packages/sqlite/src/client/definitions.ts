@@ -93,7 +93,7 @@ function alterTable(schema: Schema, change: Definition): void {
     return part.some((one, i) => part[i - 1]?.text === 'constraint' && one.name === rest[1]?.name)
   }
   if (action === 'add') schema.set(key, [...parts, { ...change, tokens: rest }])
-  // A renamed column keeps its old name too, because the triggers here still have that name.
+  // Keep a renamed column's old name too, because this model does not rename it in triggers.
   if (action === 'rename') schema.set(key, [...parts, { ...change, tokens: rest.slice(2) }])
   if (action === 'drop')
     schema.set(

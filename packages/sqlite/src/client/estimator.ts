@@ -87,7 +87,7 @@ export class Estimator {
     const estimates = new Map(
       distinct.map((sql, i) => [sql, answer === true ? Infinity : Number(answer[i] ?? 0)]),
     )
-    // `true` means that some statement is unbounded, but not which: cache it only for a single one.
+    // `true` does not say which statement is unbounded, so cache it only if there is just one.
     if (!changesSchema && (answer !== true || statements.length === 1)) {
       for (const [sql, ms] of estimates) this.#estimates.set(sql, ms)
     }

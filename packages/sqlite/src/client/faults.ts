@@ -9,7 +9,7 @@ export interface Fault {
   readonly definition: Definition
   readonly what: string
   readonly reason: string
-  /** Describes the uses that fail, for a warning. Absent if every use fails, which is an error. */
+  /** Which uses fail, for the warning's text. If absent, all uses fail, which is an error. */
   readonly failsIn?: string | undefined
 }
 
@@ -36,7 +36,7 @@ export function findFaults(schema: Schema): Fault[] {
   ]
 }
 
-/** Returns one definition's faults. `computed` lists stored calls, such as `date users`. */
+/** Returns a definition's faults. `computed` has `function table` for each of `storedCalls`. */
 function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<string>): Fault[] {
   const { type, table, tokens } = definition
   const faults: Fault[] = []
@@ -60,7 +60,7 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
   const evaluated = type === 'trigger' ? tokens : clausesOf(tokens, /^default$/)
   const uses = type === 'trigger' ? undefined : 'inserts that use the default'
   const tables = type === 'trigger' ? [table, ...tablesIn(tokens)] : [table]
-  // An insert computes all expressions of its table, and other writes only some of them.
+  // Only an insert is certain to evaluate all indexes, CHECKs and generated columns of its table.
   const isOnInsert = /^((before|after) )?insert /.test(textOf(tokens.slice(0, 3)))
   const refusedIn = (used: readonly Token[]): RefusedExpression[] => [
     ...refusedInWrites(used),
@@ -122,14 +122,14 @@ function quotedStrings({ type, tokens: all }: Definition, schema: Schema): Token
   const values: Token[] = []
   for (const [i, token] of tokens.entries()) {
     const [before = '', after = ''] = [tokens[i - 1]?.text, tokens[i + 1]?.text]
-    // Accept the columns that the trigger inserts, since a later statement can add them.
+    // Treat the columns in an INSERT's list as existing, since a later statement can add them.
     const columns =
       before === 'into' && after === '(' ? parenthesizedItems(tokens, i + 1).flat() : []
     for (const { name } of columns) names.add(name)
     if (after === '.' || after === '(' || /^(insert|update|delete)$/.test(token.text)) continue
     if (token.text[0] === '"' && tokenBeforeValuePattern.test(before) && after !== '=')
       values.push(token)
-    // Any other word can be an alias.
+    // Treat any other word as a valid name, since it may be an alias.
     else if (token.text[0] !== "'" || before === 'as') names.add(token.name)
   }
   return values.filter(({ name }) => !names.has(name))
@@ -137,7 +137,7 @@ function quotedStrings({ type, tokens: all }: Definition, schema: Schema): Token
 
 /** Returns the views that a trigger reads, directly or through other views. */
 function viewsOf({ table, tokens }: Definition, schema: Schema): Definition[] {
-  // An insert into a view does not evaluate the view.
+  // Skip the targets of INSERT INTO, because inserting into a view does not evaluate it.
   const read = tokens.filter(({ text }) => text !== 'into')
   const names = new Set(tablesIn(read).filter((name) => name !== table))
   const views: Definition[] = []
@@ -170,15 +170,15 @@ interface TimeCall {
   readonly usesNow: boolean
   /** In a view: the name of the column that contains the call, if any. */
   readonly alias: string | undefined
-  /** Describes the writes that evaluate the call, if that depends on their values. */
+  /** Set if the call is in a conditional branch: the warning's text for the writes that fail. */
   readonly branch: string | undefined
 }
 
-/** Returns the calls of date functions, with their literal time zone and use of 'now'. */
+/** Finds the calls of date functions, and notes whether each uses 'now' or a time zone. */
 function timeCalls(tokens: readonly Token[]): TimeCall[] {
   return tokens.flatMap(({ name }, i) => {
     if (!Object.hasOwn(timePositions, name) || tokens[i + 1]?.text !== '(') return []
-    // A table can have the name of a function.
+    // Skip a table or view that has the name of a date function.
     if (/^(into|on|view|with|recursive)$/.test(tokens[i - 1]?.text ?? '')) return []
     const positions = timePositions[name] ?? []
     const values = parenthesizedItems(tokens, i + 1).map((value) =>
@@ -218,7 +218,7 @@ function columnAt(tokens: readonly Token[], at: number): string | undefined {
   return tokens.at(end === -1 ? -1 : at + end - 1)?.name
 }
 
-/** Returns the calls in an index, a CHECK or a generated column. */
+/** Returns the date function calls in an index, a CHECK or a generated column. */
 function storedCalls({ type, tokens }: Definition): TimeCall[] {
   if (type === 'table') return timeCalls(clausesOf(tokens, /^(check|as)$/))
   return type === 'index'

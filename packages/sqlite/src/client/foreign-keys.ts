@@ -21,7 +21,7 @@ const dependentsQuery = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE typ
     WHERE child.type = 'table' AND key.on_delete NOT IN ('NO ACTION', 'RESTRICT')
   ORDER BY 1, 2, 3`
 
-/** Returns the tables in which statements, or the triggers that they fire, can need a cascade. */
+/** Returns the child tables into which the statements, or their triggers, could cascade. */
 export async function findChildren(statements: readonly string[], run: Run): Promise<string[]> {
   const rows = await allRows(dependentsQuery, run)
   const reached = new Set(statements.flatMap((sql) => tablesIn(tokensOf(sql))))

@@ -12,9 +12,9 @@ export type WriteResults = Map<string, Promise<unknown>[]>
 
 interface CallbackRun {
   readonly written: WriteResults
-  /** The writes of an earlier attempt that this attempt has not repeated; null without any. */
+  /** The results of earlier attempts' writes that this attempt has not repeated yet, if any. */
   readonly earlier: WriteResults | null
-  /** The attempt of the enclosing transaction's callback, if any. */
+  /** In a nested transaction: the run of the enclosing transaction's callback. */
   readonly outer: CallbackRun | undefined
   isOver: boolean
 }
@@ -27,7 +27,7 @@ export class OuterWrites {
   readonly #warningKey = randomUUID()
   #runningCallbacks = 0
 
-  /** Runs the callback of a transaction. All runs of one callback share `written`. */
+  /** Runs one attempt of a transaction's callback. All attempts record writes in `written`. */
   async watch<Result>(
     written: WriteResults,
     callback: () => Result | PromiseLike<Result>,

@@ -50,7 +50,7 @@ async function proposePieces(
   pieces: readonly Uint8Array[],
   deadline: Deadline,
 ): Promise<Uint8Array> {
-  // Give the last entry the whole timeout, because only its outcome can be unknown.
+  // Save the full timeout for the final `join` entry, the only one whose outcome can be unknown.
   const { settings } = deadline
   const discard = (): void => void calls.propose(encode(['join', id, 0])).catch(() => {})
   try {

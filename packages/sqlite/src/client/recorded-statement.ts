@@ -41,7 +41,7 @@ export class RecordedStatement {
     return this.#values[name]
   }
 
-  /** Adopts the counters of a replay. Returns false if the program has read different ones. */
+  /** Stores the counters of a replay. Returns false if one that the program read has changed. */
   correct([, changes, lastInsertRowid, digest = this.#digest]: Correction): boolean {
     const earlier = this.#values
     this.#values = { changes, lastInsertRowid }

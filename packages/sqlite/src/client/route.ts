@@ -85,13 +85,13 @@ export function isUnknownToServer(error: unknown): boolean {
   return error instanceof SqlError && error.message === malformedMessage
 }
 
-/** Sends a command whose only effect is to need `revision3`. Resolves with true if it is active. */
+/** Activates `revision3` with a no-op command that needs it. Resolves with whether it is active. */
 export async function activateRevision3(route: Route, limits: OperationSettings): Promise<boolean> {
   const sent = route.propose(encode(['join', '', 0]), limits)
   return !(await sent.then(decodeResponse).catch(isUnknownToServer))
 }
 
-/** Whether to retry a request in the shorter format of earlier releases, which accept no pieces. */
+/** Whether to retry in the format of earlier releases: the request was unknown or too large. */
 export function needsEarlierForm(error: KontikiError): boolean {
   return (
     isUnknownToServer(error) ||

@@ -45,7 +45,7 @@ function schemaOf(rows: PackedTable[1]): Schema {
   return schemaAfter(rows.flat().map(String), null)
 }
 
-/** Checks the schema that the migrations after the first `done` would leave. */
+/** Checks the schema that the pending migrations would leave. `done` counts the applied ones. */
 export async function checkMigrations(
   migrations: readonly string[],
   done: number,

@@ -30,7 +30,7 @@ export interface BatchStatement {
 
 export const noParams: Params = []
 
-/** Returns the clock that paces the calls of a database, for the adapters' own calls. */
+/** Returns a database's clock, so that the adapters can pace their own calls with it. */
 export let clockOf: (db: Statements) => CallClock
 
 /** The calls that run SQL, on a database or in one of its transactions. */
@@ -96,7 +96,7 @@ export abstract class Statements {
     return (await this.#batch(statements, settings)).map((table) => this.present(table, unpacked))
   }
 
-  /** @internal Returns a result that has the counters of a table. */
+  /** @internal Unpacks a result. A transaction overrides this to track reads of the counters. */
   protected present<Result extends object>(
     table: PackedTable,
     unpack: (table: PackedTable) => Result,

@@ -65,8 +65,8 @@ export interface TransactionSettings extends OperationSettings {
   readonly holdMs?: number | undefined
   /**
    * Makes other writes wait until the transaction ends, as they do for a migration. A write that
-   * cannot wait that long fails with `TIMEOUT`, and is not applied. A string names the transaction
-   * in that error. Default: false, so that a write goes ahead after half of its timeout.
+   * times out meanwhile fails with `TIMEOUT`, and is not applied. A string names the transaction in
+   * that error. Default: false, so other writes wait for at most half of their timeout.
    */
   readonly exclusive?: boolean | string | undefined
 }
@@ -117,12 +117,12 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   #hasWritten = false
   /** Whether the program expects foreign keys to be on, by its last `PRAGMA foreign_keys`. */
   #expectsForeignKeys = true
-  /** Whether `commit` was called. The program may read a later result during the commit. */
+  /** Whether `commit` was called. Counters of statements that finish later count as read. */
   #isCommitting = false
   #trialPlace: Place = 'server'
   /** Whether the open trial has run all recorded statements, as far as this client knows. */
   #isTrialCurrent = true
-  /** The last call in the queue, and the number of calls that have not ended. */
+  /** The promise of the last queued call, which the next call waits for. */
   #lastCall: Promise<unknown> = Promise.resolve()
   #pendingCalls = 0
   #idleSince: number
@@ -249,9 +249,9 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   /**
-   * Commits. The first attempts make every counter a condition, which needs no `revision3` (whose
-   * activation prevents a downgrade). After a conflict, a new trial finds the current counters.
-   * Only if other writes keep changing those does the entry leave out the unread counters.
+   * Commits. At first the entry requires all `changes` and rowids to match, which avoids activating
+   * `revision3` (that prevents a downgrade). After a conflict, a new trial refreshes these values.
+   * After a second conflict, the entry requires only the values that the program has read.
    */
   async #commit(): Promise<void> {
     for (let attempt = 1; ; attempt++) {
@@ -301,7 +301,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     await this.#runTrial(['SELECT 1', [], 'none'], deadline)
   }
 
-  /** Throws if the SQL needs `revision3` and that is not active. A trial alone does not notice. */
+  /** Activates `revision3` if the SQL needs it, or throws. Trials assume that it is active. */
   async #checkActive(sql: string, position: number | null): Promise<void> {
     if (!dependsOnRevision3(sql) || (await activateRevision3(this.#route, this.#settings))) return
     const what = isTemporaryDefinition(sql) ? 'temporary objects' : "Prisma's nativeValues"
@@ -339,16 +339,16 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       if (keys === 'off' && hasKeys) await this.#turnForeignKeysOff(settings)
       return [[], [], 0, 0]
     }
-    // Answer without recording it, or it would conflict with a later `PRAGMA foreign_keys = OFF`.
+    // Answer this pragma locally: if recorded, it would conflict once foreign keys are turned off.
     if (readsForeignKeys.test(sql)) return [['foreign_keys'], [[Number(hasKeys)]], 0, 0]
     if (hasKeys || !this.#expectsForeignKeys || !mayCascade.test(sql))
       return this.#record(copied, settings)
-    // Check for missed cascades now: the commit would miss orphans whose parent's rowid is reused.
+    // Check for missed cascades now: by the commit, a reused parent rowid could hide the orphans.
     const query = (check: string) => this.#record(copyCall(check, [], 'all'), settings)
     const children = await findChildren([sql, ...this.#temporaryDefinitions], query)
     const missed = (): Promise<number> =>
       countMissedActions(children, query).catch(
-        // The count fails if the orphans exceed one result, or a key fits no index of its parent.
+        // Assume Infinity if counting fails: too many orphans, or a parent key without an index.
         (error) => (this.#endReason === null ? Infinity : Promise.reject(error)),
       )
     const before = await missed()
@@ -385,7 +385,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   /**
    * Restarts the trial without foreign keys, since SQLite ignores the pragma inside a transaction.
-   * Throws if that undoes a cascade of an earlier statement, which the row counts of tables reveal.
+   * Compares row counts before and after, and throws if an earlier statement has lost a cascade.
    */
   async #turnForeignKeysOff(settings: OperationSettings): Promise<void> {
     const run = (sql: string) => this.#run(copyCall(sql, [], 'all'), settings)

@@ -10,7 +10,7 @@ import { leaseMs } from '../engine/write-lock-queue.ts'
 import { ask, isUnknownToServer, type OwnRequests, type Route, waitForIndex } from './route.ts'
 import { holdWrites, releaseWriteLock, WriteLock, type WriteLockSettings } from './write-lock.ts'
 
-/** How often `begin` tries while transactions are not active. A long wait could block a deploy. */
+/** Attempts of `begin` while transactions are not activated. A long wait could block a deploy. */
 const activationAttempts = 12
 const activationPauseMs = 250
 
@@ -23,7 +23,7 @@ export interface WaitingWrite {
 }
 
 export class WriteLockClient {
-  /** The last write sent without the write lock. If it must wait, it stays ahead of later ones. */
+  /** The last write sent without the lock. Later writes queue behind it, in case it is rejected. */
   lastAttempt: Promise<unknown> | null = null
   readonly #route: Route
   readonly #name: string
@@ -45,7 +45,7 @@ export class WriteLockClient {
     try {
       return this.hasWaitingWrites || this.#route.copy?.requests?.isHeld()
     } catch {
-      // A member whose file is being repaired still writes, as any client does.
+      // The local file is being repaired. Keep writing, like a client without a local copy.
       return undefined
     }
   }
@@ -139,7 +139,7 @@ class WaitingWrites {
   readonly #route: Route
   readonly #ticket: Ticket
   readonly #stop = new AbortController()
-  /** For each unfinished write, by its number: the function that ends its wait. */
+  /** The function that wakes each unfinished write, by the write's sequence number. */
   readonly #writes = new Map<number, (error?: unknown) => void>()
   /** The name of the exclusive transaction ahead, or ''; null until the leader has answered. */
   #exclusiveName: string | null = null
@@ -155,7 +155,7 @@ class WaitingWrites {
         { kind: 'take', ticket, isWrite: true, claim: '' },
         untilStopped,
         (name) => {
-          // Keep the last name: a new leader learns it only when the transaction renews its lock.
+          // Keep the previous name: a new leader reports none until the holder renews its lock.
           this.#exclusiveName = name || (this.#exclusiveName ?? '')
           this.#goAheadIfOverdue()
         },
@@ -205,7 +205,7 @@ class WaitingWrites {
     }
   }
 
-  /** Stops waiting once a write is overdue. All go together, so the transaction replays once. */
+  /** Lets all writes proceed once one is overdue, so the open transaction replays only once. */
   #goAheadIfOverdue(): void {
     if (this.#isOverdue && this.#exclusiveName === '') this.#endWait()
   }
@@ -214,12 +214,12 @@ class WaitingWrites {
     if (!this.isWaiting) return
     this.isWaiting = false
     this.#stop.abort()
-    // Wake the writes in call order. One that the hold flag rejected may have been added late.
+    // Sort into call order, since a write that the hold flag rejected may have joined late.
     for (const [, endWait] of [...this.#writes].sort(([a], [b]) => a - b)) endWait(error)
   }
 }
 
-/** Returns whether the hold flag was set after the write lock was granted at this index. */
+/** Returns whether the hold flag, set in advance, is valid for a lock granted at `grantIndex`. */
 type EarlyHold = (grantIndex: number) => boolean
 
 /** Sets the hold flag while the write lock is being requested, which saves two round trips. */
@@ -239,7 +239,7 @@ async function holdEarly(
     return (grantIndex) =>
       grantIndex < index && own.status().term === term && route.runtime.now() < lateAt
   } catch {
-    // The client sets the flag again when it has the write lock, and reports a failure then.
+    // Ignore the failure: the client retries once it has the write lock, and reports errors then.
     return null
   }
 }

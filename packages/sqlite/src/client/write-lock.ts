@@ -27,7 +27,7 @@ export class WriteLock {
   readonly #settings: WriteLockSettings
   readonly #waitForLock: (deadline: Deadline) => Promise<unknown>
   #stopRenewing = (): void => {}
-  /** The lock's `settings.claim` while it is held; undefined after its release. */
+  /** While the lock is held: the exclusive transaction's name, or ''. Otherwise undefined. */
   #claim: string | undefined
   #renewal: Promise<void> | null = null
 
@@ -48,8 +48,8 @@ export class WriteLock {
   }
 
   /**
-   * Retakes an expired lock, since otherwise every other write makes all statements run again. The
-   * wait is short, because the holder may be waiting for this transaction. Renewals keep trying.
+   * Retakes an expired lock; without it, each concurrent write forces a replay of all statements.
+   * Waits only briefly, as the holder may be waiting for this transaction. Renewals keep trying.
    */
   async regain({ leftMs, signal }: Deadline): Promise<void> {
     const timeoutMs = Math.max(1, Math.min(leaseMs, leftMs / 2))
@@ -103,7 +103,7 @@ export async function holdWrites(route: Route, limits: OperationSettings): Promi
   try {
     return decodeResponse(await route.propose(encode(['hold']), limits)) as number
   } catch (error) {
-    // Report `notApplied`: the caller cares about its SQL, which has not been sent.
+    // Rethrow as `notApplied`: the flag may be set, but the caller's SQL has not been sent.
     if (!(error instanceof KontikiError) || error.outcome === 'notApplied') throw error
     throw new KontikiError(
       error.code,

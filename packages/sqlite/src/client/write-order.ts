@@ -5,7 +5,7 @@
 import { Fifo } from 'kontiki/internal/base/fifo.js'
 import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 
-/** A write waits this long for the trial of a write that may be overtaken. */
+/** How long a write waits behind an unbounded write before it overtakes that write. */
 const overtakeAfterMs = 2000
 
 interface QueueEntry {
@@ -16,7 +16,7 @@ interface QueueEntry {
 export class WriteOrder {
   readonly #lockClient: WriteLockClient
   readonly #entries = new Fifo<QueueEntry>()
-  /** The waiting writes that would now overtake an earlier write. */
+  /** The writes that have waited long enough to overtake an unbounded write. */
   readonly #overdueWrites = new Set<QueueEntry>()
 
   constructor(lockClient: WriteLockClient) {
@@ -27,7 +27,7 @@ export class WriteOrder {
     return this.#entries.length === 0
   }
 
-  /** Queues a write. `reached` resolves when it is first. Mark it `left` once it has been sent. */
+  /** Queues a write. `reached` resolves at its turn. Call `mark('left')` once it has been sent. */
   join(write: WaitingWrite): { reached: Promise<void>; mark(state: QueueEntry['state']): void } {
     let wake = (): void => {}
     const first = new Promise<void>((resolve) => {

@@ -1,7 +1,7 @@
 /**
- * The trial (dry run) of one plain write, on the client's side. A member starts it on its local
- * copy while it asks the leader for the latest index. If it passes first, the member sends an early
- * write, which the leader checks. Only an up-to-date copy can fail a write.
+ * The client's side of the trial (dry run) of one plain write. A member starts the trial on its
+ * local copy while it asks the leader for the latest index. If the trial passes first, the member
+ * sends an early write, which the leader checks. A failed trial counts only on a current copy.
  */
 import type { KontikiError } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
@@ -88,7 +88,7 @@ export class WriteTrial {
       if (end === 'passed') return await sendEarly(triedAt)
     } catch (error) {
       const isRefused = needsEarlierForm(error as KontikiError)
-      // Only an error of the write itself shows that the leader has accepted the trial.
+      // Trust `isBrief` only after an SQL error, which shows that the leader accepted the trial.
       if (isRefused || !(error instanceof SqlError)) this.isBrief = false
       if (!isRefused) throw error
       this.wasStale = true

@@ -18,7 +18,7 @@ import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 import { WriteOrder } from './write-order.ts'
 import { type ResultIfApplied, WriteTrial } from './write-trial.ts'
 
-/** A write that is estimated below this needs no trial run, however short its timeout is. */
+/** A write with a lower estimated duration needs no trial run, however short its timeout is. */
 const noTrialEstimateMs = 5000
 /** A migration that is estimated at up to this time needs no exclusive write lock. */
 const shortMigrationMsMax = 250
@@ -121,7 +121,7 @@ export class Writer {
   async #runTrial(write: Write, settings: OperationSettings): Promise<ResultIfApplied> {
     const route = this.#route
     if (this.#lockClient.areWritesHeld !== false) {
-      // Wait for the lock: this trial would end an open transaction's, or miss new tables.
+      // Wait for open transactions: this trial would abort their trials, or miss their new tables.
       const startedAt = route.runtime.now()
       await this.#lockClient.withLock(write, async () => {})
       write.patienceMs = Math.max(0, write.patienceMs - (route.runtime.now() - startedAt))
@@ -129,7 +129,7 @@ export class Writer {
     const { command, bytes } = write
     const deadline = startDeadline(route, settings)
     const trial = new WriteTrial(route, this.#lockClient, command, bytes, deadline)
-    // A procedure keeps its limits on work, because its trial may skip statements.
+    // A procedure stays subject to the work limits, because its trial may skip statements.
     write.hasPassedTrial = command[0] !== 'call'
     // Wait for the previous write, which may create a table that this one needs.
     await waitForEarlierWrite(this.#lastSent, deadline)
@@ -173,7 +173,7 @@ export class Writer {
     triedAt?: number,
   ): Promise<ResultIfApplied> {
     const { timeoutMs, signal } = deadline.settings
-    // Allow at least half the timeout: with milliseconds left, the outcome would be unknown.
+    // Allow at least half the timeout: a write that times out in flight has an unknown outcome.
     const limits = { timeoutMs: Math.max(timeoutMs, deadline.timeoutMs / 2), signal }
     const plain = encodeCommand(['write', bytes, hasPassedTrial, hasWaited])
     const entry = triedAt === undefined ? plain : encodeEarly(triedAt, plain)
@@ -188,7 +188,7 @@ function statementsOf(command: WriteCommand): string[] {
   return command[0] === 'batch' ? (command.slice(1) as Step[]).map(([sql]) => sql) : []
 }
 
-/** Waits for a step of an earlier write, whether that step succeeds or not. */
+/** Waits until an earlier write's promise settles, and ignores its failure. */
 function waitForEarlierWrite(
   earlier: Promise<unknown> | null,
   deadline: Deadline,

@@ -13,7 +13,7 @@ import { tablesIn } from './table-names.ts'
 import { encode } from './values.ts'
 
 interface BuildTrait {
-  /** Builds with the same answer to this SQL, or with an error each, share this trait. */
+  /** SQL that detects the trait: two builds agree if it returns the same rows, or fails on both. */
   readonly probe: string
   /** Returns the construct in a statement that depends on the trait; a falsy value if none. */
   readonly find: (tokens: readonly Token[]) => string | false | undefined
@@ -30,7 +30,7 @@ const compileOptionQuery = (name: string): string =>
 
 const mathFunctions = 'sin cos tan asin acos atan sinh cosh tanh asinh acosh atanh exp ln log log2'
 
-/** The known differences. Changing this list changes the results of entries: add a feature. */
+/** Known differences between builds. A change alters the results of entries, so needs a feature. */
 const traits: Readonly<Record<string, BuildTrait>> = {
   unicode: { probe: "SELECT upper('ä')", find: operationFinder(/^(upper|lower|like|icu)$/) },
   likeOfBlobs: { probe: "SELECT x'61' LIKE 'a'", find: operationFinder(/^(like|glob)$/) },
@@ -122,7 +122,7 @@ export function findDifferences(builds: readonly string[]): string {
   return differing.sort().join('\n')
 }
 
-/** Throws if SQL uses one of the differences. If the SQL is a definition, `owner` names it. */
+/** Throws if SQL uses something that differs between builds. `owner` names its schema object. */
 export function checkPortable(sql: string, differences: string, owner?: string): void {
   const tokens = tokensOf(sql)
   const facts = differences.split('\n').map((fact) => fact.split(' ') as [string, string])

@@ -15,7 +15,7 @@ export interface NestedLoops {
 export interface Cost {
   /** Whether the statement can visit every row of a table. */
   readonly scans: boolean
-  /** The number of writes into which triggers can multiply one row. */
+  /** The estimated number of writes that one changed row causes through triggers. */
   readonly runs: number
   /** Whether the scan may be repeated, or may write values of any size. */
   readonly isUncertain?: boolean
@@ -45,12 +45,12 @@ export interface Instruction {
   readonly p1: number
   readonly p2: number
   readonly p4: string
-  /** The table of the page `p2`, for a step that opens a cursor. */
+  /** For an instruction that opens a cursor: the table whose root page is `p2`. */
   readonly table: string | undefined
 }
 
 const slowOpcodes = /^(VNext|VUpdate|Count|Clear|Destroy|ParseSchema|IntegrityCk|SqlExec)$/
-/** Functions that cost the product of their arguments' lengths, or can return any length. */
+/** Functions whose time is the product of their arguments' lengths, or whose result can be huge. */
 const costlyFunctions =
   /^(like|glob|instr|replace|printf|format|zeroblob|json\w*_patch)\(|^([lr]?trim|unhex)\(2/
 const loopOpcodes = /^(Next|Prev|SorterNext)$/
@@ -125,7 +125,7 @@ export function tableOf(
 
 function isQuick(program: readonly Instruction[]): boolean {
   const loops = program.filter(({ opcode }) => loopOpcodes.test(opcode))
-  // RETURNING and IN loop over a few values, and AUTOINCREMENT over one row for each table.
+  // These loops are short: RETURNING and IN over a few values, AUTOINCREMENT over sqlite_sequence.
   const isShort = (loop: Instruction): boolean =>
     (tableOf(program, loop) ?? 'sqlite_sequence') === 'sqlite_sequence'
   return (
@@ -147,8 +147,8 @@ function costOf(programs: readonly Instruction[][], runs: number): Cost | null {
   const steps = programs.flat()
   const has = (opcodes: RegExp): boolean => steps.some(({ opcode }) => opcodes.test(opcode))
   const [scan, second] = loops.filter(({ table }) => table !== undefined)
-  // An UPDATE with RETURNING has one loop over its table, and two over intermediate results.
-  // A trigger or a cascade can call itself, so a single loop in it is enough.
+  // Allow three loops: an UPDATE with RETURNING has one over its table, and two over its results.
+  // Allow no scan in a trigger or cascade, because those can fire recursively.
   if (loops.length > 3 || second !== undefined || scan?.isInTrigger) return null
   if (scan === undefined) return { scans: has(/^Clear$/), runs }
   // A subquery can repeat its scan for each row of VALUES, or for each value of IN.
@@ -159,7 +159,7 @@ function costOf(programs: readonly Instruction[][], runs: number): Cost | null {
 }
 
 function nestsOf(program: readonly Instruction[]): NestedLoops[] {
-  // These opcodes jump to the end of their loop. Loops that begin with a search are not counted.
+  // Find the loop heads, whose `p2` is the loop's end. Loops that begin with a seek do not count.
   const loops = program.filter(({ opcode, at, p2 }) => {
     return /^(Rewind|Last|Yield)$/.test(opcode) && p2 > at && jumpsBack(program, at, p2)
   })
@@ -174,7 +174,7 @@ function nestsOf(program: readonly Instruction[]): NestedLoops[] {
   })
 }
 
-/** Whether a step between `from` and `to` jumps back to the beginning. */
+/** Whether an instruction between `from` and `to` jumps back to `from`, which forms a loop. */
 function jumpsBack(program: readonly Instruction[], from: number, to: number): boolean {
   return program.slice(from + 1, to).some(({ opcode, p2 }) => {
     return (loopOpcodes.test(opcode) || opcode === 'Goto') && (p2 === from || p2 === from + 1)

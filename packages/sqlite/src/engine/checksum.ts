@@ -1,6 +1,6 @@
 /**
- * The checksum of the content, in parts. Each part is the result of a command, and the servers
- * compare their results. So writes continue between the parts, and a server that differs stops.
+ * Checksums the database in ranges of rows, so that writes continue in between. Each checksum is
+ * the result of a command. Servers compare their results, and a server that differs stops.
  */
 
 import { createHash } from 'node:crypto'
@@ -9,7 +9,7 @@ import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
 import { encode, malformed, type SqlValue } from './values.ts'
 
-/** Where a checksum range begins: in this table or the next, after the row with this key. */
+/** Where a checksum range starts: at the first table from this name on, after this row key. */
 export type Position = readonly [table: string, ...key: SqlValue[]]
 
 /** The checksum of one range of rows, and the position of the next range; null after the last. */
@@ -21,14 +21,14 @@ export const noTable = '\u{10ffff}'
 const partRowsMax = 2000
 const partBytesMax = 4 * 1024 * 1024
 
-/** Finds the next table to checksum. Of a full-text index, only the content table is portable. */
+/** Finds the next table to checksum. Full-text index data is not portable, so it is skipped. */
 const nextTable = `SELECT name, wr FROM pragma_table_list
   WHERE schema = 'main' AND name >= ? AND name NOT IN ('_kontiki_results', '_kontiki_start')
     AND (type = 'table' OR (type = 'shadow' AND name GLOB '*_content')) ORDER BY name`
 
 /** A column of the key by which a table is read. */
 interface KeyColumn {
-  /** The column, with the collation of the key. */
+  /** The SQL for the column: its quoted name, and the key's COLLATE clause if it has one. */
   readonly term: string
   readonly isDescending: boolean
 }
@@ -64,7 +64,7 @@ export function checksumPart(connection: Connection, from: Position): Checksum {
 
 function keysOf(connection: Connection, table: string, isWithoutRowid: boolean): KeyColumn[] {
   if (!isWithoutRowid) return [{ term: connection.rowidOf(table), isDescending: false }]
-  // Any other order than that of the table itself makes SQLite sort all rows for each part.
+  // Read in the table's own key order, or SQLite would sort all rows for each range.
   const inOwnOrder = 'SELECT name, "desc", coll FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno'
   const ascending = 'SELECT name, 0, NULL FROM pragma_table_info(?) WHERE pk ORDER BY pk'
   const columns = connection.own(connection.isRevision2 ? inOwnOrder : ascending).all(table)

@@ -17,8 +17,8 @@ export type Recorded = readonly [call: Call, digest: Uint8Array, unseen?: Unread
 type Counter = number | bigint
 
 /**
- * The counters of a recorded result that the program has not read, and that may therefore change;
- * null for a counter that it has read. This field needs the feature `revision3`.
+ * The `changes` and `lastInsertRowid` of a recorded result, which may change at the commit if the
+ * program has not read them. A value that it has read is null. Needs the feature `revision3`.
  */
 type UnreadCounters = readonly [changes: Counter | null, rowid: Counter | null]
 
@@ -42,7 +42,7 @@ export type TransactionStart = readonly [seed: string, dateMs: number, hasForeig
 export type TransactionCommand =
   /** Sets the hold flag, which makes later `write` commands wait for the write lock. */
   | readonly ['hold']
-  /** Wraps a command `batch`, `call` or `migrate`. */
+  /** Runs a `batch`, `call` or `migrate`, unless the hold flag is set and it has not waited. */
   | readonly ['write', command: Uint8Array, isTried: boolean, hasWaited: boolean]
   /** Runs the statements of a transaction, and fails unless each has its recorded result. */
   | readonly ['commit', start: TransactionStart, statements: readonly Recorded[]]
@@ -68,7 +68,7 @@ export type Command =
   | readonly ['version', version: string]
   /** A chunk of an imported file. The chunk at offset 0 discards those of an earlier import. */
   | readonly ['part', importId: string, offset: number, bytes: Uint8Array]
-  /** Replaces the database by the file. */
+  /** Replaces the database by the file that the `part` commands have uploaded. */
   | readonly ['import', importId: string, bytes: number]
 
 export type Query = readonly [sql: string, params: unknown, isFirstOnly: boolean, timeoutMs: number]

@@ -28,13 +28,13 @@ import { badValue, isPlainObject, type PackedTable, type SqlValue, tooLarge } fr
 
 export interface Statement extends Parsed, Effects {
   readonly prepared: Prepared
-  /** Whether its text ends with `typedResultMark`. */
+  /** Whether the SQL ends with `typedResultMark`, which requests the declared column types. */
   readonly isTyped?: boolean
-  /** The number of values that it takes from an array. */
+  /** The number of positional parameters. */
   readonly positions: number
   /** Queries that detect the largest possible rowid in a table that the statement writes. */
   readonly rowidChecks: readonly Prepared[]
-  /** The tables in which the statement could insert and delete that rowid before those queries. */
+  /** Tables in which the largest rowid could vanish before `rowidChecks`, so triggers check it. */
   readonly rowidTriggerTables: readonly string[]
 }
 
@@ -84,9 +84,9 @@ export class Connection {
   isRevision3 = false
   /** What the members' builds of SQLite treat differently, as `findDifferences` returns it. */
   differences = ''
-  /** Makes writes distinguish an exhausted AUTOINCREMENT from a full disk. That is slower. */
+  /** Enables the slower checks that distinguish an exhausted AUTOINCREMENT from a full disk. */
   watchesRowids = false
-  /** False if this connection has seen that the hold flag is clear, which saves reading it. */
+  /** False if the hold flag is known to be clear, so that a write need not read the flag. */
   mayBeHeld = true
   /** Whether this connection has changed the schema since it last reloaded it. */
   hasChangedSchema = false
@@ -135,7 +135,7 @@ export class Connection {
     this.refresh()
   }
 
-  /** Whether the database has the statistics of ANALYZE, which an earlier release has imported. */
+  /** Whether the database has ANALYZE statistics, left by an import under an earlier release. */
   get hasStatistics(): boolean {
     this.#hasStatistics ??= this.own(statisticsTables).get() !== undefined
     return this.#hasStatistics
@@ -198,7 +198,7 @@ export class Connection {
     return memoized(this.#writes, sql, () => statement)
   }
 
-  /** Runs a statement, and returns all rows, or at most `rowsMax` if that is 1 or 0. */
+  /** Runs a statement and returns its rows. `rowsMax` must be 0, 1 or Infinity. */
   run(
     statement: Statement,
     params: unknown,

@@ -13,7 +13,7 @@ export interface DatabaseDefinition {
   readonly migrations?: readonly string[] | undefined
   /** Procedures by name and version. Never remove or change a version: the log may contain it. */
   readonly procedures?: Procedures | undefined
-  /** The log entry of an endless write, which then fails. Set it on all servers. */
+  /** The log index of a write that never finishes, to fail it instead. Set it on all servers. */
   readonly skipEntry?: number | undefined
   /**
    * The binding of SQLite. Default: `node:sqlite` on Node.js 24.12 and later, otherwise

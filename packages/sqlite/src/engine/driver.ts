@@ -30,10 +30,10 @@ export interface Driver {
 
 interface NativeStatement extends Omit<Prepared, 'columns' | 'types'> {
   columns(): { name: string; type: string | null }[]
-  // Of node:sqlite:
+  // Only in node:sqlite:
   setReadBigInts(on: true): void
   setReturnArrays(on: true): void
-  // Of better-sqlite3:
+  // Only in better-sqlite3:
   readonly reader?: boolean
   safeIntegers(): void
   raw(): void
@@ -44,17 +44,17 @@ interface NativeDatabase {
   exec(sql: string): void
   function(name: string, options: object, call: (...values: SqlValue[]) => SqlValue): void
   close(): void
-  // Of node:sqlite:
+  // Only in node:sqlite:
   enableDefensive(on: boolean): void
   readonly isTransaction?: boolean
-  // Of better-sqlite3:
+  // Only in better-sqlite3:
   unsafeMode(on: boolean): void
   readonly inTransaction?: boolean
 }
 
 type Binding = new (path: string, options: object) => NativeDatabase
 
-/** How long a connection waits for a lock of another one. */
+/** SQLite's busy timeout: how long a connection waits for another connection's lock. */
 export const lockTimeoutMs = 5000
 
 /** Loads a driver lazily, so that importing this module in a bundle does not fail. */

@@ -48,7 +48,7 @@ const helperRuntime: EngineRuntime = {
 }
 
 export interface EngineSettings {
-  /** A `server` defers long statements and imports to a `helper`, which defers procedures back. */
+  /** A `helper` process runs long statements and imports; only the `server` runs procedures. */
   readonly role: 'server' | 'helper'
   readonly procedures?: Procedures | undefined
   /** The index of a command that fails without being run. */
@@ -71,15 +71,15 @@ const transactionMs = 10
 /** The number of checksum reports that the database keeps. */
 const reportsMax = 1000
 
-/** A server leaves longer SQL to a helper, because reading it takes several milliseconds. */
+/** Longer SQL runs in a helper process, because parsing it takes several milliseconds. */
 const inlineSqlLengthMax = 4096
 
-/** Thrown by a command that cannot run in this transaction, or in this role. */
+/** Thrown by a command that needs its own transaction, or the other role (server or helper). */
 const needsOtherContext = Symbol('not here')
 
 type StoredResult = readonly [index: number, result: Uint8Array, seed?: Uint8Array]
 
-/** Pairs the first entries with their results. The last pair also gets a prefix of its seed. */
+/** Pairs each result with its log index. The last pair also gets a prefix of its entry's seed. */
 export function storedResults(
   entries: readonly Entry[],
   results: readonly Uint8Array[],
@@ -106,7 +106,7 @@ export class Engine {
   #hasWritten = false
   /** Caches the stored value `onlySeeded`: all user rows so far were written by migrations. */
   #isOnlySeeded = false
-  /** The cached metadata and `mayBeHeld` are valid while this index is the last; null if not. */
+  /** The applied index at which the cached metadata and `mayBeHeld` are valid; null if stale. */
   #metadataValidAt: number | null = null
   /** The results of `applyHeld` that are not stored in the file yet. */
   #unstoredResults: StoredResult[] = []
@@ -117,7 +117,7 @@ export class Engine {
     this.#settings = settings
   }
 
-  /** Returns the last stored index, and the results of the transactions that reach `from`. */
+  /** Returns the last stored index, and the results of transactions that end at or after `from`. */
   stored(from = 0): { index: number; results: [number, Uint8Array][]; lastSeed: Uint8Array } {
     const sql = 'SELECT results FROM _kontiki_results WHERE entry >= ? ORDER BY entry'
     const rows = this.connection.own(sql).all(from)
@@ -141,14 +141,14 @@ export class Engine {
     return results
   }
 
-  /** Stores the results of `applyHeld`. Must precede each other entry, sync and snapshot. */
+  /** Stores the results of `applyHeld`. Call it before any other entry, sync or snapshot. */
   storeHeld(): void {
     if (this.#unstoredResults.length === 0) return
     this.#storeResults(this.#unstoredResults)
     this.#unstoredResults = []
   }
 
-  /** Applies the first few commands, and returns their results; none if the other role must. */
+  /** Applies the leading commands and returns their results; none if they need the other role. */
   apply({ commands, features }: Work): Uint8Array[] {
     this.storeHeld()
     const results: Uint8Array[] = []
@@ -214,7 +214,7 @@ export class Engine {
     }
   }
 
-  /** Stores the results of the first entries, and commits the transaction if there is one. */
+  /** Stores each result under its entry's index, and commits the open transaction, if any. */
   commit(entries: readonly Entry[], results: Uint8Array[]): Uint8Array[] {
     this.#storeResults(storedResults(entries, results))
     return results
@@ -247,7 +247,7 @@ export class Engine {
     const { connection } = this
     connection.own('BEGIN IMMEDIATE').run()
     const last = connection.own('SELECT max(entry) FROM _kontiki_results').get()?.[0]
-    // The helper of a killed server lives a moment longer than the server.
+    // A killed server's helper process can outlive it briefly, and may have applied this entry.
     if (Number(last) >= index) throw new LocalFailure('another process has written to the database')
     connection.isRevision3 = features.includes(revision3)
     const isRevision2 = features.includes(revision2)
@@ -310,7 +310,7 @@ export class Engine {
     connection.driver.exec('ROLLBACK; PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE')
     connection.refresh()
     this.#dropStatistics()
-    // The effects of a prepared statement depend on this pragma, now and after it is reset.
+    // Prepare all statements again, now and later, because their bytecode depends on this pragma.
     if (connection.isRevision2) connection.reloadSchema()
     connection.hasChangedSchema = true
     const before = connection.isRevision2 ? countOrphans(connection) : null
@@ -347,7 +347,7 @@ export class Engine {
       throw new SqlError('TOO_MUCH_WORK', 'the setting skipEntry has ended this write')
     }
     connection.functions.begin(entry)
-    // This resets last_insert_rowid() and changes(), also for the command inside a `write`.
+    // Reset last_insert_rowid() and changes(). For a `write`, its wrapped command does this.
     if (command[0] !== 'write') connection.own('REPLACE INTO _kontiki_start VALUES (0, 0)').run()
     switch (command[0]) {
       case 'batch': {
@@ -401,7 +401,7 @@ export class Engine {
     }
     if (statement.actsAtCommit) this.#runAlone()
     this.#hasWritten ||= !statement.isRead
-    // A simulation has no time limit, so it keeps the estimates.
+    // A simulation cannot time a trial out, so the work limits apply there even after a trial.
     const isEstimated = !this.#hasPassedTrial || this.runtime.isSimulated
     this.connection.limitWork(isEstimated ? statement : { ...statement, nests: [] })
     return this.connection.run(statement, params, resultBytesMax, rowsMax)
@@ -510,7 +510,7 @@ function findUserRows(connection: Connection): unknown {
   return connection.own(tables).all().flat().find(hasRows)
 }
 
-/** Matches statements that a migration skips: it is one transaction, and checks keys at its end. */
+/** Statements that a migration skips: it is one transaction, and checks foreign keys at its end. */
 const skippedInMigrations = /^(begin|commit|end|pragma foreign_keys|pragma foreign_key_check)( |$)/
 const turnsKeysOff = /^pragma foreign_keys [=(] (off|0|false|no)( |$)/
 

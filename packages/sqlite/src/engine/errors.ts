@@ -42,7 +42,7 @@ const deterministicCodes = new Map([
   [21, 'SQLITE_MISUSE'],
   [23, 'SQLITE_AUTH'],
   [25, 'SQLITE_RANGE'],
-  // A full-text index that the program has not kept in step with its table.
+  // Caused by a full-text index that the program has let get out of sync with its table.
   [267, 'SQLITE_CORRUPT_VTAB'],
   [275, 'SQLITE_CONSTRAINT_CHECK'],
   [787, 'SQLITE_CONSTRAINT_FOREIGNKEY'],
@@ -75,9 +75,9 @@ const codeNames = new Map([
 ])
 
 /**
- * Messages for failures that either a statement causes on all servers, or a fault on one. They
- * become the entry's result, so comparing results stops a server that fails alone. The texts are
- * fixed, because SQLite's own can differ between servers.
+ * Messages for failures that can come from the statement, or from a fault of one server. They
+ * become the entry's result, so a server that fails alone stops when results are compared. The
+ * texts are fixed, because SQLite's own can differ between servers.
  */
 const possiblyLocalMessages = {
   SQLITE_CORRUPT: 'a table or index is damaged: see PRAGMA integrity_check, and try REINDEX',
@@ -119,6 +119,6 @@ export function deterministicError(error: unknown): SqlError | null {
   if ('errcode' in error || error.name === 'SqliteError') {
     return possiblyLocalError(mayBeLocalFailure(code) ? code : 'SQLITE_INTERNAL')
   }
-  // For example, a string that is too long for Node.
+  // The driver itself has thrown, for example for a string that is too long for Node.
   return new SqlError('BAD_INPUT', 'the driver of SQLite cannot run this statement')
 }

@@ -7,7 +7,7 @@ import { featuresOf, type Procedures } from './procedures.ts'
  */
 export const revision2 = 'revision-2'
 
-/** The third revision of these rules. It is activated by the first command that needs it. */
+/** The third revision of the rules for applying entries. Its first use activates it. */
 export const revision3 = 'revision-3'
 
 /** Returns all features of a database with these procedures. */

@@ -5,7 +5,7 @@
 import type { Connection } from './connection.ts'
 import { codeOf, SqlError } from './errors.ts'
 
-/** The number of broken references in each table; Infinity if a key fits no index of its parent. */
+/** The number of broken references in each table; Infinity if a parent key has no unique index. */
 export type Orphans = ReadonlyMap<string, number>
 
 export function countOrphans(connection: Connection): Orphans {
@@ -25,8 +25,8 @@ export function countOrphans(connection: Connection): Orphans {
 }
 
 /**
- * Throws if a table has more broken references than before. `write` names the write. `before` is
- * null for an entry from before `revision2`, which any broken reference fails.
+ * Throws if a table has more broken references than before. `write` names the write in the error.
+ * `before` is null for an entry from before `revision2`: then any broken reference is an error.
  */
 export function checkNoNewOrphans(
   connection: Connection,
@@ -41,7 +41,7 @@ export function checkNoNewOrphans(
     throw broken(orphan[0])
   }
   const after = countOrphans(connection)
-  // A new table may be a renamed one, so allow it the orphans of a table that has disappeared.
+  // A new table may be a renamed one, so it may have as many orphans as a vanished table had.
   const renamed = [...before].flatMap(([table, count]) => (after.has(table) ? [] : count))
   for (const [table, count] of after) {
     if (count > (before.get(table) ?? Math.max(0, ...renamed))) throw broken(table)

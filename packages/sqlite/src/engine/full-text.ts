@@ -5,13 +5,13 @@ import type { Connection } from './connection.ts'
 import { quotedName } from './driver.ts'
 import { SqlError } from './errors.ts'
 
-/** With a lower setting `crisismerge`, FTS5 merges its segments long before it has 2,000. */
+/** With `crisismerge` up to this value, FTS5 stays far below its limit of 2,000 segments. */
 const safeSegments = 500
 
 /** With less free space than this, SQLITE_FULL is attributed to the disk. */
 const spareBytes = 64 * 1024 * 1024
 
-/** Returns an error if a full-text index may have too many segments, unless the disk is full. */
+/** Returns an error if SQLITE_FULL probably came from a full-text index, and not from the disk. */
 export function findSegmentLimit(connection: Connection): SqlError | null {
   const sql = `SELECT name FROM pragma_table_list
     WHERE type = 'shadow' AND name GLOB '*_config' ORDER BY name`

@@ -71,7 +71,7 @@ export class Functions {
     })
   }
 
-  /** Begins a write, or a query. A query has a `seed` only in a simulation. */
+  /** Sets the time and random seed for the next write or query. Only simulations pass `seed`. */
   begin(entry: Entry | null, dateMs: number | null = entry?.dateMs ?? null, seed?: string): void {
     this.#seed = entry?.seed ?? seed ?? null
     this.#entry = entry

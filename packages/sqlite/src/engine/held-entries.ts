@@ -38,7 +38,7 @@ function resultWhileHeld(entry: Entry): Uint8Array | null {
     decodeWrapped(bytes)
     return hasWaited ? null : encode([null])
   } catch {
-    // The engine stores the error of a malformed entry.
+    // Leave a malformed entry to the engine, which stores its error.
     return null
   }
 }

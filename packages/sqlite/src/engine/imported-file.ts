@@ -1,4 +1,4 @@
-/** The checks of an imported file, and the migrations that count as already run in it. */
+/** Validates an imported file, and decides which migrations count as already applied in it. */
 import { checkPortable } from './builds.ts'
 import type { Connection } from './connection.ts'
 import { type Driver, quotedName } from './driver.ts'
@@ -35,7 +35,7 @@ export function checkFile(file: Driver, { isRevision2, differences }: Connection
   withDamageError(() => file.exec('BEGIN; PRAGMA user_version = 0; ROLLBACK'))
 }
 
-/** Runs a check, and turns file damage into a result. All servers have the same bytes to check. */
+/** Runs a check, and reports damage as an SQL error, since all servers check the same bytes. */
 function withDamageError(check: () => void): void {
   try {
     check()
@@ -62,7 +62,7 @@ function findTimeZone(sql: string): string | undefined {
   )?.name
 }
 
-/** Under `revision2`: removes or refuses what could make the copies differ later. */
+/** Under `revision2`: drops statistics and refuses the largest rowid, so copies cannot diverge. */
 export function prepareFile(file: Driver): void {
   file.exec(dropStatistics)
   file.prepare('SELECT number, hash FROM _kontiki_migrations').all()
@@ -87,9 +87,8 @@ function checkIntegrity(file: Driver): void {
 }
 
 /**
- * Copies the record of applied migrations into an imported file that has none, if the file has some
- * of their tables. They could not run again there, so the file must have everything that they
- * created.
+ * Copies the record of applied migrations into an imported file that has some of their tables, but
+ * no record. The migrations cannot run again there, so the file must have all that they created.
  */
 export function keepMigrations(old: Driver, file: Driver): void {
   const record = 'SELECT number, hash FROM _kontiki_migrations'

@@ -6,22 +6,22 @@ import type { Connection } from './connection.ts'
 import type { Engine } from './engine.ts'
 import { tokensOf } from './sql-text.ts'
 
-/** The most milliseconds that each statement is expected to take; `true` if one has no bound. */
+/** An upper estimate in milliseconds for each statement; `true` if any statement is unbounded. */
 export type Estimates = readonly number[] | true
 
 /**
- * The estimate of a write whose time usually grows no faster than its data, such as a long insert.
- * It needs a trial, as a write with the estimate Infinity does, but no later write overtakes it.
+ * The placeholder estimate for a write whose time is probably linear in its data, such as a long
+ * insert. Such a write needs a trial, but unlike an unbounded write, it is never overtaken.
  */
 export const uncertainMs: number = 2 ** 40
 
-/** Limits on the SQL's length and on the time of an estimate, which runs on the event loop. */
+/** Longer SQL is not analyzed for an estimate, because that runs on the event loop. */
 const estimatedLengthMax = 4096
 const estimatingMsMax = 5
 
 /** The speed at which a slow host reads and rewrites a table. */
 const scannedBytesPerMs = 25_000
-/** The estimated time per character of a statement without a scan, whose text bounds its rows. */
+/** The time per character of a statement without a scan, since its text limits the rows written. */
 const msPerCharacter = 0.001
 /** Above this size per statement, estimates are scaled up: large values take longer to write. */
 const usualStatementBytes = 500
@@ -31,7 +31,7 @@ const selectPattern = /\bselect\b/i
 const tableDefinitionQuery =
   "SELECT sql FROM sqlite_schema WHERE type = 'table' AND lower(name) = ?"
 
-/** Returns the estimate of statements whose text alone shows that they need a trial, or null. */
+/** Returns an estimate if the SQL text alone shows that a trial is needed; otherwise null. */
 export function estimateByText(statements: readonly string[]): number | null {
   if (statements.some(isSchemaStatement)) {
     // The work of other statements is unknown until the schema has changed.
@@ -117,7 +117,7 @@ function computesRows(sql: string): boolean {
   if (verb === 'drop') return object === 'table'
   if (verb === 'alter') return words.includes('check') || words.includes('as')
   if (verb !== 'create') return verb === 'reindex'
-  // A plain index has only the parentheses around its columns.
+  // An index with further parentheses, `||`, LIKE or GLOB evaluates an expression for each row.
   return words.filter((word) => /^(\(|\||like|glob)$/.test(word)).length > 1
 }
 

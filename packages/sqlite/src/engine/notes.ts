@@ -6,13 +6,13 @@ import { findDifferences } from './builds.ts'
 import type { Prepared } from './driver.ts'
 import { malformed } from './values.ts'
 
-/** The `run` of the command `report` by which a member announces its build. */
+/** The `run` value that marks a `report` command as a member's announcement of its SQLite build. */
 export const buildRun = 'build'
 
 const metadataIds = {
   /** The build of each member, as pairs in JSON. */
   builds: 11,
-  /** What `findDifferences` returns for these builds. */
+  /** The differences between the members' builds, from `findDifferences`. */
   differences: 12,
   /** Present while all rows of the user's tables were written by migrations. */
   onlySeeded: 13,
@@ -45,12 +45,12 @@ export function readBuilds(connection: Connection): Map<string, string> {
   try {
     return new Map(JSON.parse(text))
   } catch {
-    // SQLite cannot notice zeros in the last page of a long value. 11 is SQLITE_CORRUPT.
+    // SQLite does not detect a zeroed last page of a long value, so raise SQLITE_CORRUPT (11) here.
     throw Object.assign(new Error('the record of the builds is damaged'), { errcode: 11 })
   }
 }
 
-/** Records a member's build. Drops those of former members, unless `members` is `[]`. */
+/** Records a member's build, and drops the builds of ids missing from a non-empty `members`. */
 export function recordBuild(
   connection: Connection,
   member: string,

@@ -1,6 +1,6 @@
 /**
- * A write that exceeds one request enters the log in pieces, and a last entry runs it. The pieces
- * wait in the table of imports, each under the negative index of its entry.
+ * A write that is too large for one request enters the log in pieces, and a final `join` entry runs
+ * it. Until then, each piece is a row of `_kontiki_import`, keyed by its negated log index.
  */
 import { type Command, decodeCommand, type PieceCommand } from './commands.ts'
 import type { Connection } from './connection.ts'
@@ -11,7 +11,7 @@ import { malformed } from './values.ts'
 /** The limit for the SQL and values of one write or transaction. */
 export const writeBytesMax = 16_000_000
 export const pieceBytes: number = 512 * 1024
-/** The most pieces of one write: more than `writeBytesMax`, since a commit adds counters. */
+/** The most pieces per write. They hold over `writeBytesMax`, since a commit adds its counters. */
 export const piecesMax = 48
 
 /** Deletes all but the newest pieces, since a client can crash between its pieces. */

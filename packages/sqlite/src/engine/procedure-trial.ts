@@ -14,7 +14,7 @@ import { malformed, type PackedTable, resultBytesMax } from './values.ts'
 export type ProcedureEnd =
   | readonly ['passed', isBrief: boolean]
   | readonly ['late']
-  /** The statements so far. The last one has no bound, and has not run. */
+  /** The trial stopped before a statement without a time bound, which is the last of `steps`. */
   | readonly ['unbounded', steps: readonly Step[]]
 
 const fastProcedureMsMax = 50
@@ -45,7 +45,7 @@ export function tryProcedure(
   try {
     callProcedure(procedure, args, execute, () => {})
   } catch {
-    // Only the time counts here. The entry reports a failure of the procedure.
+    // A trial only measures time. The procedure's error is reported when its entry is applied.
   }
   return end ?? ['passed', runtime.now() - startedAt < fastProcedureMsMax]
 }

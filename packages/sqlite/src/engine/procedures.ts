@@ -26,7 +26,7 @@ export function featuresOf(procedures: Procedures): string[] {
   })
 }
 
-/** Returns the procedure in that version, or in the highest one that all members have. */
+/** Returns the procedure in `version`; if that is null, in the highest that all members have. */
 export function activeProcedure(
   procedures: Procedures,
   features: readonly string[],

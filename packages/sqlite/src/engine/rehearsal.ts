@@ -13,7 +13,7 @@ export function tryMigrationsInMemory(migrations: readonly string[], runtime: Ru
   try {
     engine = new Engine(':memory:', { role: 'helper', runtime })
   } catch {
-    // A client needs no driver for SQLite.
+    // Skip the test if SQLite cannot be loaded, since a client need not have a driver.
     return
   }
   const stamp = { dateMs: runtime.wallClock(), seed: new Uint8Array(16) }

@@ -49,11 +49,11 @@ export interface CallRequest extends TrialFields {
 export interface StepRequest extends TrialFields {
   readonly kind: 'step'
   readonly start: TransactionStart
-  /** The number of statements that the open trial must have run. With 0, the trial restarts. */
+  /** How many statements the client expects the open trial to have run. 0 restarts the trial. */
   readonly from: number
   readonly replayed: readonly Recorded[]
   readonly next: Call
-  /** The digest that the last statement of the open trial must have had. */
+  /** The result digest that the client last received, which the open trial's must match. */
   readonly seen: Uint8Array
 }
 
@@ -62,7 +62,7 @@ export type TrialRequest = WriteRequest | CallRequest | StepRequest
 export type TrialAnswer =
   /** The client must send the whole trial again, to run at the given place. */
   | readonly ['again', Place]
-  /** The write has finished in time. `isBrief`: a procedure has hardly blocked the event loop. */
+  /** The write has finished in time. `isBrief`: a procedure was fast enough to skip trials. */
   | readonly ['passed', isBrief?: boolean]
   | readonly ['result', digest: Uint8Array, table: PackedTable, corrections?: Correction[]]
   /** The statement has failed, and the transaction can continue. */
@@ -86,8 +86,8 @@ export type KeepAnswer = 'notLeader' | 'notHeld' | null
 interface WriteLockFields {
   readonly ticket: Ticket
   /**
-   * The name of an exclusive transaction, or '' for any other holder. In `keep` and `leave`, this
-   * field also states that the ticket has had the write lock. Earlier releases lack the field.
+   * The name of an exclusive transaction, or '' for any other holder. Its presence in `keep` and
+   * `leave` shows that the ticket was granted the write lock. Earlier releases omit the field.
    */
   readonly claim?: string | undefined
 }
@@ -118,8 +118,8 @@ export type Request =
   /** Ends only the trial. */
   | { readonly kind: 'end'; readonly ticket: Ticket }
   /**
-   * Asks for the estimates that decide whether a write with these statements needs a trial. While
-   * plain writes must wait, the text `held` follows the last estimate.
+   * Asks for the estimated duration of each statement, to decide whether the write needs a trial.
+   * The answer ends with the string `held` while plain writes must wait for the write lock.
    */
   | {
       readonly kind: 'judge'

@@ -8,13 +8,13 @@ import { refusal, type SqlError } from './errors.ts'
 
 export const largestRowid: bigint = 2n ** 63n - 1n
 
-/** From this rowid on, AUTOINCREMENT can run out unnoticed, since ignored rows raise it too. */
+/** From this rowid on, AUTOINCREMENT can run out unnoticed, as ignored inserts advance it too. */
 export const nearLargestRowid: bigint = largestRowid - 2n ** 32n
 
 export const rowidNames: readonly string[] = ['_rowid_', 'rowid', 'oid']
 const marker = '_kontiki_rowid'
 
-/** A flag of the opcode Delete: it then only calls a hook, which some builds have. */
+/** Marks a Delete opcode that deletes nothing, and only calls a hook that some builds have. */
 const noOpDeleteFlag = 0x40
 
 export function largestRowidRefused(): SqlError {
@@ -39,7 +39,7 @@ export function findRowidTriggerTables(programs: readonly (readonly Instruction[
   const isDelete = ({ opcode, p2 }: Instruction): boolean =>
     opcode === 'Delete' && !(p2 & noOpDeleteFlag)
   const [main = [], ...triggers] = programs
-  // The last step of each program jumps back to step 1, which is not a loop.
+  // Ignore jumps to instruction 1: every program ends with one, and it is not a loop.
   const jumps = main.filter(
     ({ opcode, p2 }) => /^(Goto|Next|Prev|SorterNext)$/.test(opcode) && p2 > 1,
   )
@@ -56,7 +56,7 @@ export function findRowidTriggerTables(programs: readonly (readonly Instruction[
   return [...new Set(deleted)].filter((one) => chosen.includes(one) && severalTimes.includes(one))
 }
 
-/** Runs a statement that fails as soon as one of the tables has a rowid from `least` up. */
+/** Calls `run` with temporary triggers that refuse a rowid of `least` or more in the tables. */
 export function withRowidTriggers<Result>(
   driver: Driver,
   tables: readonly string[],

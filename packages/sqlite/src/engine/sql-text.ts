@@ -87,8 +87,8 @@ export interface Parsed {
 export type StatementContext = 'query' | 'oldEntry' | 'entry'
 
 /**
- * At the end of a statement, this mark asks for the types of the result: each integer is a bigint,
- * and each column's name is followed by NUL and its declared type. An entry needs `revision3`.
+ * A statement with this suffix returns typed results: each integer is a bigint, and each column's
+ * name is followed by NUL and its declared type. In a log entry, it needs `revision3`.
  */
 export const typedResultMark = '\n;/* kontiki: typed result */'
 
@@ -104,7 +104,7 @@ const valuePragmas = [
 ]
 const writablePragmas = ['user_version', 'application_id', 'defer_foreign_keys']
 
-/** Pragmas that request a setting that is always on. Programs send them when they start. */
+/** Programs send these two pragmas at startup, but both settings are always on anyway. */
 const foreignKeysOn = /^foreign_keys [=(] (on|1|true|yes)( \))?$/
 const walOn = /^journal_mode [=(] wal( \))?$/
 
@@ -134,7 +134,7 @@ const localFunctions =
   /^(total_changes|fts5_source_id|sqlite_(offset|version|source_id|compileoption_\w+))$/
 const schemaTable = /^sqlite_(schema|master)$/
 
-/** The tables that SQLite has for its pragmas. Other names with this prefix belong to the user. */
+/** Matches SQLite's built-in `pragma_*` tables. Other names with this prefix belong to the user. */
 const pragmaTables = new RegExp(
   `^pragma_(${[
     '(collation|database|foreign_key|function|index|module|pragma|table)_list|(table|index)_x?info',
@@ -214,7 +214,7 @@ interface Name {
   readonly isQualified: boolean
 }
 
-/** Returns the names of tables and functions. Before `revision2`, every token counted as one. */
+/** Returns the table and function names in a statement. Before `revision2`, returns every token. */
 function namesInUse(tokens: readonly Token[], use: StatementContext): Name[] {
   const tables = new Set(findTableNames(tokens.map(({ text }) => text)))
   return tokens.flatMap(({ name }, i) => {
@@ -255,7 +255,7 @@ export function isTemporaryDefinition(sql: string): boolean {
   return tokens[0]?.text === 'create' && isTemporary(tokens)
 }
 
-/** The error of a temporary object before the feature `revision3`. */
+/** Returns the error that refuses a temporary object while `revision3` is not active. */
 export function temporaryRefused(): SqlError {
   return refusal('a temporary object', 'it would exist only in one connection of each server')
 }
@@ -281,7 +281,7 @@ function replacePragma(tokens: readonly Token[], use: StatementContext): string 
   return 'SELECT * FROM pragma_foreign_key_check ORDER BY 1, 2, 4'
 }
 
-/** Names a reading pragma if its result can differ between servers. */
+/** Returns the pragma's name for an error message if its result can differ between servers. */
 function localPragma(tokens: readonly Token[], use: StatementContext): string | undefined {
   if (use === 'oldEntry') return `PRAGMA ${tokens[1]?.name}`
   const [name = ''] = pragmaWords(tokens)
@@ -313,8 +313,8 @@ function withPlainParameters(sql: string, tokens: Token[]): Pick<Parsed, 'sql' |
 }
 
 /**
- * Adds a term to each recursive WITH that calls `kontiki_step` once for each row, and adds no row.
- * Neither driver can interrupt a statement, but a function can throw.
+ * Makes each recursive WITH call `kontiki_step` once per row, through an extra term without rows.
+ * Neither driver can interrupt a statement, but that function can throw to stop a long recursion.
  */
 export function withCountedRecursion(sql: string): string {
   const tokens = tokensOf(sql)

@@ -16,7 +16,7 @@ const tableListEndPattern = /^(select|values|where|group|having|order|limit|set|
 export function findTableNames(texts: readonly string[]): number[] {
   const positions: number[] = []
   const isVirtual = texts[0] === 'create' && texts[1] === 'virtual'
-  /** For each open parenthesis and the statement itself: whether a list of tables is being read. */
+  /** For each level of parentheses: whether the scan is inside a list of tables, as after FROM. */
   const inList = [false]
   let expectsTable = false
   for (const [i, text] of texts.entries()) {
@@ -32,7 +32,7 @@ export function findTableNames(texts: readonly string[]): number[] {
       startsList ||
       (text !== 'from' && wordsBeforeTable.has(text)) ||
       ((text === ',' || text === '(') && isInList) ||
-      // The name before the dot was that of a schema.
+      // In `schema.table`, the table's name follows the dot.
       (text === '.' && positions.at(-1) === i - 1) ||
       (text === 'on' && texts[0] === 'create' && !isInList) ||
       (previous === 'or' && texts[i - 2] === 'update') ||

@@ -9,7 +9,7 @@ import { refusal } from './errors.ts'
 const unsupportedObjectsQuery = `SELECT name FROM sqlite_temp_schema WHERE name = 'sqlite_sequence'
   OR rootpage = 0 AND type = 'table' OR lower(name) IN (SELECT lower(name) FROM sqlite_schema)`
 
-/** Triggers come first, because dropping a table can delete rows of other tables. */
+/** Lists temporary objects in drop order: tables last, since dropping one can fire triggers. */
 const temporaryObjectsQuery = `SELECT type, name FROM sqlite_temp_schema WHERE type != 'index'
   ORDER BY type = 'table', rowid DESC`
 

@@ -19,7 +19,7 @@ import type { Entry } from './functions.ts'
 import { tokensOf } from './sql-text.ts'
 import { encode, malformed, type PackedTable } from './values.ts'
 
-/** What these commands and their trials use of an engine. */
+/** The part of the engine that transaction commands and their trials use. */
 export interface Executor {
   readonly connection: Connection
   /** Executes a command. With `isTried`, the limits on its estimated work do not apply. */
@@ -77,7 +77,7 @@ export function decodeWrapped(bytes: Uint8Array): Command {
   return command
 }
 
-/** Whether the hold flag is set. A transaction sets it, and a write that has waited clears it. */
+/** Whether the hold flag is set. Transactions set it; a write that waited for them clears it. */
 export function isHeld(connection: Connection): boolean {
   return connection.own('SELECT 1 FROM _kontiki_start WHERE id = 1').get() !== undefined
 }

@@ -84,7 +84,7 @@ export class Trial {
     }
     const open = this.#openTransaction
     if (open?.ticket !== ticket || open.count !== from) return ['again', place]
-    // Restart if the client has seen another result, as after a retry at a second server.
+    // Restart if the client's last result differs from this trial's, as after a retry elsewhere.
     if (kind === 'step' && open.digest && Buffer.compare(open.digest, request.seen) !== 0) {
       return ['again', place]
     }

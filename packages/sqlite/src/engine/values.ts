@@ -180,14 +180,14 @@ export function encodeTable(table: PackedTable): Uint8Array {
   return bytes
 }
 
-/** Encodes the error of a request. A success is `[value]`. */
+/** Encodes an error response as `[code, message, statement]`. A success is `[value]`. */
 export function encodeError({ code, message, statement }: SqlError): Uint8Array {
   return encode([code, message.slice(0, 2000), statement])
 }
 
 /** Returns the code of a response that is an error; otherwise null. */
 export function errorCodeOf(response: Uint8Array): string | null {
-  // The second byte is the length of the array.
+  // The second byte is the array's length, which is 3 only for an error.
   return response[1] === 3 ? (decode(response) as [string])[0] : null
 }
 

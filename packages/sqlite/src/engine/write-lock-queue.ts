@@ -24,7 +24,7 @@ export class WriteLockQueue {
   claim = ''
   #holder: Ticket | null = null
   #expiresAt = 0
-  /** When each waiting ticket was last asked for, in the order of arrival. */
+  /** The waiting plain writes in arrival order, each with the time of its client's last request. */
   readonly #waitingWrites = new Map<Ticket, number>()
   readonly #waitingTransactions = new Map<Ticket, number>()
   /** A clock that skips this server's pauses, during which no client could renew a lease. */
@@ -75,7 +75,7 @@ export class WriteLockQueue {
     this.leave(unknownHolder, atMs)
   }
 
-  /** Returns the write lock to its former ticket, unless another ticket has received it since. */
+  /** Grants the lock to a ticket that held it before, unless another ticket holds it now. */
   reclaim(ticket: Ticket, claim: string, atMs: number): void {
     this.#advanceClock(atMs)
     if (this.#holder === null || this.#holder === unknownHolder) this.#grant(ticket, leaseMs)
@@ -91,7 +91,7 @@ export class WriteLockQueue {
 
   #advanceClock(atMs: number): void {
     const passedMs = Math.max(0, atMs - (this.#lastCallAt ?? atMs))
-    // While clients wait, a longer gap between their requests means that this server was blocked.
+    // Waiting clients poll, so a long gap means that this server was paused: cap the elapsed time.
     const hasWaiters = this.#waitingWrites.size + this.#waitingTransactions.size > 0
     this.#nowMs += hasWaiters ? Math.min(passedMs, 2 * askEveryMs) : passedMs
     this.#lastCallAt = atMs

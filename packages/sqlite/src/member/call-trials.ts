@@ -1,10 +1,10 @@
-/** Runs the trials of procedures: on the event loop, but unbounded statements first in a helper. */
+/** Runs procedure trials on the event loop. Unbounded statements are first tried in a helper. */
 import type { CallRequest, Ticket } from '../engine/requests.ts'
 import type { TrialEnd } from '../engine/trial.ts'
 import { encode } from '../engine/values.ts'
 import { defaultTrialTimeoutMs, type TrialHost, type Trials, tooMuchWork } from './trials.ts'
 
-/** How many unbounded statements are tried. The limit is low: each restarts the procedure. */
+/** The most unbounded statements to try. It is low, because each one restarts the procedure. */
 const unboundedStatementsMax = 10
 
 export class CallTrials {
@@ -34,7 +34,7 @@ export class CallTrials {
     const endsAt = runtime.now() + request.timeoutMs
     const leftMs = (): number => Math.max(1, Math.ceil(endsAt - runtime.now()))
     const passed: string[] = []
-    // A slow statement runs again on the event loop, so most of the timeout must be left for that.
+    // Stop after a third of the timeout: a slow statement must still run again on the event loop.
     while (passed.length < unboundedStatementsMax && leftMs() > request.timeoutMs * (2 / 3)) {
       const timeoutMs = Math.min(limitMs, leftMs())
       const end = await this.#trials.run({ ...request, place: 'server', timeoutMs, passed })

@@ -1,7 +1,7 @@
 /**
- * How members compare their databases. A checksum is the result of a command, so the servers' own
- * comparison of results stops one that differs. For `compare`, each member also writes its checksum
- * of all parts into the database, where the caller finds it.
+ * Compares the members' databases. Each checksum is the result of a command, and a server stops if
+ * its results differ from the others'. For `compare`, each member also writes its overall checksum
+ * into the database, where the caller reads it.
  */
 import { createHash } from 'node:crypto'
 import { type DiskCalls, type DiskMember, KontikiError, type OperationSettings } from 'kontiki'
@@ -51,7 +51,7 @@ export function keepComparing(
       try {
         return file.reports(run)
       } catch (error) {
-        // A damaged table of reports confirms nothing.
+        // If the table of reports is damaged, continue as if no member had reported.
         if (file.isClosed) throw error
         return new Map()
       }
@@ -69,7 +69,7 @@ export function keepComparing(
   file.confirmStoredFailures()
   const runs = new Map<string, ReturnType<typeof createHash>>()
   file.onChecksum = ([table], run, result) => {
-    // Skip a comparison that began before this member started, which has missed some ranges.
+    // Skip a comparison whose first ranges this member has missed, as after a restart.
     if (run === '' || !(table === '' || table === noTable || runs.has(run))) return
     const hash = memoized(runs, run, () => createHash('sha256')).update(result)
     if ((decode(result) as [Checksum])[0][1] !== null) return
@@ -108,7 +108,7 @@ function keepAnnouncing(
     const members = [...voters, ...learners]
     const isRevised = features?.active?.names.some((name) => name.endsWith(`.${revision2}`))
     if (!isRevised || !members.includes(server.id) || role === 'stopped') return
-    // A copy that is far behind does not show the last announcement yet.
+    // Wait while this copy is far behind, since it may lack this member's last announcement.
     if (commitIndex - lastApplied > 1000) return
     const builds = file.builds()
     if (role === 'leader' && [...builds.keys()].some((id) => !members.includes(id))) {
@@ -139,7 +139,7 @@ export async function compareMembers(
   const { timeoutMs } = settings
   const compareFrom = async (table: string, waitMs: number): Promise<string[]> =>
     findMissingReports(calls, await runChecksums(calls, [table], settings), waitMs, settings, clock)
-  // Run empty comparisons until all answer: a member that gets a snapshot would skip ranges.
+  // First compare no rows until all members answer: one that gets a snapshot would miss ranges.
   let missing = await compareFrom(noTable, Math.min(firstWaitMs, timeoutMs))
   for (let waitedMs = firstWaitMs; missing.length > 0 && waitedMs < timeoutMs; waitedMs *= 2) {
     missing = await compareFrom(noTable, Math.min(waitedMs, timeoutMs - waitedMs))

@@ -81,9 +81,9 @@ export class DatabaseFile implements DiskState {
   confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
   /** Receives each command that this copy has executed. */
   onApplied: (entry: DiskBatch['commands'][number], health: FileHealth) => void = () => {}
-  /** Whether another voter has an intact file. If not, the intact pages of this one are served. */
+  /** Whether another voter has an intact file. If not, this file stays in use despite damage. */
   isReplaceable: () => boolean = () => false
-  /** Forwards the file's chunks to another member. Throws if a third member has other rows. */
+  /** Forwards snapshot chunks to a member. Throws if the rows differ from a third member's. */
   confirmed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
   /** Answers the requests for the write lock and for trials. */
   readonly requests: RequestServer
@@ -95,7 +95,7 @@ export class DatabaseFile implements DiskState {
   /** The jobs that need SQLite's lock for writing. Commands wait for them. */
   readonly #writeJobs = new JobQueue()
   readonly #syncJobs = new JobQueue()
-  /** Failures that other members must confirm. Queries wait, since this copy may lack a write. */
+  /** Waits for other members to confirm failures. Queries wait too: this copy may lack a write. */
   readonly #confirmations = new JobQueue()
   /** The indexes of the failures that are not confirmed yet, in log order. */
   readonly #unconfirmedIndexes = new Set<number>()
@@ -230,7 +230,7 @@ export class DatabaseFile implements DiskState {
     }
     const failed = (error: unknown): Uint8Array => {
       if (error instanceof SqlError) return encodeError(error)
-      // Return a timeout as a result: the client would take a thrown error for a refusal.
+      // Return a timeout as a result, or the client would mistake the thrown error for a refusal.
       const isLate = error instanceof KontikiError && error.code === 'TIMEOUT'
       if (isLate) return encodeError(new SqlError('TIMEOUT', error.message))
       throw withSystemCode(error)
@@ -330,7 +330,7 @@ export class DatabaseFile implements DiskState {
     await this.#replaceFile()
   }
 
-  /** Writes a plain SQLite file, which gets its name when it is complete. */
+  /** Writes a backup as a plain SQLite file, under a temporary name until it is complete. */
   async backup(path: string, signal?: AbortSignal): Promise<void> {
     const partial = `${path}.${crypto.randomUUID()}.part`
     try {
@@ -480,7 +480,7 @@ export class DatabaseFile implements DiskState {
       return [result]
     } catch (error) {
       if (!crashSignals.includes((error as SqlError).code)) throw error
-      // If the helper crashes whatever it runs, this job fails too, and the server stops.
+      // If helpers crash on every job, not just on this entry, this throws and the server stops.
       return [await helpers.run(['storeCrash', first])]
     } finally {
       cancelTimer()

@@ -8,13 +8,13 @@ import { memoized } from '../engine/sql-text.ts'
 import { decode, encode, errorCodeOf } from '../engine/values.ts'
 import type { HelperPool } from './helper-pool.ts'
 
-/** The pause between two page checks. A wrong index could otherwise start one for each query. */
+/** The minimum time between page checks, or a corrupt SQL index could start one for each query. */
 const checkPauseMs = 60_000
 
 export class FileHealth {
   /** The damage that a check of the pages has found; null if there is none. */
   damage: Error | null = null
-  /** The index at which checksums had covered the whole file. See `DiskState.comparedIndex`. */
+  /** The log index at which checksums had covered the whole file. See `DiskState.comparedIndex`. */
   comparedIndex: number | null = null
   readonly #helpers: HelperPool
   readonly #now: () => number
@@ -49,7 +49,7 @@ export class FileHealth {
 
   /** Forwards the chunks of a snapshot. Throws before their end if the pages are damaged. */
   async *checkedCopy(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    // Start the comparison again: the copy includes any damage since the last checksums.
+    // Restart the checksum coverage: the snapshot may include damage newer than the checksums.
     this.comparedIndex = null
     this.#coveredPositions.clear()
     const stop = new AbortController()

@@ -26,7 +26,7 @@ const driver = (driverName || undefined) as DriverName | undefined
 // A second thread watches for the server's exit, since a statement can block the main thread.
 const parentCheck = `process.ppid === ${Number(server)} || process.kill(process.pid, "SIGKILL")`
 try {
-  // Without an environment, the thread starts no loaders.
+  // An empty environment keeps the thread from starting the loaders in NODE_OPTIONS.
   new Worker(`setInterval(() => ${parentCheck}, 100)`, { eval: true, env: {} })
     .on('error', killSelf)
     .unref()
@@ -38,13 +38,13 @@ try {
 
 // Ignore these signals: the server receives them too, and may need its helpers while it closes.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => {})
-// Die without closing the connection, which could write after the next server has opened it.
+// Exit without closing SQLite, since a close could write to a file that a new server has opened.
 for (const end of ['disconnect', 'error']) process.on(end, killSelf)
 
 const jobs = new HelperJobs(path, () => {
   const engine = new Engine(path, { role: 'helper', driver })
-  // A sort can exceed the memory, and only the data directory is certainly writable. This pragma
-  // applies to the whole process, which is why the server's own connection does not use it.
+  // Let large sorts spill into the data directory, the only one that is certainly writable. This
+  // pragma applies to the whole process, so the server's own connection does not use it.
   const folder = dirname(path).replaceAll("'", "''")
   engine.connection.driver.exec(
     `PRAGMA temp_store = FILE; PRAGMA temp_store_directory = '${folder}'`,

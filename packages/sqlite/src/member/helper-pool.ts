@@ -55,7 +55,7 @@ export class HelperPool {
     this.#clock = clock
   }
 
-  /** Runs a job at once, and a second time if its helper is killed. The signal ends it. */
+  /** Runs a job without queueing, and retries once if its helper is killed. `signal` aborts it. */
   async run<Name extends keyof Jobs>(
     job: [Name, ...Parameters<Jobs[Name]>],
     signal?: AbortSignal,

@@ -1,7 +1,7 @@
 /**
  * A member with damaged pages discards its file only if another voter has an intact one. It asks
- * with a `report` command without a sum. The others check their pages, and each intact one reports
- * the index of that request. Reports are read from the log, as their table may be damaged.
+ * with a `report` command that has no checksum. Each member whose pages are intact answers with the
+ * log index of that request. Answers are read from the log, as the reports table may be damaged.
  */
 import type { DiskCalls, DiskMember } from 'kontiki'
 import { propose } from '../client/database.ts'
@@ -21,7 +21,7 @@ export function findIntactCopies(
   const report = (sum: string): Promise<unknown> =>
     propose(calls, ['report', pageCheckRun, server.id, sum, '[]'], { timeoutMs: askEveryMs })
   let askAt = Number.NEGATIVE_INFINITY
-  /** The index of the first request since the damage was found. Earlier answers may be outdated. */
+  /** The log index of the first request since the damage was found. Older answers do not count. */
   let askedIndex = Number.POSITIVE_INFINITY
   const intact = new Set<string>()
   let isChecking = false

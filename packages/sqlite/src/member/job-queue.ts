@@ -4,7 +4,7 @@ import { codeOf } from '../engine/errors.ts'
 export class JobQueue {
   /** Resolves when the last job has ended; null if the queue is empty. */
   end: Promise<void> | null = null
-  /** Called when something has to wait for the jobs. */
+  /** Called when a new job or a command has to wait for the queued jobs. */
   onWait: () => void = () => {}
 
   add<Result>(job: () => Promise<Result>): Promise<Result> {

@@ -71,7 +71,7 @@ export class Jobs {
 
   read([sql, params, isFirstOnly]: Query, bytesMax: number): PackedTable {
     if (this.#engine.runtime.isSimulated) {
-      // Only this connection has the simulated wall-clock time, and can limit the work of a query.
+      // Use the engine's connection: only it has the simulated clock, and limits a query's work.
       this.#engine.connection.refresh()
       return this.#engine.read(sql, params, isFirstOnly, bytesMax) as PackedTable
     }
@@ -102,8 +102,8 @@ export class Jobs {
   }
 
   /**
-   * Makes all commits durable. This write also restarts the write-ahead log after a checkpoint,
-   * which needs a sync that the server's event loop must not wait for.
+   * Makes all commits durable with one synced write. That write also restarts the write-ahead log
+   * after a checkpoint, so the server's event loop never waits for the restart's fsync.
    */
   sync(forgetThrough: number): void {
     const { driver } = this.#engine.connection
@@ -131,7 +131,7 @@ export class Jobs {
       driver.exec('PRAGMA shrink_memory')
       const [finding] = driver.prepare('PRAGMA main.quick_check(1)').get() ?? []
       problem = /^\*\*\* in database main \*\*\*\n(.*)/.exec(String(finding))?.[1]
-      // The comparison with other members leaves this record out.
+      // Check the record of SQLite builds here too, because the checksums do not cover it.
       if (problem === undefined) readBuilds(this.#engine.connection)
     } catch (error) {
       const code = codeOf(error)
@@ -165,7 +165,7 @@ export class Jobs {
       this.#assembleImport(entry.command, path)
       this.#changeAndSync(path, (next) => {
         checkFile(next, connection)
-        // Only some builds of SQLite use these statistics.
+        // Drop sqlite_stat4, because only some builds of SQLite use those statistics.
         next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropInternalTables} ${ownTables}`)
         if (connection.isRevision2) prepareFile(next)
         copyBuilds(connection, { own: (sql) => next.prepare(sql) })

@@ -29,7 +29,7 @@ type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array>
 /** Maps a state machine's definition to that of its database, for simulations. */
 export const definitions: WeakMap<object, DatabaseDefinition> = new WeakMap()
 
-/** Opens the server of a database with `open`, which can also attach to another process. */
+/** Opens a database's server with `open`, which may instead attach to another process's server. */
 export async function openMember<Server extends ByteServer>(
   settings: MemberSettings,
   open: (settings: DiskServerSettings) => Promise<Server>,

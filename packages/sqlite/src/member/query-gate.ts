@@ -5,13 +5,13 @@
 import { assert } from 'kontiki/internal/base/assert.js'
 import { type CallClock, waitAtMost } from 'kontiki/internal/library'
 
-/** The minimum time that the gate stays closed for running queries to end. */
+/** The minimum time for which new queries are held back, so that running queries can finish. */
 const gapWaitMsMin = 250
 
 export class QueryGate {
   readonly #clock: CallClock
   #runningQueries = 0
-  /** The duration of the longest query since the last gap. */
+  /** The duration of the longest query since the last gap between queries. */
   #longestQueryMs = 0
   /** Resolves when queries may begin again; null if they may. */
   #reopened: Promise<void> | null = null

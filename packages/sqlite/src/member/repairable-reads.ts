@@ -3,7 +3,7 @@ import { Deadline } from 'kontiki/internal/library'
 import type { OwnCopy } from '../client/route.ts'
 import type { DatabaseFile } from './database-file.ts'
 
-/** The size of a result that a member reads from its own copy. */
+/** The size limit of a result that a member reads from its own copy. */
 const ownResultBytesMax = 32 * 1024 * 1024
 
 export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {

@@ -5,7 +5,7 @@ import type { Runtime } from '../engine/runtime.ts'
 import { malformed } from '../engine/values.ts'
 
 const requestsMax = 4
-/** How long pieces are kept, even when complete: a client repeats the last during a long trial. */
+/** Pieces are kept this long even when complete: a client resends the last during a long trial. */
 const retentionMs = 60_000
 
 export class RequestPieces {

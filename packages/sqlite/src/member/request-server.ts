@@ -87,12 +87,12 @@ export class RequestServer {
     }
   }
 
-  /** Unwraps an early write if this server leads, and its log has no command after the trial. */
+  /** Unwraps an early write if this server leads, and no command is newer than its trial. */
   admit(command: Uint8Array): Uint8Array {
     const early = decodeEarly(command)
     if (early === null) return command
     const { role, lastApplied, lastLogIndex } = this.status()
-    // An entry that is not applied yet may be a write that a follower has already answered.
+    // Count unapplied entries too: a follower may already have applied and answered such a write.
     const latest = lastApplied === lastLogIndex ? this.index() : lastLogIndex
     return role === 'leader' && early.triedAt >= latest ? early.write : command
   }
@@ -139,12 +139,12 @@ export class RequestServer {
   async #takeLock({ ticket, isWrite, claim }: TakeRequest): Promise<WriteLockAnswer> {
     if (!this.#isLeader()) return 'notLeader'
     const lockQueue = this.#lockQueue
-    // Every transaction sets the hold flag, so without it none is open from an earlier leader.
+    // Every transaction sets the hold flag. If it is clear, no earlier leader's lock is still held.
     if (!this.isHeld()) lockQueue.endReservation(this.#now())
     const isNew = !lockQueue.isWaiting(ticket)
     if (!lockQueue.take(ticket, isWrite, this.#now())) {
       this.#wakeHolder()
-      // A write with a short timeout must learn at once whether it may go ahead.
+      // Answer a write's first request at once, so one with a short timeout can decide to go ahead.
       if (!isNew || (!isWrite && lockQueue.claim === '')) await this.#waitForLock(ticket)
       const isNamed = lockQueue.claim !== '' && claim !== undefined
       if (lockQueue.holder !== ticket) return isNamed ? { behind: lockQueue.claim } : 'wait'

@@ -51,7 +51,7 @@ export function openSimulated(
   return new DatabaseFile(directory, { ...settings, startHelper })
 }
 
-/** Returns a client whose `compare` waits for no reports: a test cluster compares all results. */
+/** Returns a client whose `compare` skips the reports, as a test cluster compares all results. */
 export function simulatedClient(
   calls: DiskCalls,
   migrations: readonly string[],

@@ -18,7 +18,7 @@ export type DatabaseCheck =
       readonly seed: Uint8Array
       readonly sum: string
     }
-  /** A server can open a damaged file, but not an unusable one. */
+  /** `damaged`: a server could still open the file. `unusable`: it could not. */
   | { readonly kind: 'unusable' | 'damaged' | 'unchecked'; readonly problem: string }
 
 /** Returns null if the folder has no database. Reads a copy, because SQLite changes its files. */

@@ -34,7 +34,7 @@ export interface TrialHost {
 }
 
 export const defaultTrialTimeoutMs = 30_000
-/** The bounds of the grace period, which is about the time that a copy would take. */
+/** The shortest grace period of a trial that blocks others. It grows with the file's copy time. */
 const graceMsMin = 250
 const graceMsMax = 2000
 const copiedBytesPerMs = 50_000
@@ -47,7 +47,7 @@ const copyPrefix = 'trial-'
 class Session {
   readonly ticket: Ticket
   readonly place: Place
-  /** Resolves with the answer to a request that the end of this session interrupts. */
+  /** Resolves when this session closes, with the answer for any request still in progress. */
   readonly interrupted: Promise<TrialEnd>
   interrupt!: (end: TrialEnd) => void
   isClosed = false
@@ -265,7 +265,7 @@ export class Trials {
     session.cancelTimer()
     this.#sessions.delete(session.ticket)
     const cleanUp = async (): Promise<void> => {
-      // The lock must be returned even if an earlier step fails.
+      // Run all cleanups even if one fails, so that the lock is always released.
       for (const undo of session.cleanUps.reverse()) await (async () => undo())().catch(() => {})
       this.#closingSessions.delete(closing)
     }
