@@ -1,4 +1,4 @@
-/** The simulator; see docs/internals/simulation.md. `simulation.ts` publishes a part of it. */
+/** The simulator; see docs/internals/simulation.md. `simulation.ts` exports its public part. */
 
 export { SimFolders } from './disk/folders.ts'
 export { Damage } from './faults/damage.ts'

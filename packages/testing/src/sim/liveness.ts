@@ -19,7 +19,7 @@ import { ttlSecondsMax } from './world/sim-client.ts'
 import type { Director, World } from './world/world.ts'
 
 /**
- * Time limit without progress, in maximum election timeouts. It starts again each time a healed
+ * The time limit without progress, in maximum election timeouts. Progress means that a healed
  * server receives or applies an entry, or has fewer requests to answer.
  */
 const timeoutsWithoutProgressMax = 200
@@ -39,7 +39,7 @@ const settlingTimeouts = 4
 /** The time after which a lease without renewals must have ended: its TTL plus three seconds. */
 const leaseExpiryMaxMs: Milliseconds = ttlSecondsMax * 1000 + 3000
 
-/** The time after which a leader repeats a refused command that revokes a lease. */
+/** The time after which a leader retries a lease revocation that was refused. */
 const revokeRetryMs: Milliseconds = 5000
 
 /** The ways in which a server that is not healed stays broken. */
@@ -67,13 +67,13 @@ const permanentFaults: Readonly<
   'as it was': () => {},
 }
 
-/** The faults with which a server cannot send its higher term to a healed server. */
+/** The faults that prevent a server from disturbing the healed servers with a higher term. */
 const silentFaults: readonly string[] = ['down', 'cut off', 'mute', 'paused']
 
 /** Runs the phase and returns how long the recovery took; null if it failed. */
 export function runLiveness(world: World): Milliseconds | null {
   const random = world.random.fork('liveness')
-  // A leader that is cut off is the hardest to replace, so half of the runs do not heal it.
+  // Half of the runs leave the leader broken, because a cut-off leader is the hardest to replace.
   const without = random.chance(0.5) ? currentLeader(world) : null
   const healed = drawHealedServers(world, random, without)
   const rest = world.servers.filter((server) => !healed.includes(server))
@@ -99,7 +99,7 @@ function allAreMembers(world: World, healed: readonly SimServer[]): boolean {
 }
 
 /**
- * Checks that no election happens, even when the server `one` loses its connection from the leader.
+ * Checks that no election happens, even when the connection from the leader to server `one` closes.
  * First waits for the delayed messages of the fault phase to arrive.
  */
 function requireStableLeader(world: World, one: SimServer): void {
@@ -171,7 +171,7 @@ function awaitRecovery(
   return null
 }
 
-/** Whether to send another probe: none is committed, and none accepted after `since` is pending. */
+/** Whether to send another test command: none is committed, and no recent one is pending. */
 function needsAnotherProbe(probes: readonly Probe[], since: Milliseconds): boolean {
   if (probes.some(({ status }) => status === 'committed')) return false
   return !probes.some(({ status, askedAt }) => status === 'accepted' && askedAt > since)
@@ -184,7 +184,7 @@ function progressOf(healed: readonly SimServer[]): number {
   }, 0)
 }
 
-/** Counts the requests that healed servers have yet to answer. Fewer of them is progress. */
+/** Counts the requests that healed servers have yet to answer. A decrease counts as progress. */
 function pendingRequestsOf(healed: readonly SimServer[]): number {
   return healed.reduce((sum, { life }) => sum + (life?.pendingCount ?? 0), 0)
 }
@@ -193,8 +193,8 @@ function applyPermanentFault(world: World, random: Random, server: SimServer): s
   const way = server.isUp ? random.pick(Object.keys(permanentFaults)) : 'down'
   world.trace.add('fault', server.place, `stays faulty: ${way}`)
   permanentFaults[way]?.(world, server, random)
-  // Without pre-vote, a server that hears nothing and always times out first takes the votes of
-  // every term, and Raft cannot recover (topology-deaf-server-without-pre-vote.txt).
+  // Reset the clock's speed. Without pre-vote, a server that receives nothing and always times out
+  // first gets each term's votes and blocks recovery (topology-deaf-server-without-pre-vote.txt).
   if (world.options.raft.preVote !== true) server.clock.setRate(1)
   return way
 }
@@ -211,7 +211,7 @@ function healServers(world: World, healed: readonly SimServer[]): void {
   }
 }
 
-/** Restarts healed servers that still stop because of an earlier disk error. */
+/** Returns a director that restarts a healed server if an earlier disk error stops it. */
 function restartingDirector(world: World, healed: readonly SimServer[]): Director {
   const nothing = (): void => {}
   return {
@@ -238,12 +238,12 @@ function currentLeader(world: World): SimServer | null {
 }
 
 /**
- * Whether the cluster has recovered: a probe is committed, every healed member has applied it, and
- * none of them has unanswered requests.
+ * Whether the cluster has recovered: a test command is committed, every healed member has applied
+ * it, and none of them has unanswered requests.
  *
- * If the leader is broken, some healed servers may hear it without being able to reach it. Then
- * only a quorum has to be done. With pre-vote this may be any quorum, including broken servers,
- * because the leader stays in place as long as any quorum hears it.
+ * If the leader is faulty, some healed servers may receive its messages but be unable to answer.
+ * Then only a quorum must meet the conditions. With pre-vote that quorum may include faulty
+ * servers, because the leader stays leader as long as any quorum receives its messages.
  */
 function hasRecovered(
   world: World,

@@ -1,6 +1,6 @@
 /**
- * The parts of the simulator that the page runs in a browser. They must not import the library,
- * which needs Node.
+ * The parts of the simulator that the web page runs in a browser. They must not import the Kontiki
+ * library, which needs Node.
  */
 
 export {

@@ -61,7 +61,7 @@ export interface RunResult extends RunCounts {
   readonly programs?: { readonly failure: Failure | null; readonly told: readonly string[] }
 }
 
-/** The seeds that include each additional simulation by default. */
+/** For each additional simulation, whether a seed includes it by default. */
 const isDefaultSeedFor = {
   members: (seed: number): boolean => seed % 5 === 0,
   discovery: (seed: number): boolean => seed % 20 === 7,
@@ -171,7 +171,7 @@ function scheduleProposals(world: World): void {
 
 // The summary of many runs.
 
-/** The summary of runs in another thread. */
+/** The totals of the runs that a worker thread has performed. */
 export interface SummaryCounts extends RunCounts {
   readonly seeds: number
   readonly healedMsMax: number
@@ -193,7 +193,7 @@ export class Summary {
   elections = 0
   committed = 0
   proposals = 0
-  /** The longest recovery of a healed majority. */
+  /** The longest time that a healed majority has needed to recover. */
   healedMsMax = 0
 
   add(result: RunResult): void {
@@ -201,7 +201,7 @@ export class Summary {
     this.marks.add(result.marks)
   }
 
-  /** Adds the summary of another thread. It lists which marks were hit, but not how often. */
+  /** Adds the totals of a worker thread. Each coverage mark in them counts as one hit. */
   addCounts(counts: SummaryCounts): void {
     this.#accumulate(counts)
     for (const mark of counts.marks.hit) this.marks.hit(mark)
@@ -266,8 +266,8 @@ export function checkHistory(world: World): void {
 }
 
 /**
- * Whether a proposal may have had an effect. The workload has checked that refused and lost ones
- * had none.
+ * Whether a proposal may have had an effect. Refused and lost proposals had none, which the
+ * workload has already checked.
  */
 function mayHaveHappened({ status }: Proposal): boolean {
   return status !== 'refused' && status !== 'lost'

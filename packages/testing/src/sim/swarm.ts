@@ -31,8 +31,8 @@ export interface Overrides {
   /** The kind of clients; null or undefined leaves it to the seed. */
   readonly workload?: WorkloadKind | null
   /**
-   * True selects only the simulation of whole servers with an operator, and false leaves it out.
-   * With null or undefined, some seeds have that run.
+   * Controls the simulation of whole servers with an operator. True runs it instead of the core's
+   * simulation, false never runs it, and null or undefined adds it to some seeds.
    */
   readonly members?: boolean | null
   /** Like `members`, for the simulation of whole servers with discovery. */
@@ -43,7 +43,7 @@ export interface Overrides {
   readonly programs?: boolean | null
 }
 
-/** The Raft options that `openStore` uses, from which the simulated ones are varied. */
+/** The Raft options that `openStore` uses. The simulated options are variations of them. */
 const productionOptions = raftOptions(replicaOptions(storeServerSettings({})).raft)
 
 /** Draws the strength of a fault that lasts as long as the run; 0 if the run does not have it. */
@@ -159,13 +159,13 @@ function drawLeases(random: Random, foreign: number, kind: WorkloadKind): LeaseO
   return { preVote, leaseClockDriftMax: kind === 'sessions' ? leaseClockDriftMax : null }
 }
 
-/** Limits each clock's drift, so that no two clocks differ by more than leases assume. */
+/** Limits each clock's drift, so that any two clocks stay within the bound for lease reads. */
 function boundedDrift(driftMax: number, leaseClockDriftMax: number | null): number {
   if (leaseClockDriftMax === null) return driftMax
   return Math.min(driftMax, leaseClockDriftMax / (2 + leaseClockDriftMax))
 }
 
-/** Draws the kinds of faults, each with the same chance. One run in ten has none, one has all. */
+/** Draws the faults of a run. One run in ten has no faults, and one in ten has all of them. */
 function drawFaults(random: Random): FaultKind[] {
   const chance = random.pick([0, 0.2, 0.35, 0.5, 0.5, 0.5, 0.5, 0.65, 0.8, 1])
   return faultsDrawnFirst.filter(() => random.chance(chance))
@@ -178,8 +178,8 @@ function drawRaftOptions(random: Random, electionTimeoutMinMs: Milliseconds): Pa
     electionTimeoutMaxMs: electionTimeoutMinMs * random.pick([1.1, 2, 2, 2, 4]),
     heartbeatIntervalMs: electionTimeoutMinMs / random.pick([2, 3, 4]),
     appendEntriesBytesMax,
-    // With dozens of small messages in flight and reordered, hundreds of thousands are rejected and
-    // sent again. That tests nothing new, and the run takes a minute.
+    // Allow few small messages in flight. If dozens are reordered, hundreds of thousands are
+    // rejected and sent again, which tests nothing new and makes the run take a minute.
     inflightMessagesMax: random.pick([1, 2, 8, appendEntriesBytesMax < 1000 ? 4 : 64]),
     inflightBytesMax: random.pick([200, 4 * 1024 * 1024]),
     commandBytesMax: 4096,
@@ -190,12 +190,12 @@ function drawRaftOptions(random: Random, electionTimeoutMinMs: Milliseconds): Pa
   }
 }
 
-/** Draws the memory limit for the log's newest entries: mostly enough for a few at most. */
+/** Draws the memory limit for the log's newest entries. It usually fits only a few entries. */
 export function drawTailBytes(random: Random): number {
   return random.fork('tail').pick([0, 500, 1000, 1000, 5000, 16 * 1024 * 1024])
 }
 
-/** Draws how much of a trimmed log is kept, and the size of snapshot chunks. */
+/** Draws how many entries a compaction keeps, and the size of snapshot chunks. */
 export function drawCompactionOptions(random: Random): Partial<RaftOptions> {
   return {
     trailingEntriesMax: random.pick([0, 0, 1, 5, 50]),
@@ -204,7 +204,7 @@ export function drawCompactionOptions(random: Random): Partial<RaftOptions> {
   }
 }
 
-/** Draws tiny snapshot thresholds. No snapshots if a server is of another implementation. */
+/** Draws tiny snapshot thresholds, or null for none. Other implementations lack snapshots. */
 function drawSnapshots(random: Random, foreign: number): SnapshotOptions | null {
   if (foreign > 0 || random.chance(0.2)) return null
   return {

@@ -132,9 +132,7 @@ export class Checkers {
     return this.#trackedServer(id).disk.restarted(recovered)
   }
 
-  /**
-   * Records that the server has lost its data of this incarnation and now has an empty directory.
-   */
+  /** Records that the server's data directory, which had this incarnation, was emptied. */
   emptied(id: ServerId, incarnation: number): void {
     const tracked = this.#trackedServer(id)
     tracked.pastDisks.set(incarnation, tracked.disk)
@@ -175,7 +173,7 @@ export class Checkers {
     disk.snapshotIndex = Math.max(disk.snapshotIndex, lastIndex)
   }
 
-  /** Records that the server's snapshot was damaged. Its log may still hold all entries. */
+  /** Records that the server's snapshot is damaged, so that a restart need not recover it. */
   snapshotLost(id: ServerId): void {
     this.#trackedServer(id).disk.snapshotIndex = 0
   }
@@ -203,7 +201,7 @@ export class Checkers {
   }
 
   #newConfiguration(id: ServerId, entry: Entry, state: RaftState, leader: Leader | null): void {
-    // Record it from any log: the leader that appended it may have stepped down in this event.
+    // Record entries of followers too: the leader that appended it may have just stepped down.
     this.appended.add(entry)
     const isOwn = leader !== null && entry.term === state.currentTerm
     if (!isOwn) return
@@ -296,7 +294,7 @@ export class Checkers {
     )
   }
 
-  /** The servers whose disks hold the entry, in the incarnations that the configuration lists. */
+  /** The servers that have the entry on disk. Only incarnations in the configuration count. */
   #serversHolding({ index, term }: Entry, configuration: Configuration): Set<ServerId> {
     const holds = (id: ServerId): boolean =>
       this.#diskOf(id, incarnationOf(configuration, id)).counts(index, term)

@@ -27,7 +27,7 @@ export class DurableData {
   readonly #committedLedger: CommittedLedger
   /** All entries from index 1 on, including those that a snapshot covers. */
   readonly #entries: Entry[] = []
-  /** The candidate that the disk has held a vote for, by term. */
+  /** The votes that have been durable on this disk: the candidate for each term. */
   readonly #votes = new Map<Term, ServerId>()
   /** The entries that the disk held when its log was discarded. */
   readonly #discardedEntries = new Set<string>()
@@ -47,7 +47,7 @@ export class DurableData {
     this.#committedLedger = ledger
   }
 
-  /** Returns the records of the empty directory that replaces this one. */
+  /** Returns a new tracker for the empty data directory that replaces this one. */
   emptied(): DurableData {
     const disk = new DurableData(this.id, this.#committedLedger)
     disk.#previousDirectory = this
@@ -79,8 +79,8 @@ export class DurableData {
   }
 
   /**
-   * As `holds`, but also true for entries that the disk held when its log was discarded. The server
-   * does not vote until it has been rebuilt.
+   * Whether this server counts toward the entry's quorum. That includes entries of a log that was
+   * discarded for a rebuild, because the server does not vote until it has been rebuilt.
    */
   counts(index: LogIndex, term: Term): boolean {
     return this.holds(index, term) || this.#discardedEntries.has(`${index}@${term}`)
@@ -101,8 +101,8 @@ export class DurableData {
    */
   startsNewLog(recovered: Recovered): boolean {
     const { rebuildTerm = 0, currentTerm, entries, snapshot } = recovered
-    // A server does not vote until a leader has contacted it during its rebuild. Until then, the
-    // rebuild may restart in any term above those in which the server may have voted.
+    // A rebuilding server does not vote until a leader has contacted it. Until then, it may begin
+    // the rebuild again, in any term above those in which it may have voted.
     const lastTerm = this.#entries.at(-1)?.term ?? 0
     const isUnused = this.currentTerm === this.#rebuildTerm && lastTerm < this.#rebuildTerm
     const isRepeated =
@@ -130,7 +130,7 @@ export class DurableData {
     return true
   }
 
-  /** Ends the event: entries that were truncated during it no longer count. */
+  /** Called at the end of an event. Entries truncated during the event stop counting as durable. */
   settle(): void {
     if (this.#justTruncated.length > 0) this.#justTruncated = []
   }
@@ -201,9 +201,7 @@ export class DurableData {
     }
   }
 
-  /**
-   * Replaces the log by a snapshot, which stands for the committed entries through its last one.
-   */
+  /** Replaces the recorded log by the committed entries that the snapshot covers. */
   #replaceLogBySnapshot({ lastIndex }: Snapshot): void {
     for (const entry of this.#entries.splice(0)) this.#justTruncated.push(entry)
     this.#appendSnapshotEntries(lastIndex)
@@ -252,7 +250,7 @@ export class DurableData {
     return null
   }
 
-  /** Compares term and vote. `raisedTo` is the term of a snapshot saved before its term was. */
+  /** Describes a wrong term or vote, if any. A snapshot may have raised the term to `raisedTo`. */
   #hardStateDiffers({ currentTerm, votedFor }: Recovered, raisedTo: Term): string | null {
     if (currentTerm === this.currentTerm && votedFor === this.votedFor) return null
     if (currentTerm === raisedTo && raisedTo > this.currentTerm && votedFor === null) return null
@@ -343,7 +341,7 @@ export function checkOwnDurableIndex(
   )
 }
 
-/** Checks that a follower may commit an entry early only in that entry's own term (§3.6.2). */
+/** Checks that a follower commits ahead of its leader only in the entry's own term (§3.6.2). */
 export function checkOffer({ id, role, currentTerm, commitIndex }: RaftState, log: LogView): void {
   // `offeredIndex` may be missing in a state that a user's test has built by hand.
   const index = role.kind === 'follower' ? (role.offeredIndex ?? 0) : 0
@@ -378,12 +376,12 @@ export function checkMatchIndex(
     // The peer has been removed and no longer counts. A new server of the same name may answer.
     if (peer.departsAt !== null) continue
     const disk = diskOf(id, peer.incarnation)
-    // A peer in a later term may have truncated entries that it had correctly acknowledged in this
-    // one.
+    // A peer that has moved to a later term may have truncated entries that it had correctly
+    // acknowledged to this leader.
     if (disk.currentTerm > state.currentTerm) continue
     const term = log.termAt(matchIndex)
     if (disk.holds(matchIndex, term)) continue
-    // Without incarnations, a leader cannot detect a late answer from before the data loss.
+    // Without incarnations, a leader cannot detect an answer sent before the peer lost its data.
     if (peer.incarnation === null && disk.formerlyHeld(matchIndex, term)) continue
     throw new InvariantError(
       'true durable match',

@@ -18,7 +18,7 @@ import {
 import { InvariantError } from './invariant-error.ts'
 import { isQuorum } from './membership.ts'
 
-/** A won election, with the end of the winner's log at that moment, without its no-op. */
+/** A won election, with the winner's last log index and term before it appended its no-op. */
 export interface WonElection {
   readonly term: Term
   readonly leaderId: ServerId
@@ -33,7 +33,7 @@ export interface WonElection {
  */
 export class ElectionSafety {
   readonly #elections = new Map<Term, WonElection>()
-  /** Oldest first. The terms are not always in order. */
+  /** All won elections in the order in which they happened, which is not always term order. */
   readonly all: WonElection[] = []
   maxTerm: Term = 0
 
@@ -72,7 +72,7 @@ export function requireQuorum(
 
 // Leader Append-Only: a leader never overwrites or deletes entries in its log; it only appends.
 
-/** `leader` is the server's leadership if it lasted through the whole event, otherwise null. */
+/** Checks that a leader removed no entry. `leader` is null unless it led for the whole event. */
 export function checkLeaderAppendOnly(
   seen: { readonly id: ServerId; readonly currentTerm: Term },
   leader: object | null,
@@ -172,7 +172,7 @@ interface AppliedState {
 }
 
 export class StateMachineSafety {
-  /** The first application of each entry by any server, starting with entry 1. */
+  /** For each log index from 1, what the first server to reach that index has applied. */
   readonly #firstApplications: AppliedEntry[] = []
 
   /** Checks an applied entry. `state` belongs to the server's running process and is updated. */
@@ -254,7 +254,7 @@ function mixHash(hash: number, value: number): number {
 // currentTerm, commitIndex and lastApplied only grow while a server runs. A restart may set the
 // term back to the durable one, but no further; see durability.ts.
 
-/** Checks that no value has decreased, and stores the term and lastApplied for the next check. */
+/** Checks that term and indexes have not decreased. Stores the term and lastApplied in `seen`. */
 export function checkNeverBackwards(seen: Seen, state: RaftState): void {
   if (state.currentTerm < seen.currentTerm) {
     throw regressionError(seen, 'currentTerm', seen.currentTerm, state.currentTerm)
@@ -277,10 +277,9 @@ function regressionError(seen: Seen, what: string, before: number, now: number):
 }
 
 /**
- * A server's log including the entries that it has dropped. Entries covered by a snapshot are read
- * from the ledger of committed entries, and entries that are only on disk from the known entries.
- * So every check sees the whole log. The constructor checks that the snapshot covers only committed
- * entries (§5.1).
+ * A server's whole log, including the entries that are no longer in its memory. Entries covered by
+ * a snapshot come from `CommittedLedger`, and entries that are only on disk from `KnownEntries`.
+ * The constructor checks that the snapshot covers only committed entries (§5.1).
  */
 export class LogWithDroppedEntries implements LogView {
   readonly #log: Log
@@ -377,8 +376,8 @@ export class KnownEntries {
   }
 
   /**
-   * Returns the entry as first seen, and adds it if it is new. Throws if it contradicts an earlier
-   * one.
+   * Records an entry, and returns the first record with its index and term. Throws if the entry
+   * contradicts that record.
    */
   see(id: string, entry: Entry, prevTerm: Term): KnownEntry {
     const known = this.get(entry.index, entry.term)
@@ -424,10 +423,10 @@ export function entryLabel(entry: Entry): string {
   return `entry ${entry.index} of term ${entry.term}`
 }
 
-// The last observed state of a server's process, so that each check looks only at changes. Only
-// durable state survives a restart, which durability.ts checks.
+// The last observed state of a server's process, so that each check looks only at changes. A
+// restart resets it; durability.ts checks the state that must survive a restart.
 
-/** A change of a log: it was truncated and extended from `from` on. */
+/** A change of a log: the entries at index `from` and after were removed, replaced or added. */
 export interface LogChange {
   readonly from: LogIndex
   /** The entries that were removed. */
@@ -458,14 +457,14 @@ export class Seen {
 
   /**
    * Returns how the log has changed since the last check; null if it has not. Entries through
-   * `coveredIndex` may have left the server's memory and be other objects. They are compared by
-   * index and term (log matching).
+   * `coveredIndex` may have been dropped from memory and read again as new objects, so they are
+   * compared by index and term instead of by identity.
    */
   look(log: LogView, coveredIndex: LogIndex = 0): LogChange | null {
     const before = this.#log
     if (log.epoch === this.#epoch && log.lastIndex === before.length) return null
     this.#epoch = log.epoch
-    // Only a suffix was replaced; the entries before it are the same.
+    // Find the common prefix by searching backwards, since only a suffix can have changed.
     let from = Math.min(before.length, log.lastIndex)
     while (
       from > 0 &&
@@ -525,8 +524,8 @@ export class CommittedLedger {
   }
 
   /**
-   * Index of the last entry committed in a term before `term`. Commit terms never descend along the
-   * log.
+   * Returns the index of the last entry that was committed in a term before `term`. The search
+   * relies on commit terms never decreasing along the log.
    */
   lastIndexCommittedBefore(term: Term): LogIndex {
     let index = this.lastIndex
@@ -535,13 +534,13 @@ export class CommittedLedger {
   }
 
   /**
-   * Checks an entry that `id` has truncated from its log, which now has other entries from `from`
-   * on, or ends there.
+   * Checks that server `id` was allowed to truncate this entry. Its log has changed at index
+   * `from`.
    *
-   * Only a leader of a term before the entry's commit term may truncate a committed entry. Such a
-   * leader may lack the entry, and its messages may arrive late. The followers that obey it do not
-   * belong to the majority that committed the entry. So far, they may have received only the part
-   * of that leader's log before the entry.
+   * A committed entry may be truncated in one case: by a delayed message of a leader whose term is
+   * before the entry's commit term, and who lacks the entry. A follower that still accepts that
+   * message is not in the majority that committed the entry. Its log may now end before the entry,
+   * if it has received only a part of the old leader's log.
    */
   removed(id: ServerId, entry: Entry, log: LogView, from: LogIndex): void {
     if (entry.index > this.#committedEntries.length) return
@@ -561,7 +560,7 @@ export class CommittedLedger {
  * candidate has voted for itself, and a granted vote counts for the candidate that requested it.
  */
 export class VoteLedger {
-  /** By voter and term: the candidate voted for. */
+  /** The candidate that each server voted for, by voter and term. */
   readonly #votes = new Map<ServerId, Map<Term, ServerId>>()
   /** The votes that servers cast before they lost their data. */
   readonly #votesBeforeDataLoss: [voter: ServerId, votes: Map<Term, ServerId>][] = []

@@ -1,7 +1,7 @@
 /**
- * Checks configurations (§4.1). When a leader appends a new one, the previous one must be
- * committed, and so must an entry of the leader's own term. No quorum of the old configuration may
- * be able to decide independently of one of the new.
+ * Checks membership changes (§4.1). A leader may append a configuration only after the previous
+ * configuration and an entry of the leader's own term are committed. Every quorum of the old
+ * configuration must overlap every quorum of the new one.
  */
 import {
   type Configuration,
@@ -135,7 +135,7 @@ function isCommitted({ index, entry }: LoggedConfiguration, ledger: CommittedLed
   return index <= ledger.lastIndex && ledger.at(index).entry.term === entry.term
 }
 
-// An independent computation of quorums, so that it can check the core's. Slow but simple.
+// Computes quorums without the core's code, so that it can find bugs there. Slow but simple.
 
 /** Whether the servers include more than half of each group of voters. */
 export function isQuorum(

@@ -6,11 +6,11 @@ import type { Simulation } from '../time/simulation.ts'
 export class NameService {
   readonly #world: Simulation
   readonly #random: Random
-  /** The addresses of the running instances, after each change. */
+  /** A history of the running instances' addresses, with one element for each change. */
   readonly #addressHistory: { readonly at: Milliseconds; readonly addresses: readonly string[] }[] =
     []
   #faults: { readonly ageMaxMs: Milliseconds; readonly omits: number; readonly fails: number }
-  /** Stale addresses that no instance of the cluster has, each with the time it is listed until. */
+  /** Stale addresses that DNS still lists, each with the time at which its record expires. */
   readonly #staleAddresses = new Map<string, Milliseconds>()
   #frozenPeriod = { at: 0, until: 0 }
 

@@ -10,7 +10,7 @@ import { Outsider } from './platform-outsider.ts'
 export class CopiedDirectories implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  /** The instances of a second service, whose image contains a developer's data directory. */
+  /** Instances of a second service, whose container image includes a developer's data directory. */
   #imagePods: Outsider[] = []
 
   constructor(world: HostWorld) {
@@ -73,7 +73,7 @@ export class CopiedDirectories implements Workload {
   *#cloneVolume(platform: Platform): Script {
     const world = this.#world
     const original = this.#random.pick(platform.members)
-    // The copy has only the store, and cannot open the files of other state machines.
+    // The clone runs only the store, so it could not open the ledger's files.
     if (world.options.hasLedger || !original.isActive) return
     const lookUp = (): readonly string[] | Error => platform.names.answer()
     const settings = { id: original.id, name: 'clone', size: platform.size, dnsName: '', lookUp }
@@ -88,7 +88,7 @@ export class CopiedDirectories implements Workload {
       return clone.hasWithdrawn ? null : `the copy of ${original.id} does not withdraw`
     })
     world.marks.hit('copy of a directory gave way to its twin')
-    // Keep the clone running: the original must stay a member while the clone answers probes.
+    // Keep the clone running for a while, to check that the original stays a member meanwhile.
     const endsAt = world.now + 5000
     yield* world.waitUntil(() => (world.now < endsAt ? 'the copy runs' : null))
     clone.crash('kill')

@@ -1,6 +1,6 @@
 /**
- * Faults of a platform's names and addresses: a second environment with the same secret, names that
- * are late or change, addresses that are reused, and hosts with a second network.
+ * Faults of a platform's DNS names and addresses: a second environment with the same secret, DNS
+ * records that appear late or change, reused addresses, and hosts with a second network.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
@@ -44,9 +44,9 @@ const localAddress = '172.17.0.1:1'
 export class NamesAndAddresses implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  /** The names for the instances that start from now on. */
+  /** The cluster name and DNS name of the instances that start from now on. */
   #namesForNewInstances = { clusterName: '', dnsName: 'shop.test' }
-  /** The only instance of another environment. */
+  /** A single instance of another environment, such as staging, on the same network. */
   #otherEnvironment: Outsider | null = null
 
   constructor(world: HostWorld) {
@@ -107,7 +107,7 @@ export class NamesAndAddresses implements Workload {
 
   *afterRecovery(): Script {
     this.#otherEnvironment?.crash('kill')
-    // Rotate once more: during the faults, restarts at new addresses often undo a rotation.
+    // Swap addresses again: during the faults, restarts at new addresses often undo the swap.
     if (!this.#world.options.faults.includes('rotations') || this.#random.chance(0.6)) return
     this.rotate()
     yield* this.#world.waitForRecovery('a rotation of addresses')

@@ -33,7 +33,7 @@ export const platformFaults: readonly Fault[] = [
 export class Platform implements Deployment {
   readonly names: NameService
   readonly replaceAfterMs: Milliseconds = 3000
-  /** The last addresses that the look-up of each instance has returned. */
+  /** For each instance, the addresses that its last DNS look-up returned. */
   readonly listed: Map<WorldServer, readonly string[]> = new Map()
   /** The instances whose address a new instance has taken. */
   readonly displaced: Set<WorldServer> = new Set()
@@ -64,7 +64,7 @@ export class Platform implements Deployment {
     return this.#world.servers.filter(({ lives }) => lives === 0)
   }
 
-  /** The number of instances that faults may add. The rest is reserved for the final deploy. */
+  /** The number of instances that faults may add. Others are reserved for the final deploy. */
   get spares(): number {
     return this.unused.length - this.size - 3
   }
@@ -104,7 +104,7 @@ export class Platform implements Deployment {
     this.names.heal()
   }
 
-  /** Recovery needs `size` voters, and every remaining instance as a member at its address. */
+  /** Describes what recovery lacks. It needs `size` voters, and all instances as members. */
   pending(): string | null {
     const { members, size } = this
     const wrong = members.find(({ id, address, state, isClosing }) => {
@@ -173,7 +173,7 @@ export class Platform implements Deployment {
     this.add(keepsAddress ? server.address : this.newAddress())
   }
 
-  /** Picks an instance to damage: one that is still damaged, or any if the cluster can lose one. */
+  /** Picks an instance to damage: any member if the cluster can lose one, else the last target. */
   pickDamageTarget(random: Random): WorldServer | null {
     if (this.#world.checkers === null) return null
     if (this.mayDestroy()) this.#damageTarget = random.pick(this.members)
@@ -201,7 +201,7 @@ export class Platform implements Deployment {
     return false
   }
 
-  /** Whether the cluster has all its voters, and no member has lost its disk or is about to. */
+  /** Whether a disk may be destroyed: all voters exist, and no disk is lost or about to be. */
   mayDestroy(): boolean {
     const { checkers, now, running } = this.#world
     const isQuiet = now - this.#destroyedAt > 4000 && !running.some(({ isClosing }) => isClosing)

@@ -31,7 +31,7 @@ class DiskError extends Error {
   }
 }
 
-/** Thrown to leave a synchronous call during which the process ended. */
+/** Thrown to abort a synchronous disk call during which the simulated process has crashed. */
 export class ProcessEnded extends Error {
   override readonly name = 'ProcessEnded'
 }
@@ -69,7 +69,7 @@ export class SimDisk {
   copiesOnWrite = false
   /** Whether the disk acknowledges syncs without performing them. */
   isLying = false
-  /** Number of synchronous operations after which the process ends; Infinity disables this. */
+  /** The process crashes after this many synchronous disk operations; Infinity means never. */
   operationsUntilCrash: number = Number.POSITIVE_INFINITY
 
   /** Number of errors reported to the running process. */
@@ -205,7 +205,7 @@ export class SimDisk {
     if (names.length === 0) return null
     const name = this.random.pick(names)
     const file = this.files.get(name) as SectorFile
-    // Most of a segment is still zeros, so half of the flips are limited to the part with data.
+    // A segment is mostly zeros, so half of the flips aim at the part that has data.
     const bytes = file.read()
     let end = bytes.length
     while (end > 0 && bytes[end - 1] === 0) end -= 1
@@ -233,7 +233,7 @@ export class SimDisk {
     this.files.clear()
     for (const [name, bytes] of copy) {
       const file = new SectorFile(bytes.slice())
-      // Allow writes to extend the file, since the original may have been truncated.
+      // Mark the file as truncated, which lets writes extend it, since the original may have been.
       file.cut(bytes.length)
       this.files.set(name, file)
     }

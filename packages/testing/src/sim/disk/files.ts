@@ -13,7 +13,7 @@ export const sectorBytes = 512
 
 /** The effects of a power failure on unsynced sectors. */
 export interface Loss {
-  /** Chance that a sector has the content written last. */
+  /** Chance that an unsynced sector keeps the content that was written last. */
   readonly keepChance: number
   /** Chance that a lost sector is torn: it begins with newer content and ends with older. */
   readonly tearChance: number
@@ -163,8 +163,8 @@ function lastSector(position: number, length: number): number {
   return Math.floor((position + length - 1) / sectorBytes)
 }
 
-// Files for snapshots: one kind is written under a temporary name and then published, the other is
-// read. Renaming a file does not make its content durable.
+// Snapshot files. One class writes under a temporary name and then renames the file, and the other
+// class reads. Renaming a file does not make its content durable.
 
 type Done = (error: Error | null) => void
 
@@ -286,8 +286,8 @@ export class SimReadFile implements ReadFile {
 }
 
 /**
- * Writes a random fraction `share` of the sectors, without a sync, and extends the file. A crash
- * decides which of them are durable.
+ * Extends the file, and writes each sector of `bytes` with the probability `share`, without a sync.
+ * A later crash decides which of these sectors are durable.
  */
 export function writeSomeSectors(
   disk: SimDisk,

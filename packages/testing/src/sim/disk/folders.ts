@@ -1,4 +1,4 @@
-/** The simulated folders of on-disk state machines. Production code renames them in a repair. */
+/** The simulated folders of on-disk state machines, which the real repair code renames. */
 import { MachineFolders, type MemberData, machinesFolder } from 'kontiki/internal/member'
 import type { DiskPort, Runner } from 'kontiki/internal/state-machine'
 import type { Schedule, SimDisk } from './disk.ts'
@@ -11,9 +11,9 @@ export interface FolderUser<Files> {
   open(files: Files, adapt: (port: DiskPort) => DiskPort): void
   close?(files: Files): void
   check(files: Files, isDeleted: boolean): void
-  /** Called when the running process has closed its own files for a repair. */
+  /** Called when the running process has closed its state machine's files for a repair. */
   suspended?(): void
-  /** Called just before the process quarantines its own files. */
+  /** Called just before the process quarantines its state machine's files. */
   quarantining(): void
 }
 
@@ -42,7 +42,7 @@ export class SimFolders<Files> {
     this.#folders.set(machinesFolder, this.#createFiles())
   }
 
-  /** Opens the files at once. Later operations take time, so a crash can come between any two. */
+  /** Opens the files at once. Later operations take time, so a crash can occur between them. */
   open(user: FolderUser<Files>): MachineFolders {
     let isRunning = false
     let opened: { readonly folder: string; readonly files: Files } | null = null

@@ -1,6 +1,6 @@
 /**
  * The `Disk` port of one process on a simulated disk. Callbacks run only while the process lives.
- * Operations in progress when it ends are done in part.
+ * If the process ends during an operation, a random part of the operation takes effect.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import {
@@ -136,7 +136,7 @@ export class DiskSession implements Disk {
     throw Object.assign(new Error(`there is no file ${name}`), { code: 'ENOENT' })
   }
 
-  /** Counts a synchronous call. If the process must crash in it, runs `partly` and throws. */
+  /** Counts a synchronous call. If a crash is due in it, runs `partly`, and throws. */
   #countOrCrash(partly: () => void): void {
     this.#disk.operationsUntilCrash -= 1
     if (this.#disk.operationsUntilCrash > 0) return

@@ -14,7 +14,7 @@ export class DrivenCore {
     this.#delaysCommands = delaysCommands
   }
 
-  /** Processes an input, not before the time `at`. Returns the messages that are sent. */
+  /** Advances the clock to at least `at`, and processes an input. Returns the sent messages. */
   step(input: Input, at = 0): Message[] {
     const { raft } = this
     raft.step(input, Math.max(at, raft.state.now))
@@ -33,7 +33,7 @@ export class DrivenCore {
     return [...save.thenSend, ...this.step(saved(save))]
   }
 
-  /** Whether a save may be delayed. New terms never are: the explorer drops old terms' messages. */
+  /** Whether a save may be delayed. A new term may not, as older terms' messages are dropped. */
   #mayDelaySave({ currentTerm, entries }: Save): boolean {
     if (!this.#delaysCommands || currentTerm > this.raft.state.durableTerm) return false
     return entries.some(({ kind }) => kind === 'command')

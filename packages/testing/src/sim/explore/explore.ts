@@ -161,8 +161,8 @@ export interface Scope {
   /** Total number of commands that clients propose. */
   readonly commands: number
   /**
-   * With 1, each command is forwarded by a follower, which may commit it early. Saving a command is
-   * then a separate action, and a crash before that action loses the command.
+   * If 1, commands reach the leader through a follower, which may commit them before the leader
+   * does. Saving a command is then a separate action, and a crash before it loses the command.
    */
   readonly offers: 0 | 1
   /** Total number of crashes, each followed by a restart. */
@@ -200,7 +200,7 @@ const noAction = 0x7fff_ffff
 class VisitedStates {
   readonly #fingerprints = new Fingerprints()
   readonly #fingerprint = new Fingerprint()
-  /** For each state, in order of discovery: its predecessor, and the server and action after it. */
+  /** By state number: the preceding state, and the server and action that led from there. */
   readonly #predecessors: number[] = []
   readonly #actingServers: number[] = []
   readonly #actions: number[] = []
@@ -278,8 +278,8 @@ export class Fingerprints {
   }
 
   /**
-   * Adds a fingerprint. Returns whether it is new. Zero marks an empty slot, so a zero fingerprint
-   * is changed.
+   * Adds a fingerprint, and returns whether it is new. Zero marks an empty slot, so an all-zero
+   * fingerprint is stored with `high` set to 1.
    */
   add(high: number, low: number): boolean {
     const first = high === 0 && low === 0 ? 1 : high

@@ -12,7 +12,7 @@ import {
   type StateSpace,
 } from './world.ts'
 
-/** Returns the first guarantee that `world` violates, or null. `before` is the state before it. */
+/** Returns the first guarantee that `world` violates, or null. `before` is the previous state. */
 export function breachIn(
   worlds: StateSpace,
   before: ClusterState | null,
@@ -86,7 +86,7 @@ function checkLogMatching({ servers }: ClusterState): Breach | null {
   return null
 }
 
-/** Returns an index at which two logs differ although they have the same term there or later. */
+/** Returns an index at which two logs violate Log Matching, or null if there is none. */
 function mismatchIndex(a: LocalState, b: LocalState): number | null {
   let last = Math.min(a.log.length, b.log.length)
   while (last > 0 && a.log[last - 1]?.term !== b.log[last - 1]?.term) last -= 1
@@ -141,7 +141,7 @@ function checkCommittedOnMajority(before: ClusterState | null, world: ClusterSta
   return { invariant: 'Committed entries are on a majority', detail }
 }
 
-/** Checks that no follower has committed an entry of its leader beyond that leader's read index. */
+/** Checks that a leader's read index covers every entry of its term that any server committed. */
 function checkReadsSeeCommits({ servers, committed }: ClusterState): Breach | null {
   for (const { server, readIndex, currentTerm } of servers) {
     if (readIndex === null || committed.at(-1)?.term !== currentTerm) continue

@@ -147,9 +147,7 @@ export class StateSpace {
     }
   }
 
-  /**
-   * The messages that can still change something. Only a new term or role can make one obsolete.
-   */
+  /** Returns the messages that are not obsolete. That changes only with a new term or role. */
   #relevantMessages(
     world: ClusterState,
     at: number,
@@ -262,10 +260,10 @@ export const timeoutAction: LocalAction = -1
 export const heartbeatAction: LocalAction = -2
 export const crashAction: LocalAction = -3
 export const saveAction: LocalAction = -4
-/** The first proposal of a client. Later proposals are the next lower numbers. */
+/** The action that proposes the first command. Later commands use -6, -7 and so on. */
 export const proposeAction: LocalAction = -5
 
-/** The command of a proposal; the first one is `x`. */
+/** Returns the command that a propose action sends: `x` for the first, then `y` and so on. */
 export function commandOf(action: LocalAction): string {
   return String.fromCharCode('x'.charCodeAt(0) + proposeAction - action)
 }
@@ -295,7 +293,7 @@ interface Transition {
   readonly sent: readonly number[]
 }
 
-/** So long that no leader loses its quorum: each heartbeat advances time by only 1 ms. */
+/** Long enough that a leader's quorum check never fails, as a heartbeat takes only 1 ms. */
 const electionTimeoutMs = 1_000_000
 
 class LocalStates {
@@ -388,7 +386,7 @@ class LocalStates {
     return new DrivenCore(raft, this.#scope.offers === 1)
   }
 
-  /** The voters in cyclic order from `server`, so that all servers are symmetric. */
+  /** Lists the voters in cyclic order from `server`, which makes all servers interchangeable. */
   #votersStartingAt(server: ServerId): ServerId[] {
     const at = this.#voters.indexOf(server)
     return [...this.#voters.slice(at), ...this.#voters.slice(0, at)]

@@ -1,9 +1,9 @@
 /**
- * Damage that the servers must repair without an operator. During the faults, the files of a
- * minority are garbled, cut and lost, while their servers run or are down. After the recovery, one
- * of three further things happens: a server starts with a stale data directory, a running server's
- * directory is deleted, or a majority is damaged. Stale directories wait until then, because
- * detecting one needs acknowledgements that the other servers keep only in memory.
+ * Damage that the servers must repair without an operator. During the faults, files of a minority
+ * are garbled, truncated and deleted, whether or not their servers run. After the recovery, a
+ * server starts with a stale data directory, or a running server's directory is deleted, or a
+ * majority is damaged. Stale directories are tested only then, because the other servers detect
+ * them by acknowledgements that a crash would erase from their memory.
  */
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -54,11 +54,11 @@ const reconnectingMs = 1500
 export class SelfRepair implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  /** The highest rebuild term of each data directory, by its incarnation. */
+  /** For each data directory, by incarnation, the highest term in which it began a rebuild. */
   readonly #rebuildTerms = new Map<number, Term>()
-  /** The rebuild term of each running core, as of its previous turn. */
+  /** The `rebuildTerm` of each running server after its previous event. */
   readonly #seenRebuildTerms = new WeakMap<RaftState, Term>()
-  /** The number of restarts still to come while a damaged log is rebuilt. */
+  /** How many more times to restart a server while it rebuilds its damaged log. */
   #restartsLeft = 0
 
   constructor(world: HostWorld) {
@@ -166,14 +166,14 @@ export class SelfRepair implements Workload {
     const lastIndex = server.state?.log.lastIndex ?? 0
     const copy = server.disk.copy()
     world.tell(`the directory of ${server.id} is copied, with entries through ${lastIndex}`)
-    // Force a rebuild, which moves the server past the highest term that the copy may use.
+    // Force a rebuild, so that the server's term exceeds any term that the copy may use.
     if (this.#random.chance(0.5) || server.state?.role.kind === 'leader') {
       server.crash('kill')
       this.#damageAllSegments(server)
       server.start()
       yield* world.waitForRecovery(`the damage on ${server.id}`)
     }
-    // A leader's own writes leave no acknowledgement, so its stale directory cannot be detected.
+    // A stale directory is detected by the server's acknowledgements, and a leader sends none.
     const isKnown = (): boolean =>
       world.leader === server || this.#acknowledgedIndex(server) > lastIndex
     yield* world.waitUntil(() => (isKnown() ? null : `${server.id} acknowledges nothing new`))
@@ -192,7 +192,7 @@ export class SelfRepair implements Workload {
     world.marks.hit('two copies of a data directory ran at once')
     yield* world.wait(this.#random.between(100, 2000))
     second.crash('kill')
-    // Members that have accepted the copy refuse the original, which is repaired after a restart.
+    // Restart the original: members that accepted the copy reject it until it has been repaired.
     server.crash('kill')
     server.isDamaged = true
     server.start()

@@ -23,7 +23,7 @@ export class Damage implements Workload {
     this.#world.workload(SelfRepair)?.strike('bitFlips', 'flipped', server)
   }
 
-  /** Part of {@link Workload}: nothing is pending, as the deployment waits for the server. */
+  /** Always null: the deployment, not this workload, waits for the emptied server to rejoin. */
   pending(): null {
     return null
   }

@@ -396,8 +396,8 @@ function forceReconnect(nemesis: RaftNemesis, server: SimServer, forMs: Millisec
 }
 
 /**
- * Delays one follower's answers and slows another's disk, so that the first learns of commits
- * before its leader. The delays are too short to cause an election.
+ * Delays one follower's responses and slows another follower's disk. The first follower then learns
+ * of commits before its leader. The delays are too short to cause an election.
  */
 function lagFollowers(nemesis: RaftNemesis, forMs: Milliseconds): void {
   const { leader, servers, network, options } = nemesis.world

@@ -46,7 +46,7 @@ export class LastCopies implements Workload {
     yield* world.waitForRecovery('the damage to most copies')
   }
 
-  /** One voter lags. The others close, and one of them loses the end of its log. */
+  /** Lets one voter lag, stops all voters, and damages the end of another voter's log. */
   *#damageEndOfLog(voters: readonly WorldServer[]): Script {
     const world = this.#world
     const [lagging, damaged, ...others] = voters as [WorldServer, WorldServer, ...WorldServer[]]
@@ -100,7 +100,7 @@ export class LastCopies implements Workload {
         yield* world.wait(1000)
       }
     }
-    // Restart the intact voter, because a process replaces its files only once.
+    // Restart the intact voter, so that it could start a repair: a process does so only once.
     intact.crash('kill')
     intact.start()
     yield* this.#makeLeader(source)
@@ -116,7 +116,7 @@ export class LastCopies implements Workload {
     world.tell(`the flaw shows on ${source.id} and ${copy.id}`)
     for (const server of [source, copy]) ledger.filesOf(server).silentDamage = 'showing'
     yield* addLines()
-    // Wait for any repair to finish, so that a wrong one would discard the intact ledger.
+    // Let any repair finish. If the intact voter wrongly discards its ledger, the run then fails.
     yield* world.waitUntil(
       () => intact.running?.host.member.status().cluster?.repairs?.pending ?? null,
     )

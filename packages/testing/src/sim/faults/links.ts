@@ -1,7 +1,7 @@
 /**
- * Links with little bandwidth, and silent connections. Some hosts have a slow link while the other
- * faults strike. On the recovered cluster, further phases check that slowness alone causes no
- * election: neither a large write on slow links, nor a pause below the election timeout.
+ * Slow links and silent connections. During the other faults, some hosts have little bandwidth.
+ * After the recovery, two phases check that slowness alone causes no election: a large write over
+ * slow links, and a pause of the leader that is shorter than the election timeout.
  */
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -66,7 +66,7 @@ export class SlowLinks implements Workload {
     const options = { attemptTimeoutMs: 500, timeoutMs: Number.POSITIVE_INFINITY }
     const [writer, reader] = [world.createClient('w', options), world.createClient('r', options)]
     const { leader, followers, term } = yield* this.#awaitCommonLeader()
-    // After these writes, both clients know the leader.
+    // Make a small write with each client, so that both have found the leader.
     for (const client of [writer, reader])
       yield* this.#callAndWait('a small write', client, putOfSize(1))
     const bandwidth = this.#drawBandwidth()
@@ -177,7 +177,7 @@ export class SlowLinks implements Workload {
   #requireNoElectionAfter(term: Term, cause: string): void {
     const { deployment } = this.#world
     if (deployment.members.every(({ state }) => (state?.currentTerm ?? 0) <= term)) return
-    // A higher term is no election if a damaged member has started its rebuild with it.
+    // A damaged member raises its term when it begins a rebuild. That is not an election.
     if (deployment.members.some(({ state }) => (state?.rebuildTerm ?? 0) > term)) return
     this.#world.fail('liveness', `${cause} caused an election after term ${term}`)
   }

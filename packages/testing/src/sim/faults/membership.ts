@@ -152,7 +152,7 @@ function requestRejoinStep(
   else if (hasSameIncarnation(configuration, server))
     [voters, learners] = [[...voters, id], others(learners)]
   else if (nemesis.random.chance(0.5)) learners = others(learners)
-  // A learner's new incarnation can also be recorded by requesting the current members again.
+  // The members may be unchanged: such a request still records a learner's new incarnation.
   if (voters.length === 0 || !hasIntactMajority(nemesis, voters)) return
   const kept = [...addresses].filter(([one]) => voters.includes(one) || learners.includes(one))
   const what = `is asked for voters ${voters.join(' ')} and learners ${learners.join(' ')}`

@@ -11,7 +11,7 @@ export type FileDamage = 'flipped' | 'cut' | 'lost' | 'zeroed' | 'garbled'
 
 export const logFiles: RegExp = /^(segment-\d+\.log|snapshot-\d+\.snap)$/
 
-/** The small files to damage. Not their backup copies: losing both copies needs an operator. */
+/** The metadata files to damage. Their backups are spared, as losing both needs an operator. */
 export const smallFiles: RegExp = /^(identity\.json|cluster\.json|terms\.json|starts|committed)$/
 
 /** Damages a random file that matches `names`. Returns a description, or null if none fits. */
@@ -53,8 +53,8 @@ export function damageBlock(
 }
 
 /**
- * Returns the size of a segment without its last two frames. Damage there looks like a crash,
- * because only a later write proves that a frame was durable.
+ * Returns the size of a segment without its last two frames. Damage to those frames looks like a
+ * write torn by a crash, because only a later write proves that a frame was durable.
  */
 function bytesBeforeLastFrames(segment: SectorFile): number {
   const starts = [sectorBytes, sectorBytes]

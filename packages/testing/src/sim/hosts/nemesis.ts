@@ -6,13 +6,13 @@ import type { FaultKind, HostRunKind } from '../world/options.ts'
 import type { WorldServer } from './server.ts'
 import type { HostWorld } from './world.ts'
 
-/** A row of ../faults/faults.ts. */
+/** The definition of a fault, as listed in ../faults/faults.ts. */
 export interface Fault extends CoreFault {
-  /** The kinds of host runs that have this fault, each with the mean time between occurrences. */
+  /** The mean time between occurrences, for each kind of whole-server run that has this fault. */
   readonly everyMsOnHosts?: Readonly<Partial<Record<HostRunKind, Milliseconds>>>
   /**
-   * Replaces `strike` and `strikeServer` in runs of hosts. The server is usually running. If the
-   * fault can make a server unreachable, call `server.disturb`.
+   * Injects the fault in simulations of whole servers, instead of `strike` or `strikeServer`. The
+   * server is usually running. If the fault can make it unreachable, call `server.disturb`.
    */
   strikeHost?(nemesis: HostNemesis, server: WorldServer, forMs: Milliseconds): void
 }
@@ -21,7 +21,7 @@ export class HostNemesis extends Nemesis<WorldServer> {
   declare readonly world: HostWorld
   declare protected readonly faultNamed: (kind: FaultKind) => Fault
 
-  /** Selects a running server if there is one: one time in three the last known leader. */
+  /** Selects a running server if there is one. One time in three it is the last known leader. */
   override victim(): WorldServer {
     const { leader, servers } = this.world
     const active = servers.filter(({ isActive }) => isActive)

@@ -20,7 +20,7 @@ export function withCheckers(world: HostWorld, server: WorldServer, data: Member
   })
 }
 
-/** A damaged server must be rebuilt, or still have everything that it has acknowledged. */
+/** Checks that a damaged server starts a rebuild, or still has all that it has acknowledged. */
 function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered: Recovered): void {
   if (checkers === null) return
   if (checkers.startsNewLog(id, recovered)) {
@@ -29,7 +29,7 @@ function checkDamaged(world: HostWorld, { id, checkers }: WorldServer, recovered
     world.marks.hit('damaged log rebuilt by the cluster')
     return
   }
-  // The newest snapshot may be lost. The log must then continue from the older one.
+  // The damage may have destroyed the newest snapshot. The log must then follow an older one.
   checkers.snapshotLost(id)
   checkers.restarted(id, recovered)
 }

@@ -28,7 +28,7 @@ export class WorldServer extends SimHost implements FaultTarget {
   isRetired = false
   /** Whether its files were damaged since the disk was last emptied. */
   isDamaged = false
-  /** When its damaged database was last discarded; Infinity while a database is still damaged. */
+  /** The time at which a damaged database was last discarded; Infinity while one is in use. */
   databaseDamagedUntil: Milliseconds = -Infinity
   /** Whether the server has lost data, and must leave the cluster and join again. */
   mustRejoin = false
@@ -84,7 +84,7 @@ export class WorldServer extends SimHost implements FaultTarget {
     }
   }
 
-  /** By default the other servers notice the lost connections, even after a power failure. */
+  /** Crashes the server. By default its connections are reset, even after a power failure. */
   override crash(kind: CrashKind, isSilent: boolean = false): void {
     super.crash(kind, isSilent)
   }
@@ -105,7 +105,7 @@ export class WorldServer extends SimHost implements FaultTarget {
     for (const workload of world.workloads) plan = workload.plan?.(this, plan) ?? plan
     const data = withCheckers(world, this, this.openData(process, plan, random))
     this.incarnation = data.incarnation
-    // Skip the digest while a database is damaged: its errors become results, which differ.
+    // Return no digest while a database is damaged: its errors make this server's state differ.
     const digest = (): number | null => {
       return this.databaseDamagedUntil === Infinity
         ? null

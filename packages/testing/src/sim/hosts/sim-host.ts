@@ -28,13 +28,13 @@ export interface HostSimulation extends Simulation {
 
 export interface SimHostOptions {
   readonly disk: DiskOptions
-  /** The largest difference between the speeds of its clock and of simulated time. */
+  /** The maximum drift of the server's clock from simulated time, as a fraction. */
   readonly clockDriftMax: number
   /** The server's host name in the simulated network. Default: the server's id. */
   readonly name?: string
 }
 
-/** The `HostParts` for one start. They replace the defaults, except `emit`, which is added. */
+/** The `HostParts` for one start. They replace the defaults, but the default `emit` runs too. */
 export type GivenParts = Pick<HostParts, 'plan' | 'servers' | 'data'> & Partial<HostParts>
 
 export interface RunningHost {

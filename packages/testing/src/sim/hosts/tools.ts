@@ -43,7 +43,7 @@ export class DirectoryTools {
     return log
   }
 
-  /** Stores the cluster to which the log of the last `openLog` belongs. */
+  /** Writes the cluster's id and initial members for the log that `openLog` last opened. */
   writeRecord(record: ClusterRecord): void {
     assert(this.#logId !== null, 'a record is written after its log')
     writeClusterRecord(this.#toolSession(), this.#logId, record, crc32)

@@ -14,7 +14,7 @@ import type { GivenParts } from './sim-host.ts'
  */
 export type Script<Result = void> = Generator<Milliseconds, Result, void>
 
-/** One activity of a run, with its checks. The world calls its workloads in their order. */
+/** One activity of a simulation, with its checks. Workloads are called in a fixed order. */
 export interface Workload {
   // The phases of a run.
 
@@ -24,12 +24,12 @@ export interface Workload {
   heal?(): void
   /** Describes what must still happen for the cluster to count as recovered; null if nothing. */
   pending?(): string | null
-  /** Runs a further phase on the recovered cluster, with the `wait` methods of the world. */
+  /** Runs a further test phase after the cluster has recovered from the faults. */
   afterRecovery?(): Script
   /** Makes the last checks of a run. */
   check?(): void
 
-  // The processes of the servers.
+  // Hooks for the start, the events and the end of a server's process.
 
   /** Changes the settings of a server, before it opens its data. */
   plan?(server: WorldServer, plan: HostPlan): HostPlan
@@ -47,7 +47,7 @@ export interface Workload {
 
   // The faults that only some workloads can cause.
 
-  /** Ends only the process that runs the member, so that a worker takes over. */
+  /** Ends only the process that runs the member, so that another worker process takes over. */
   takeOver?(server: WorldServer): void
   /** Sends SIGTERM to all processes of a server. */
   stopWorkers?(server: WorldServer): void

@@ -49,7 +49,7 @@ export class HostWorld extends CheckedSimulation {
   readonly network: ReturnType<typeof blockedLinks>
   readonly servers: readonly WorldServer[]
   readonly serverIds: readonly ServerId[]
-  /** The only initial member whose disk may lose data while an operator runs the cluster. */
+  /** The one initial member whose disk may lose data; null except in runs of the kind `members`. */
   readonly frail: WorldServer | null
   readonly nemesis: HostNemesis
   readonly deployment: Deployment
@@ -65,7 +65,7 @@ export class HostWorld extends CheckedSimulation {
   leader: WorldServer | null = null
   /** Null until the initial members are known. */
   checkers: Checkers | null = null
-  /** Set when the cluster has been created with this id. */
+  /** The cluster's id; empty until the cluster has been created. */
   clusterId = ''
   isHealed = false
   /** When the current wait for a recovery began. */
@@ -232,7 +232,7 @@ export class HostWorld extends CheckedSimulation {
     return client
   }
 
-  /** Returns a dialer whose connections close after a silence, as pings make real ones do. */
+  /** Returns a dialer whose connections close if the peer is silent, like real ones with pings. */
   dialerWithPings(process: ClusterProcess): ReturnType<SimConnections['dialer']> {
     const { connections } = this
     return {

@@ -195,7 +195,7 @@ export class SimConnections {
         if (there?.isSilent !== true) dialled.notifyClosed(refusedError, this.delay())
         return
       }
-      // The host at the address may have started after the attempt began.
+      // Look up the path again: the target host may have started after the attempt began.
       dialled.street = this.street(dialled.process.host, there.process.host)
       listening.street = this.street(there.process.host, dialled.process.host)
       this.#accept(listening, there)
@@ -321,7 +321,7 @@ class ConnectionEnd implements Connection {
   #bytesInFlight = 0
   /** The arrival time of the last data sent. Later data never arrives before it. */
   #lastArrival: Milliseconds = 0
-  /** Whether a frame was dropped halfway. No later frame may arrive then. */
+  /** Whether a frame was dropped while partly sent. All later frames are then dropped too. */
   #isCutOff = false
   #progressReportedAt: Milliseconds = 0
   #unconfirmedBytes = 0
@@ -459,7 +459,7 @@ class ConnectionEnd implements Connection {
     return true
   }
 
-  /** Acknowledges received bytes, from the other end to this one. */
+  /** Makes the other end acknowledge the bytes that it has received from this end. */
   #acknowledgeBytes(): void {
     if (this.other.isOver) return
     this.other.#transmit(() => {

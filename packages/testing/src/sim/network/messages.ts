@@ -26,7 +26,7 @@ export interface NetworkOptions {
    */
   readonly detourChance: number
   readonly detourMaxMs: Milliseconds
-  /** Chance that a request carries fewer entries, as from a leader that sends less at a time. */
+  /** Chance that the network drops entries from an AppendEntries request; see `ShortRequests`. */
   readonly shortChance: number
 }
 
@@ -59,7 +59,7 @@ export class SimNetwork<M = Message> {
   readonly #random: Random
   readonly #deliver: Deliver<M>
   readonly #servers: number
-  /** Number of active cuts and clogs of each link. */
+  /** For each link, the number of active cuts, which drop messages, and clogs, which hold them. */
   readonly #cutCounts: Uint16Array
   readonly #clogCounts: Uint16Array
   readonly #cloggedMessages: M[][]
@@ -217,7 +217,7 @@ export class ShortRequests {
   /** Returns the request to send: usually `message` itself, sometimes with fewer entries. */
   shorten(message: Message): Message {
     if (message.kind !== 'appendEntriesRequest' || message.entries.length === 0) return message
-    // Without an id, the response could not be matched to the request.
+    // Never shorten a request without an id, because its response could not be recognized.
     if (message.requestId === 0) return message
     if (this.#shortenChance === 0 || !this.#random.chance(this.#shortenChance)) return message
     this.count += 1

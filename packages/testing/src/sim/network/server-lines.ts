@@ -1,7 +1,7 @@
 /**
- * Connections between servers in the simulated network, which replace those of
- * packages/kontiki/src/transport over TCP. Handshake messages are passed as objects, each marked by
- * an empty frame. Their encoding is tested in packages/kontiki/src/transport's own tests.
+ * Simulated connections between servers, in place of the TCP transport in
+ * packages/kontiki/src/transport. Handshake messages are not encoded: an empty frame is sent, and
+ * the receiver looks up the message object by that frame. The transport's tests cover the encoding.
  */
 import type {
   Connection,

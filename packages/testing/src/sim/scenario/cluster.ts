@@ -94,7 +94,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
     this.#observer.saved(id)
   }
 
-  /** Lets the maximum election timeout pass for a leader that receives no messages. */
+  /** Advances a leader's clock by the maximum election timeout, so that it checks its quorum. */
   quorumCheck(id: ServerId): void {
     const { role, options } = this.server(id).running.state
     if (role.kind !== 'leader') throw impossible(`${id} is not the leader`)

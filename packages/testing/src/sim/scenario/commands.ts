@@ -1,6 +1,6 @@
 /**
- * The commands of a scenario as data, and the words and log notations from which parse.ts builds
- * them. run.ts carries them out. docs/internals/scenarios.md is the manual.
+ * The types of a scenario's commands, and helpers that read words and log notations. parse.ts
+ * parses the commands, and run.ts carries them out. See docs/internals/scenarios.md.
  */
 
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
@@ -42,7 +42,7 @@ export interface Selector {
   readonly name: string | null
 }
 
-/** What a disk does with saves from now on. */
+/** Whether a disk completes saves at once, holds them until a command, or fails them. */
 export type DiskMode = 'saves' | 'holds' | 'fails'
 
 /** What `show` can print. */
@@ -78,14 +78,14 @@ export type Expectation =
       readonly kind: 'count'
       readonly bound: 'at most' | 'at least' | 'exactly'
       readonly number: number
-      /** Messages to count among those delivered in this block; null counts rounds. */
+      /** The delivered messages to count in this paragraph; null counts delivery rounds. */
       readonly of: Selector | null
     }
   /** The servers that could win an election now, if all running servers received their requests. */
   | { readonly kind: 'electable'; readonly ids: readonly ServerId[] }
-  /** The run has violated this guarantee, which the protocol does not keep. */
+  /** Expects a violation of this invariant, in a protocol that does not guarantee it. */
   | { readonly kind: 'breach'; readonly invariant: string }
-  /** The voters of a configuration, and of a joint one also the old voters. */
+  /** Expects these voters. `votersOld` is null unless the configuration is joint. */
   | {
       readonly kind: 'voters'
       readonly voters: readonly ServerId[]
@@ -208,7 +208,7 @@ export function isOn(links: Links, from: ServerId, to: ServerId): boolean {
   return along || (links.bothWays && links.from === to && links.to === from)
 }
 
-/** Whether the selector matches all messages. Such a selector is valid even without messages. */
+/** Whether the selector matches all messages. Then it is no error if none is in flight. */
 export function selectsAll({ links, sort, place, name }: Selector): boolean {
   const isAnyLink = links.from === null && links.to === null
   return isAnyLink && sort === 'message' && place === null && name === null
@@ -236,7 +236,7 @@ interface Word {
   readonly isQuoted: boolean
 }
 
-/** The direction from one server to another. */
+/** A one-way network link between two servers. */
 interface Link {
   readonly from: ServerId
   readonly to: ServerId
@@ -395,7 +395,7 @@ function splitIntoWords(text: string): Word[] {
   return words
 }
 
-/** Replaces `\"` and `\\` inside quotes. */
+/** Turns `\"` into `"` and `\\` into `\` in the content of a quoted string. */
 function unescaped(quoted: string): string {
   return quoted.replace(/\\(.)/gu, '$1')
 }

@@ -36,7 +36,7 @@ export class ManualDisk implements Storage {
   #votedFor: ServerId | null
   /** The entries after {@link #baseIndex}. */
   #entries: Entry[]
-  /** A received snapshot covers the entries through this index. */
+  /** The last index of the snapshot that `#entries` follows; 0 if the log starts at index 1. */
   #baseIndex: LogIndex = 0
   #snapshots: ManualSnapshots
   #pendingSave: PendingSave | null = null
@@ -116,8 +116,8 @@ export class ManualDisk implements Storage {
   }
 
   /**
-   * Completes the save in progress, or else the waiting snapshot. It fails if the disk's mode is
-   * `fails`.
+   * Completes the save in progress or, if there is none, makes the waiting snapshot durable. In the
+   * mode `fails`, the operation ends with an error.
    */
   finish(): void {
     const failure = this.#injectedFailure()
@@ -136,7 +136,7 @@ export class ManualDisk implements Storage {
     done(null)
   }
 
-  /** Completes the held save and snapshot, after the mode has changed from `holds`. */
+  /** Completes the save and the snapshot that were held. Call it when the mode `holds` ends. */
   release(): void {
     if (this.#pendingSave !== null) this.finish()
     if (this.#snapshots.isPublishing) this.#publishSoon()
@@ -217,8 +217,8 @@ class ManualSnapshots extends MemorySnapshots {
   #pendingPublish: PublishCallback | null = null
 
   /**
-   * `onReadyToPublish` is called when a snapshot is ready to become durable, which {@link finish}
-   * completes.
+   * `onReadyToPublish` is called when a snapshot has been written. The snapshot becomes durable
+   * only when {@link finish} is called.
    */
   constructor(tasks: Tasks, onReadyToPublish: () => void) {
     super((callback) => tasks.add(callback))

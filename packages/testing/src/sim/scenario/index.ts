@@ -1,6 +1,6 @@
 /**
- * Runs Raft scenarios written as text; see docs/internals/scenarios.md. The page runs them event by
- * event, with the cluster and the commands themselves.
+ * Runs Raft scenarios written as text; see docs/internals/scenarios.md. The cluster and the
+ * commands are exported too, so that the web page can run a scenario event by event.
  */
 export { ScenarioCluster } from './cluster.ts'
 export type { Command } from './commands.ts'

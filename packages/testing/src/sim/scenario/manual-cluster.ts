@@ -32,7 +32,7 @@ export interface PlayServer {
   readonly nextDeadline: Milliseconds
   /** Returns the value of a field that `expect` can check; null if the field is not set. */
   field(name: ExpectedField): number | string | null
-  /** The log in memory, or the one on disk. */
+  /** Returns the terms of the log's entries: those on disk if `isSaved`, else those in memory. */
   outline(isSaved: boolean): LogOutline
   /** Returns the lines for `show`. */
   show(sight: Exclude<Sight, 'messages'>): readonly string[]
@@ -181,7 +181,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
     if (wrong !== null) throw new Problem('EXPECTATION', wrong)
   }
 
-  /** Marks a violation as expected. Returns null if it has happened, otherwise what is wrong. */
+  /** Marks a violation as expected. Returns an error text if it has not happened, else null. */
   expectBreach(invariant: string): string | null {
     this.#expectedViolations.add(invariant)
     const isBroken = this.breaches.some((breach) => breach.invariant === invariant)
@@ -246,7 +246,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
     this.fireTimerAt(id, nextDeadline)
   }
 
-  /** Lets time pass for these servers. Their alarms go off in the order of their remaining time. */
+  /** Advances the clocks of these servers. The alarm with the least time left fires first. */
   wait(ids: readonly ServerId[], duration: Milliseconds): void {
     this.#advanceClocks(ids, duration, () => {})
   }
@@ -322,8 +322,8 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
   }
 }
 
-// Work that follows a command immediately: the driver's turn after an input, or the end of a save
-// on a disk that does not hold. Tasks run in the order in which they were added.
+// The queue of work that follows a command at once, such as a driver's handling of an input, or a
+// save that the disk does not hold back. Tasks run in the order in which they were added.
 
 /** Number of tasks after which a turn is considered endless. */
 const tasksMax = 1_000_000

@@ -43,7 +43,7 @@ export class ManualNetwork<M extends Carried = Message> {
   readonly #ids: readonly ServerId[]
   readonly #transcript: Transcript<M>
   readonly #receive: (datagram: Datagram<M>) => void
-  /** Oldest first. */
+  /** The messages in flight, oldest first. */
   #datagrams: Datagram<M>[] = []
   #delivered: Datagram<M>[] = []
   #rounds = 0
@@ -67,7 +67,7 @@ export class ManualNetwork<M extends Carried = Message> {
     return this.#datagrams
   }
 
-  /** Messages delivered since the last {@link countAnew}. {@link rounds} counts from there too. */
+  /** The messages delivered since {@link countAnew} last reset this list and {@link rounds}. */
   get delivered(): readonly Datagram<M>[] {
     return this.#delivered
   }
@@ -91,8 +91,8 @@ export class ManualNetwork<M extends Carried = Message> {
   // Messages.
 
   /**
-   * Delivers messages in rounds. A round has all messages in flight when it begins, and each one is
-   * a turn of its own.
+   * Delivers messages in rounds. A round delivers the selected messages that are in flight when it
+   * begins. The receiver handles each message completely before the next one is delivered.
    */
   deliver(which: Selector, rounds: number): void {
     const deliveries = this.oneByOne(which, rounds)
@@ -101,7 +101,7 @@ export class ManualNetwork<M extends Carried = Message> {
     }
   }
 
-  /** As {@link deliver}, but returns each message before it delivers it. */
+  /** Like {@link deliver}, but yields each message just before its delivery. */
   *oneByOne(which: Selector, rounds: number): Generator<Datagram<M>, void> {
     for (let round = 0; round < rounds; round++) {
       const due = this.#deliverable(which, round === 0)
@@ -166,7 +166,7 @@ export class ManualNetwork<M extends Carried = Message> {
     )
   }
 
-  /** Whether the message or its link is held, so that only its position or name selects it. */
+  /** Whether the message or its link is held. Commands then select it only by position or name. */
   isHeld(datagram: Datagram<M>): boolean {
     return datagram.isHeld || this.#heldLinks.has(linkKey(datagram.from, datagram.to))
   }
@@ -181,7 +181,7 @@ export class ManualNetwork<M extends Carried = Message> {
     return all.slice(Math.max(at - 1, 0), at)
   }
 
-  /** As {@link matching}, but throws if there are none, unless all messages are selected. */
+  /** Returns the selected messages. Throws if there are none, unless `which` has no filter. */
   #requireMatching(which: Selector): readonly Datagram<M>[] {
     const selected = this.matching(which)
     if (selected.length > 0 || selectsAll(which)) return selected

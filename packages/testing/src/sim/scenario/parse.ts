@@ -109,7 +109,7 @@ const parsersByVerb: ReadonlyMap<string, CommandParser> = new Map<string, Comman
   ['expect', (words) => ({ kind: 'expect', expectation: parseExpectation(words) })],
 ])
 
-/** Parses `1 2 =`. */
+/** Parses the servers before the equals sign of a setup command, such as `1 2 =`. */
 function parseIds(words: Words): readonly ServerId[] {
   const ids = words.servers()
   words.require('=')
@@ -226,8 +226,8 @@ function parseRounds(words: Words): number {
 }
 
 /**
- * Parses `hold 1→2`, which holds the link, and `hold 1→2 #1` or `hold 1→2 as late`, which hold
- * messages.
+ * Parses `hold`. `hold 1→2` holds the whole link. `hold 1→2 #1` and `hold 1→2 as late` hold only
+ * messages that are already in flight.
  */
 function parseHold(words: Words): Command {
   const which = parseSelector(words)
@@ -293,7 +293,7 @@ function parseDisk(words: Words): Command {
   return { kind: 'disk', ids, mode }
 }
 
-/** Parses `for 2000 bytes`. */
+/** Parses the free space of a full disk: `for 2000 bytes`. */
 function parseFreeBytes(words: Words): number {
   words.require('for')
   const bytes = words.integer('a number of bytes')
@@ -439,9 +439,7 @@ function parseChange(words: Words): Command {
   return { kind: 'change', at: words.server(), wanted, force: isForced(words) }
 }
 
-/**
- * Parses `transfer 2 at 1`, from server 1 to 2, and `transfer at 1`, to the most up-to-date server.
- */
+/** Parses `transfer 2 at 1`: leader 1 hands over to 2. Without the 2, it picks a successor. */
 function parseTransfer(words: Words): Command {
   const to = words.isAt('at') ? null : words.server()
   words.require('at')
@@ -469,7 +467,7 @@ function parseLearners(words: Words, learners: readonly ServerId[]): Expectation
 // Messages for `forge`, in the notation of the transcript. They are messages that a correct server
 // would never send, or not in this state.
 
-/** The request id of a forged message without one. Not 0, which marks another implementation. */
+/** The default request id of a forged message. Not 0, which only other implementations send. */
 const requestIdByDefault = 1
 
 /**
@@ -486,7 +484,7 @@ function parseMessage(from: ServerId, to: ServerId, text: string): Message {
 function buildMessage(kind: string, from: ServerId, to: ServerId, fields: MessageFields): Message {
   const term = fields.number('term')
   const requestId = fields.numberOr('requestId', requestIdByDefault)
-  // The factories of responses expect the request, which went in the opposite direction.
+  // Response constructors take the request that they answer, so swap sender and receiver.
   const answered = { from: to, to: from, requestId }
   switch (kind) {
     case 'RequestVoteRequest': {

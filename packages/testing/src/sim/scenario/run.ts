@@ -1,6 +1,6 @@
 /**
- * Runs a scenario from its first line to its last, without real time. The result has the file as it
- * would be recorded, and the error that ended the run.
+ * Runs a scenario from its first line to its last, without real time. The result has the text of
+ * the scenario file with the new outputs, and the error that ended the run, if any.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
@@ -24,7 +24,7 @@ import { forgeryCheckers, type Observe, underAllInvariants } from './transcript.
 export interface Result {
   /** The file with the outputs of this run. Blocks that did not run keep their old output. */
   readonly text: string
-  /** Whether the file already has these outputs. */
+  /** Whether the outputs of this run equal those recorded in the scenario file. */
   readonly isAsRecorded: boolean
   /** The error that ended the run early; null if there was none. */
   readonly failure: ScenarioError | null
@@ -80,7 +80,7 @@ function hasForgeries({ blocks }: Scenario): boolean {
   return steps.some(({ commands }) => commands.some(({ kind }) => kind === 'forge'))
 }
 
-/** Returns the first error with its line, or null. */
+/** Runs the steps until one fails. Returns that error with its line number, or null. */
 function runSteps(
   file: string,
   steps: readonly Step[],
@@ -126,7 +126,7 @@ export class CommandRunner {
         : () => createOtherCluster(protocol, this.#setup)
   }
 
-  /** Carries out the commands of one step. Several commands are one turn. */
+  /** Carries out the commands of one step. Servers handle their inputs only after the last one. */
   perform(commands: readonly Command[]): void {
     const [first] = commands
     if (commands.length === 1 && first !== undefined) this.#performOne(first)

@@ -9,7 +9,7 @@ import type { ServerId } from 'kontiki/internal/raft'
 import { type Command, Words } from './commands.ts'
 import { parseCommand } from './parse.ts'
 
-/** Commands that run as one turn: usually one, several if they are joined by `and`. */
+/** One command, or several joined by `and`, whose inputs the servers then handle together. */
 export interface Step {
   /** Line number, from 1. */
   readonly line: number
@@ -26,7 +26,7 @@ export interface Block {
   readonly steps: readonly Step[]
   /** Comments, commands and blank lines, as written in the file. */
   readonly source: readonly string[]
-  /** Null if the file ends without `----`. */
+  /** The recorded output; null for a last paragraph that has no `----` line. */
   readonly expected: OutputsByProtocol | null
 }
 
@@ -39,7 +39,7 @@ export interface Scenario {
   readonly blocks: readonly Block[]
 }
 
-/** Declarations of earlier lines that later lines depend on. */
+/** The servers and protocols that the lines parsed so far have declared. */
 interface Declarations {
   readonly servers: Set<ServerId>
   protocols: readonly Protocol[]
@@ -127,7 +127,7 @@ function isSingleProtocol(protocols: readonly Protocol[]): boolean {
 /** Parses the steps of one line, and adds its declarations to `known`. */
 function parseLine(written: string, file: string, line: number, known: Declarations): Step[] {
   if (/^\s*#/u.test(written)) return []
-  // Strip a trailing comment. `#` without a following space selects a message instead.
+  // Strip a trailing comment. A `#` needs spaces around it, as `#2` selects a message.
   const [text = ''] = splitOutsideQuotes(written, ' # ')
   try {
     if (/^\s*protocol\s/u.test(text)) {
@@ -253,7 +253,7 @@ export class ScenarioError extends Error {
   }
 }
 
-/** An error thrown where file and line are not available. It becomes a {@link ScenarioError}. */
+/** A scenario error without file and line. The caller converts it to a {@link ScenarioError}. */
 export class Problem extends Error {
   override readonly name = 'Problem'
   readonly code: ScenarioErrorCode

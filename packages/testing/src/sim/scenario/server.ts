@@ -67,7 +67,7 @@ export class ScenarioServer implements PlayServer {
   readonly id: ServerId
   readonly clock: ManualClock
   readonly disk: ManualDisk
-  /** Whether the server sends only the course's basic fields, like another implementation. */
+  /** Whether the server imitates another implementation, whose messages lack optional fields. */
   readonly isForeign: boolean
   readonly #environment: ServerEnvironment
   #server: RaftDriver | null = null
@@ -182,7 +182,7 @@ export class ScenarioServer implements PlayServer {
   start(random: Random): void {
     if (!this.isDown) throw impossible(`${this.id} is running already`)
     const { configuration, options } = this.#environment
-    // A server that stopped by itself may have left a save in progress; it is lost too.
+    // Discard any save that was in progress when the server stopped with an error.
     this.disk.crash(0)
     const raft = new DelayTrackingRaft({
       id: this.id,

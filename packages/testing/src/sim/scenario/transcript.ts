@@ -26,7 +26,7 @@ import { formatTerms, type Sight } from './commands.ts'
 import type { Carried, ManualNetwork } from './network.ts'
 import { type ScenarioServer, stateToPersist } from './server.ts'
 
-/** Longer lists are shortened to the first two entries, the last one and their number. */
+/** Lists with more entries than this show only the first two, the last and the total count. */
 const entriesShownMax = 4
 
 /** Longer commands are shortened to their beginning and their length. */
@@ -75,7 +75,7 @@ export class Transcript<M extends Carried = Message> {
 
 export function describeForPlay(message: Message): string {
   if (message.kind !== 'appendEntriesRequest') return describeMessage(message)
-  // The core's description would list every entry in full.
+  // Format the entries separately, because `describeMessage` would list each one in full.
   const bare = describeMessage({ ...message, entries: [] })
   return bare.replace('entries=[]', `entries=[${describeEntries(message.entries)}]`)
 }
@@ -203,9 +203,7 @@ export function showMessages<M extends Carried>(
   }
 }
 
-/**
- * Describes the snapshots of one server for the transcript: taken, restored, and the log dropped.
- */
+/** Writes transcript lines when a server takes or restores a snapshot, or compacts its log. */
 export class SnapshotReporter {
   /** The state of the running server. */
   #state: RaftState | null = null
@@ -291,7 +289,7 @@ export type Observe = (
 export const underAllInvariants: Observe = (views, initialVoters) =>
   new Checkers(views, { initialConfiguration: configuration(initialVoters) })
 
-/** Checks scenarios with forged messages. Votes cannot be checked there. */
+/** Creates the checkers for scenarios with forged messages. They skip the checks of votes. */
 export const forgeryCheckers: Observe = (views, initialVoters) =>
   new Checkers(views, { initialConfiguration: configuration(initialVoters), mayForge: true })
 

@@ -11,7 +11,7 @@ import { type BrokenScenario, Player, shrink } from './shrink.ts'
 
 export interface HuntOptions {
   readonly servers: number
-  /** Number of servers that speak only the course's Listing 1. */
+  /** Number of servers that imitate another implementation, with only the basic messages. */
   readonly foreign: number
   /** Maximum number of scenarios, and of lines in each. */
   readonly playsMax: number
@@ -89,12 +89,12 @@ function drawScenario(
 ): Player['performed'] {
   const player = new Player(ids, options.observe, options)
   if (options.foreign > 0) player.line(`foreign ${ids.slice(-options.foreign).join(' ')}`)
-  // One entry in a message, and one message at a time, reveal errors that larger batches hide.
+  // Small messages, sent one at a time, reveal bugs that larger batches hide.
   if (random.chance(0.5)) player.line('options appendEntriesBytesMax=1')
   if (random.chance(0.3)) player.line('options inflightMessagesMax=1')
   const dice = new RandomArguments(random, ids)
   const known = options.foreign > 0 ? weightedCommands : [...weightedCommands, repeatCommand]
-  // In ALPO a restart loses the vote. Half the runs skip restarts, to find other violations too.
+  // The ALPO protocol forgets votes in a restart. Half the runs skip restarts to find other bugs.
   const mayRestart = options.protocol !== 'alpo' || random.chance(0.5)
   const all = mayRestart ? known : known.filter((verb) => verb !== restartCommand)
   const weights = all.map(({ weight }) => (random.chance(0.15) ? 0 : weight * random.float()))

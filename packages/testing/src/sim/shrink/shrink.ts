@@ -86,7 +86,7 @@ function tryCandidate(
 // lines that they depended on may have been removed. So any subset of the lines is a valid
 // scenario.
 
-/** The protocol of the run, and the guarantee to violate; null accepts any. */
+/** What to search for: the protocol to run, and the invariant to violate (null accepts any). */
 interface Target {
   readonly protocol: Protocol
   readonly invariant: string | null
@@ -94,7 +94,7 @@ interface Target {
 
 const defaultTarget: Target = { protocol: 'raft', invariant: null }
 
-/** The lines that were carried out, and the violation in the last one. */
+/** The lines that were carried out, and the violation that the last line caused, if any. */
 export interface PerformedLines {
   readonly lines: readonly string[]
   readonly breach: Breach | null
@@ -162,8 +162,8 @@ export function play(
   return player.performed
 }
 
-// Output as a scenario file, ready to be committed: two sentences of comment to be replaced by
-// hand, the commands, and a final check that fails as long as the guarantee is violated.
+// Writes a scenario as a file that can be committed. It has a placeholder comment, the commands,
+// and a final check that fails as long as the guarantee is violated.
 
 /**
  * Formats the scenario. It passes once the code keeps the guarantee.

@@ -37,7 +37,7 @@ interface ExaminerOptions {
   readonly problem: (problem: string) => void
 }
 
-/** A snapshot that was taken and is read to its end at the next check. */
+/** A snapshot whose remaining chunks are read at the next check, after more commands. */
 interface UnreadSnapshot {
   readonly index: LogIndex
   readonly expected: Uint8Array
@@ -55,7 +55,7 @@ export class Examiner {
   constructor(parts: ExaminerOptions) {
     this.#options = parts
     this.#additionalExaminers = [...parts.machine.additionalMachines()].map(([name, machine]) => {
-      // The other program may lack this state machine, but only until it is activated.
+      // Another version of the program may lack this state machine, but only before activation.
       const createMachine = () => parts.createMachine().additionalMachines().get(name) as Runner
       return new Examiner({ ...parts, machine, name, createMachine, replayMachine: null })
     })
@@ -76,7 +76,7 @@ export class Examiner {
     if (index % snapshotEveryEntries === 0) this.look(index)
   }
 
-  /** Handles a restore: drops the half-read snapshot, and compares the state with a replay. */
+  /** Handles a restore: drops a partly read snapshot, and compares the state with a log replay. */
   restored(index: LogIndex): void {
     this.#unreadSnapshot = null
     for (const one of this.#additionalExaminers) one.restored(index)
@@ -109,7 +109,7 @@ export class Examiner {
   look(index: LogIndex): void {
     this.#finishReading()
     const { id, machine, agreement, name } = this.#options
-    // Skip databases: equal ones can have different files. They are compared by checksums.
+    // Skip on-disk state machines: equal states can have different files. Checksums compare them.
     if (machine instanceof DiskRunner) return
     if (name !== undefined && machine.features?.active == null) return
     for (const one of this.#additionalExaminers) one.look(index)
@@ -119,7 +119,7 @@ export class Examiner {
     this.#restore(index, chunks, whole)
     const rest = machine.snapshot()[Symbol.iterator]()
     const taken: Uint8Array[] = []
-    // In half of the checks, reading begins before more commands are applied.
+    // Every second check reads one chunk now, and the rest after more commands are applied.
     this.#snapshotChecks += 1
     if (this.#snapshotChecks % 2 === 0) takeNextChunk(rest, taken)
     this.#unreadSnapshot = { index, expected: whole, taken, rest }
@@ -181,8 +181,8 @@ function takeNextChunk(from: Iterator<Uint8Array>, taken: Uint8Array[]): boolean
 }
 
 /**
- * Compares the results and snapshots of all servers of a test cluster. The first server to report
- * one sets the expected value. All values are kept, because a restarted server reports them again.
+ * The first result or snapshot that a server reported for an index, which all other servers must
+ * match. All values are kept, because a restarted server reports them again.
  */
 interface ReportedValue {
   readonly by: ServerId
@@ -208,9 +208,9 @@ export class Agreement {
   }
 
   /**
-   * Compares `what`, a server's snapshot at `index`, with the first one reported there. States with
-   * the same `digest` agree even if their bytes differ: a restore turns shared constants into
-   * copies, which encode differently.
+   * Compares `what`, a server's snapshot at `index`, with the first snapshot reported there.
+   * Snapshots with the same `digest` count as equal even if their bytes differ, because a restored
+   * state can encode differently: objects that were shared have become copies.
    */
   snapshot(by: ServerId, index: LogIndex, what: Uint8Array, digest?: number, name?: string): void {
     const subject = `at index ${index} the snapshot${name === undefined ? '' : ` of ${name}`}`
@@ -242,7 +242,7 @@ function outcomeBytes(outcome: Outcome): Uint8Array {
 
 // Differences between two byte strings, shown as text if both are text, and shortened.
 
-/** How many characters of each value are shown, and how many precede the first difference. */
+/** How many characters of each value to show in all, and before the first difference. */
 const shownCharsMax = 120
 const shownCharsBefore = 40
 

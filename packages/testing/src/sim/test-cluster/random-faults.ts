@@ -7,7 +7,7 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import type { TestCluster } from './test-cluster.ts'
 import type { TestServer } from './test-server.ts'
 
-/** Mean time between two faults, about two or three elections. */
+/** The mean time between two faults. It allows for about two or three elections. */
 const meanFaultIntervalMs = 1500
 
 export class RandomFaults {

@@ -45,7 +45,7 @@ export interface TestClusterOptions {
   readonly makeMachine: (id: ServerId) => ByteMachine
   /** Creates a state machine that is used only for comparison. */
   readonly anotherMachine: (id?: ServerId) => ByteMachine
-  /** Opens the files of an on-disk state machine. The result is called when the process ends. */
+  /** Opens an on-disk state machine's files. Returns a function to call when the process ends. */
   readonly openFiles?: (
     world: TestCluster,
     server: TestServer,
@@ -91,7 +91,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     this.#agreement = new Agreement((problem) => this.problem(problem))
     this.servers = ids.map((id) => new TestServer(this, id, this.random.fork(id)))
     this.client = this.makeClient(this.makeProcess(clientHost))
-    // Bootstrap on disk: a test may stop a server before the initial members have met.
+    // Write the bootstrap to disk now, since a test may stop a server before the members connect.
     const founders = this.servers.map((server) => server.createDirectory())
     for (const server of this.servers) server.writeRecord({ clusterId: 'test', founders })
     for (const server of this.servers) server.start()
@@ -143,7 +143,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     this.told('healed')
   }
 
-  /** Forgets the servers' results. Call it when they become a new cluster. */
+  /** Forgets the recorded results and snapshots. Call it when the servers form a new cluster. */
   forgetCluster(): void {
     this.#agreement = new Agreement((problem) => this.problem(problem))
   }
@@ -177,7 +177,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     })
   }
 
-  /** Passes a message to a server without a connection. */
+  /** Delivers a message to a server directly, bypassing the simulated connections. */
   send(from: ServerId, to: ServerId, bytes: Uint8Array): void {
     this.server(to)?.receive(bytes, from)
   }

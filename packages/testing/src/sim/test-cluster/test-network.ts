@@ -2,13 +2,13 @@
 import type { Dialer } from 'kontiki/internal/ports'
 import { SimConnections, type SimProcess } from '../network/connections.ts'
 
-/** The silence after which a connection closes, as for the TCP connections of a real client. */
+/** A connection closes after this much silence, like the TCP connection of a real client. */
 const silenceMaxMs = 15_000
 
 export class TestConnections extends SimConnections {
   /**
-   * Real clients detect a dead server with pings, and watches depend on that. Simulated connections
-   * have no pings, so they end after the same time of silence, and the client connects again.
+   * Returns a client's dialer. Real clients detect a dead server with pings, which watches rely on.
+   * Simulated connections have no pings, so they close after `silenceMaxMs` without input.
    */
   clientDialer(process: SimProcess): Dialer {
     const { world } = this

@@ -103,7 +103,7 @@ export class TestServer extends SimHost {
     return { id: this.id, address: this.address, incarnation: incarnationOfLog(log.logId) }
   }
 
-  /** Stores the cluster to which the log of the last `openLog` belongs. */
+  /** Writes the cluster's id and initial members for the log that `openLog` last opened. */
   writeRecord(record: ClusterRecord): void {
     this.#directoryTools.writeRecord(record)
   }
@@ -163,7 +163,7 @@ export class TestServer extends SimHost {
       raft,
       service,
       snapshots: { ...snapshots, ...snapshotsOn?.(id) },
-      // The store's size limit, since only a store's members use the server's own client.
+      // Use the store's size limit, because only members of a store use this built-in client.
       client: { ...client, requestBytesMax },
     } satisfies HostPlan
   }

@@ -14,14 +14,14 @@ export class SimClock {
   readonly #world: Simulation
   /** Schedules a call of `ring(at)` at world time `at`. */
   readonly #scheduleEvent: (at: Milliseconds) => void
-  /** Milliseconds of this clock per millisecond of the world. */
+  /** The clock's speed: how many milliseconds it advances per simulated millisecond. */
   #rate: number
   /** At world time `#baseWorldTime` this clock showed `#baseClockTime`. */
   #baseClockTime: Milliseconds
   #baseWorldTime: Milliseconds
   #deadline: Milliseconds = Number.POSITIVE_INFINITY
   #onAlarm: (() => void) | null = null
-  /** World time of the earliest scheduled event. A later alarm is rescheduled from that event. */
+  /** The simulated time of the next call of `ring`, which reschedules an alarm that is not due. */
   #nextEventAt: Milliseconds = Number.POSITIVE_INFINITY
 
   constructor(
@@ -41,9 +41,7 @@ export class SimClock {
     return this.#baseClockTime + (this.#world.now - this.#baseWorldTime) * this.#rate
   }
 
-  /**
-   * As {@link Clock.wakeAt}. Most alarms are postponed before they ring, which needs no new event.
-   */
+  /** Sets the alarm. Most calls only postpone it, and then no new event is scheduled. */
   wakeAt(deadline: Milliseconds, wake: () => void): void {
     this.#deadline = deadline
     this.#onAlarm = wake

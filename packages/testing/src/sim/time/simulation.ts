@@ -16,7 +16,7 @@ export class Simulation {
     this.eventQueue.push(time, action)
   }
 
-  /** Schedules an action of the world itself, which also runs while processes are paused. */
+  /** Schedules an action that belongs to no process, so that pauses do not delay it. */
   later(delayMs: Milliseconds, action: () => void): void {
     this.at(this.now + delayMs, action)
   }

@@ -221,7 +221,7 @@ function batchText({ currentTerm, votedFor, truncateFrom, entries }: SaveBatch):
   return `t${currentTerm} vote ${votedFor ?? '-'}${cut} ${rangeText(entries)}`.trimEnd()
 }
 
-/** Formats the first and the last entry: `+4@1..7@2`. */
+/** Formats a range of entries by its first and last, each as index@term: `+4@1..7@2`. */
 function rangeText(entries: readonly Entry[]): string {
   const ends = entries.filter((_, i) => i === 0 || i === entries.length - 1)
   return ends.map(({ index, term }, i) => `${i === 0 ? '+' : '..'}${index}@${term}`).join('')

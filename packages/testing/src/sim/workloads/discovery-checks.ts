@@ -84,7 +84,7 @@ export class DiscoveryChecks implements Workload {
     if (voters.length > sizeMax) fail(`makes ${voters.length} voters`)
     const removed = world.server(votersOld?.find((id) => !voters.includes(id)) ?? '')
     if (votersOld === null || removed === undefined) return
-    // During a change of `size`, a leader removes the voters beyond its own setting.
+    // While `size` changes, a leader may remove voters that exceed its own `size` setting.
     const size = leader.running?.parts.discovery?.size ?? sizeMax
     if (votersOld.length > size && voters.length < votersOld.length) return
     world.marks.hit('voter replaced by its leader')

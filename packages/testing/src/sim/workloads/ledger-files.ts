@@ -1,8 +1,8 @@
 /**
- * A state machine on a simulated disk: a list of serial numbers. It gives only the minimum
+ * An on-disk state machine for the simulator: a list of serial numbers. It gives only the minimum
  * guarantees that `DiskState` requires. A power failure removes any number of the batches since the
- * last sync, and results are deleted as early as allowed. Its calls are slow, hang and fail with
- * the disk.
+ * last sync, and results are deleted as early as allowed. Its calls are as slow as the simulated
+ * disk, and hang or fail when the disk does.
  */
 import { noBytes, utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { LogIndex } from 'kontiki/internal/raft'
@@ -21,17 +21,17 @@ export const numberIn = (bytes: Uint8Array): number => Number(utf8Decode(bytes))
 /** The process that has opened the files. */
 interface OwningProcess {
   readonly schedule: Schedule
-  /** Called after each new line, with the version of its batch. */
+  /** Called for each command added to the list, with the program version that executed it. */
   added(serial: number, version: number): void
   restored(): void
 }
 
-/** The files. They outlive the processes. The result of a command is the length of the list. */
+/** The ledger's files, which outlive processes. A command returns the new length of the list. */
 export class LedgerFiles {
   lines: LedgerLine[] = []
-  /** A fault of only these files: batches fail for lack of space, or hang until it ends. */
+  /** A fault of these files only, not of the log: writes fail for lack of space, or hang. */
   storageFault: 'full' | 'hung' | null = null
-  /** Undetectable damage that snapshots pass on. Once it is `showing`, all results are wrong. */
+  /** Undetectable damage, which spreads with snapshots. While `showing`, all results are wrong. */
   silentDamage: 'hidden' | 'showing' | null = null
   /** The lengths that the list may have after a power failure, starting with the durable one. */
   #possibleLengths = [0]

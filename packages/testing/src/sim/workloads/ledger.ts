@@ -1,7 +1,7 @@
 /**
- * An on-disk state machine, alone or added to the store, and its clients. Each command must be
- * executed once, at the same position and with the same version on all servers. In the end, all
- * members must have all commands, and a snapshot without a copy of their files.
+ * The "ledger", an on-disk state machine that runs alone or beside the store, and its clients. Each
+ * command must be executed once, at the same position and with the same version on all servers. In
+ * the end, all members must have all commands, and no snapshot may copy the files.
  */
 import { broken } from 'kontiki/internal/base/assert.js'
 import { concatBytes, noBytes } from 'kontiki/internal/base/bytes.js'
@@ -22,10 +22,10 @@ import { bytesOfNumber, LedgerFiles, numberIn } from './ledger-files.ts'
 /** The name of the additional state machine. */
 const machineName = 'ledger'
 
-/** The maximum size of the sessions and the features in a snapshot. */
+/** The maximum size of a snapshot without the ledger's files: only sessions and features. */
 const snapshotBaseBytes = 500
 
-/** Matches the warnings about files that are ahead of the log, or behind its snapshot. */
+/** Matches the warnings that the ledger's files are ahead of the log or behind its snapshot. */
 const mismatchPattern = /which the log lacks|lack the result of entry|they were durable through/
 
 /** Returns the version of the ledger that a server uses; 0 if there is none. */
@@ -48,7 +48,7 @@ export class Ledger implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   readonly #folders: readonly SimFolders<LedgerFiles>[]
-  /** For each server, the value of `lives` when it last replaced its files. */
+  /** For each server, its number of starts (`lives`) when a repair last replaced its files. */
   readonly #livesAtLastRepair = new Map<WorldServer, number>()
   /** The prefix that routes a request to the ledger; empty if the servers have no store. */
   readonly #prefix: Uint8Array
@@ -115,7 +115,7 @@ export class Ledger implements Workload {
     this.#foldersOf(server).lose()
   }
 
-  /** Whether the server may stop with this error: a process repairs its files only once. */
+  /** Accepts a stop caused by damage if the process has used up its one repair. */
   excuses(server: WorldServer, error: Error): boolean {
     return isDamage(error) && this.#livesAtLastRepair.get(server) === server.lives
   }
@@ -153,7 +153,7 @@ export class Ledger implements Workload {
     for (const server of deployment.members) {
       const { length } = this.filesOf(server).lines
       if (length !== size) return `${server.id} has ${length} of ${size} commands on disk`
-      // A copy of the files takes over 4 bytes per command, so a smaller snapshot has none.
+      // A snapshot below this size cannot contain the files, which need over 4 bytes per command.
       const bytes = server.state?.snapshot?.size ?? 0
       if (options.hasStore || bytes < snapshotBaseBytes + 4 * size) continue
       return `${server.id} keeps a snapshot of ${bytes} bytes for ${size} commands on disk`
@@ -161,7 +161,7 @@ export class Ledger implements Workload {
     return null
   }
 
-  /** Stalls only the leader's files. The other members must serve a client before its timeout. */
+  /** Stalls the leader's ledger files. The other members must still answer a client in time. */
   *afterRecovery(): Script {
     const world = this.#world
     const { leader, options, deployment } = world

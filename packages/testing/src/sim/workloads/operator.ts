@@ -13,7 +13,7 @@ import type { GivenParts } from '../hosts/sim-host.ts'
 import type { Deployment, Script } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 
-/** Time between two queries for the members. */
+/** How often the operator polls the cluster for its list of members. */
 const pollEveryMs: Milliseconds = 100
 
 /** A server that is not a voter after this time is removed, emptied and added again. */
@@ -63,7 +63,7 @@ export class Operator implements Deployment {
 
   pickDamageTarget(random: Random): WorldServer | null {
     const { frail, servers, options } = this.#world
-    // The members of a cluster with a ledger never change, so any minority may be damaged.
+    // In `onDisk` runs the members never change, so any minority may be damaged.
     const minority = servers.slice(0, Math.floor((options.size - 1) / 2))
     const server = options.kind === 'onDisk' && minority.length > 0 ? random.pick(minority) : frail
     if (server === null || server.mustRejoin || this.isBusy || this.wanted.size < 3) return null
@@ -107,8 +107,8 @@ export class Operator implements Deployment {
   }
 
   /**
-   * A server that bootstraps a cluster alone may learn from an unauthenticated peer that it belongs
-   * to another one. The operator then removes the file that records this.
+   * Accepts a `SecondClusterError` during the bootstrap, which an unauthenticated peer can cause by
+   * claiming another cluster. Like an operator, it deletes the file that records that claim.
    */
   excuses({ disk }: WorldServer, error: Error): boolean {
     if (this.#world.clusterId !== '' || error.name !== 'SecondClusterError') return false
@@ -117,12 +117,12 @@ export class Operator implements Deployment {
   }
 
   restart(server: WorldServer): void {
-    // Keep running a server whose join timed out: it may be a voter that its own removal needs.
+    // Restart even a server whose join timed out: the quorum for its removal may need its vote.
     const mayRun = !server.mustRejoin || this.#timedOutJoiners.has(server)
     if (!server.isUp && mayRun && this.wanted.has(server.id)) server.start()
   }
 
-  /** Restarts a server at a new address, if all other members are connected and notice that. */
+  /** Restarts a server at a new address, but only while all other members are connected to it. */
   move(server: WorldServer): void {
     const { id, address } = server
     const notices = ({ running }: WorldServer): boolean => {

@@ -72,7 +72,7 @@ export class UnauthenticatedPeer implements Workload {
     })
   }
 
-  /** The servers to connect to. With discovery only running ones, as many never start. */
+  /** The servers to connect to. Discovery runs use only running ones, because many never start. */
   get #targetServers(): readonly WorldServer[] {
     const { options, running, servers } = this.#world
     return options.kind === 'discovery' && running.length > 0 ? running : servers
@@ -116,10 +116,10 @@ export class UnauthenticatedPeer implements Workload {
   }
 
   /**
-   * Draws the identity that the peer uses. Its name is invented, or that of a voter whose
-   * incarnation the server has. Names without a recorded incarnation are left out, because a server
-   * that is just being added cannot be distinguished from an unauthenticated peer. While the
-   * cluster is being created, all names are used.
+   * Draws the identity that the peer claims: an invented name, or that of a voter whose incarnation
+   * the target server has recorded. Other voters are left out, because the server cannot
+   * distinguish them from this peer while they are being added. During the bootstrap, all names are
+   * used.
    */
   #drawIdentity({ state }: WorldServer): ServerIdentity {
     const random = this.#random

@@ -33,7 +33,7 @@ export class Upgrade implements Workload {
     return plan
   }
 
-  /** A server that joins with the old program after the activation must stop. */
+  /** Accepts the stop of a server that runs the old program after version 2 became active. */
   excuses(_: WorldServer, error: Error): boolean {
     // `ProgramOutdated` may be wrapped in the error for the log entry.
     const isOutdated = [error, error.cause].some((one) => one instanceof ProgramOutdated)

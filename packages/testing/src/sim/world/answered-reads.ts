@@ -1,6 +1,6 @@
 /**
- * Checks that a leader serves reads while a majority responds, even if nothing can be committed.
- * The check counts heartbeat exchanges instead of time, so no delay or loss can fail it.
+ * Checks that a leader serves reads while a majority responds, even if nothing can be committed. It
+ * counts heartbeat round trips ("exchanges") instead of time, so delays cause no false alarm.
  */
 import {
   hasQuorum,
@@ -14,13 +14,13 @@ import {
 import type { SimServer } from './machine.ts'
 import type { World } from './world.ts'
 
-/** Exchanges after which an unanswered read fails the run. A read needs three at most. */
+/** Heartbeat round trips after which an unanswered read fails the run. A read needs up to 3. */
 const exchangesMax = 6
 
-/** The minimum length of an exchange in event loop turns, so that granted queries can begin. */
+/** The minimum length of a round trip in event loop turns, so that confirmed reads can start. */
 const exchangeTurnsMin = 50
 
-/** The leader's state when an exchange began. */
+/** The leader's state at the start of a heartbeat round trip. */
 interface Exchange {
   readonly leader: Leader
   readonly commitIndex: LogIndex
@@ -28,7 +28,7 @@ interface Exchange {
   readonly peers: ReadonlyMap<Peer, { next: RequestId; condition: Peer['condition'] }>
   /** The number of queries that the leader had answered; null if none was waiting. */
   readonly reads: number | null
-  /** The number of consecutive earlier exchanges in which queries waited and none was answered. */
+  /** The number of round trips in a row in which queries waited and none was answered. */
   readonly stalledExchanges: number
 }
 
@@ -51,7 +51,7 @@ export class AnsweredReads {
     if (last !== undefined && this.#world.now < last.endsFrom) return
     if (isSameState && !this.#isExchangeComplete(state, last)) return
     const { queriesWaiting: unanswered, reads = 0 } = replica.status()
-    // Leave out queries that have begun: they wait only for the state machine.
+    // Do not count queries that are already running: they wait only for the state machine.
     const queriesWaiting = unanswered - (life.store?.queriesInProgress ?? 0)
     const canRead = commitIndex >= leader.firstIndexOfTerm && replica.lastApplied === commitIndex
     const isStuck = canRead && queriesWaiting > 0
@@ -80,9 +80,9 @@ export class AnsweredReads {
   }
 
   /**
-   * Whether a majority has answered new requests. Reads may wait for an entry that a follower may
-   * have committed early (decision 0060). So such a follower must also have reported its disk's
-   * state, and must lack the entry.
+   * Whether a majority has answered requests sent since the exchange began. Reads may also wait for
+   * an entry that a follower may have committed before the leader (decision 0060). Each such
+   * follower must therefore have reported its disk's state, and must lack that entry.
    */
   #isExchangeComplete(state: RaftState, { peers, leader }: Exchange): boolean {
     const answered = new Set([state.id])

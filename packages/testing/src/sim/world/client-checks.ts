@@ -1,7 +1,7 @@
 /**
  * Checks the results of clients: every command happens exactly once, answers are correct, and
- * leases last for their TTL. This file also compares the outcomes of entries, and has the runs'
- * state machine.
+ * leases last for their TTL. This file also checks that an entry has the same outcome on all
+ * servers, and defines the state machine that the simulated servers run.
  */
 
 import { bytesEqual } from 'kontiki/internal/base/bytes.js'
@@ -30,7 +30,7 @@ export type ReportViolation = (what: string) => void
 
 const serialBytes = 4
 
-/** The outcome of a write. `unknown`: it may be applied. `failed`: the state machine threw. */
+/** A write's status. `unknown`: it may or may not be applied. `failed`: the state machine threw. */
 type WriteStatus = 'asked' | 'acknowledged' | 'notApplied' | 'unknown' | 'failed'
 
 /** A command that a client or the leader has sent, with its outcome so far. */
@@ -64,8 +64,8 @@ interface StateAtIndex {
 }
 
 /**
- * Checks writes and reads. Every write has its own serial number. The expected answers are those of
- * the model, which applies every command once, when the first server does.
+ * Checks writes and reads. Every write has its own serial number. Expected answers come from a
+ * model of the store, which applies each command at the moment when the first server applies it.
  *
  * - A write is applied at one index or at none, and at the same one on every server.
  * - An acknowledged write was applied, and its client got the right response.
@@ -158,7 +158,7 @@ export class SerialOracle {
     this.highestAcknowledgedIndex = Math.max(this.highestAcknowledgedIndex, write.index)
   }
 
-  /** Checks a write for which the client got the answer that it has no effect and never will. */
+  /** Checks a write whose client got the answer that it was not applied and never will be. */
   notApplied(write: Write): void {
     write.status = 'notApplied'
     if (write.index > 0) {
@@ -217,8 +217,8 @@ export class SerialOracle {
 }
 
 /**
- * Checks that a lease lasts for its TTL: after it was granted, after the request of each confirmed
- * renewal, and after the election of the leader that ends it.
+ * Checks that no lease expires early. The TTL starts again when the lease is granted, when a client
+ * requests a renewal that is then confirmed, and when the revoking leader is elected.
  */
 export class LeaseTimes {
   readonly #now: () => Milliseconds
@@ -226,10 +226,10 @@ export class LeaseTimes {
   readonly #clockRateMax: number | null
   readonly #reportViolation: ReportViolation
   readonly #electedAt = new Map<Term, Milliseconds>()
-  /** The leases that exist, with the time until which each one lasts at least. */
+  /** For each existing lease, the earliest time at which it may expire. */
   readonly #earliestExpiry = new Map<bigint, Milliseconds>()
   readonly #ttlMs = new Map<bigint, Milliseconds>()
-  /** When the leader revoked the expired leases. */
+  /** For each expired lease, the time at which the leader revoked it. */
   readonly #expiredAt = new Map<bigint, Milliseconds>()
 
   constructor(now: () => Milliseconds, rateMax: number | null, complain: ReportViolation) {
@@ -286,8 +286,8 @@ export class LeaseTimes {
 }
 
 /**
- * Checks that the outcome of each entry is the same on every server, such as a repeated request or
- * an expired session. The first server that applies an entry sets the expected outcome.
+ * Checks that each entry has the same outcome on every server, for example "repeated request" or
+ * "session expired". The first server that applies an entry sets the expected outcome.
  */
 export class OutcomeLedger {
   readonly #outcomes: { readonly outcome: Outcome; readonly by: string }[] = []
@@ -338,14 +338,14 @@ function describeOutcome(outcome: Outcome): string {
   }
 }
 
-// The store with a serial number in front of every command. So all commands of a run are different,
-// and the checks see which ones a server has applied, and whether twice. The machine throws after
-// some commands.
+// The store's state machine, with a serial number in front of every command. The numbers show the
+// checks which commands a server has applied, and how often. To test error handling, the state
+// machine throws after applying certain commands.
 
 /** Called for every applied command with its response. */
 type ApplyObserver = (serial: number, context: ApplyContext, response: Uint8Array) => void
 
-/** Bit in the serial number of commands after which the machine throws. */
+/** The bit of a serial number that makes the state machine throw after applying the command. */
 const throwsBit = 0x8000_0000
 
 export class NumberedMachine extends StoreMachine {

@@ -1,8 +1,8 @@
 /**
- * Records the servers' responses to clients and the outcomes of client entries for the coverage
- * marks. It changes nothing. It checks two rules itself: the index of a server's answers to queries
- * never decreases, and each query except a stale one sees every entry that any server had applied
- * before. That includes lease reads: in their runs, no clock jumps or exceeds the bound on drift.
+ * Sets coverage marks for the servers' responses to clients and for the outcomes of entries. It
+ * also checks two rules. A server never answers a query at a lower log index than an earlier query.
+ * And every query except a stale read sees all entries that any server had applied before. Lease
+ * reads are included, because in runs with them no clock jumps or drifts beyond the bound.
  */
 import type { ClientEvent, RequestResult } from 'kontiki/internal/client'
 import type { Entry, LogIndex, Milliseconds, RaftState } from 'kontiki/internal/raft'
@@ -129,7 +129,7 @@ export class ServiceObserver {
     answeredTo: LogIndex,
   ): void {
     const { role, options, configuration } = serving.state
-    // Compare only with answers sent before this request: a short query can overtake a long one.
+    // Compare only with answers sent before this query arrived: a short query may finish first.
     if (index < answeredTo) {
       this.#world.fail(
         'exactly once',
@@ -155,7 +155,7 @@ export class ServiceObserver {
 // The history as clients see it, for the linearizability checker. It has every write, and every
 // read except the stale ones.
 
-/** Budget of the checker, about a tenth of a second. Beyond it the verdict is unknown. */
+/** The step limit of the linearizability check, about 0.1 s. Beyond it there is no verdict. */
 const stepsMax = 300_000
 
 export class HistoryRecorder {
@@ -178,7 +178,7 @@ export class HistoryRecorder {
     }
   }
 
-  /** Checks that the history is linearizable. `changes` shows which unanswered writes applied. */
+  /** Checks linearizability. The store's `changes` show which unanswered writes took effect. */
   check(world: Pick<World, 'marks' | 'fail'>, changes: StoreHistory | null): void {
     if (changes !== null) {
       const id = this.#builder.call('history', { kind: 'history' })

@@ -1,7 +1,7 @@
 /**
- * The clients of the store in a run, and the checks of their results: serial numbers, outcomes on
- * all servers, and at the end the whole history. This file also has the servers' side: their
- * connections, and the periodic expiry of leases and compaction.
+ * The clients of the store in a run. Their results are checked as they arrive, and their whole
+ * history at the end. This file also has the servers' side: it accepts client connections, and
+ * periodically expires leases and compacts the store.
  */
 
 import { noBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
@@ -51,7 +51,7 @@ const portMax = 9
 /** One write in this many makes the state machine throw. */
 const writesPerThrow = 16
 
-/** The interval of the store's upkeep: the longest at which leases still end in time. */
+/** How often leases are expired and the history is compacted. Longer would end leases late. */
 const upkeepIntervalMs: Milliseconds = 500
 
 export class Clients {
@@ -81,7 +81,7 @@ export class Clients {
     this.leases = new LeaseTimes(now, rateMax, (what) => world.fail('leases last', what))
     this.oracle = new SerialOracle(this.leases, complain)
     this.observer = new ServiceObserver(world)
-    // Only in some runs: the heartbeats of these reads repair lost messages, which can hide bugs.
+    // Only some runs use `PromptReads`: their heartbeats replace lost messages and can hide bugs.
     const hasPromptReads = faults.includes('lags') || world.options.raft.leaseClockDriftMax != null
     const ask = ({ id }: SimServer, request: ClientRequestMessage): void => {
       const host = this.#hosts.get(id) as StoreHost & ObservedServer
@@ -93,7 +93,7 @@ export class Clients {
     this.#promptReads = hasPromptReads ? new PromptReads(world, ask) : null
   }
 
-  /** Number of operations so far. */
+  /** The number of operations that clients have started so far. */
   get asked(): number {
     return this.#history.calls
   }
@@ -111,7 +111,7 @@ export class Clients {
     )
   }
 
-  /** Marks a request as forwarded by another server, to test early commits on followers. */
+  /** Marks a request as forwarded by a follower, which may then commit it before the leader. */
   #asForwarded(owner: SimServer, request: ClientRequestMessage): ClientRequestMessage {
     const { id: origin, ticket = 0 } = owner.pickForwarder(request.requestId) ?? {}
     if (origin === undefined) return request
@@ -151,7 +151,7 @@ export class Clients {
     }
   }
 
-  /** Reports to a server's store whether the server leads. */
+  /** Passes a server's role changes on to its state machine and to the lease checker. */
   noticed({ id }: SimServer, notice: Notice): void {
     if (notice.kind !== 'roleChanged') return
     const { role, term } = notice
@@ -302,7 +302,7 @@ export class Clients {
     upkeep.start(timers, upkeepIntervalMs)
   }
 
-  /** Sends a server's own command to the leader, after a delay in which the leader may change. */
+  /** Sends a command of a server's upkeep to the leader, after a delay that allows an election. */
   #propose({ owner }: StoreHost, request: StoreCommand): void {
     const world = this.#world
     if (request.kind === 'revokeLease') world.marks.hit('lease ended after its time')
@@ -365,7 +365,7 @@ export interface ClientsOptions {
   /** How long the history of the store is kept. */
   readonly historyMs: Milliseconds
   readonly quotaBytes: number
-  /** The sizes of the store's blocks and tree nodes. Most are small, so that they fill soon. */
+  /** The sizes of the store's blocks and tree nodes. Most runs use small ones, which fill soon. */
   readonly sizes: StoreSizes
   /** Largest number of bytes added to a value after its serial number. */
   readonly paddingMax: number
@@ -406,7 +406,7 @@ export function drawClients(
   const clients = random.integer(1, 5)
   return {
     clients,
-    // From one operation in two election timeouts to 100 a second, for all clients together. High
+    // The total rate ranges from one operation per two election timeouts to 100 per second. High
     // rates are needed to hit the short moments of a leader change.
     everyMs: (Math.max(10, 2 * timeoutMs * 0.01 ** random.float()) * (1 + burstMax) * clients) / 2,
     burstMax,
@@ -463,14 +463,14 @@ function drawService(random: Random, timeoutMs: Milliseconds): GivenServiceOptio
 }
 
 /**
- * Draws the keep-alive interval: well within the session timeout, or too long, so that sessions
- * expire.
+ * Draws the keep-alive interval. It is usually well below the session timeout, and sometimes above
+ * it, so that sessions expire.
  */
 export function keepAliveIntervalMs(random: Random, { service }: ClientsOptions): Milliseconds {
   return (service.sessions?.sessionTimeoutMs ?? 0) * random.pick([0.3, 0.3, 3])
 }
 
-// Clients and connections of a world, as its options define them.
+// Creates the client processes and the connections of a run.
 
 /** Maximum number of bytes in flight from one end of a connection. */
 const bufferBytesMax = 64 * 1024
@@ -495,7 +495,7 @@ export function clientProcess(world: World, host: string): ClusterProcess {
   return new ClusterProcess(world, host, 1, 0, world.now)
 }
 
-/** Creates a client with timeouts that are long enough for an answer. */
+/** Creates a client with long timeouts, so that its requests normally get an answer. */
 export function patientClient(world: World, name: string, random: Random): ClientCore {
   const timeoutMs = world.options.raft.electionTimeoutMaxMs as Milliseconds
   const process = clientProcess(world, name)

@@ -17,8 +17,7 @@
  *    incarnation, because its answers then do not count.
  * 4. The quorum that is healed at the end is drawn from servers that were never damaged.
  * 5. If the configuration changes, only initial members are frail, and no change is requested that
- * would
- *    make half or more of the voters frail.
+ *    would make half or more of the voters frail.
  */
 import { assert } from 'kontiki/internal/base/assert.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -45,9 +44,7 @@ export class DamagePolicy {
     return [...this.#damageableServers].sort((a, b) => a - b)
   }
 
-  /**
-   * Records that this server's disk is about to lose data, or to report syncs that it does not do.
-   */
+  /** Marks this server's disk as damaged, before it loses data or acknowledges syncs falsely. */
   damage(place: number): void {
     assert(this.#damageableServers.has(place), 'only frail servers are damaged')
     this.#damagedServers.add(place)

@@ -11,7 +11,7 @@ export type Broken =
   | Invariant
   /** An assertion in Kontiki's own code failed. */
   | 'assertion'
-  /** A server reports that another one contradicts Raft, or has forgotten a promise. */
+  /** A server reports that a peer violates Raft's rules, or has lost acknowledged data. */
   | 'no server contradicts Raft'
   /** A server stopped or did not start, and no fault explains it. */
   | 'a server stops only for a reason'
@@ -34,21 +34,21 @@ export type Broken =
   | 'fencing tokens rise'
   /** A lock was still taken some time after its holder had closed the store. */
   | 'close releases locks'
-  /** An interval of `every` had two runs, or neither a run nor an error. */
+  /** A periodic task (`every`) ran twice in an interval, or was skipped without an error. */
   | 'one run in each interval'
-  /** A job was deleted, replaced or stuck, failed too early, or was done without its changes. */
+  /** A queued job was lost or stuck, failed too early, or finished without its writes. */
   | 'no job is lost'
   /** A job started before its time, or more often than its attempts allow. */
   | 'jobs start as allowed'
-  /** `observe` reported a state that never existed, or not the last one. */
+  /** `observe` reported a state that never existed, or missed the final state. */
   | 'observe reports the state'
   /** Two servers have different outcomes for the same entry. */
   | 'one outcome on all servers'
-  /** A server connected to, obeyed or accepted an unannounced server that is not a member. */
+  /** A server connected to, obeyed or added a peer that must not be a member. */
   | 'strangers stay outside'
-  /** An instance bootstrapped a second cluster, although its look-up led to the first. */
+  /** An instance bootstrapped a second cluster, although its DNS look-up had found the first. */
   | 'one cluster'
-  /** A leader removed a voter that it needed, or an instance was ready too early. */
+  /** A needed voter was removed or lost its vote, or an instance reported readiness too early. */
   | 'seats are kept'
   /** A majority was healed, but the cluster did not recover within the time limit. */
   | 'liveness'
@@ -103,7 +103,7 @@ export function failureOf(error: unknown, atMs: Milliseconds, server: ServerId |
   return { broken: 'a server stops only for a reason', detail: where + text, atMs, stack }
 }
 
-/** The answer to a client contradicts what happened. */
+/** Thrown when the answer to a client contradicts what happened to its request. */
 export class BrokenPromise extends Error {
   override readonly name = 'BrokenPromise'
 }

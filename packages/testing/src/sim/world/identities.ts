@@ -18,7 +18,7 @@ import type { SimServer } from './machine.ts'
 
 interface IncarnationStamp {
   readonly from: IncarnationClaim
-  /** Incarnation expected of the receiver; 0 accepts any. */
+  /** The incarnation that the sender expects the receiver to have; 0 accepts any. */
   readonly expected: number
 }
 
@@ -56,8 +56,8 @@ export class Identities {
   }
 
   /**
-   * Returns the incarnation of `other` as `server` learns it from their connection; null if there
-   * is none.
+   * Returns the incarnation of `other`, as a handshake would report it to `server`. Returns null if
+   * the two servers cannot connect.
    */
   connectedAs(server: SimServer, other: SimServer): number | null {
     if (server.id === other.id) return server.incarnation

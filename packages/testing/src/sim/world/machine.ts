@@ -100,8 +100,8 @@ export class SimServer implements CheckedServer {
   }
 
   /**
-   * Picks a server that counts as the forwarder of a request, so that followers commit early too.
-   * The servers take turns. Servers of another implementation forward nothing.
+   * Picks the server that appears to have forwarded a request, in round-robin order. This tests
+   * followers that commit before their leader. Servers of another implementation never forward.
    */
   pickForwarder(ticket: number): ProposalOrigin | undefined {
     const { serverIds } = this.#world
@@ -132,8 +132,8 @@ export class SimServer implements CheckedServer {
   /** Requests a membership change, without delay. */
   change(change: Omit<ChangeMembership, 'kind' | 'changeId'>): void {
     const take = (life: ServerProcess): void => {
-      // A paused server may get the request after the safety phase. The members must not change
-      // then.
+      // Drop the request if a pause has delayed it beyond the safety phase, after which the members
+      // must not change.
       if (this.#world.now >= this.#world.options.safetyMs) return
       life.replica.driver.changeMembership({ ...change, changeId: life.nextChangeId++ })
     }
@@ -167,7 +167,7 @@ export class SimServer implements CheckedServer {
     marks.hit('message rejected for its incarnation')
   }
 
-  /** Reports that the connection from another server has closed. Only TCP has connections. */
+  /** Reports that the connection from `from` has closed, as TCP would. Only in pre-vote runs. */
   loseConnection(from: SimServer): void {
     const { network, options, trace, now } = this.#world
     if (options.raft.preVote !== true || network.isCut(from.place, this.place)) return
@@ -184,7 +184,7 @@ export class SimServer implements CheckedServer {
   empty(): void {
     if (this.life !== null) this.crash('power')
     this.disk.wipe()
-    // The server's votes and acknowledgements do not bind its next incarnation.
+    // The new incarnation need not honor the votes and acknowledgements of the old one.
     this.#world.identities.emptied()
     this.#world.checkers.emptied(this.id, this.incarnation)
     this.incarnation += this.#world.servers.length
@@ -216,7 +216,7 @@ export class SimServer implements CheckedServer {
 
   /** Ends the process at once. */
   crash(kind: CrashKind): void {
-    // The kernel closes the connections of a killed process. After a power failure nothing does.
+    // The kernel closes a killed process's connections. After a power failure they stay open.
     if (this.life !== null && kind === 'kill') {
       for (const other of this.#world.servers) if (other !== this) other.loseConnection(this)
     }
@@ -293,7 +293,7 @@ export function bootFailed(world: World, owner: SimServer, error: unknown): Star
   }
   if (!(error instanceof StorageError)) throw error
   trace.add('fault', owner.place, error.message)
-  // Only a server that never started before may fail for lack of space.
+  // A full disk may prevent only the first start of a server, or a start after damage.
   const mustStart = owner.disk.files.has(identityName) && !damagePolicy.isDamaged(owner.place)
   if (error.code === 'FULL' && mustStart) {
     world.fail('a full disk stops no server', `${owner.id} does not start: ${error.message}`)
@@ -336,9 +336,9 @@ export function mayStartWith(
   return false
 }
 
-// Servers that may have lost acknowledged data because of a simulated fault.
+// Tests for whether an injected fault explains a server's loss of acknowledged data.
 
-/** Whether a snapshot was found damaged while it was read, on a disk that was damaged. */
+/** Whether the error reports a corrupt snapshot, and the simulator has damaged that disk. */
 export function hasLostItsSnapshot(world: World, owner: SimServer, error: Error): boolean {
   if (!(error instanceof StorageError) || error.code !== 'CORRUPT') return false
   return world.damagePolicy.isDamaged(owner.place)

@@ -1,6 +1,6 @@
 /**
- * Causes the faults of a run. Each fault that can strike does so at random times and for a random
- * duration. After `stop` the nemesis causes no more faults, and repairs none.
+ * Injects the faults of a run, like Jepsen's nemesis. Each recurring fault starts at random times
+ * and lasts for a random duration. After `stop`, no fault is injected or repaired.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
@@ -19,25 +19,25 @@ export interface CoreFault {
   /** Whether the fault can happen in this kind of run. By default it always can. */
   readonly mayHappen?: (run: RunKind) => boolean
   /**
-   * Causes the fault once. Called at random times, with a random duration. Faults of disks, clients
-   * and members ask for a {@link RaftNemesis}; other protocols do not use them.
+   * Injects the fault once. Called at random times, with a random duration. Faults of disks,
+   * clients and membership need a {@link RaftNemesis}, so they occur only in runs of Raft.
    */
   strike?(nemesis: Nemesis, forMs: Milliseconds): void
-  /** As `strike`, for faults of one server, which the nemesis selects. */
+  /** Like `strike`, for a fault of a single server. The nemesis selects the server. */
   strikeServer?(nemesis: Nemesis, server: FaultTarget, forMs: Milliseconds): void
   /** For a fault that lasts the whole run: its possible intensities. ../swarm.ts draws one. */
   readonly strengths?: readonly number[]
-  /** How often the fault has happened, if the nemesis does not count it. */
+  /** Returns how often the fault has occurred, for faults that the nemesis does not count. */
   readonly count?: (world: World) => number
-  /** Whether the fault breaks nothing. Then it stays frequent even if a run has many faults. */
+  /** Whether the fault causes no outage. It then stays frequent even in a run with many faults. */
   readonly isHarmless?: boolean
-  /** Whether the fault is drawn after all other options, so that it does not change them. */
+  /** Whether the fault is drawn after all other options, so that a seed keeps those options. */
   readonly isDrawnLast?: boolean
 }
 
 /** The properties of a run that decide which faults are possible. */
 interface RunKind {
-  /** How many servers act as another implementation, without membership changes or transfers. */
+  /** Number of servers of another implementation. They lack membership changes and transfers. */
   readonly foreign: number
   readonly workload: WorkloadKind
   /** Whether the run uses lease reads, which assume that clocks do not jump. */
@@ -72,7 +72,7 @@ interface FaultWorld<S extends FaultTarget> {
   later(delayMs: Milliseconds, action: () => void): void
 }
 
-/** Selects links to cut, given two random groups that contain all servers. */
+/** Selects the links to cut, given a split of all servers into two groups. */
 type ChooseLinks = (
   random: Random,
   some: readonly number[],
@@ -87,7 +87,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
   readonly #faultCounts = new Map<FaultKind, number>()
   #isOver = false
 
-  /** With `mayEnd` false, faults timed after an election or a proposal never end a process. */
+  /** If `mayEnd` is false, the faults that follow an election or a proposal are never crashes. */
   constructor(
     world: FaultWorld<S>,
     faultNamed: (kind: FaultKind) => CoreFault,
@@ -189,7 +189,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     })
   }
 
-  /** Cuts links between two groups for a while. One group is random, or only the victim. */
+  /** Cuts links for a while, between two random groups or between the victim and the rest. */
   cut(victim: S, forMs: Milliseconds, kind: FaultKind, choose: ChooseLinks): void {
     const { random } = this
     const { network, serverIds, servers, trace } = this.world
@@ -240,7 +240,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
   }
 }
 
-/** The nemesis of Raft's servers, whose disks, clients and members can fail too. */
+/** The nemesis for Raft servers. It can also inject faults of disks, clients and membership. */
 export class RaftNemesis extends Nemesis<SimServer> {
   declare readonly world: World
 
@@ -252,7 +252,7 @@ export class RaftNemesis extends Nemesis<SimServer> {
     this.ambush(() => this.#pickVictimNear(server))
   }
 
-  /** Picks the victim of a timed fault: usually `server`, sometimes another server. */
+  /** Picks the victim of a fault that follows an event on `server`: usually that server itself. */
   #pickVictimNear(server: SimServer): SimServer {
     return this.random.chance(0.8) ? server : this.victim()
   }

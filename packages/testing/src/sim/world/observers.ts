@@ -34,7 +34,7 @@ export class TrafficObserver {
   #highestAppliedIndex: LogIndex = 0
   readonly #adoptedConfigurations = new Map<SimServer, AdoptedConfiguration>()
   readonly #snapshotProgress = new Map<SimServer, SnapshotProgress>()
-  /** For each link, the offset of the last chunk. */
+  /** For each link, the offset of the last snapshot chunk sent over it. */
   readonly #lastChunkOffsets = new Map<string, number>()
   elections = 0
   messages = 0
@@ -203,7 +203,7 @@ export class TrafficObserver {
     const before = this.#adoptedConfigurations.get(owner)
     if (before !== undefined && index < before.index) this.#marks.hit('configuration rolled back')
     const { state } = owner
-    // The entry may have been removed again within the same batch.
+    // The configuration entry may have been truncated in the batch that appended it.
     const isThere = isJoint(configuration) && state?.log.has(index) === true
     const jointTerm = isThere ? state.log.termAt(index) : null
     this.#adoptedConfigurations.set(owner, { index, jointTerm })
@@ -272,7 +272,7 @@ interface AdoptedConfiguration {
   readonly jointTerm: Term | null
 }
 
-/** A server's state at the last check. */
+/** A server's log and snapshot positions at the last check. */
 interface SnapshotProgress {
   state: RaftState
   lastIndex: LogIndex

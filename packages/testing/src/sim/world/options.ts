@@ -13,7 +13,7 @@ export const hostRunKinds = ['members', 'discovery', 'onDisk'] as const
 
 export type HostRunKind = (typeof hostRunKinds)[number]
 
-/** Clients with sessions and reads, or the course's clients, which only propose commands. */
+/** The kind of clients: with sessions and reads, or simple ones that only propose commands. */
 export type WorkloadKind = 'sessions' | 'commands'
 
 /** The mean time between two occurrences of a fault in the cluster, and its mean duration. */
@@ -34,7 +34,7 @@ export interface RunOptions {
   readonly safetyMs: Milliseconds
   readonly raft: Partial<RaftOptions>
   readonly segmentBytes: number
-  /** The memory for the newest entries; older ones are read from the disk. Default: no limit. */
+  /** Memory for the newest log entries; older ones are read from disk. Default: no limit. */
   readonly tailBytes?: number | undefined
   /** Disk space that each server reserves for the case that its disk is full. */
   readonly reserveBytes: number
@@ -45,9 +45,9 @@ export interface RunOptions {
   readonly network: NetworkOptions
   readonly disk: DiskOptions
   readonly clocks: { readonly driftMax: number }
-  /** Workload of the course's clients, which have no sessions. */
+  /** The workload of the simple clients, which have no sessions. */
   readonly workload: WorkloadOptions
-  /** Workload of clients with sessions; null if all clients are the course's. */
+  /** The workload of clients with sessions; null if the run has only simple clients. */
   readonly clients: ClientsOptions | null
   /** The kinds of faults that can occur in this run. */
   readonly faults: readonly FaultKind[]
@@ -64,7 +64,7 @@ export interface WorkloadOptions {
   readonly everyMs: Milliseconds
   /** Largest number of proposals in a burst. */
   readonly burstMax: number
-  /** Largest number of bytes added to a command after its number. */
+  /** The maximum number of padding bytes in a command. */
   readonly paddingMax: number
   /** Chance that a proposal goes to a random server instead of the last known leader. */
   readonly strayChance: number

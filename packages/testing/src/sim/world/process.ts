@@ -161,8 +161,8 @@ export class ServerProcess {
     const others = this.#acceptedProposals.get(proposal.index)
     if (others === undefined) this.#acceptedProposals.set(proposal.index, [proposal])
     else others.push(proposal)
-    // The entry may have been accepted and truncated within one batch of inputs; the answer comes
-    // after both.
+    // One batch of inputs may have both appended and truncated the entry, before this call reports
+    // that it was accepted.
     if (!this.state.log.matches(proposal.index, proposal.term)) this.#world.workload.cut([proposal])
   }
 
@@ -174,7 +174,7 @@ export class ServerProcess {
     this.#acceptedProposals.clear()
   }
 
-  /** Entries that a snapshot covers are not applied one by one, so their clients stop waiting. */
+  /** Handles a snapshot restore. Proposals that the snapshot covers end with an unknown outcome. */
   #restored(snapshot: Snapshot): void {
     for (const [index, proposals] of this.#acceptedProposals) {
       if (index > snapshot.lastIndex) continue

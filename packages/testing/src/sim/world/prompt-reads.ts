@@ -26,8 +26,8 @@ export class PromptReads {
   }
 
   /**
-   * Called for the first server that applies an entry. Two cases matter: a follower is ahead of its
-   * leader, or a new leader is ahead of the old one.
+   * Called for the first server that applies an entry. Sends reads if that server is a follower,
+   * and so ahead of its leader, or if the term is new, so that an old leader may be behind.
    */
   applied(first: SimServer, { term }: Entry): void {
     const { now, options, servers, marks } = this.#world

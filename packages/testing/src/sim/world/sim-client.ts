@@ -120,7 +120,7 @@ export class SimClient {
     this.#mayAbort(operation)
   }
 
-  /** Renews a lease until the client ends, forgets it, or learns that it has ended. */
+  /** Renews a lease until the client ends, abandons the lease, or learns that it has expired. */
   #keepLeaseAlive(leaseId: bigint, ttlMs: Milliseconds): void {
     const [process, core, leases] = [this.#process, this.#core, this.#leases]
     process.at(this.#world.now + ttlMs / 3, () => {
@@ -190,15 +190,15 @@ export function addressOf(id: string): string {
 }
 
 /**
- * What a client has seen of the store. The conditions of its transactions and its reads of old
- * revisions refer to this.
+ * The keys and revisions that a client has seen. The client builds the conditions of its
+ * transactions and its reads of old revisions from them.
  */
 export class SeenStore {
   revision = 1
   /** The entries that the client has read, by their keys as text. They may be outdated. */
   readonly #entries = new Map<string, KeyValue>()
 
-  /** Draws the condition that a key is as the client has seen it, or does not exist. */
+  /** Draws a transaction condition on a key, based on the client's last read of that key. */
   condition(key: Uint8Array, random: Random): Condition {
     const keys = keyRange(key)
     const comparison = random.chance(0.9) ? 'equal' : 'notEqual'

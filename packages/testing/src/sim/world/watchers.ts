@@ -78,7 +78,7 @@ export class SimWatcher {
     this.#check = new WatchCheck(this.#request, history, random.pick([1, 2, 20]))
   }
 
-  /** Connects to a server for a while, and then to the next one. */
+  /** Watches on one server for a while, then reconnects to a random one, and so on. */
   begin(): void {
     const hosts = this.#hosts().filter(({ owner }) => owner.isActive)
     if (hosts.length > 0) this.#connect(this.#random.pick(hosts))
@@ -140,7 +140,7 @@ export class SimWatcher {
     this.#wake(connection)
   }
 
-  /** Reads the keys, and watches from the revision after that. */
+  /** Reads the watched keys again, and starts a new watch after the revision of that read. */
   #relistAndWatch(connection: WatchConnection): void {
     const query = { ...wholeRange, keys: this.#request.keys }
     const listed = connection.host.machine.answer(query)
@@ -187,7 +187,7 @@ export class RemoteWatcher {
     this.#check = new WatchCheck({ ...wholeWatch, keys: this.#keys }, history, 2)
   }
 
-  /** Watches with one client for a while, and then continues with the next one. */
+  /** Watches through one client for a while, then replaces the client, and so on. */
   begin(): void {
     const core = patientClient(this.#world, this.#name, this.#random)
     this.#core = core
@@ -229,7 +229,7 @@ export class RemoteWatcher {
     }
     if (result?.kind !== 'changes') return `it gets the answer ${result?.kind}`
     const { next, changes } = result
-    // The changes of the last revision can be incomplete. They are requested again.
+    // Ignore the last revision if its changes are incomplete. The next poll requests it again.
     const whole = changes.filter(
       ({ modRevision }) => next.skip === 0 || modRevision < next.revision,
     )

@@ -1,10 +1,10 @@
 /**
- * The course's clients in the simulator. They propose unique commands, usually to the leader, and
- * record what happens to each.
+ * The simple clients of the course project, which have no sessions. They propose unique commands,
+ * usually to the leader, and record what happens to each.
  *
- * An accepted proposal is settled when its server applies an entry at its index, be it the same
- * entry or another. If the entry is cut off that server's log, the client learns that the outcome
- * is unknown: other servers may hold the entry and still commit it.
+ * An accepted proposal is settled when its server applies any entry at its index. If the entry is
+ * truncated from that server's log, the client learns that the outcome is unknown: other servers
+ * may hold the entry and still commit it.
  */
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
@@ -115,8 +115,8 @@ export class Workload {
   }
 
   /**
-   * Records that a server has applied `entry`; `promised` are the proposals it accepted at that
-   * index.
+   * Records that a server has applied `entry`. `promised` lists the proposals that this server had
+   * accepted at the entry's index.
    */
   applied(entry: Entry, promised: readonly Proposal[]): void {
     for (const proposal of promised) {
@@ -165,7 +165,7 @@ export class Workload {
     return proposal
   }
 
-  /** A command: `c12`, sometimes followed by bytes that are not text. */
+  /** Draws a command such as `c12`, where 12 is its id. Some get binary padding. */
   #drawCommand(id: number): Uint8Array {
     const name = utf8Encode(`c${id}`)
     const length = this.#random.integer(0, this.#options.paddingMax)
@@ -179,7 +179,7 @@ export class Workload {
   }
 }
 
-/** Returns the number after `c`; -1 if this is not a command of the workload. */
+/** Returns the id of a command such as `c12`; -1 if the workload did not create the command. */
 function commandNumberOf(command: Uint8Array): number {
   if (command[0] !== 0x63) return -1
   let number = 0

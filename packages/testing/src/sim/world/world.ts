@@ -47,7 +47,7 @@ export class World extends CheckedSimulation {
   readonly trace: Trace
   readonly marks: Marks = new Marks()
   readonly observer: TrafficObserver
-  /** The course's clients, which send commands without sessions. */
+  /** The simple clients, which propose commands without sessions. */
   readonly workload: Workload
   /** Clients with sessions; null if the run has none. */
   readonly clients: Clients | null
@@ -97,7 +97,7 @@ export class World extends CheckedSimulation {
     })
   }
 
-  /** Whether one of the two servers speaks only Listing 1. */
+  /** Whether either server imitates another implementation, with only the basic messages. */
   isForeignLink(from: ServerId, to: ServerId): boolean {
     const first = this.options.servers - this.options.foreign
     return [from, to].some((id) => (this.#placeById.get(id) as number) >= first)
@@ -142,8 +142,8 @@ export class World extends CheckedSimulation {
     this.observer.noticed(owner, notice)
     this.clients?.noticed(owner, notice)
     if (notice.kind === 'forgetfulPeer' && this.isForeignLink(owner.id, notice.peer)) {
-      // A leader can only guess that a peer of another implementation has lost entries. A wrong
-      // guess costs only time.
+      // With a peer of another implementation, a leader can only guess that entries were lost. A
+      // wrong guess is no failure, because it only costs time.
       this.marks.hit('foreign server taken for a forgetful one')
     } else if (notice.kind === 'forgetfulPeer' && mayHaveForgotten(this, owner, notice.peer)) {
       this.marks.hit('answer of an emptied server ignored')
@@ -162,7 +162,7 @@ export class World extends CheckedSimulation {
     } else if (error instanceof StorageError && owner.disk.injectedErrors > 0) {
       this.marks.hit('storage stopped the server')
       this.trace.add('fault', owner.place, `stops: ${error.message}`)
-      // The disk may already have entries that the server has appended in this event.
+      // Run the checkers before the crash: entries appended in this event may be on disk already.
       this.checkers.afterEvent(owner.id)
       owner.crash('kill')
       this.director?.wentDown(owner)
@@ -196,7 +196,7 @@ export class World extends CheckedSimulation {
   }
 }
 
-/** Injects and repairs faults. The world reports the moments at which a fault matters most. */
+/** Injects and repairs faults. Its callbacks report critical moments, such as an election. */
 export interface Director<S = SimServer> {
   /** Called when the server has stopped with an error, not by an injected crash. */
   wentDown(server: S): void
