@@ -24,16 +24,16 @@ export interface Connection {
 }
 
 /*
- * Progress reports (receipts). On a slow link a ping waits behind the data, so its pong would come
- * too late to show that the connection works. Instead the sender puts pings between its frames, and
- * the receiver sends pongs unasked while one frame is slowly arriving. Earlier releases accept
- * both.
+ * Signs of progress (receipts). On a slow link a ping waits behind the data, so its pong would come
+ * too late to show that the connection works. So the sender puts pings between its frames, and the
+ * receiver sends unsolicited pongs while a frame is slowly arriving. Earlier releases accept these
+ * extra pings and pongs.
  */
 
 /** The sender inserts a ping each time it has sent this many bytes. */
 export const receiptBytes: number = 32 * 1024
 
-/** After this long without a complete frame, the receiver sends pongs, at this interval. */
+/** While a frame takes longer than this to arrive, the receiver sends pongs at this interval. */
 export const receiptMs = 20
 
 /** The end of a connection at which data is arriving. */
@@ -43,7 +43,7 @@ export type ArrivalPlace = 'here' | 'there'
 export interface ConnectionHandlers {
   /** A frame has arrived. The receiver may keep the bytes. */
   frame(bytes: Uint8Array): void
-  /** A part of a slow frame has arrived `here`, or the other end has confirmed sent data. */
+  /** A slow transfer progresses: data arrived `here`, or the other end confirmed it (`there`). */
   arriving?(where: ArrivalPlace): void
   /** The connection has ended. Called once, last. `error` is null after a normal close. */
   closed(error: Error | null): void

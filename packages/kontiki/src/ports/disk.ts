@@ -74,7 +74,7 @@ export interface ReadableDisk {
 }
 
 export interface Disk extends ReadableDisk {
-  /** Returns values that distinguish a file from its copies. Throws on failure. */
+  /** Returns inode and timestamps, which tell a file from its copies. Throws on failure. */
   stat?(
     name: string,
   ): Readonly<Record<'ino' | 'ctimeMs' | 'mtimeMs' | 'birthtimeMs', number>> | undefined
@@ -87,8 +87,8 @@ export interface Disk extends ReadableDisk {
    */
   create(name: string, head: Uint8Array, size: number): void
   /**
-   * Like {@link create}, with a callback, and opens the file. `file` is null after an error. With
-   * `mayBeSparse`, a disk with much free space need not write the zeros, which reserve the space.
+   * Like {@link create}, but asynchronous, and opens the file. `file` is null after an error. With
+   * `mayBeSparse`, the zeros that reserve the space may be skipped if the disk has much free space.
    */
   createLater(
     name: string,

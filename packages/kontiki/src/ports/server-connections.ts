@@ -25,7 +25,7 @@ export type Standing = 'member' | 'founding' | 'joining'
 export interface BootRecord {
   /** How many times the directory has been opened. */
   readonly start: number
-  /** A random number chosen at that opening. Two copies of a directory have different numbers. */
+  /** A random number chosen at each start. It tells two copies of a directory apart. */
   readonly startId: number
   readonly term: number
   readonly lastIndex: number
@@ -45,13 +45,13 @@ export interface ServerIdentity {
   /** The random id of the data directory. It changes if the server has lost its data. */
   readonly incarnation: number
   readonly standing: Standing
-  /** For servers that bootstrap a cluster: equal if their lists of initial members are equal. */
+  /** While bootstrapping: a value that is equal on servers with the same initial members. */
   readonly founders?: string
   /** The index of the newest configuration that the server knows to be committed; 0 if none. */
   readonly committedConfigurationIndex: number
-  /** Whether the server's newest configuration contains it with this incarnation. */
+  /** Whether the server, with this incarnation, is a member of its own newest configuration. */
   readonly isCurrentMember: boolean
-  /** Whether the log of its cluster begins with the commands of the key-value state machine. */
+  /** Whether the cluster was migrated to the store from the key-value state machine. */
   readonly isMigrated?: boolean
   readonly boot: BootRecord
   /** The join token. Only an invited server sends it, in a welcome, if the hello asked for it. */
@@ -67,8 +67,8 @@ export interface Hello {
   /** The address of that server; empty if it does not report one. */
   readonly address: string
   /**
-   * The server that the sender wants to reach. `toIncarnation` is its expected incarnation, 0 for
-   * any, or the hint of an invitation, which asks for the join token.
+   * The server that the sender wants to reach. `toIncarnation` is its expected incarnation, or 0
+   * for any. For an invited server it is `hintOf(invitation)`, which requests the join token.
    */
   readonly to: ServerId
   readonly toIncarnation: number
@@ -139,7 +139,7 @@ export interface ConnectionProblem {
 }
 
 export interface ServerConnectionEvents {
-  /** Called with the answer to the hello, or a later refusal; null if the peer is no server. */
+  /** The answer to the hello, or a later refusal; null if the other end is not a Kontiki server. */
   answered(answer: Welcome | Refusal | null): void
   /** A message from the other end has arrived. */
   frame(bytes: Uint8Array): void

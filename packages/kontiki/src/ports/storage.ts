@@ -41,9 +41,9 @@ export interface Recovered {
   /** The snapshot that replaces all earlier entries; omitted or null if there is none. */
   readonly snapshot?: Snapshot | null
   /**
-   * Set if the damaged log was discarded and is being recovered. The log contains everything that
-   * this server had acknowledged once it has an entry of this term or a later one. Otherwise 0 or
-   * omitted.
+   * Set if a damaged log was discarded and is being rebuilt; otherwise 0 or omitted. Once the log
+   * has an entry of this term or a later one, it again contains everything that this server had
+   * acknowledged.
    */
   readonly rebuildTerm?: Term
 }
@@ -65,11 +65,11 @@ export interface Space {
    * as long as they fit. Others wait, and are neither refused nor acknowledged.
    */
   readonly isFull: boolean
-  /** Bytes of entries that still fit if the disk is full, without those for terms and votes. */
+  /** On a full disk: the bytes of entries that still fit, besides a reserve for terms and votes. */
   readonly roomBytes: number
   /** Calls `changed` later, each time `isFull` has changed. There is one watcher. */
   watch(changed: () => void): void
-  /** Checks again for free space, after trying the saves that are waiting for it. */
+  /** Retries the saves that wait for space, then checks the free space again. */
   recheck(): void
 }
 

@@ -19,8 +19,8 @@ export interface Transport {
    */
   send(to: ServerId, bytes: Uint8Array, lane?: Lane): void
   /**
-   * Sets the function to call when a server has closed the connection with its normal messages, and
-   * no other has replaced it. Omitted if the transport has no connections.
+   * Sets the function to call when a server has closed its connection for the `normal` lane, and
+   * has not opened a new one. Omitted if the transport has no connections.
    */
   onDisconnected?(listener: (from: ServerId) => void): void
   /**

@@ -11,7 +11,7 @@ import type { LogIndex, ServerId, Term } from './types.ts'
 
 /** What one server has acknowledged. */
 export interface AcknowledgedState {
-  /** The server's incarnation in our configuration at that time; null if none was listed. */
+  /** The server's incarnation, as configured when this was recorded; null if none was listed. */
   readonly incarnation: number | null
   /** The latest term that the server has reported. */
   readonly term: Term
@@ -73,7 +73,7 @@ export function missingAcknowledgements(
   kept: RecoveredState,
 ): string | null {
   if (kept.term < term) return `term ${term}, and it has only heard of ${kept.term}`
-  // The server has reported the loss of its log, and its rebuild term covers what it acknowledged.
+  // The server has reported that it lost its log after these acknowledgements, so none counts.
   if (kept.rebuildTerm > term) return null
   // In a later term, uncommitted entries may have been truncated.
   const held = kept.term === term ? matchIndex : 0
@@ -123,7 +123,7 @@ function mergeStates(
   }
 }
 
-/** Sorts by term, latest first, and removes elements that a later term covers as well. */
+/** Sorts by term, latest first, and drops each prefix that ends at or before a later term's. */
 function newestFirst(all: readonly CommittedPrefix[]): CommittedPrefix[] {
   const sorted = all.toSorted((a, b) => b.term - a.term || b.index - a.index)
   const kept: CommittedPrefix[] = []

@@ -9,9 +9,9 @@ import type { RaftState } from './state.ts'
 import type { Milliseconds } from './types.ts'
 
 /**
- * - `pause`: this process did not run.
+ * - `pause`: a delay in which this process did not run.
  * - `heartbeat`: the leader's next message was late, because of either process or the network.
- * - `roundTrip`: an answer that a quorum needed took this long.
+ * - `roundTrip`: an answer that the leader or a pre-candidate needed for a quorum was late.
  */
 export type DelayKind = 'pause' | 'heartbeat' | 'roundTrip'
 
@@ -24,7 +24,7 @@ export interface Delay {
 /** How long a measured delay affects the election timeouts. */
 const delayMemoryMs: Milliseconds = 60_000
 
-/** The shortest election timeout is this many times the delay. */
+/** The adapted minimum election timeout is this many times the measured delay. */
 const timeoutToDelayRatio = 3
 
 /** Whether the timeouts of a server with these options adapt. */

@@ -46,12 +46,12 @@ export function fitsEncoding(configuration: Configuration): boolean {
   const ids = [...voters, ...(votersOld ?? []), ...learners, ...incarnations.keys()]
   // An incarnation takes as many bytes as a string of six characters.
   const texts = [...ids, ...[...addresses].flat(), ...[...incarnations].map(() => '000000')]
-  // Each character takes at least one byte, so a far too long one is rejected without encoding it.
+  // Reject far too long strings without encoding them: each character takes at least one byte.
   const least = texts.reduce((sum, text) => sum + text.length + 2, 0)
   return least <= configurationBytesMax && encodedBytesMax(texts) <= configurationBytesMax
 }
 
-/** Returns the maximum length: the strings, and 12 bytes for version, flag and five counts. */
+/** Returns an upper bound of the encoded size: the strings, and 12 bytes of header and counts. */
 function encodedBytesMax(texts: readonly string[]): number {
   return texts.reduce((sum, text) => sum + 2 + utf8Encode(text).length, 12)
 }
@@ -100,7 +100,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration | null {
       ? new Map<ServerId, number>()
       : readPairs(reader, (incarnation) => incarnation.uint(8))
   if (!reader.isComplete) return null
-  // Each configuration has only one encoding.
+  // Version 2 must have incarnations, so that each configuration has only one encoding.
   if ((incarnations.size === 0) !== (written === version)) return null
   const parts = { voters, votersOld, learners, addresses }
   const configuration: Configuration = { ...parts, ...withIncarnations(incarnations) }

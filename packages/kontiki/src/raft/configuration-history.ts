@@ -42,7 +42,7 @@ export class ConfigurationHistory {
     return this.#last.configuration
   }
 
-  /** The log index of the newest configuration. For the base: the index before the first entry. */
+  /** The log index of the newest configuration; the log's base index if no entry contains one. */
   get newestIndex(): LogIndex {
     return this.#last.index
   }
@@ -58,9 +58,9 @@ export class ConfigurationHistory {
   }
 
   /**
-   * Whether the server is a member of the newest configuration, by its name, or of the one before
-   * it, by its name and incarnation. The previous one applies again if the newest is never
-   * committed. Besides, the servers that it removes must learn of their removal.
+   * Whether `id` is a member of the newest configuration, or is a member with this incarnation of
+   * the previous one. The previous configuration counts because it applies again if the newest is
+   * never committed, and because removed servers must learn of their removal.
    */
   involves(id: ServerId, incarnation: number): boolean {
     const { newest, previous } = this
@@ -159,7 +159,7 @@ export function truncateLog(raft: RaftState, from: LogIndex): void {
 /** Applies the newest configuration of the history. Also called after installing a snapshot. */
 export function applyConfiguration(raft: RaftState): void {
   raft.configuration = raft.configurations.newest
-  // An added server lacks this configuration's entry, the last one, so replication begins there.
+  // A new server lacks at least the last entry, which adds it, so replication starts there.
   if (raft.role.kind === 'leader') syncPeers(raft, raft.role, raft.log.lastIndex)
   notice(raft, {
     kind: 'configurationAdopted',
@@ -168,7 +168,7 @@ export function applyConfiguration(raft: RaftState): void {
   })
 }
 
-/** Whether the entry should be a configuration, but is not a valid one. */
+/** Whether the entry is of kind `configuration`, but cannot be decoded as one. */
 export function isUnreadable(entry: Entry): boolean {
   return entry.kind === 'configuration' && decodeConfiguration(entry.command) === null
 }

@@ -70,10 +70,10 @@ export function diskIsStalled(raft: RaftState): boolean {
 }
 
 /*
- * Slow disks, with `tolerateSlowDisks`. An election does not make a disk faster, and needs two
- * saves. So a follower acknowledges at once what its disk already holds, and the leader adds such a
- * request to its heartbeats (replication.ts). A leader whose disk is stalled hands over to a server
- * whose disk is faster, if there is one (leadership.ts).
+ * Slow disks, with `tolerateSlowDisks`. An election needs two saves, and makes no disk faster. To
+ * stay in contact, the leader adds pings to its heartbeats (replication.ts), and a follower
+ * acknowledges at once what its disk already holds. A leader whose disk is stalled hands over to a
+ * server whose disk is faster, if there is one (leadership.ts).
  */
 
 /**

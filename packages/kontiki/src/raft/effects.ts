@@ -31,7 +31,7 @@ export interface Effects {
    * leadership transfer that has ended.
    */
   readonly answers: readonly Answer[]
-  /** Chunks of snapshots to read, store or discard. Inputs report what was read or stored. */
+  /** Snapshot chunks to read, store or discard. `chunkRead` and `chunkStored` report results. */
   readonly chunks: readonly ChunkEffect[]
   /** Entries to read from the disk. Always empty without `recovered.stored` in the setup. */
   readonly reads?: readonly ReadEntries[]
@@ -109,7 +109,7 @@ export type Refusal = 'notLeader' | 'tooLarge' | 'overloaded' | 'transferring' |
  */
 export type ReadRefusal = 'notLeader' | 'overloaded' | 'leaderLost'
 
-/** The answer to a request from outside. Each request is answered once. */
+/** The core's one answer to a proposal, read, membership change or leadership transfer. */
 export type Answer = ProposalAnswer | ReadAnswer | ChangeAnswer | TransferAnswer
 
 /**

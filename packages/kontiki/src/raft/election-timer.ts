@@ -23,7 +23,7 @@ export function resetElectionTimer(raft: RaftState): void {
 export function setFirstElectionTimer(raft: RaftState): void {
   const { id, now, random, options } = raft
   resetElectionTimer(raft)
-  // Campaigning early is safe: followers of a working leader refuse. Leases require a wait.
+  // An early pre-vote is harmless: followers of a live leader refuse it. Leases rule it out.
   if (options.campaignsEarly && options.preVote && options.leaseClockDriftMax === null) {
     const earlyMs = random.between(2 * options.heartbeatIntervalMs, 4 * options.heartbeatIntervalMs)
     campaignBy(raft, now + earlyMs)

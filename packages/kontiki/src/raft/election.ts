@@ -178,8 +178,8 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
 }
 
 /**
- * Shortens an election timer that this server's own pauses have lengthened. The requester has lost
- * the leader too, and may be unable to win because this server has the longer log.
+ * On a pre-vote request, shortens an election timer that this server's own pauses have lengthened.
+ * The requester has lost the leader too, and may be unable to win against this server's longer log.
  */
 function campaignDespitePauses(raft: RaftState): void {
   const silenceMs = leaderSilenceMaxMs(raft)

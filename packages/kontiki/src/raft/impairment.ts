@@ -20,7 +20,7 @@ export interface ApplyBacklog {
   /** The commitIndex when the backlog began. The backlog ends when that entry is applied. */
   readonly goalIndex: LogIndex
   readonly since: Milliseconds
-  /** On the leader: how long the first suitable successor took to apply the same entries. */
+  /** On the leader: how long the fastest healthy peer took to apply the same entries. */
   successorMs: Milliseconds
 }
 
@@ -30,12 +30,12 @@ const stallMinMs: Milliseconds = 2000
 /** The length of the recent period over which pauses are added up. */
 const pausesPeriodMs: Milliseconds = 20_000
 
-/** A server paused for this fraction of the time is impaired. At twice that, a leader leaves. */
+/** A server paused for this share of the time is impaired. At twice that, a leader hands over. */
 const pausedShareMax = 1 / 4
 
 /**
- * For this long after a transfer, the new leader starts no transfer because of pauses or file
- * copies. Any leader may have such load, so the leadership could be passed around for ever.
+ * For this long after taking over by a transfer, a leader does not hand over because of its pauses
+ * or file copies. Any leader may have such load, so leadership could be passed around for ever.
  */
 const transferCooldownMs: Milliseconds = 600_000
 
@@ -88,7 +88,7 @@ export function isUnfitToLead(raft: RaftState): boolean {
   return raft.diskIsFull || isImpaired(raft)
 }
 
-/** Adds this follower's apply progress and health to a heartbeat response, and to no other. */
+/** Adds this follower's apply progress and health to the response, if it answers a heartbeat. */
 export function withCondition(
   raft: RaftState,
   request: AppendEntriesRequest,
@@ -106,7 +106,7 @@ export function recordCondition({ role }: RaftState, response: AppendEntriesResp
   if (peer !== undefined) peer.condition = response.condition
 }
 
-/** Records how long the first voter took to apply the leader's backlog. Called once per batch. */
+/** Records how soon a healthy peer applied the leader's backlog. Called once per batch. */
 export function recordSuccessorApplyTime(raft: RaftState, { peers }: Leader): void {
   const { applyBacklog } = raft
   if (applyBacklog === null || backlogMs(raft) < stallMs(raft) / 2) return

@@ -68,7 +68,7 @@ export interface Read {
   readonly origin?: ReadOrigin | undefined
 }
 
-/** A follower that has forwarded a read, and its term after that read had begun. */
+/** The follower that forwarded a read, and that follower's term when it forwarded the read. */
 export interface ReadOrigin {
   readonly id: ServerId
   readonly term: Term
@@ -113,7 +113,7 @@ export interface Saved {
  */
 export interface Resume {
   readonly kind: 'resume'
-  /** The server has lost votes or entries of terms below this one: see election.ts. */
+  /** After a lost log: the server may not vote until it has an entry of this term or later. */
   readonly rebuildTerm?: Term
 }
 

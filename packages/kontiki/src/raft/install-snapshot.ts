@@ -41,7 +41,7 @@ export interface Install {
   isStreaming: boolean
   /** Whether the follower was in contact when the transfer began, or has answered since. */
   hasAnswered: boolean
-  /** When the follower last answered, or when a chunk was sent with none in flight. */
+  /** When the wait for an answer began: at the last answer, or when sending resumed. */
   heardAt: Milliseconds
   /** How long to wait for an answer before sending again. Longer if the connection is slow. */
   retryMs: Milliseconds
@@ -51,7 +51,7 @@ export interface Install {
 
 interface SentChunk {
   readonly requestId: RequestId
-  /** How many bytes the follower has stored if it has stored this chunk. */
+  /** The offset in the snapshot at which this chunk ends. */
   readonly end: number
   readonly sentAt: Milliseconds
 }
@@ -162,7 +162,7 @@ export function chunkRead(raft: RaftState, read: ChunkRead): void {
   install.isReading = false
   if (install.nextOffset !== read.offset) return
   if (read.data === null) {
-    // The latest snapshot cannot be opened now: retry later. A replaced one ends the transfer.
+    // The read failed. Retry later if this is still the latest snapshot; else end the transfer.
     if (raft.snapshot !== null && isSameSnapshot(raft.snapshot, read.snapshot))
       pauseInstall(raft, install)
     else peer.install = null
@@ -293,7 +293,7 @@ export function handleInstallSnapshotRequest(
   }
   if (!followLeader(raft, request.from)) return
   if (answerWithoutInstalling(raft, request)) return
-  // The previous snapshot has not replaced the log on disk yet.
+  // Ignore the chunk while an earlier snapshot has not yet replaced the log on disk.
   if (raft.durableIndex < raft.log.baseIndex) return
   if (raft.receiving === null || raft.receiving.storing === null) storeChunk(raft, request)
   else if (canQueueChunk(raft, raft.receiving)) raft.receiving.waiting.push(request)
@@ -367,8 +367,8 @@ function answerChunk(raft: RaftState, stored: ChunkStored): void {
   receiving.storing = null
   receiving.bytesStored = stored.bytesStored
   if (logCovers(raft, snapshot) || raft.role.kind !== 'follower') {
-    // Entries have made the snapshot unnecessary, or this server has no leader now. The next leader
-    // will send what is needed.
+    // The log now covers the snapshot, or this server is no longer a follower. The next leader will
+    // send what is needed.
     stopReceiving(raft)
   } else if (stored.bytesStored === snapshot.size && stored.isWhole) {
     replaceLog(raft, snapshot)
@@ -388,8 +388,8 @@ function stopReceiving(raft: RaftState): void {
 }
 
 /**
- * Replaces the whole log by the snapshot. The log does not contain the snapshot's last entry, so
- * all later entries conflict, too (hashicorp/raft 697 kept them). The state machine is restored
+ * Replaces the whole log by the snapshot. The log lacks the snapshot's last entry, so all later
+ * entries conflict too, and must go (see hashicorp/raft issue 697). The state machine is restored
  * before more entries are applied. The next save replaces the log on disk.
  */
 function replaceLog(raft: RaftState, snapshot: Snapshot): void {

@@ -67,7 +67,7 @@ const stepDownRules: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
     { applies: hasSlowMachine, leave: handOverTo(hasAppliedBacklog) },
     {
       applies: hasBrokenMachine,
-      // Peers of earlier releases report no health, and never transfer the leadership back.
+      // Choose a peer of an earlier release: it reports no health, and will not hand back.
       leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && !peer.condition),
     },
     { applies: pausesTooOften, leave: handOverTo(isFit) },
@@ -102,7 +102,7 @@ export function isInContact({ now, options }: RaftState, peer: Peer): boolean {
   return peer.contactAt > peer.disconnectedAt && now < peer.contactAt + options.electionTimeoutMaxMs
 }
 
-/** Records the round trip of a request sent at `sentAt`, unless a quorum has answered faster. */
+/** Records a slow round trip as a delay, unless a quorum has answered since `sentAt`. */
 export function recordRoundTrip(raft: RaftState, from: ServerId, sentAt: Milliseconds): void {
   const { role, now, configuration } = raft
   if (role.kind !== 'leader' || !isLongDelay(raft, now - sentAt)) return

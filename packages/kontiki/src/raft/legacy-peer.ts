@@ -13,7 +13,7 @@ import type { LogIndex } from './types.ts'
 /** After this many consecutive refusals of acknowledged entries, a peer's log counts as lost. */
 const refusalsAtMatchMax = 3
 
-/** Requests without an answer before a peer counts as silent. */
+/** A peer counts as silent after this many requests without an answer. */
 const silentAfterRequests = 2
 
 /**
@@ -25,9 +25,9 @@ export function wantsLegacyRequest(raft: RaftState, peer: Peer): boolean {
 }
 
 /**
- * Whether the peer needs no heartbeat, because it was sent something within half an interval. This
- * also limits the requests in flight: under constant load each answer causes another request, so
- * each extra heartbeat would add one for good.
+ * Whether to skip a legacy peer's heartbeat, because it was sent a request within half an interval.
+ * This also limits the requests in flight: under constant load each answer causes another request,
+ * so each extra heartbeat would permanently add one more.
  */
 export function wasSentRecently(raft: RaftState, peer: Peer): boolean {
   if (peer.echoes !== false) return false
@@ -113,15 +113,15 @@ function backUp(raft: RaftState, peer: Peer): void {
  * m exceeds their number. The leader therefore continues to send until the whole log is credited.
  */
 
-/** The maximum number of distinct covers stored. Beyond it, two are merged into the lower one. */
+/** The most distinct request end indexes (covers) kept. Beyond it, the closest two are merged. */
 const coversMax = 4096
 
-/** Computes what a peer certainly holds from the number of its successful answers. */
+/** Derives a safe matchIndex for a peer without request ids, by counting its successes. */
 export class LegacyCredit {
-  /** The last indexes (covers) of requests above `#provenIndex`, ascending, and their counts. */
+  /** The distinct end indexes (covers) of the requests beyond `#provenIndex`, ascending. */
   readonly #covers: LogIndex[] = []
   readonly #requestCounts: number[] = []
-  /** The number of requests whose cover is at most `#provenIndex`. */
+  /** The number of sent requests that end at or before `#provenIndex`. */
   #coveredRequestCount = 0
   #sentCount = 0
   #successCount = 0

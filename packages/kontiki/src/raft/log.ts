@@ -20,8 +20,8 @@ export class Log {
   #bytes: number
 
   /**
-   * `entries` must be contiguous after the base, or after the terms of `outline`. Their terms must
-   * not decrease.
+   * `entries` must continue the log without a gap: after `baseIndex`, or after the entries on disk
+   * that `outline` describes. Their terms must not decrease.
    */
   constructor(
     entries: readonly Entry[],
@@ -52,7 +52,7 @@ export class Log {
     return this.#baseIndex + 1
   }
 
-  /** The first entry in memory. {@link entryAt} and {@link slice} have no earlier entries. */
+  /** The first index in memory. {@link entryAt} and {@link slice} cannot read earlier entries. */
   get tailIndex(): LogIndex {
     return this.#tailIndex
   }
@@ -193,7 +193,7 @@ export class Log {
     return index >= this.#tailIndex || this.stored?.pageOf(index) !== undefined
   }
 
-  /** Like {@link slice}, but also for older entries. The result ends with the page of `from`. */
+  /** Like {@link slice}, but also for entries read back from disk, up to the end of one page. */
   loaded(from: LogIndex, to: LogIndex): Entry[] {
     if (from >= this.#tailIndex) return this.slice(from, to)
     const page = this.stored?.pageOf(from) ?? []

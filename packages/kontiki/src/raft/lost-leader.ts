@@ -14,7 +14,7 @@ import type { PreVoteRequest } from './message.ts'
 import type { RaftState } from './state.ts'
 import type { Milliseconds } from './types.ts'
 
-/** The number of slots per heartbeat interval in which followers stagger their pre-votes. */
+/** Followers stagger their pre-votes, each by a heartbeat interval divided by this number. */
 const preVoteSlots = 4
 
 /** A request for a pre-vote, and when it was refused. */
@@ -33,7 +33,7 @@ export function handleDisconnected(raft: RaftState, { from }: Disconnected): voi
   const ahead = votersOf(raft.configuration).filter((id) => id !== from && id < raft.id)
   const turnAt = now + (ahead.length * options.heartbeatIntervalMs) / preVoteSlots
   if (!isUnfitToLead(raft)) campaignBy(raft, turnAt)
-  // A follower that noticed the loss first may have been refused a pre-vote. Answer it again.
+  // If a follower noticed the loss first and was just refused a pre-vote, answer it again.
   if (refusedPreVote !== null && now < refusedPreVote.at + options.heartbeatIntervalMs) {
     handlePreVoteRequest(raft, refusedPreVote.request)
   }

@@ -202,7 +202,7 @@ export function continueChange(raft: RaftState): void {
   if (role.kind !== 'leader' || !isConfigurationCommitted(raft, role)) return
   if (isJoint(raft.configuration)) {
     appendConfiguration(raft, role, finalConfiguration(raft.configuration))
-    // With only one group left to wait for, more entries may be committed.
+    // The old voters' majority is no longer needed, so more entries may now be committed.
     advanceCommitIndex(raft)
   } else if (!isVoter(raft.configuration, raft.id)) {
     stepDownAsRemoved(raft)

@@ -17,9 +17,9 @@ export interface RequestVoteRequest {
   readonly term: Term
   readonly lastLogIndex: LogIndex
   readonly lastLogTerm: Term
-  /** Echoed by Kontiki servers; 0 if the sender is another implementation. */
+  /** Kontiki servers echo this id in the response. 0 if the sender is another implementation. */
   readonly requestId: RequestId
-  /** The leader has requested this election (§3.10), so voters that hear it do not refuse. */
+  /** The leader requested this election (§3.10), so voters do not refuse it as disruptive. */
   readonly isTransfer: boolean
 }
 
@@ -38,7 +38,7 @@ export interface RequestVoteResponse {
 /** AppendEntries, sent by the leader to replicate entries and as a heartbeat (Figure 3.1). */
 export interface AppendEntriesRequest {
   readonly kind: 'appendEntriesRequest'
-  /** The figure's leaderId. */
+  /** The leaderId of Figure 3.1. */
   readonly from: ServerId
   readonly to: ServerId
   /** The leader's term. */
@@ -49,13 +49,13 @@ export interface AppendEntriesRequest {
   readonly entries: readonly Entry[]
   /** The leader's commitIndex. */
   readonly leaderCommit: LogIndex
-  /** Echoed by Kontiki servers; 0 if the sender is another implementation. */
+  /** Kontiki servers echo this id in the response. 0 if the sender is another implementation. */
   readonly requestId: RequestId
-  /** True if the request only announces `leaderCommit`. Then a success is not answered. */
+  /** True if the request only announces `leaderCommit`. It is answered only if it fails. */
   readonly isAnnouncement?: boolean | undefined
   /**
-   * Present in a commit offer (offers.ts): the receiver may commit the entries through prevLogIndex
-   * once it has saved them. The list has the log indexes of the proposals that it has forwarded.
+   * Present in a commit offer (offers.ts): the follower may commit the entries through prevLogIndex
+   * once it has saved them. Lists the log indexes of the proposals that the follower forwarded.
    */
   readonly offer?: readonly Receipt[] | undefined
 }
@@ -94,7 +94,7 @@ export interface AppendEntriesResponse {
   readonly hintTerm: Term
   /** The follower's disk is full. It stores few entries, or none, until it reports otherwise. */
   readonly diskIsFull: boolean
-  /** Only in answers to heartbeats, with `tolerateSlowDisks`. Earlier releases omit it. */
+  /** Follower health, in heartbeat answers with `tolerateSlowDisks`. Earlier releases omit it. */
   readonly condition?: FollowerCondition
   /** The last entry on the follower's disk: see offers.ts. Sent only with `condition`. */
   readonly durableIndex?: LogIndex
@@ -112,15 +112,15 @@ export interface FollowerCondition {
  */
 export interface InstallSnapshotRequest {
   readonly kind: 'installSnapshotRequest'
-  /** The figure's leaderId. */
+  /** The leaderId of Figure 5.3. */
   readonly from: ServerId
   readonly to: ServerId
   /** The leader's term. */
   readonly term: Term
   /**
-   * Identifies the snapshot, so that a chunk never continues another one, and contains the figure's
-   * lastIndex, lastTerm and lastConfig. The figure's `done` is true if the chunk ends at the
-   * snapshot's size.
+   * Identifies the snapshot, so that chunks of different snapshots are never mixed. Contains the
+   * lastIndex, lastTerm and lastConfig of Figure 5.3. There is no `done` field: the last chunk is
+   * the one that ends at the snapshot's size.
    */
   readonly snapshot: Snapshot
   /** The position of the chunk in the content. */
@@ -419,9 +419,7 @@ export function readIndexResponse(
   return { kind: 'readIndexResponse', from, to, term, requestId, success, index: index ?? 0 }
 }
 
-/* TimeoutNow (§3.10): the leader asks its successor to start an election at once. */
-
-/** TimeoutNow, sent by the leader to its successor. It has no answer except for the election. */
+/** TimeoutNow (§3.10): the leader asks its successor to start an election. It has no response. */
 export interface TimeoutNowRequest {
   readonly kind: 'timeoutNowRequest'
   readonly from: ServerId

@@ -44,8 +44,8 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
 }
 
 /**
- * Whether the peer's disk would complete a quorum. The leader must have committed an entry of its
- * own term, so that no offer commits an entry of an earlier term (§3.6.2).
+ * Whether a commit offer to the peer is safe: the two disks must be a quorum, and the leader must
+ * have committed in its own term, so that no offer commits an entry of an earlier term (§3.6.2).
  */
 function mayOfferCommit(raft: RaftState, leader: Leader, peer: Peer): boolean {
   if (!raft.options.offerCommits || !takesOffers(peer) || !votersCanSave(raft, leader)) return false
@@ -58,8 +58,8 @@ export function takesOffers(peer: Peer): boolean {
 }
 
 /**
- * Whether each other voter answers, has room, and acknowledges entries within an election timeout.
- * Reads may have to wait for an offered entry, so either follower must be able to commit it.
+ * Whether every other voter is in contact, has disk space, and saves within an election timeout.
+ * Reads may wait for an offered entry's commit, so either follower must be able to save the entry.
  */
 function votersCanSave(raft: RaftState, leader: Leader): boolean {
   for (const peer of leader.peers.values()) {
@@ -118,9 +118,9 @@ export function recordPeerDurableIndex({ role }: RaftState, response: AppendEntr
 }
 
 /**
- * Whether no follower had applied more than the leader's commitIndex when a read began. This holds
- * if each follower with a commit offer has answered a request later than that in `after`, and had
- * not saved more: a follower applies only entries that are on its disk.
+ * Whether no follower had applied beyond the leader's commitIndex when a read began. A follower
+ * applies only saved entries. So this holds if each follower with an open commit offer has answered
+ * a request later than its id in `after`, and reported no saved entry beyond commitIndex.
  */
 export function offersWereUnused(
   { commitIndex }: RaftState,

@@ -33,27 +33,27 @@ export interface RaftOptions {
    * limit applies to chunks of a snapshot.
    */
   readonly inflightMessagesMax: number
-  /** The limit of a peer's unanswered bytes of entries, or of a snapshot. */
+  /** How many bytes of entries or snapshot chunks a peer may leave unanswered. */
   readonly inflightBytesMax: number
   /** The longest command. Longer ones are refused as `tooLarge`. */
   readonly commandBytesMax: number
-  /** Bytes of uncommitted commands in the leader's log. Above it, proposals are `overloaded`. */
+  /** The most bytes of uncommitted commands on a leader. Further proposals are `overloaded`. */
   readonly uncommittedBytesMax: number
   /** Entries that stay in the log after a snapshot covers them, for followers a little behind. */
   readonly trailingEntriesMax: number
-  /** The limit of those trailing entries in bytes, by `sizeOfEntry`. The smaller limit applies. */
+  /** Like `trailingEntriesMax`, in bytes as counted by `sizeOfEntry`. The smaller limit applies. */
   readonly trailingBytesMax: number
   /**
-   * Bytes of log, plus 32 for each entry, up to which a leader keeps entries for a follower that is
-   * catching up. A log on disk may grow to four times the size of the snapshot, if that is more.
-   * Above the limit, the follower may need another snapshot.
+   * The log size (command bytes plus 32 per entry) up to which a leader keeps old entries for a
+   * follower that is catching up. For a log on disk, the limit is at least four times the size of
+   * the snapshot. Above the limit, the follower may need another snapshot.
    */
   readonly heldBytesMax: number
   /** Bytes of a snapshot in one InstallSnapshot. */
   readonly snapshotChunkBytesMax: number
-  /** Entries returned for application in one batch. The limit keeps the process responsive. */
+  /** The most entries to apply in one batch. The limit keeps the process responsive. */
   readonly applyEntriesMax: number
-  /** Reads that may wait on one server for a read index. Further reads are `overloaded`. */
+  /** The most reads that may wait for a read index on a server. Further ones are `overloaded`. */
   readonly readsMax: number
   /** Returns the bytes that an entry takes in a message; by default, its command and 32 more. */
   readonly sizeOfEntry: (entry: Entry) => number
@@ -72,7 +72,7 @@ export interface RaftOptions {
   readonly leaseClockDriftMax: number | null
   /** Send a new commit index to followers at once, and not with the next entries or heartbeat. */
   readonly announceCommits: boolean
-  /** After several commits: how long to wait for new entries that would carry the commit index. */
+  /** After a burst of commits: how long to wait for new entries to carry the commit index. */
   readonly announceDelayMs: Milliseconds
   /**
    * As the leader of three voters, let a follower commit the commands that it has forwarded, which

@@ -22,7 +22,7 @@ export class Outbox {
   /** The snapshot from which to restore the state machine. */
   restore: Snapshot | null = null
 
-  // The state after all saves that were returned so far.
+  // The term, vote and last index as of the latest save that was handed to the driver.
   savedTerm: Term
   savedVote: ServerId | null
   savedIndex: LogIndex

@@ -47,22 +47,22 @@ export class Peer {
   probing: boolean
   /** Refusals of requests with a lower id are out of date, because nextIndex was changed later. */
   refusalsFrom: RequestId
-  /** Requests from this id on were sent after `matchIndex` had its current value. */
+  /** The id of the first request that was sent after `matchIndex` last changed. */
   matchKnownFrom: RequestId
   /** The send time of the latest request that the peer has answered in this term (§6.2). */
   contactAt: Milliseconds
   /** Like `contactAt`, but only if it is certain which request was answered. Leases use it. */
   provenContactAt: Milliseconds
   /**
-   * The peer has certainly answered this request or a later one. If it echoes ids, this is the
-   * latest id that it has echoed. Otherwise it is the number n of its answers: n distinct requests
-   * were answered, and the latest of them cannot be before the n-th. (legacy-peer.ts explains this
+   * The highest request id that the peer has certainly reached in its answers. If it echoes ids,
+   * this is the latest echoed id. Otherwise it is the number n of its answers: n distinct requests
+   * were answered, so the latest of them is at least the n-th. (legacy-peer.ts explains this
    * argument and its limit.)
    */
   answeredThrough: RequestId
   /** Requests sent since the peer last answered. */
   unanswered: number
-  /** The last index that the latest request covers, for peers that do not echo ids. */
+  /** The last log index of the latest request. Used for peers that do not echo request ids. */
   latestCover: LogIndex
   /** When the latest request was sent. */
   latestSentAt: Milliseconds
@@ -89,8 +89,8 @@ export class Peer {
   /** The snapshot transfer to the peer; null if none is in progress. */
   install: Install | null
   /**
-   * When the peer confirmed a snapshot. The log keeps the entries after that snapshot until the
-   * peer has them. Null at other times.
+   * When the peer finished installing a snapshot; null before that, and once it has caught up or is
+   * down. While this is set, the log keeps the entries after that snapshot.
    */
   installedAt: Milliseconds | null
   /** The size of the latest snapshot whose transfer to the peer has begun; 0 if there was none. */
@@ -111,11 +111,11 @@ export class Peer {
   knownCommit: LogIndex
   /** The highest commit index that was sent to the peer. */
   sentCommit: LogIndex
-  /** The last entry of the latest commit offer to the peer: see offers.ts. */
+  /** The index through which the leader last let the peer commit on its own: see offers.ts. */
   offeredIndex: LogIndex
   /** The index of the latest proposal that the peer has forwarded; 0 if there was none. */
   awaitedIndex: LogIndex
-  /** The proposals that the peer has forwarded, until a commit offer lists them: see offers.ts. */
+  /** The log positions of the peer's forwarded proposals, to be sent in the next commit offer. */
   readonly receipts: Fifo<Receipt>
   /** The progress of a learner; null for voters and for servers that were removed. */
   catchUp: CatchUp | null
@@ -283,9 +283,9 @@ export class Peer {
   }
 
   /**
-   * Records that the peer has lost entries that it had acknowledged: it runs without a disk, or has
-   * lost it. `matchIndex` remains, since no answer can undo what was committed with it, but it does
-   * not count until the peer has been sent its log again. Returns false if already recorded.
+   * Records that the peer has lost acknowledged entries, because it has no disk or has lost it.
+   * `matchIndex` keeps its value, since commits cannot be undone, but does not count until the peer
+   * has been sent the log again. Returns false if the loss was already recorded.
    */
   hasForgotten(): boolean {
     const isNews = !this.forgetful

@@ -233,7 +233,7 @@ function resume(raft: RaftState, { rebuildTerm }: Resume): void {
   }
   if (raft.role.kind !== 'follower') becomeFollower(raft, null, ['resumed', 'resumed'])
   else raft.role.reads.abandon(raft.outbox, raft.role.leaderId)
-  // The last chunk may not have been stored, so the snapshot is received again.
+  // Restart any incoming snapshot: its last chunk may not have been stored.
   raft.receiving = null
   resetElectionTimer(raft)
 }

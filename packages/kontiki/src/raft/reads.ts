@@ -123,7 +123,7 @@ function isRoundConfirmed(raft: RaftState, leader: Leader, round: ReadRound): bo
 
 /** A client of this server, with its ReadId; or a follower, with the id of its ReadIndexRequest. */
 interface Requester {
-  /** Null for a client of this server. */
+  /** The follower that sent the request; null for a client of this server. */
   readonly from: ServerId | null
   readonly id: number
 }
@@ -162,8 +162,8 @@ export class PendingReads {
 }
 
 /*
- * A follower may have answered a write that the leader has only offered (offers.ts). The leader
- * holds a confirmed read until that entry is committed, or until the follower reports that it has
+ * With commit offers (offers.ts), a follower may answer a write before the leader commits it. The
+ * leader holds a confirmed read until that entry is committed, or the follower reports that it has
  * not saved the entry. So a read is granted only at a committed index, and waits for no slow disk.
  */
 
@@ -292,8 +292,8 @@ function freshRequestId(raft: RaftState): RequestId {
 }
 
 /**
- * A damaged server uses request ids from this one on. Its request does not count toward the quorum,
- * because the server needs to know that a majority works without it. Other ids begin below 2^48.
+ * The lowest ReadIndex id of a damaged server, which checks that a majority works without it. Such
+ * a request therefore does not count toward the quorum. Normal ids start below 2^48.
  */
 export const damagedReadIdMin: RequestId = 2 ** 49
 
@@ -378,7 +378,7 @@ export class RelayedReads {
     return oldest?.deadline ?? Number.POSITIVE_INFINITY
   }
 
-  /** Answers the reads of this request and of earlier ones, for which the index is valid, too. */
+  /** Grants the reads of this ReadIndex request, and of all earlier ones, at `index`. */
   answered(requestId: RequestId, index: LogIndex, outbox: Outbox): void {
     const isCovered = (question: PendingReadIndex): boolean => question.requestId <= requestId
     if (!this.questions.some((question) => question.requestId === requestId)) return

@@ -35,9 +35,9 @@ export function replicate(raft: RaftState): void {
     if (needsSnapshot(raft, peer)) {
       install(raft, peer)
     } else if (!raft.log.isLoaded(peer.nextIndex)) {
-      // The driver reads the entries first: see tail.ts.
+      // Wait until the driver has read the entries from disk: see tail.ts.
     } else if (peer.diskIsFull) {
-      // Only heartbeats carry entries to a full disk, to test whether it has room for a few.
+      // A peer with a full disk gets a few entries with each heartbeat only, to test for room.
     } else if (peer.echoes === false) {
       if (wantsLegacyRequest(raft, peer)) appendEntries(raft, peer)
     } else if (!peer.streaming) {
@@ -58,9 +58,9 @@ function hasInflightRoom(raft: RaftState, peer: Peer): boolean {
 }
 
 /**
- * Sends a message to every peer, even if others are in flight (but see `wasSentRecently`).
- * Heartbeats also repair the loss of messages. The follower refuses the next heartbeat after the
- * lost entries, and the leader sends them again. It never gives up.
+ * Sends an AppendEntries to every peer, even with requests in flight (but see `wasSentRecently`).
+ * Heartbeats also repair lost messages: the follower refuses the first heartbeat after the gap, and
+ * the leader resends the entries. The leader retries without limit.
  */
 export function heartbeat(raft: RaftState): void {
   const { role } = raft
@@ -222,9 +222,9 @@ function backUp(raft: RaftState, peer: Peer, response: AppendEntriesResponse): v
 const noEntries: readonly Entry[] = []
 
 /**
- * Size of the entries in one AppendEntries to a server with a full disk. One entry always fits. So
- * a no-op, or the entry that completes a membership change, can be committed while servers have a
- * little room left.
+ * The most bytes of entries in an AppendEntries to a peer with a full disk; one entry is always
+ * sent. So a no-op, or the entry that completes a membership change, can still be committed while
+ * the disks have a little room left.
  */
 const fullDiskBytesMax = 4096
 

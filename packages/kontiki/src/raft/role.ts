@@ -31,7 +31,7 @@ export interface Follower {
   /** The leader of the current term, once this server has heard it. Clients are sent there. */
   leaderId: ServerId | null
   readonly reads: RelayedReads
-  /** The last entry of the current leader's latest commit offer: see offers.ts. */
+  /** The leader lets this follower commit through this index once it is saved: see offers.ts. */
   offeredIndex: LogIndex
 }
 
@@ -45,7 +45,7 @@ export interface PreCandidate {
    * `tolerateSlowDisks`, late votes can still win that election.
    */
   readonly candidacy: Candidate | null
-  /** When this round of pre-votes began, and when the previous one began if it has timed out. */
+  /** When this pre-vote round began. `askedBeforeAt`: the same for a timed-out previous round. */
   readonly askedAt: Milliseconds
   readonly askedBeforeAt: Milliseconds | null
 }
@@ -69,7 +69,7 @@ export interface Leader {
   heartbeatDeadline: Milliseconds
   /** When to send followers the commitIndex in an empty request; infinity if none is due. */
   announceAt: Milliseconds
-  /** The last entry of any commit offer. A follower may have applied it: see offers.ts. */
+  /** The highest index in any commit offer, which a follower may have applied: see offers.ts. */
   offeredIndex: LogIndex
   /** Total size of the commands in the log after commitIndex. */
   uncommittedBytes: number

@@ -47,7 +47,7 @@ export function handleArriving(raft: RaftState, { peer: id }: Arriving): void {
     // A chunk that is still arriving is not sent again.
     if (peer.install !== null) peer.install.heardAt = now
   } else if (role.kind === 'follower' && role.leaderId === id) {
-    // The last bytes of a leader whose process has ended must not delay the election.
+    // Data still arriving after the leader's connection closed must not delay the election.
     if (Number.isFinite(raft.leaderLostAt)) return
     resetElectionTimer(raft)
     raft.leaderContactAt = now

@@ -49,9 +49,9 @@ export function isSameSnapshot(a: Snapshot, b: Snapshot): boolean {
 }
 
 /**
- * Returns the configuration as of a snapshot. It was checked when the snapshot arrived. The
- * snapshot of a restored backup has no members. Then `initial` applies, the configuration of the
- * servers that were started with it.
+ * Decodes a snapshot's configuration, which was validated when the snapshot arrived. A snapshot
+ * restored from a backup has no members. In that case the result is `initial`, the configuration
+ * with which the server was started.
  */
 export function configurationOf(
   { configuration }: Snapshot,
@@ -79,7 +79,7 @@ export function snapshotPoint({ lastApplied, log, configurations }: RaftState): 
 
 /** Records a durable snapshot of this server's state, unless a later one has been installed. */
 export function snapshotTaken(raft: RaftState, taken: Snapshot): void {
-  // A full snapshot, with a state machine's files, may replace a small one of the same index.
+  // An equal index is accepted: a snapshot with a state machine's files may replace one without.
   if (taken.lastIndex < (raft.snapshot?.lastIndex ?? 1)) return
   assert(taken.lastIndex <= raft.lastApplied, 'a snapshot covers only applied entries')
   assert(raft.log.matches(taken.lastIndex, taken.lastTerm), 'it ends with an entry of the log')

@@ -33,8 +33,8 @@ export interface RaftState {
   /** Identifies the data directory (see {@link Configuration.incarnations}); null if unknown. */
   readonly incarnation: number | null
   /**
-   * Whether this data has belonged to a member before. True from the start if the recovered data
-   * contains a snapshot, or a configuration that includes this server.
+   * Whether this server, with its current data, has ever been a member. True from the start if the
+   * recovered data contains a snapshot, or a configuration that includes this server.
    */
   wasMember: boolean
   /** The newest of `configurations`, committed or not (§4.1). */
@@ -137,9 +137,9 @@ export interface RaftSetup {
     /** Set by a driver that performs `Effects.reads`. The core uses it instead of `entries`. */
     readonly stored?: LogOutline
     readonly snapshot?: Snapshot | null
-    /** An entry that was committed before the start, if one is known. Only reports depend on it. */
+    /** An entry known to be committed before the start. Used only to report its loss. */
     readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
-    /** See election.ts; 0 by default. */
+    /** After a lost log: no voting until the log has an entry of this term or later. Default 0. */
     readonly rebuildTerm?: Term
     /** @deprecated Use `rebuildTerm`. */
     readonly refillTerm?: Term

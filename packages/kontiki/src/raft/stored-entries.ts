@@ -18,7 +18,7 @@ export interface LogOutline {
   readonly terms: readonly TermRun[]
   /** The newest entries. */
   readonly tail: readonly Entry[]
-  /** All entries after the snapshot that hold a configuration, also those of the tail. */
+  /** All configuration entries after the snapshot, including those in `tail`. */
   readonly configurations: readonly Entry[]
 }
 
@@ -49,7 +49,7 @@ export class StoredEntries {
   /** The first entry that the disk has lost; infinity if there is none. */
   lostIndex: LogIndex = Number.POSITIVE_INFINITY
   #terms: TermRun[]
-  /** The batches of entries that have left memory since the start, with their command bytes. */
+  /** The last index and command bytes of each batch of entries evicted since the start. */
   #evictedBatches: { readonly lastIndex: LogIndex; readonly bytes: number }[] = []
   #bytes = 0
 
@@ -58,7 +58,7 @@ export class StoredEntries {
     this.#terms = [...terms]
   }
 
-  /** Roughly the size of the commands that have left memory since the start, and are in the log. */
+  /** The approximate command bytes of the entries evicted since the start and still in the log. */
   get bytes(): number {
     return this.#bytes
   }

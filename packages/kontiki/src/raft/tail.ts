@@ -8,7 +8,7 @@ import type { RaftState } from './state.ts'
 import { type EntriesRead, memoryOf, type StoredEntries } from './stored-entries.ts'
 import type { Entry, LogIndex } from './types.ts'
 
-/** Entries that wait for the state machine may take this many times the memory of the tail. */
+/** Unapplied entries stay in memory until the tail takes this many times `tailBytes`. */
 const backlogTailFactor = 4
 
 /** A read without an answer is repeated after this many maximum election timeouts. */
@@ -46,7 +46,7 @@ function releaseOldEntries(raft: RaftState, { tailBytes }: StoredEntries): void 
   if (index > log.tailIndex) log.release(index - 1)
 }
 
-/** Adds the page of entry `from` and the next page to `needed`, or requests the missing one. */
+/** Adds the page with entry `from` and the next page to `needed`; requests one that is missing. */
 function requirePages(
   raft: RaftState,
   stored: StoredEntries,
@@ -77,7 +77,7 @@ function requestPage(raft: RaftState, { askedAt }: StoredEntries, index: LogInde
 }
 
 /**
- * Keeps the entries that the driver has read, as far as they are in the log. The disk also holds
+ * Caches the entries that the driver has read, but only those still in the log: the disk also holds
  * entries that were truncated. An entry is identified by its index and term (Log Matching).
  */
 export function entriesRead({ log }: RaftState, { index, term, entries }: EntriesRead): void {

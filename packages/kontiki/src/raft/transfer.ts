@@ -62,7 +62,7 @@ function beginOrQueueTransfer(raft: RaftState, leader: Leader, request: WaitingT
   if (now >= deadline) {
     refuse(raft, transferId, 'timedOut', obstacle ?? 'behind')
   } else if (obstacle === null) {
-    // A named successor gets a full timeout to catch up. A closing leader (no `to`) cannot wait.
+    // A named successor gets a full timeout. A leader that shuts down (no `to`) cannot wait.
     const endsAt = request.to === null ? deadline : now + raft.options.electionTimeoutMaxMs
     const { id: to, internal } = successor
     internal.nextTransferAt = now + (endsAt - now) / blockedTimeShareMax
@@ -132,8 +132,8 @@ function successorFor(
   if (id === null || id === raft.id) return 'notVoter'
   const peer = leader.peers.get(id)
   if (!isVoter(raft.configuration, id) || peer === undefined) return 'notVoter'
-  // A successor with a full disk would pass the leadership on at once. It is refused if it was
-  // named, but accepted if no voter has room.
+  // A successor with a full disk would hand over again at once. So a requested one is refused. One
+  // that the leader has chosen itself is accepted, since then no voter has room.
   return to !== null && peer.diskIsFull ? 'diskFull' : peer
 }
 

@@ -54,7 +54,7 @@ function indexHeldForFollowers(raft: RaftState, { peers }: Leader): LogIndex {
   const patienceMs = followerDownTimeouts * raft.options.electionTimeoutMaxMs
   for (const peer of peers.values()) {
     const { install, matchIndex, contactAt, installedAt } = peer
-    // After a long restore, the last answered request is old although the follower is running.
+    // Count from the install too: after a long restore, `contactAt` is old for a live follower.
     const isDown = raft.now >= Math.max(contactAt, installedAt ?? contactAt) + patienceMs
     if (matchIndex >= raft.trimTo || isDown) peer.installedAt = null
     if (!mayKeepLogFor(raft, peer)) continue
@@ -67,8 +67,8 @@ function indexHeldForFollowers(raft: RaftState, { peers }: Leader): LogIndex {
 }
 
 /**
- * Whether there is room to hold the log for this follower. A follower that is faster than the
- * clients' writes falls behind by less than its snapshot while it receives that snapshot. A slower
+ * Whether there is room to keep old entries for this follower. If it is faster than the clients'
+ * writes, the log grows by less than the snapshot's size while the snapshot is sent. A slower
  * follower never catches up, and must not fill the leader's disk.
  */
 function mayKeepLogFor({ log, snapshot, options, diskIsFull }: RaftState, peer: Peer): boolean {

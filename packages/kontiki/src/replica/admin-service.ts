@@ -63,7 +63,7 @@ export interface AdministrationParts {
   readonly observations: Pick<Observations, 'take'>
   readonly nextId: () => number
   readonly addressOf: (id: ServerId) => string
-  /** Returns a server's listed address, at which it may not answer yet. */
+  /** Returns a server's last known address, even if no connection to that address works yet. */
   readonly listedAddressOf: (id: ServerId) => string
   /** Null if all state machines are in memory. */
   readonly disks: Pick<DiskMachines, 'preparedBytes' | 'fullBytes' | 'endPause'> | null

@@ -59,9 +59,9 @@ export interface ClientServiceParts {
   readonly server: Pick<RaftDriver, 'propose' | 'read' | 'soon' | 'state'>
   readonly machine: Pick<SessionMachine, 'query' | 'openWatch' | 'timeMs' | 'rules'> &
     Partial<Pick<SessionMachine, 'queryInSteps'>>
-  /** Whether the state machine adds data to its commands, such as a timestamp. */
+  /** Whether the state machine adds data such as a timestamp to commands before they are logged. */
   readonly hasStamps?: boolean
-  /** Whether a response combines several results. Then `responseBytesMax` does not apply. */
+  /** Whether a response holds the results of a batch. `responseBytesMax` does not apply to it. */
   readonly isSharedResponse?: (response: Uint8Array) => boolean
   readonly clock: Pick<Clock, 'now'>
   /** Returns a new number for a proposal or a read. No number is used twice. */
@@ -201,7 +201,7 @@ export class ClientService {
     if (notice.kind !== 'roleChanged') return
     const { machine, clock } = this.#parts
     if (notice.role === 'leader') {
-      // The cluster's time continues from the log, whatever the former leader's clock shows now.
+      // The cluster's time resumes from the last logged time, not from any server's clock.
       this.#clusterClock.lead(machine.timeMs, clock.now())
       return
     }
@@ -243,7 +243,7 @@ export class ClientService {
       fail([caller], this.#refusals.notLeader())
       return
     }
-    // The data added to a command, such as expired keys, is wrong until the log is replayed.
+    // Until the log is replayed, a stale state would add wrong data (such as expired keys).
     if (request.kind === 'clientRequest' && this.#parts.hasStamps && this.#queries.isReplaying) {
       fail([caller], stillReplayingFailure)
       return
@@ -302,7 +302,7 @@ export class ClientService {
       return
     }
     if (mayBeWrong) {
-      // The session makes the repeat safe. By then the state is confirmed, or another server leads.
+      // The session makes a retry safe. By then the result is confirmed, or another server leads.
       fail(
         callers,
         this.#refusals.unknown('an earlier command may have failed only on this server'),
@@ -360,7 +360,7 @@ export function entryKindOf(request: LoggedRequest): ProposedKind {
   return request.kind === 'clientRequest' && request.clientId === 0 ? 'command' : 'session'
 }
 
-/** Allocates the copies of commands without a session. They are freed in log order. */
+/** Memory for copies of commands without a session. They are freed in log order. */
 const slab = new Slab()
 
 /** Returns the content of the request's log entry. `timeMs` is the cluster's time now. */
@@ -408,8 +408,8 @@ function tooLargeFailure(what: string, { length }: Uint8Array, bytesMax: number)
 
 export interface ServiceOptions {
   /**
-   * Proposals that may wait for the log. A leader commits tens of thousands per second, so a client
-   * would time out before a longer queue reached its request.
+   * The most proposals that may wait for the log. A leader commits tens of thousands per second, so
+   * a client would time out before a longer queue reached its request.
    */
   readonly requestsMax: number
   /**
@@ -417,13 +417,13 @@ export interface ServiceOptions {
    * the log accepts.
    */
   readonly requestsBytesMax: number
-  /** Requests that may wait for the same proposal, when a client retries quickly. */
+  /** The most retries of one command that may wait for the same proposal. */
   readonly repeatsMax: number
-  /** Queries that may wait, for their index to be applied or for their turn. */
+  /** The most queries that may wait, for their read index to be applied or for time to run. */
   readonly queriesMax: number
   /** The limit for the total bytes of the waiting queries, and separately of the watches. */
   readonly queriesBytesMax: number
-  /** Watches that may wait for changes. */
+  /** The most watches that may wait for changes. */
   readonly watchesMax: number
   /** The longest query; a longer one is `tooLarge`. The log has its own limit for commands. */
   readonly queryBytesMax: number

@@ -42,7 +42,7 @@ export const batchCommandsMax = 256
 /** A batch ends with the command that exceeds this size. */
 const batchBytesMax = 1024 * 1024
 
-/** Stored command results of this size trigger a snapshot, because a start reads them all. */
+/** A snapshot is due once the stored command results reach this size: a start reads them all. */
 const resultBytesMax = 16 * 1024 * 1024
 
 /** Returns the leading commands of `entries` that `runner` may execute as one batch. */
@@ -74,17 +74,17 @@ export class DiskMachines implements DiskHost {
   #isWaiting = false
   /** The last index of the latest snapshot begun or restored; 0 if that snapshot is not full. */
   #fullSnapshotIndex: LogIndex = 0
-  /** The snapshot that the full one replaces. It has no files, but may have the same index. */
+  /** The snapshot before the full one. It may have the same index, but lacks the files. */
   #replacedSnapshot: Snapshot | null = null
   /** The snapshot that is being restored. */
   #restoringSnapshot: Snapshot | null = null
-  /** Until this time, a member or a backup waits for a full snapshot. */
+  /** A full snapshot (one with the files) is wanted until this time, by a member or a backup. */
   #fullWantedUntil: Milliseconds = 0
-  /** Until this time, a member, and not only a backup, waits for a full snapshot. */
+  /** Until this time, the full snapshot is wanted by a member, and not only by a backup. */
   #memberWaitsUntil: Milliseconds = 0
   /** Until this time, a new full snapshot stays the latest, so that its readers can open it. */
   #fullKeptUntil: Milliseconds = 0
-  /** After a failed copy, snapshots are small until this time, so that the log is still trimmed. */
+  /** After a failed full snapshot, none is tried until this time. Small ones still trim the log. */
   #fullRetryAt: Milliseconds = 0
   /** `takeDue` returns false before this time. */
   #notDueBefore: Milliseconds = 0
@@ -116,14 +116,14 @@ export class DiskMachines implements DiskHost {
 
   batchFrom(index: LogIndex, runner: object): (readonly [LogIndex, Uint8Array])[] {
     const { log, commitIndex, durableIndex } = this.#parts.state()
-    // The files are never ahead of this server's own log, so they match it after any crash.
+    // Apply only entries durable here, so that after a crash the files are not ahead of the log.
     const last = Math.min(commitIndex, durableIndex, index + batchCommandsMax - 1)
     return last < index ? [] : batchOf(log.loaded(index, last + 1), runner, this.#parts)
   }
 
-  /** Must be called when the log is applied or restored through `index`. Throws for wrong files. */
+  /** Call it once the log is applied or restored through `index`. Throws if the files conflict. */
   checkApplied(index: LogIndex): void {
-    // `guarded` reports conflicts with entries that are not saved yet.
+    // Check saved entries only. For unsaved ones, the storage wrapper reports a conflict.
     const saved = Math.min(index, this.#parts.state().durableIndex)
     for (const runner of this.#runners) runner.checkApplied(saved)
   }
@@ -139,12 +139,12 @@ export class DiskMachines implements DiskHost {
     })
   }
 
-  /** Whether a batch has ended with this entry. A snapshot may have waited for that. */
+  /** Whether the entry at `index` ends a batch, so that a postponed snapshot may begin. */
   endsBatch(index: LogIndex): boolean {
     return this.#runners.some((runner) => runner.storedIndex === index)
   }
 
-  /** Whether checksums up to this entry have covered all files since they were last copied. */
+  /** Whether the checksums through `index` have covered all files since they were last copied. */
   areComparedAt(index: LogIndex): boolean {
     return this.#runners.every((runner) => runner.comparedIndex <= index)
   }
@@ -165,7 +165,7 @@ export class DiskMachines implements DiskHost {
    */
   guarded(storage: Storage, soon: (callback: () => void) => void): Storage {
     const dropsStored = ({ snapshot, truncateFrom }: SaveBatch): boolean => {
-      // Intact files are ahead of a log that is being rebuilt.
+      // While the log is being rebuilt, the files may rightly be ahead of an older snapshot.
       if (snapshot != null && snapshot.lastTerm < this.#parts.state().rebuildTerm) return false
       return (snapshot?.lastIndex ?? truncateFrom ?? Infinity) <= this.storedIndex
     }
@@ -232,8 +232,8 @@ export class DiskMachines implements DiskHost {
   }
 
   /*
-   * A leader may need the follower that waits for a full snapshot to commit anything. So that
-   * snapshot must not depend on a new commit.
+   * A leader may be unable to commit anything without the follower that waits for a full snapshot.
+   * So taking that snapshot must not depend on a new commit.
    */
 
   /** Whether a full snapshot is wanted, and may be taken at the latest snapshot's index. */
@@ -247,7 +247,7 @@ export class DiskMachines implements DiskHost {
     )
   }
 
-  /** The files' last entry, if a restarted leader must commit it for a full snapshot; or null. */
+  /** The files' last index, if a restarted leader must commit it for a full snapshot; else null. */
   get unknownCommitIndex(): LogIndex | null {
     if (!this.#isFullSnapshotWanted) return null
     const { role, commitIndex, log } = this.#parts.state()
@@ -342,7 +342,7 @@ export class DiskMachines implements DiskHost {
     )
   }
 
-  /** How long a request for a full snapshot lasts: longer than any pause between retries. */
+  /** How long a request for a full snapshot stays valid: longer than any pause between retries. */
   get #fullRequestMs(): Milliseconds {
     return Math.max(20 * this.#parts.state().options.electionTimeoutMinMs, 3000)
   }

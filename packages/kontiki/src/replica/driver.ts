@@ -306,7 +306,7 @@ export class RaftDriver {
     if (raft.hasMore && !this.#isApplyBlocked) this.continueSoon()
   }
 
-  /** Continues with entries and snapshots in a later turn, even if there is no input. */
+  /** Schedules another turn to apply entries and continue snapshots, even if no input arrives. */
   continueSoon(): void {
     if (this.#isContinuationScheduled) return
     this.#isContinuationScheduled = true
@@ -404,13 +404,12 @@ export interface RaftDriverParts {
   readonly clock: Clock
   readonly storage: Storage
   readonly transport: Transport
-  /** Encodes a message. */
   readonly encode: (message: Message) => Uint8Array
   /**
-   * Applies a committed entry, in order. An exception stops the server. A long entry is applied in
-   * steps: after the result `'unfinished'` the call is repeated in a later turn, and its last step
-   * returns `'finished'`. After `'waiting'` it is repeated after the next input, or `continueSoon`.
-   * Other results are ignored.
+   * Applies a committed entry, in order. An exception stops the server. A long entry takes several
+   * calls, and their result controls the next one. `'unfinished'`: call again in a later turn.
+   * `'waiting'`: call again after the next input or `continueSoon`. `'finished'`: that was the last
+   * step. Other results are ignored.
    */
   readonly apply: (entry: Entry) => unknown
   /**

@@ -4,9 +4,9 @@ import type { EntriesRead, ReadEntries } from '../raft/index.ts'
 import type { RaftDriver } from './driver.ts'
 
 /**
- * Performs one read. If the disk has lost an entry that is applied, a snapshot replaces the entry,
- * and the followers get that snapshot. If the entry is not applied, the replica stops, and its
- * member gets the data from the other servers.
+ * Reads entries from disk for the core. If an applied entry is lost, a snapshot is taken to replace
+ * it, and followers get that snapshot. If an unapplied entry is lost, the replica stops, and the
+ * server recovers its data from the other servers.
  */
 export function readEntries(
   read: Required<Recovered>['stored']['read'] | undefined,

@@ -36,7 +36,7 @@ export interface Observation {
 }
 
 export interface ObservedMessage {
-  /** The message without its entries and its bytes. */
+  /** The message without its payload of entries or snapshot data. */
   readonly message: Message
   /** The whole message as text, truncated if it is long. */
   readonly text: string
@@ -202,7 +202,7 @@ export function observedEntry(
     return { index, term, kind, text: describeEntry(entry).replace(/^\S+ /, '') }
   }
   const session = kind === 'session' ? decodeSessionCommand(command) : null
-  // Clients also open their sessions through the log, and close them.
+  // Entries that open, keep alive or close a session have no command, and are shown as no-ops.
   if (session !== null && session.kind !== 'request') return { index, term, kind: 'noop', text: '' }
   const bytes = session?.command ?? command
   const text = describe?.(bytes) ?? commandSummary(bytes)
@@ -241,8 +241,8 @@ const observationTimeoutMs = 10_000
 const storedLengthMax = 256 * 1024
 
 /**
- * The maximum length of the observations between two requests. Further ones are dropped. The next
- * observation contains what has changed meanwhile, so that only messages are missing.
+ * The maximum JSON length of the observations between two polls. Further ones are dropped. The next
+ * observation contains all state changes since, so that only messages are missing.
  */
 const unreadLengthMax = 24 * 1024
 
@@ -254,7 +254,7 @@ export class Observations {
   #storedLength = 0
   /** The JSON length of the observations that were stored since the last request. */
   #unreadLength = 0
-  /** The number of the last observation. It starts from the clock, so that it is never reused. */
+  /** The number of the last observation. Numbering starts at the clock's time, to avoid reuse. */
   #lastNumber: number
   #askedAt = 0
 

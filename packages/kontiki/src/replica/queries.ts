@@ -50,7 +50,7 @@ interface QueryServiceParts extends Pick<ClientServiceParts, 'isAdmitted'> {
 /** Time for queries in one turn of the event loop, well below a heartbeat interval. */
 const turnBudgetMs: Milliseconds = 10
 
-/** This many long queries may be in progress. Each holds the memory of its first step. */
+/** The most multi-step queries in progress. Each holds the memory of its first step. */
 const longQueriesMax = 1024
 
 export const stillReplayingFailure: Failure = failure(
@@ -59,8 +59,8 @@ export const stillReplayingFailure: Failure = failure(
 )
 
 /**
- * A local query that followers always accept, and that does not reach the state machine. After its
- * empty answer, the caller can read the state machine itself.
+ * A special local query that only waits for the read index, and that followers always accept. It
+ * never reaches the state machine. After its empty answer, the caller reads the state directly.
  */
 export const readBarrier: Uint8Array = new Uint8Array(0)
 
@@ -81,7 +81,7 @@ export class QueryService {
   /** Total bytes of the waiting queries. */
   #waitingBytes = 0
   #lastApplied: LogIndex = 0
-  /** The state before a restart included at most the entries up to this index. */
+  /** The log's last index at the start. Replay is complete once it has been applied. */
   #replayIndex: LogIndex
 
   constructor(parts: QueryServiceParts) {
@@ -165,7 +165,7 @@ export class QueryService {
     return true
   }
 
-  /** Answers the queries up to `lastApplied`, once the state machine has applied that entry. */
+  /** Called after each applied entry. Answers the queries whose read index is now applied. */
   applied(lastApplied: LogIndex): void {
     assert(lastApplied >= this.#lastApplied, 'lastApplied does not go back')
     this.#lastApplied = lastApplied
@@ -209,8 +209,7 @@ export class QueryService {
 
   #enqueueReady(reader: PendingQuery): void {
     this.#readyQueries.push(reader)
-    // The limit includes the time that this turn has already used, for applying entries for
-    // example.
+    // The budget counts from the start of the turn, so it includes the time spent applying entries.
     if (this.#readyQueries.length === 1)
       this.#answerUntil(this.#parts.server.state.now + turnBudgetMs)
   }
@@ -230,7 +229,7 @@ export class QueryService {
     }
   }
 
-  /** Lets a query wait for the next entry, if the state machine needs that. */
+  /** Delays a query until the next entry if the state machine asks for that. Returns true if so. */
   #delayIfNeeded(reader: PendingQuery): boolean {
     if (reader.mayRead?.() === true) return false
     const mayRead = reader.mayRead ?? this.#parts.machine.delayQuery?.(reader.query) ?? null

@@ -93,7 +93,7 @@ export class Replica {
   readonly #recentEvents = new RecentEvents()
   readonly #createdAt: number
   #directReads = 0
-  /** Whether a snapshot is partly restored, or still to be fetched. The entries after it wait. */
+  /** Whether a snapshot is partly restored, or not yet fetched. No entry is applied meanwhile. */
   #isRestoring = false
   #lastId = 0
   #leaderId: ServerId | null = null
@@ -304,7 +304,7 @@ export class Replica {
     return { cluster, clock: this.#parts.measured?.().clock }
   }
 
-  /** Adds an entry that activates features. */
+  /** Proposes an entry that activates these features of the state machine. */
   activateFeatures(features: Activation): void {
     const { timeMs } = this.#machine
     const command = encodeSessionCommand({ kind: 'activate', timeMs, features })
@@ -333,7 +333,7 @@ export class Replica {
     this.#service.forget()
   }
 
-  /** Continues as a follower that does not vote before it has an entry of this new term. */
+  /** After data loss: becomes a follower that may not vote until it has an entry of this term. */
   rebuildFrom(rebuildTerm: Term): void {
     this.#server.suspend()
     this.#server.resume(rebuildTerm)
@@ -481,7 +481,7 @@ export class Replica {
       machine,
       everyEntries,
       send: (to, index, state) => {
-        // An earlier release ignores `state`, and reads the rest as the usual digest report.
+        // Earlier releases ignore `state`, so the other fields must form a valid digest report.
         const origin = this.#digests?.origin ?? null
         const report = { index, digest: this.digest, isVerdict: false, origin, state }
         transport.send(to, encodeDigestReport(report))
@@ -651,7 +651,7 @@ export interface ReplicaEvents {
   leaderChanged(leaderId: ServerId | null, term: Term): void
   /** The leader of `term` has sent the log positions of commands that this server has forwarded. */
   offered(receipts: readonly Receipt[], term: Term): void
-  /** The state machine applied a committed entry. A result that may be wrong must not be sent. */
+  /** The state machine applied an entry. If `mayBeWrong`, the result must not reach a client. */
   applied(entry: Entry, outcome: Outcome, mayBeWrong?: boolean): void
   /**
    * The state machine threw `error` for the command at `index`. `applied` follows, as for any
@@ -695,7 +695,7 @@ export interface ReplicaCounters {
  * for an hour at most.
  */
 
-/** The margin of the term limit, for hosts whose clock starts at 0. It lasts for years. */
+/** Added to the highest accepted term, for hosts whose clock starts at 0. Enough for years. */
 const termLimitMargin: Term = 2 ** 32
 
 /** Returns the highest term that a server accepts at this time of its clock. */

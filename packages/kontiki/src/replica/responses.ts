@@ -106,7 +106,7 @@ export function outcomeResponse(
   }
 }
 
-/** Returns the response with the state machine's answer, as it was after `lastApplied`. */
+/** Returns the response to a query that the state machine answered at index `lastApplied`. */
 export function queryResponse(
   caller: Caller,
   response: Uint8Array,
@@ -218,7 +218,7 @@ export function changeProblem(
     }
     if (!Object.hasOwn(addresses, id)) return `the address of ${id} is missing`
   }
-  // The members of `openReplica` have their names as their addresses.
+  // With `openReplica`, each member's address is its name, and need not be host:port.
   const known = [...current.addresses]
   const isByName = known.length > 0 && known.every(([id, address]) => id === address)
   for (const [id, address] of Object.entries(addresses)) {

@@ -24,7 +24,7 @@ interface IncomingSnapshot {
 export class SnapshotChunks {
   readonly #store: SnapshotStore
   readonly #step: (input: Input) => void
-  /** Called if this server's own snapshot cannot be read, and nothing repairs it. */
+  /** Called if this server's own snapshot cannot be read, and will not be replaced. */
   readonly #onReadError: (error: Error) => void
   /**
    * The snapshot being sent to each follower. It stays open after a newer one is taken, until the
@@ -122,8 +122,8 @@ export class SnapshotChunks {
   }
 
   /**
-   * Returns null if the process has too many open files, or if the snapshot will be replaced. The
-   * core retries after a heartbeat.
+   * Opens the latest snapshot. Returns null if the process has too many open files, or if the
+   * snapshot is damaged and will be replaced. The core retries after a heartbeat.
    */
   #openLatest(latest: Snapshot): SnapshotReader | null {
     try {
@@ -168,7 +168,7 @@ export class SnapshotChunks {
     try {
       this.#receiving = { snapshot, writer: this.#store.begin('received', snapshot) }
     } catch (error) {
-      // The disk is full. The core is informed that nothing is stored, and requests it again later.
+      // The disk is full. The core learns that nothing was stored, and the transfer is retried.
       this.#onNotStored(snapshot, error)
     }
   }

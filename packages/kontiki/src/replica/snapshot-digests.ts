@@ -11,7 +11,7 @@ import {
   startedChunks,
 } from '../state-machine/index.ts'
 
-/** A snapshot is read in one turn, so a larger one is not compared. */
+/** Larger states are not compared, because the snapshot is hashed in one turn of the event loop. */
 const snapshotBytesMax = 1024 * 1024
 
 export class SnapshotDigests {
@@ -24,7 +24,7 @@ export class SnapshotDigests {
   #isVerified = false
   #isDisabled = false
 
-  /** `changed` is called if a restored state's snapshot differs from the one that was restored. */
+  /** `changed` is called if a restored state does not reproduce the snapshot that it came from. */
   constructor(machine: ByteMachine, changed: () => void) {
     this.#machine = machine
     this.#onRestoreMismatch = changed
@@ -48,7 +48,7 @@ export class SnapshotDigests {
   }
 
   restored(bytes: number): void {
-    // The snapshot can be of an older program, whose format may differ.
+    // Skip the comparison if the snapshot may come from an older program with another format.
     const { features } = this.#machine
     if (features !== undefined && featuresToActivate(features, []) !== null)
       this.#expectedDigest = null
@@ -92,7 +92,7 @@ export class SnapshotDigests {
         digest = crc32(chunk, digest)
       }
     } catch {
-      // The next snapshot for the disk reports the exception.
+      // Ignore the exception here. The next regular snapshot reports it.
       return null
     }
     return { digest, bytes }

@@ -18,7 +18,7 @@ const kindTexts: Readonly<Record<SnapshotKind, string>> = {
   unpacked: 'the files in its snapshot',
 }
 
-/** How long the failure of a full or received snapshot is reported. It may never be retried. */
+/** How long a failed full or received snapshot is reported, since it may never be retried. */
 const copyFailureKeptMs: Milliseconds = 60_000
 
 /** Returns the error for a member whose disk is too small. `neededBytes` is 0 if unknown. */

@@ -36,7 +36,7 @@ export interface SnapshotSource {
    * to be applied.
    */
   take(): Iterable<Uint8Array>
-  /** Called with true after `take`, and with false when its chunks are no longer read. */
+  /** Called with true after `take`, and with false once its chunks are no longer being read. */
   taking?(isTaking: boolean): void
   /**
    * Replaces the state by that of the snapshot, as it was after the snapshot's last entry. If it
@@ -49,7 +49,7 @@ export interface SnapshotSource {
   isApplying?(): boolean
 }
 
-/** The additional parts of a server that takes snapshots. */
+/** The dependencies that a driver needs to take snapshots. */
 export interface SnapshotParts {
   readonly source: SnapshotSource
   readonly store: SnapshotStore
@@ -77,10 +77,10 @@ export class Snapshots {
   readonly #taker: SnapshotTaker
   readonly #chunks: SnapshotChunks
   readonly #downloads: SnapshotDownloads
-  /** The `to` argument of a postponed `take`; 0 if no snapshot is postponed. */
+  /** The index that a postponed snapshot must cover; 0 if no snapshot is postponed. */
   #postponedIndex: LogIndex = 0
   #wasDiskFull = false
-  /** The number of the last attempt that `#claimRetryAfterFullDisk` has caused. */
+  /** The number of the last snapshot attempt that was a retry after a full disk. */
   #retriedAttempt = 0
   /** Runs the remaining steps of a snapshot's restore, in later turns. */
   readonly #restoreQueue: StepQueue
@@ -137,7 +137,7 @@ export class Snapshots {
     this.#taker.restored()
     this.#restoreQueue.clear()
     const steps = this.#restoreSteps(this.#chunks.takeReceived()[Symbol.iterator](), restore)
-    // A snapshot of a newer program is refused in the first step, before it replaces the log.
+    // Run the first step now: it rejects a newer program's snapshot before the log is replaced.
     if (steps.next().done !== true) this.#continueRestore(steps)
   }
 
@@ -159,7 +159,7 @@ export class Snapshots {
         failures.clear('unpacked')
         return
       } catch (error) {
-        // After `UnusableFiles`, a repair frees the space of the old files, and tries again.
+        // `UnusableFiles` goes to the repair, which deletes the old files and then tries again.
         if (disks == null || error instanceof UnusableFiles || !isOutOfSpace(error)) throw error
         failures.report('unpacked', error, snapshot.size)
       } finally {
@@ -190,8 +190,8 @@ export class Snapshots {
   }
 
   /**
-   * Returns true if a full disk has space again, and the last snapshot has failed. The retry may
-   * fill the disk itself, so its own failure is not retried.
+   * Whether to retry a failed snapshot now, because the full disk has space again. The retry may
+   * fill the disk itself, so a failed retry is not retried.
    */
   #claimRetryAfterFullDisk(): boolean {
     const { raft, failures } = this.#driver
@@ -230,7 +230,7 @@ export class Snapshots {
     const { raft } = this.#driver
     const covered = this.#parts.store.latest?.lastIndex ?? 0
     const point = raft.snapshotPoint
-    // Without a majority there is no new entry, so a needed snapshot may repeat the last index.
+    // Without a majority no new entry commits, so a needed snapshot may reuse the last one's index.
     const repeatsIndex = disks?.repeatsIndex === true || this.#parts.store.isLatestDamaged === true
     const newEntriesMin = repeatsIndex ? 0 : 1
     if (this.#taker.isTaking || Math.min(point.lastIndex, to) < covered + newEntriesMin) return
@@ -375,8 +375,8 @@ const entryOverheadBytes = 32
 const closingSnapshotBytesMax = 64 * 1024 * 1024
 
 /**
- * Size of the part that is read and written in one turn. Entries wait meanwhile. With smaller
- * parts, the log of a busy server would grow faster than the snapshot.
+ * Bytes of a snapshot written in one turn of the event loop, during which no entries are applied.
+ * With less, the log of a busy server would grow faster than the snapshot.
  */
 const bytesPerTurn = 512 * 1024
 
@@ -470,9 +470,9 @@ class SnapshotTaker {
     assert(this.#inProgress === null, 'one snapshot is taken at a time')
     assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')
     const { store, source, disks } = this.#parts
-    // Reset even if the attempt fails, for example on a full disk. The log is then kept, and the
-    // next attempt follows after the same growth, or once when a full disk has space again. So
-    // failed attempts are always retried, but write at most twice as much as the log does.
+    // Reset the counters even if this attempt fails, for example on a full disk. The next attempt
+    // then follows after the same log growth, or when a full disk has space again. So failed
+    // attempts are always retried, but write at most twice as much as the log does.
     this.#appliedBytes = 0
     this.#appliedEntries = 0
     this.#largestSizeEstimate = 0
@@ -605,8 +605,8 @@ class SnapshotTaker {
 }
 
 /**
- * Returns how far the log grows after a snapshot of this size: to the same size (times
- * `logGrowth`), so that snapshots cost no more writing than the log did.
+ * Returns the bytes of log after which the next snapshot is due: the last one's `size` times
+ * `logGrowth`, within the limits. So snapshots cost no more writing than the log did.
  */
 export function logBytesAfter(size: number, options: SnapshotOptions): number {
   const { logBytesMin, logBytesMax, logGrowth } = options
@@ -614,8 +614,8 @@ export function logBytesAfter(size: number, options: SnapshotOptions): number {
 }
 
 /**
- * Returns the bytes for one turn: several small pieces, or a part of a large one. Returns null at
- * the end.
+ * Returns the next bytes to write, at most `bytesPerTurn`: several small chunks of the state
+ * machine, or a part of a large one. Returns null at the end.
  */
 function nextTurnBytes(taking: ActiveWrite): Uint8Array | null {
   let bytes = 0
@@ -642,8 +642,8 @@ function nextTurnBytes(taking: ActiveWrite): Uint8Array | null {
 
 export interface SnapshotOptions {
   /**
-   * Bytes of log below which no snapshot is taken, unless a store has shrunk by more than this. A
-   * start replays this many bytes quickly.
+   * Bytes of log below which no snapshot is taken, unless the key-value store has shrunk by more
+   * than this. A restart replays this many bytes quickly.
    */
   readonly logBytesMin: number
   /**
@@ -652,8 +652,8 @@ export interface SnapshotOptions {
    */
   readonly logBytesMax: number
   /**
-   * Between these two limits, a snapshot is due when the log is this many times as large as the
-   * last snapshot, or as the next one if a store expects that to be larger.
+   * Between `logBytesMin` and `logBytesMax`, a snapshot is due when the log is this many times as
+   * large as the last snapshot, or as the store's estimate of the next one if that is larger.
    */
   readonly logGrowth: number
   /** Number of entries above which a snapshot is always due. Set it if commands are slow. */

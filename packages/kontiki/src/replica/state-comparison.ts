@@ -80,7 +80,7 @@ export class StateComparison {
   applied(index: LogIndex): void {
     const { state, everyEntries, send } = this.#parts
     if (index % everyEntries !== 0) return
-    // The interval grows by powers of two, so servers with different sizes share some indexes.
+    // Double the interval as the state grows, so servers of different sizes still share indexes.
     const doublings = Math.ceil(
       Math.log2(Math.max(1, this.#stateBytes / bytesPerEntry / everyEntries)),
     )
@@ -103,7 +103,7 @@ export class StateComparison {
     for (const [id, other] of from === state.id ? all : [[from, report] as const]) {
       this.#compare(index, own, id, other)
     }
-    // The bytes of snapshots may differ for equal states, so they never stop a server.
+    // Equal states may give different snapshots, so a snapshot digest never stops a server.
     if (this.#snapshots !== null) return
     const comparable = new Map([...all].filter(([, { basis }]) => basis === own.basis))
     const right = correctDigestOf(state.configuration, comparable) ?? own.digest
@@ -129,7 +129,7 @@ export class StateComparison {
 
   #digest(): StateDigest | null {
     if (this.#snapshots !== null) return this.isTakingSnapshot ? null : this.#snapshots.take()
-    // A failed attempt can cost as much as a digest, so the next one comes later.
+    // A failed attempt can cost as much as a digest, so back off. Success resets this size.
     this.#stateBytes = 2 * Math.max(this.#stateBytes, bytesPerEntry * this.#parts.everyEntries)
     return this.#parts.machine.digestState?.() ?? null
   }

@@ -24,10 +24,10 @@ import { digestText } from './status.ts'
 /** Number of indexes whose reports are kept. A server that is further behind is not checked. */
 const reportsMax = 64
 
-/** Marks a state that combines data from two servers. Its digest does not count as a vote. */
+/** The origin of a state that combines data from two servers. Its digest is not a vote. */
 export const mixedOrigin = '*'
 
-/** Entries between two comparisons. This finds a difference soon, and costs little. */
+/** The default number of entries between two digest comparisons: often enough, and cheap. */
 export const defaultDigestEveryEntries = 1024
 
 /**
@@ -45,7 +45,7 @@ export class DivergenceError extends KontikiError<'DIVERGED'> {
   override readonly name = 'DivergenceError'
   declare readonly code: 'DIVERGED'
   readonly index: LogIndex
-  /** @internal The part of the message that also describes a server that continues. */
+  /** @internal The mismatch without the message's advice, for a server that repairs itself. */
   readonly problem: string
 
   constructor(id: ServerId, index: LogIndex, own: string, others: string) {
@@ -71,7 +71,7 @@ interface DigestsParts {
   readonly everyMs: Milliseconds
   readonly send: (to: ServerId, report: DigestReport) => void
   readonly diverged: (error: DivergenceError) => void
-  /** Called once for each split in which the digests differ and none has a majority. */
+  /** Called if the digests differ and none has a majority; once for each grouping of servers. */
   readonly undecided: (text: string) => void
   /**
    * Whether the digest at this index covers the whole state. Files on disk can have damage that no
@@ -94,7 +94,7 @@ export class Digests {
   readonly #reportsByIndex = new Map<LogIndex, Map<ServerId, DigestVote>>()
   #origin: ServerId
   #lastDigestPeriod = 0
-  /** The groups of servers that were last reported as undecided. */
+  /** The last reported grouping of servers by digest, so that it is not reported again. */
   #undecidedSplit = ''
 
   constructor(parts: DigestsParts) {
@@ -193,9 +193,9 @@ export class Digests {
 }
 
 /**
- * Returns the correct digest, or null if it cannot be determined yet. It is the digest of a
- * majority of the voters with independent origins. It is also correct if all voters have reported
- * and every report has the same digest.
+ * Returns the correct digest, or null if it is not decided yet. A digest is correct if a majority
+ * of the voters has it, counting copies of one server's state only once. It is also correct if all
+ * voters have reported and every report has the same digest.
  */
 export function correctDigestOf(
   configuration: Configuration,
@@ -210,7 +210,7 @@ export function correctDigestOf(
   return digests.size === 1 && voters.every((id) => all.has(id)) ? only : null
 }
 
-/** Returns the voters with this digest. Of those with copies of one state, only one counts. */
+/** Returns the voters with this digest. Voters whose state came from one server count once. */
 function independentVotersOf(
   configuration: Configuration,
   all: ReadonlyMap<ServerId, DigestVote>,
@@ -225,7 +225,7 @@ function independentVotersOf(
   return new Set(byOrigin.values())
 }
 
-/** Adds the value of an index, and forgets the oldest one if there are too many. */
+/** Stores `value` under `index`, and drops the oldest index if the map has too many. */
 export function addBounded<Value>(map: Map<LogIndex, Value>, index: LogIndex, value: Value): void {
   map.set(index, value)
   for (const oldest of map.keys()) {

@@ -21,15 +21,15 @@ import { encodeStateMessage, type StateMessage } from '../wire/index.ts'
 import type { RaftDriver } from './driver.ts'
 
 /**
- * A damaged server that will discard its state machine's files uses read request ids from this one
- * on. A leader that has lost its own files ignores such a request, to preserve the last copy.
+ * The lowest ReadIndex id of a damaged server that will discard its state machine's files. A leader
+ * that has lost its own files ignores such a request, so that the last copy is preserved.
  */
 export const needsStateReadIdMin: number = 2 * damagedReadIdMin
 
-/** A leader that ignores this many requests runs a release that does not know them. */
+/** After this many unanswered state requests, the leader is assumed to run an older release. */
 const ignoredRequestsMax = 10
 
-/** A chunk is requested again after each of these numbers of ticks without an answer. */
+/** An unanswered chunk request is repeated after 3, 8 and 16 ticks. */
 const retryTicks = [3, 8, 16]
 const idleTicksMax = 24
 
@@ -77,7 +77,7 @@ export class StateFetch {
   readonly #driver: RaftDriver
   readonly #transport: Transport
   readonly #store: SnapshotStore
-  /** The latest snapshot when the fetch began. A later one is from a leader, and has the files. */
+  /** The latest snapshot when the fetch began. Any newer one came from a leader, with the files. */
   readonly #ownSnapshot: Snapshot | null
   #transfer: Transfer | null = null
   /** The number of requests in a row that the current leader has not answered. */
@@ -92,7 +92,7 @@ export class StateFetch {
     this.#ownSnapshot = store.latest
   }
 
-  /** Must be called about once a second. With `fetched`, the latest snapshot has the files. */
+  /** Advances the fetch; call it about once a second. `fetched`: a full snapshot is stored. */
   tick(): 'fetching' | 'fetched' | 'unsupported' {
     if (this.#store.latest !== this.#ownSnapshot) return 'fetched'
     const { state } = this.#driver
@@ -115,7 +115,7 @@ export class StateFetch {
   ): void {
     const { state } = this.#driver
     if (from === leaderIdOf(state)) this.#answeredTerm = state.currentTerm
-    // This server may lead without its state. It then hands over to a server that has one.
+    // If this server became leader without its state, hand over to the server that has the state.
     if (hasState && state.role.kind === 'leader') this.#driver.transfer(0, from)
     if (part === null) return
     const { snapshot, offset, data, checksum } = part
@@ -132,7 +132,7 @@ export class StateFetch {
   }
 
   #beginTransfer(snapshot: Snapshot, from: ServerId): Transfer | null {
-    // The log may lack the entries between an older snapshot and the latest one.
+    // Reject a snapshot older than ours: the log may lack the entries between the two.
     if (snapshot.lastIndex < (this.#store.latest?.lastIndex ?? 0)) return null
     try {
       const writer = this.#store.begin('own', snapshot)

@@ -47,7 +47,7 @@ export interface ServerStatus {
   readonly snapshotIndex: LogIndex
   /** Size of the snapshot's content. */
   readonly snapshotBytes: number
-  /** Why the server could not store its latest snapshot, or a recent copy of its state. */
+  /** Why the server could not store its latest snapshot, or one for a backup or a transfer. */
   readonly snapshotFailure?: string | undefined
   readonly voters: readonly ServerId[]
   /** The old voters of a joint configuration; null in any other configuration. */
@@ -57,7 +57,7 @@ export interface ServerStatus {
   readonly part: Part
   /** The servers' addresses, as far as this server knows them. */
   readonly addresses: Readonly<Record<ServerId, string>>
-  /** This server's address in the configuration, if it was started with another one. */
+  /** This server's address in the configuration. Present only if it was started with another. */
   readonly configuredAddress?: string
   /** The progress of the other servers, on a leader; null on any other server. */
   readonly peers: readonly PeerStatus[] | null
@@ -67,7 +67,7 @@ export interface ServerStatus {
   readonly clusterTimeMs: Milliseconds
   /** Time since this server was created. */
   readonly uptimeMs: Milliseconds
-  /** Numbers of clients' proposals and queries without an answer. */
+  /** The number of client proposals without an answer. `queriesWaiting`: the same for queries. */
   readonly requestsWaiting: number
   readonly queriesWaiting: number
   /** Number of saves that are not durable yet. */
@@ -184,7 +184,7 @@ export interface PeerStatus {
   readonly lag: number
   /** Progress of the snapshot that is being sent to the peer; null if there is none. */
   readonly install: { readonly bytes: number; readonly bytesTotal: number } | null
-  /** Time since the latest request that this server answered was sent; null if there is none. */
+  /** The age of the latest request that this peer has answered; null if it has answered none. */
   readonly contactMs: Milliseconds | null
   /** The server reports that its disk is full. */
   readonly diskIsFull: boolean

@@ -38,8 +38,8 @@ export class Waiter {
 }
 
 /**
- * Up to this many sessions, an idle session keeps its ring buffer of waiters, since most sessions
- * soon send another request.
+ * An idle session keeps its ring buffer of waiters while there are at most this many sessions,
+ * since most sessions soon send another request.
  */
 const idleRingsMax = 64
 

@@ -27,7 +27,7 @@ interface WatchServiceParts {
   readonly options: ServiceOptions
 }
 
-/** Time for answers in one turn of the event loop, well below a heartbeat interval. */
+/** Time for answering watches in one turn of the event loop, well below a heartbeat interval. */
 const turnBudgetMs: Milliseconds = 10
 
 /** Watches fail after this many role changes without a leader. A normal election needs fewer. */

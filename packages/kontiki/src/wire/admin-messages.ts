@@ -87,7 +87,7 @@ export interface MembersAnswer {
   readonly kind: 'members'
   readonly leaderId: ServerId
   readonly term: Term
-  /** The index of the newest configuration in the log; 0 for the first one. */
+  /** The log index of the newest configuration; 0 for the initial configuration. */
   readonly index: LogIndex
   /**
    * The configuration is committed and not joint, and the leader has committed an entry of its own

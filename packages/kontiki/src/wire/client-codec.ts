@@ -35,8 +35,8 @@ export const clientMessageBytesMax: number = 2 * 1024 * 1024
 export const explanationLengthMax = 1024
 
 /**
- * The longest command, query, response or JSON: {@link clientMessageBytesMax} without the room for
- * the largest numbers, the longest explanation, and a leader's name and address of 255 bytes each.
+ * The longest command, query, response or JSON: {@link clientMessageBytesMax} minus room for the
+ * other fields (numbers, the error text, and a leader's name and address of 255 bytes each).
  * Senders have to respect this limit. A message that becomes too large is rejected by its receiver.
  */
 export const clientPayloadBytesMax: number = clientMessageBytesMax - 4096
@@ -49,7 +49,7 @@ export const forwardedBytesMax: number = 15 * 1024 * 1024
 
 /* The types of fields, and how the generated code represents their values. */
 
-/** The types of the table's fields, and of the fields that every response has. */
+/** The field types used in `clientMethods`, and those of the fields that every response has. */
 type FieldType = keyof FieldValues | 'status' | 'explanation' | 'leaderHint'
 
 interface FieldCodec {
@@ -61,7 +61,7 @@ interface FieldCodec {
   write(value: unknown): unknown
 }
 
-/** The statuses by their numbers in the enum. The number 0 is invalid. */
+/** The statuses, indexed by their protobuf enum value. The value 0 is invalid. */
 const statuses: readonly (Status | null)[] = [
   null,
   'ok',
@@ -121,7 +121,7 @@ function bytesOf(bytes: Uint8Array | null | undefined): Uint8Array {
   return bytes && bytes.length > 0 ? new Uint8Array(bytes) : noBytes
 }
 
-/* The layouts of the messages: two for each row of the table. */
+/* Message layouts: one request and one response for each method in `clientMethods`. */
 
 interface Field {
   readonly name: string
@@ -136,11 +136,11 @@ interface Layout {
   /** The message's name in the generated code. */
   readonly member: string
   readonly fields: readonly Field[]
-  /** The fields that must be empty in a failed response, or set if they hold a session's id. */
+  /** The fields to validate: empty in a failed response; otherwise a session id must be set. */
   readonly checked: readonly Field[]
 }
 
-/** The layouts by `kind` and by `member`. */
+/** The message layouts, each stored under its `kind` and under its generated name. */
 const layouts = new Map<string, Layout>()
 for (const [name, row] of Object.entries<ClientMethodRow>(clientMethods)) {
   const hint = row.answeredBy === 'server' ? null : ({ leaderHint: 'leaderHint' } as const)

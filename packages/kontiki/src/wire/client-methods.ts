@@ -9,27 +9,27 @@
  */
 import type { LogIndex, ServerId } from '../raft/index.ts'
 
-/** A row of the table. */
+/** The definition of one client request and its response: a row of `clientMethods`. */
 export interface ClientMethodRow {
-  /** The messages are `<name>Request` and `<name>Response` in packages/kontiki/proto/raft.proto. */
+  /** The protobuf messages are `<messages>Request` and `<messages>Response` in proto/raft.proto. */
   readonly messages: string
   /** The name of the operation in error messages. */
   readonly title: string
   /**
-   * - `log`: the leader, after it has applied the request's log entry.
-   * - `leader`: the leader. The handler decides whether other servers answer too.
-   * - `server`: every server, for itself. So the response needs no hint to the leader.
+   * - `log`: the leader answers, after it has applied the request's log entry.
+   * - `leader`: the leader answers. The handler decides whether other servers answer too.
+   * - `server`: every server answers for itself, so the response needs no leader hint.
    */
   readonly answeredBy: 'log' | 'leader' | 'server'
   /** True if the client may send the request again after a response was lost. */
   readonly isRepeatable: boolean
-  /** The fields, named as in the .proto file but with a small first letter. */
+  /** The request's fields, named as in the .proto file but with a lowercase first letter. */
   readonly request: Readonly<Record<string, keyof FieldValues>>
-  /** The fields besides those of {@link ResponseHead}. */
+  /** The response's fields, besides those of {@link ResponseHead}. */
   readonly response: Readonly<Record<string, keyof FieldValues>>
 }
 
-/** The types of fields, with the type of their values. */
+/** Maps the name of each field type to the TypeScript type of its values. */
 export interface FieldValues {
   /** An integer up to 2^53 - 1. */
   readonly number: number
@@ -76,7 +76,7 @@ export const clientMethods = {
       /** The lowest sequence number without a response in this session; 0 without a session. */
       lowestUnanswered: 'number',
       command: 'bytes',
-      /** The follower that forwards the command, and its number for the command; else '' and 0. */
+      /** For a forwarded command: the follower's name, and its `ticket` number; else '' and 0. */
       origin: 'text',
       ticket: 'number',
     },
@@ -234,14 +234,14 @@ export interface Failure {
   readonly index?: LogIndex
 }
 
-/* The types of the messages. They follow from the table. */
+/* The message types, derived from `clientMethods`. */
 
 type MethodRow<M extends ClientMethod> = (typeof clientMethods)[M]
 type ValuesOf<Fields> = {
   readonly [Name in keyof Fields]: FieldValues[Fields[Name] & keyof FieldValues]
 }
 
-/** The fields of a request that its sender chooses. Those of `status` are optional. */
+/** The fields of a request that the caller supplies. For the method `status` they are optional. */
 export type RequestFields<M extends ClientMethod> = M extends 'status'
   ? Partial<ValuesOf<MethodRow<M>['request']>>
   : ValuesOf<MethodRow<M>['request']>

@@ -137,8 +137,8 @@ export function fromDigestReport(report: generated.DigestReport.$Properties): Di
 }
 
 /*
- * The room for entries in a datagram, and so the length of the longest command. The core packs
- * entries by `sizeOfEntry`. The functions here bound the bytes around them.
+ * How much room a datagram has for entries, which limits the length of a command. The core counts
+ * the entries with `sizeOfEntry`. The functions here give an upper bound for the other bytes.
  */
 
 /** The maximum length of a number field, with a one-byte tag and with a two-byte tag. */

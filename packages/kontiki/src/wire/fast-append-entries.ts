@@ -84,9 +84,7 @@ class Reader {
     return receipts
   }
 
-  /**
-   * Skips LeaderId, which is not trusted. The generated code reads the message if it is not ASCII.
-   */
+  /** Skips LeaderId, which is not trusted. If it is not ASCII, falls back to the generated code. */
   #skipLeaderId(): void {
     if (this.#bytes[this.#offset] !== 0x2a) return
     this.#offset += 1
@@ -181,7 +179,7 @@ class Reader {
  * Entries that go to several peers are encoded once.
  */
 
-/** The tags of the fields: number and type, as one byte, or as two from field 16 on. */
+/** The protobuf tags (field number and wire type): one byte, or two from field 16 on. */
 const tags = {
   envelope: [0x0a],
   term: [0x08],
@@ -216,7 +214,7 @@ export class AppendEntriesWriter {
   /** Encodes a message into memory of its own. The message must not contain a contradiction. */
   write(message: AppendEntriesRequest): Uint8Array {
     const { term, prevLogIndex, prevLogTerm, leaderCommit, from, requestId, entries } = message
-    // Entries never change and have one predecessor, so the first and the last identify a batch.
+    // The same first and last entry objects imply the same batch, because entries are immutable.
     const isKnown =
       entries[0] === this.#firstCachedEntry && entries.at(-1) === this.#lastCachedEntry
     let entriesLength = isKnown ? this.#cachedEntryBytes.length : 0
@@ -265,7 +263,7 @@ export class AppendEntriesWriter {
   }
 }
 
-/** Returns the number of the entry's kind; 0 for a no-op, and for a command sent as text. */
+/** Returns the entry's LogEntry.Kind value; 0 for a no-op, and for a command sent as text. */
 function codeOf({ kind, command }: Entry): number {
   return kind === 'noop' || (kind === 'command' && isText(command)) ? 0 : kindCode(kind)
 }

@@ -22,17 +22,17 @@ import {
   varintLength,
 } from './fast-fields.ts'
 
-/** The consistency levels by their numbers in the enum. */
+/** The consistency levels, indexed by their protobuf enum value. */
 export const consistencies: readonly Consistency[] = ['linearizable', 'lease', 'stale']
 
-/** Status.OK. */
+/** The value of Status.OK in raft.proto. */
 const statusOk = 1
 
-/** A tag: the field's number and its type, which is a varint, or a length and bytes. */
+/** These build a protobuf tag from a field number: for a varint, or for length-delimited bytes. */
 const varintTagOf = (field: number): number => field * 8
 const bytesTagOf = (field: number): number => field * 8 + 2
 
-/** Fields of Raft, with tags of two bytes. */
+/** The tags of the four messages in the `Raft` envelope. Each takes two bytes. */
 const tags = {
   clientRequest: bytesTagOf(34),
   clientResponse: bytesTagOf(35),
@@ -55,8 +55,8 @@ const writer = new DirectWriter()
 const reader = new DirectReader()
 
 /**
- * Encodes the message as a frame. Returns null if it is none of the four. It must not contain a
- * contradiction.
+ * Encodes a command, a query, or the successful response to either. Returns null for any other
+ * message. The message must be valid.
  */
 export function encodeDirectly(message: ClientMessage): Uint8Array | null {
   switch (message.kind) {
@@ -157,8 +157,8 @@ function finishMessage(): Uint8Array {
 }
 
 /**
- * Decodes one of the four messages. Returns null for any other message, or another encoding than
- * that of this file. With `views`, the command is a view of the bytes, which the caller may not
+ * Decodes a command, a query, or the successful response to either. Returns null for any other
+ * message or encoding. With `views`, the command is a view of `bytes`, which the caller must not
  * keep for long. Everything else is copied.
  */
 export function decodeDirectly(bytes: Uint8Array, keeps: 'views' | 'copies'): ClientMessage | null {

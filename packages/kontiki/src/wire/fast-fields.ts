@@ -38,7 +38,7 @@ export class DirectReader {
     for (let weight = 128; byte >= 0x80; weight *= 128) {
       byte = at < bytes.length ? (bytes[at++] as number) : 0
       value += (byte & 0x7f) * weight
-      // A last byte of 0 means that the number is cut off, or longer than necessary.
+      // A final byte of 0 means a truncated varint, or one that is longer than necessary.
       if (byte === 0 || value > Number.MAX_SAFE_INTEGER) {
         this.#isCanonical = false
         return 0
@@ -107,7 +107,7 @@ export class DirectWriter {
   #bytes: Uint8Array = noBytes
   #offset = 0
 
-  /** Begins a message of `length` bytes, in memory that must not be kept for long. */
+  /** Begins a message of `length` bytes in a shared slab, so the result must not be kept long. */
   begin(length: number): void {
     this.#bytes = this.#slab.piece(length)
     this.#offset = 0

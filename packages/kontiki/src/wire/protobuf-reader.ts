@@ -10,7 +10,7 @@ import * as generated from './generated/raft.js'
 /** Why bytes cannot be read. */
 export type Unreadable = 'malformed' | 'numberTooLarge' | 'notText'
 
-/** Thrown through the generated code, and caught where the reading began. */
+/** Thrown by `StrictReader` inside the generated decoder, and caught by the decoder's caller. */
 export class UnreadableError extends Error {
   readonly code: Unreadable
   override readonly name = 'UnreadableError'
@@ -62,7 +62,7 @@ export class StrictReader extends protobuf.Reader {
     return text
   }
 
-  /** Like `stringVerify`, in case the generated code calls the lenient method. */
+  /** Validates UTF-8 too, in case the generated code calls this instead of `stringVerify`. */
   override string(): string {
     return this.stringVerify()
   }
@@ -96,7 +96,7 @@ export class StrictReader extends protobuf.Reader {
 
 type MemberName = NonNullable<generated.Raft['Message']>
 
-/** The generated code can read into an existing message, which its types do not show. */
+/** The generated `decode`, with its untyped parameter for decoding into an existing message. */
 const decodeInto = generated.Raft.decode as unknown as (
   reader: StrictReader,
   length: undefined,
@@ -120,14 +120,14 @@ class OneMember extends Fields {
     return this.memberRead ?? undefined
   }
 
-  /** The generated code sets this to the member that it has just read. */
+  /** The generated code sets this to the name of the oneof field that it has just read. */
   set Message(member: MemberName) {
     if (this.memberRead !== null && this.memberRead !== member) this[this.memberRead] = null
     this.memberRead = member
   }
 }
 
-/** Reads a message. Throws the errors of the reader. */
+/** Decodes a `Raft` message. Errors of the reader are passed on. */
 export function readOneMember(reader: StrictReader): generated.Raft {
   return decodeInto(reader, undefined, undefined, 0, new OneMember())
 }

@@ -125,7 +125,7 @@ export function decodeDatagram(bytes: Uint8Array, from: ServerId | null, to: Ser
   return typeof raft === 'string' ? invalid(raft) : decodeRaft(raft, from, to)
 }
 
-/** Like {@link decodeDatagram}, between replicas, which also send digests of their state. */
+/** Like {@link decodeDatagram}, but also decodes digest reports and state fetch messages. */
 export function decodeFromReplica(
   bytes: Uint8Array,
   from: ServerId,
@@ -540,7 +540,7 @@ function fromLogEntry(message: LogEntry.$Properties): Entry | null {
 
 const bytesKinds: readonly (EntryKind | null)[] = [null, 'command', 'session', 'configuration']
 
-/** Returns the entry kind for a LogEntry.Kind whose bytes are in Command; null if it is unknown. */
+/** Maps the LogEntry.Kind of a binary entry to its entry kind; null if the value is unknown. */
 export function kindOfBytes(code: number): EntryKind | null {
   return bytesKinds[code] ?? null
 }

@@ -79,7 +79,7 @@ function checkAppendEntriesRequest(message: AppendEntriesRequest): Contradiction
 function checkAppendEntriesResponse(message: AppendEntriesResponse): Contradiction | null {
   const { term, success, matchIndex, hintIndex, hintTerm } = message
   if (success) return hintIndex === 0 && hintTerm === 0 ? null : 'responseContradiction'
-  // A hint without an index only contains the request's term, which is lower than the current one.
+  // With hintIndex 0, hintTerm may be the request's stale term, which is below the current one.
   const hintIsFine =
     isLogPosition(hintIndex, hintTerm, term) || (hintIndex === 0 && hintTerm < term)
   return matchIndex === 0 && hintIsFine ? null : 'responseContradiction'
