@@ -103,7 +103,7 @@ export const serverCommands: CommandGroup = {
   ],
 }
 
-const usageStatus = 2
+const usageExitStatus = 2
 
 /** The root of the git clone or the installed package. Help texts name documents relative to it. */
 const packageRoot = fileURLToPath(new URL('../../../', import.meta.url))
@@ -221,7 +221,7 @@ function usageLines(
 
 /** Prints the error, unless commander has already done so, and returns the exit status. */
 function reportFailure(error: unknown, args: readonly string[], program: string): number {
-  if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : usageStatus
+  if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : usageExitStatus
   if (error instanceof Interrupted) return error.status
   const name = `${program} ${args[0] ?? ''}`.trimEnd()
   process.stderr.write(`${name}: ${reasonFor(error)}\n`)

@@ -94,7 +94,7 @@ function entriesIn(path: string): ConfigEntry[] {
 /** Parses the value of an option. Returns undefined if the option is turned off. */
 function optionValue(option: Option, node: ParsedNode | null): unknown {
   const isList = /<list>|\.\.\.>/.test(option.flags)
-  const text = isList ? listText(node) : singleText(node)
+  const text = isList ? listText(node) : scalarText(node)
   if (!option.required) {
     const isOn = parseSwitch(text)
     if (isOn !== null) return isOn ? (option.presetArg ?? true) : undefined
@@ -105,18 +105,18 @@ function optionValue(option: Option, node: ParsedNode | null): unknown {
 
 /** Returns a list or a map as on the command line: `a,b` or `a=1,b=2`. */
 function listText(node: ParsedNode | null): string {
-  if (!isSeq(node) && !isMap(node)) return singleText(node)
+  if (!isSeq(node) && !isMap(node)) return scalarText(node)
   if (node.items.length === 0) throw new InvalidArgumentError('It must not be empty.')
   if (isSeq(node)) return node.items.map(itemText).join(',')
-  return node.items.map(({ key, value }) => `${singleText(key)}=${singleText(value)}`).join(',')
+  return node.items.map(({ key, value }) => `${scalarText(key)}=${scalarText(value)}`).join(',')
 }
 
 /** Returns a list item as text. The item may be a map with one entry: `- a: 1`. */
 function itemText(node: ParsedNode): string {
-  return isMap(node) && node.items.length === 1 ? listText(node) : singleText(node)
+  return isMap(node) && node.items.length === 1 ? listText(node) : scalarText(node)
 }
 
-function singleText(node: unknown): string {
+function scalarText(node: unknown): string {
   if (!isScalar(node)) throw new InvalidArgumentError('It must not be a list, a map or an alias.')
   const text = String(node.value ?? '')
   const problem = encodingProblem(text)

@@ -74,7 +74,7 @@ async function backup(file: string, given: ClusterFlags): Promise<void> {
 }
 
 /** Interval between two lines of progress. Most backups are complete before the first. */
-const progressMs = 2000
+const progressIntervalMs = 2000
 
 /** Writes a backup and returns its size. The file gets its final name once it is durable. */
 async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Promise<number> {
@@ -91,7 +91,7 @@ async function writeBackup(file: string, admin: Admin, signal: AbortSignal): Pro
     })
   const onProgress = (bytes: number, total: number): void => {
     totalBytes = total
-    if (performance.now() < shownAt + progressMs) return
+    if (performance.now() < shownAt + progressIntervalMs) return
     shownAt = performance.now()
     complain('kontiki backup', `${sizeText(bytes)} of ${sizeText(total)}`)
   }
@@ -181,7 +181,7 @@ async function restore(name: string, given: RestoreFlags): Promise<void> {
       if (found.isStore) markStore(dataDir)
       return write(log)
     })
-    warnOfSpaceToStart(dataDir, file.size)
+    warnIfLowOnSpace(dataDir, file.size)
     const withList = [
       'With a list of servers, restore the same file for each server. Then start all of them:',
       `  kontiki serve --id ${id} --servers ${id}=<host:port>,... --data-dir ${dataDir}`,
@@ -202,7 +202,7 @@ async function restore(name: string, given: RestoreFlags): Promise<void> {
 }
 
 /** Warns if the disk is too full for the first start, which rewrites and unpacks the snapshot. */
-function warnOfSpaceToStart(dataDir: string, backupBytes: number): void {
+function warnIfLowOnSpace(dataDir: string, backupBytes: number): void {
   const { blocks, bavail, bsize } = statfsSync(dataDir)
   // The log's segments exist already, but not its reserved space. Some file systems report size 0.
   const neededBytes = backupBytes + emptyLogBytes / 2 + spareBytes
@@ -299,7 +299,7 @@ const headerBytesMax = 16 * backupUnit
 function checkBackup(file: ReadableFile): CheckedBackup {
   const beginning = file.read(0, Math.min(file.size, headerBytesMax))
   const start = beginning.indexOf('\n') + 1
-  const header = headerIn(beginning.subarray(0, start))
+  const header = parseHeader(beginning.subarray(0, start))
   if (header === null) throw new Error(`${file.name} is not a backup of kontiki or etcd`)
   const { clusterId, createdAt, size, lastIndex, lastTerm, isStore } = header
   const expected = start + size + paddingAfter(size) + backupHashBytes
@@ -313,7 +313,7 @@ function checkBackup(file: ReadableFile): CheckedBackup {
   return { origin, voters, lastIndex, lastTerm, isStore, content, digest: checkedDigest(file) }
 }
 
-function headerIn(line: Buffer): BackupHeader | null {
+function parseHeader(line: Buffer): BackupHeader | null {
   try {
     const header = JSON.parse(line.toString()) as Partial<BackupHeader> | null
     return header?.format === backupFormat ? (header as BackupHeader) : null

@@ -2,7 +2,7 @@
 import { Option } from 'commander'
 import { wholeNumber } from '../cli/arguments.ts'
 
-const bumpMax = 1e14
+const revisionBumpMax = 1e14
 
 export function bumpRevisionOption(): Option {
   return new Option(
@@ -10,5 +10,5 @@ export function bumpRevisionOption(): Option {
     'skips this many revisions of a store and compacts its history; 0 keeps the revision and the ' +
       'history exactly (default: continues at the time in microseconds, so that no fencing token ' +
       'is used twice)',
-  ).argParser(wholeNumber(0, bumpMax))
+  ).argParser(wholeNumber(0, revisionBumpMax))
 }

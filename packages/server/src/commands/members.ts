@@ -80,8 +80,8 @@ function listCommand(): Command {
 }
 
 function addCommand(): Command {
-  return addingCommand('add', 'adds a server that is started with --join, as a voter')
-    .addArgument(newServer())
+  return memberAddingCommand('add', 'adds a server that is started with --join, as a voter')
+    .addArgument(newServerArgument())
     .option('--learner', 'add it as a learner, without a vote (see promote)')
     .addOption(forceOption())
     .action(({ id, address }: NamedServer, given: MemberFlags) => {
@@ -129,9 +129,9 @@ function updateCommand(): Command {
 }
 
 function replaceCommand(): Command {
-  return addingCommand('replace', 'replaces a server, running or not, with a new one')
+  return memberAddingCommand('replace', 'replaces a server, running or not, with a new one')
     .argument('<old>', 'the name of the server to remove')
-    .addArgument(newServer())
+    .addArgument(newServerArgument())
     .addOption(forceOption())
     .action((old: string, { id, address }: NamedServer, given: MemberFlags) => {
       return runAdminAction('member replace', given, async (admin, settings) => {
@@ -164,7 +164,7 @@ function multiStepCommand(name: string, description: string): Command {
   )
 }
 
-function addingCommand(name: string, description: string): Command {
+function memberAddingCommand(name: string, description: string): Command {
   return multiStepCommand(name, description)
     .option('--token', 'first print a token that the server needs to join (default with TLS)')
     .option('--no-token', 'accept the server that answers at the address')
@@ -188,7 +188,7 @@ function forceOption(): Option {
   return new Option('--force', 'also if too few of the new voters answer to form a majority')
 }
 
-function newServer(): Argument {
+function newServerArgument(): Argument {
   return new Argument('<server>', 'name and address of the new server: d=host:port').argParser(
     (text) => {
       const [server] = readServersOf(text)

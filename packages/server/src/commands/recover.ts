@@ -115,7 +115,7 @@ function planLines(plan: RecoveryPlan): string[] {
     ...(plan.fileProblems ?? []),
     ...(plan.replaysFiles === true ? ['the new server will build its files from the log'] : []),
     ...(merged === undefined ? [] : sourceLines(plan, merged)),
-    lossLine(plan, end),
+    dataLossLine(plan, end),
     `kept: all entries up to ${end}, committed or not`,
   ]
 }
@@ -137,7 +137,7 @@ function sourceLines(
   ]
 }
 
-function lossLine({ merged, missing, losesNothing }: RecoveryPlan, end: string): string {
+function dataLossLine({ merged, missing, losesNothing }: RecoveryPlan, end: string): string {
   if (losesNothing)
     return 'no committed entry is lost: every majority included one of the remaining servers'
   const lost = merged?.lost.map(describeRange).join(', ')

@@ -126,7 +126,7 @@ export function problemsOfFiles(files: StoredFiles, all: readonly StoredFiles[])
     if (own.index < (mark?.index ?? 0)) {
       return fileProblem('unusable', `the database in ${folder} lacks entry ${mark?.index}`)
     }
-    const mismatches = logs.map((log) => (log === undefined ? null : mismatchOf(own, mark, log)))
+    const mismatches = logs.map((log) => (log === undefined ? null : logMismatchOf(own, mark, log)))
     if (!mismatches.includes(null)) {
       return fileProblem('unusable', `the database in ${folder} ${mismatches[0]}`)
     }
@@ -140,7 +140,7 @@ export function problemsOfFiles(files: StoredFiles, all: readonly StoredFiles[])
 }
 
 /** Returns why a server would refuse to open a database with this log; null if the two match. */
-function mismatchOf(
+function logMismatchOf(
   { index, seed }: Extract<DatabaseCheck, { kind: 'intact' }>,
   mark: FileMark | undefined,
   { entries, lastIndex }: Log,

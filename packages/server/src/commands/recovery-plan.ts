@@ -256,7 +256,7 @@ export function planRecovery(
 ): RecoveryPlan {
   requireOneCluster(survivors)
   if (best === undefined) throw new RecoveryError('name at least one data directory')
-  requireMembers(best, survivors)
+  rejectOutdated(best, survivors)
   const groups = voterGroupsOf(best)
   const there = new Set(survivors.map(({ serverId }) => serverId))
   const intact = survivors.filter(({ isDamaged }) => isDamaged !== true)
@@ -311,7 +311,7 @@ function requireOneCluster(survivors: readonly Survivor[]): void {
  * directory does not count as a voter: it may lack committed entries, and the other servers reject
  * it.
  */
-function requireMembers({ configuration }: Survivor, survivors: readonly Survivor[]): void {
+function rejectOutdated({ configuration }: Survivor, survivors: readonly Survivor[]): void {
   if (configuration === null) return
   for (const { path, serverId, logId } of survivors) {
     const expected = incarnationOf(configuration, serverId)

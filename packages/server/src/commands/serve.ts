@@ -134,7 +134,7 @@ function addressesOrOff(text: string): string {
  * Sets the boolean flags from environment variables. commander would enable a flag for any value,
  * even `false`, which is dangerous for a flag that creates a new cluster.
  */
-function readSwitches(command: Command): void {
+function readSwitchesFromEnv(command: Command): void {
   for (const option of command.options.filter((one) => one.isBoolean())) {
     const variable = variableOf(option.name())
     const text = process.env[variable]
@@ -156,7 +156,7 @@ function readSwitches(command: Command): void {
  * Rejects `--bootstrap` together with `--join`. Only `bootstrap` in the config file is overridden
  * by `--join`, so a new server can reuse that file. The reverse could create a second cluster.
  */
-function checkStart(command: Command): void {
+function checkBootstrapOrJoin(command: Command): void {
   if (!command.getOptionValue('bootstrap') || !command.getOptionValue('join')) return
   if (placeInConfig(command, 'bootstrap') && !placeInConfig(command, 'join')) {
     return void command.setOptionValue('bootstrap', undefined)
@@ -171,8 +171,8 @@ function checkStart(command: Command): void {
 
 /** Returns the settings of a command that has parsed its arguments. Rejects contradictions. */
 export function settingsFrom(command: Command): ServeSettings {
-  readSwitches(command)
-  checkStart(command)
+  readSwitchesFromEnv(command)
+  checkBootstrapOrJoin(command)
   const entries = Object.entries(serveFlags).map(([name, { flag, alias = flag }]) => {
     return [name, givenValue(command, [flag, alias])]
   })
@@ -194,14 +194,14 @@ export function settingsFrom(command: Command): ServeSettings {
     )
   }
   const tls = ofSecret ?? (given.autoTls === true ? automaticTls() : given.tls)
-  const source = command.getOptionValueSource(attributeOf(serveFlags.electionTimeoutMs.flag))
+  const source = command.getOptionValueSource(commanderKeyOf(serveFlags.electionTimeoutMs.flag))
   const placeOf = (name: SettingName) => placeInConfig(command, name)
   return { ...given, tls, heartbeatMs, adaptsTimeout: source === 'default', placeOf }
 }
 
 /** Returns the value of a flag or of its alias: from the command line, a variable, or the file. */
 function givenValue(command: Command, flags: readonly string[]): unknown {
-  const names = flags.map(attributeOf)
+  const names = flags.map(commanderKeyOf)
   const from = (source: string) => names.find((one) => command.getOptionValueSource(one) === source)
   const inFile = names.find((one) => command.getOptionValueSource(one)?.includes(':'))
   // A flag with a preset is false if it was turned off.
@@ -218,11 +218,11 @@ function rejectOptions(command: Command, names: readonly SettingName[], problem:
 
 /** Returns `file:line` if `--config` has set this setting. */
 function placeInConfig(command: Command, name: SettingName): string | undefined {
-  const source = command.getOptionValueSource(attributeOf(serveFlags[name].flag))
+  const source = command.getOptionValueSource(commanderKeyOf(serveFlags[name].flag))
   return source?.includes(':') ? source : undefined
 }
 
 /** Returns the name under which commander stores the value of a flag. */
-function attributeOf(flag: string): string {
+function commanderKeyOf(flag: string): string {
   return new Option(flag).attributeName()
 }

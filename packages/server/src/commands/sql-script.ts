@@ -29,7 +29,7 @@ async function* asUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
     else {
       head = Buffer.concat([head, chunk])
       if (head.length < 4) continue
-      convert = converterFor(head)
+      convert = utf8ConverterFor(head)
       yield convert(head)
     }
   }
@@ -37,7 +37,7 @@ async function* asUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
 }
 
 /** Returns a function that converts each chunk to UTF-8. A call without a chunk ends the input. */
-function converterFor(head: Buffer): (chunk?: Buffer) => Buffer {
+function utf8ConverterFor(head: Buffer): (chunk?: Buffer) => Buffer {
   const start = head.toString('hex', 0, 4)
   if (head.toString('latin1', 0, 16) === 'SQLite format 3\0') {
     throw new Error('the input is a database file, not a script; load it with .import FILE')
@@ -73,7 +73,7 @@ async function* wholeLines(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer>
 }
 
 /** Beyond this length, an unfinished statement is parsed again only when its length has doubled. */
-const rereadLengthMax = 1024 * 1024
+const reparseLengthMax = 1024 * 1024
 
 /** Collects lines, and returns each statement when it is complete. */
 export class StatementSplitter {
@@ -82,7 +82,7 @@ export class StatementSplitter {
   /** The text that has not been returned yet, and the line in which that text begins. */
   #pending = ''
   #pendingLine = 1
-  #lengthAtSplit = 0
+  #lengthAtLastParse = 0
 
   get isInsideStatement(): boolean {
     return this.#pending !== ''
@@ -99,8 +99,8 @@ export class StatementSplitter {
       } else this.#pending += `${line}\n`
       this.nextLine++
     }
-    const waited = this.#lengthAtSplit
-    if (waited < rereadLengthMax || this.#pending.length > 2 * waited) this.#split(found)
+    const waited = this.#lengthAtLastParse
+    if (waited < reparseLengthMax || this.#pending.length > 2 * waited) this.#split(found)
     return found
   }
 
@@ -116,7 +116,7 @@ export class StatementSplitter {
 
   discard(): void {
     this.#pending = ''
-    this.#lengthAtSplit = 0
+    this.#lengthAtLastParse = 0
   }
 
   #split(found: ScriptStatement[]): void {
@@ -134,7 +134,7 @@ export class StatementSplitter {
     }
     lineAt(text.length - rest.length)
     this.#pending = rest
-    this.#lengthAtSplit = rest.length
+    this.#lengthAtLastParse = rest.length
   }
 }
 

@@ -72,7 +72,7 @@ export function sqlCommand(): Command {
     )
     .option('--json', 'print each row as a JSON object')
     .action(async (sql: string | undefined, given: SqlFlags) => {
-      const flags = { ...given, machine: given.machine ?? (await onlyDatabase(given)) }
+      const flags = { ...given, machine: given.machine ?? (await findOnlyDatabase(given)) }
       const [db, connection] = connect(flags)
       const isPrompt = sql === undefined && process.stdin.isTTY
       const shell = { db, session: new ShellSession(db), flags }
@@ -86,7 +86,7 @@ export function sqlCommand(): Command {
 }
 
 /** Returns the name of the store's only database, from the first server that answers. */
-async function onlyDatabase(flags: SqlFlags): Promise<string | undefined> {
+async function findOnlyDatabase(flags: SqlFlags): Promise<string | undefined> {
   const clients = addressList(flags.servers).map((server) => clientsFor(flags)([server]))
   const answers = clients.map(async (client) => {
     const reports = await client.status({ timeoutMs: Math.min(flags.timeout, statusTimeoutMs) })

@@ -27,7 +27,7 @@ const shownWaitersMax = 5
 const candidatesMax = 50
 
 /** The pause after a search is this many times as long as the search took. */
-const pauseFactor = 20
+const searchPauseFactor = 20
 
 /** A wait for one holder is a note after this time, and a fault after `stuckAfterMs`. */
 const noteAfterMs = 5000
@@ -62,7 +62,7 @@ export class LockSearch {
       const [holder, ...waiters] = entries.slice(0, 1 + shownWaitersMax)
       if (holder !== undefined) rows.push(this.#rowOf(lock.name, holder, waiters, count - 1))
     }
-    this.#nextSearchAt = performance.now() + pauseFactor * (performance.now() - began)
+    this.#nextSearchAt = performance.now() + searchPauseFactor * (performance.now() - began)
     this.list = {
       rows: await Promise.all(rows),
       isComplete: isComplete && found.length <= locksMax,

@@ -22,8 +22,8 @@ export interface ConsoleCalls {
   run(request: { readonly task: string }): null
   retry(request: { readonly queue: string; readonly job: string }): null
   cancel(request: { readonly queue: string; readonly job: string }): null
-  put(request: Unchanged & { readonly value: Base64 }): null
-  delete(request: Unchanged): null
+  put(request: KeyPrecondition & { readonly value: Base64 }): null
+  delete(request: KeyPrecondition): null
   release(request: { readonly key: Base64; readonly createRevision: number }): null
   transfer(request: { readonly to: string }): null
 }
@@ -33,7 +33,7 @@ export type RequestOfCall<Name extends CallName> = Parameters<ConsoleCalls[Name]
 export type AnswerOfCall<Name extends CallName> = ReturnType<ConsoleCalls[Name]>
 
 /** A key and the `modRevision` that it must still have; 0 means that it must not exist. */
-export interface Unchanged {
+export interface KeyPrecondition {
   readonly key: Base64
   readonly modRevision: number
 }

@@ -22,9 +22,9 @@ import { Events, Plots } from './past.ts'
 import { alarmFinding, outageOf, problemsOf } from './problems.ts'
 import { TaskSearch } from './tasks.ts'
 
-/** The measurement interval while a console is open. `unwatchedEveryMs` applies otherwise. */
-const watchedEveryMs = 500
-const unwatchedEveryMs = 5000
+/** The measurement interval while a console is open. `idleIntervalMs` applies otherwise. */
+const activeIntervalMs = 500
+const idleIntervalMs = 5000
 
 const readTimeoutMs = 1000
 
@@ -45,7 +45,7 @@ export class Monitor {
   #latestMeasurement: Measurement | null = null
   #nextMeasurement: Promise<Measurement> | null = null
   #latencyMs: number | null = null
-  #readingSince: number | null = null
+  #readStartedAt: number | null = null
   /** The commit indexes of the last two measurements. A member below the older index is lagging. */
   #commitIndexes: readonly number[] = []
 
@@ -59,7 +59,7 @@ export class Monitor {
   start(): void {
     // Ignore errors here: the next console that requests a measurement gets the error itself.
     const measure = (): void => void this.after(-1).catch(() => {})
-    const timer = setInterval(measure, unwatchedEveryMs).unref()
+    const timer = setInterval(measure, idleIntervalMs).unref()
     this.#parts.member.server.on('closed', () => clearInterval(timer))
     measure()
   }
@@ -68,7 +68,7 @@ export class Monitor {
   after(number: number): Promise<Measurement> {
     const latest = this.#latestMeasurement
     const ageMs = latest === null ? Infinity : Math.abs(Date.now() - latest.at)
-    const waitMs = Math.max(0, watchedEveryMs - ageMs)
+    const waitMs = Math.max(0, activeIntervalMs - ageMs)
     if (latest !== null && latest.number !== number && waitMs > 0) return Promise.resolve(latest)
     const { member } = this.#parts
     this.#nextMeasurement ??= member
@@ -132,13 +132,13 @@ export class Monitor {
   /** Times the confirmation of a linearizable read, which is not counted as a request. */
   #measureLatency(): void {
     const began = performance.now()
-    if (this.#readingSince !== null) {
-      if (began - this.#readingSince > readTimeoutMs) this.#latencyMs = null
+    if (this.#readStartedAt !== null) {
+      if (began - this.#readStartedAt > readTimeoutMs) this.#latencyMs = null
       return
     }
-    this.#readingSince = began
+    this.#readStartedAt = began
     this.#parts.member.whenCurrent((isCurrent) => {
-      this.#readingSince = null
+      this.#readStartedAt = null
       this.#latencyMs = isCurrent ? performance.now() - began : null
     })
   }

@@ -15,7 +15,7 @@ const eventsKept = 500
 const eventsShown = 50
 
 /** The time of an event is computed from its age, and varies between reports by less than this. */
-const jitterMs = 2000
+const eventTimeJitterMs = 2000
 
 export class Plots {
   points: readonly PlotPoint[] = []
@@ -77,7 +77,7 @@ export class Events {
   add(at: number, server: string, text: string, name = `${at} ${text}`): void {
     const key = `${server} ${name}`
     const known = this.#events.get(key)
-    if (known?.text === text && Math.abs(known.at - at) < jitterMs) return
+    if (known?.text === text && Math.abs(known.at - at) < eventTimeJitterMs) return
     this.#events.delete(key)
     this.#events.set(key, { at, server, text })
     const [oldest = ''] = this.#events.keys()

@@ -58,7 +58,7 @@ export async function answerConsole(
     response.writeHead(status, { 'content-type': `${type}; charset=utf-8` }).end(body)
   }
   try {
-    const given = await fieldsOf(request)
+    const given = await readJsonBody(request)
     if (session.isLimited && name !== 'health' && name !== 'transfer') {
       send(403, 'text/plain', 'this needs the address in the file page-url of the data directory')
     } else if (name === 'backup') await sendBackup(session, response)
@@ -68,7 +68,7 @@ export async function answerConsole(
   } catch (error) {
     // Abort the response, so that the browser does not save a partial backup as complete.
     if (response.headersSent) response.destroy()
-    else send(statusOf(error), 'text/plain', reasonOf(error))
+    else send(httpStatusOf(error), 'text/plain', reasonOf(error))
   }
 }
 
@@ -83,7 +83,7 @@ async function sendBackup(session: ConsoleSession, response: ServerResponse): Pr
   }
 }
 
-function statusOf(error: unknown): number {
+function httpStatusOf(error: unknown): number {
   if (error instanceof StoreError) return error.code === 'permissionDenied' ? 403 : 400
   if (error instanceof OptionError || error instanceof SqlError || !(error instanceof KontikiError))
     return 400
@@ -96,7 +96,7 @@ function reasonOf(error: unknown): string {
   return isOpen ? `${reason}; it may still take effect` : reason
 }
 
-async function fieldsOf(request: IncomingMessage): Promise<Fields> {
+async function readJsonBody(request: IncomingMessage): Promise<Fields> {
   let json = ''
   for await (const part of request.setEncoding('utf8')) {
     if (json.length <= requestLengthMax) json += part

@@ -44,8 +44,8 @@ export interface ConsoleParts {
 
 const timeoutMs = 5000
 
-const keyHasChanged = 'the key has changed in the meantime'
-const jobHasChanged = 'the queue has no failed job with that id'
+const keyChangedText = 'the key has changed in the meantime'
+const jobMissingText = 'the queue has no failed job with that id'
 
 /** The audit log truncates keys and names to this length. */
 const auditedBytesMax = 1024
@@ -54,7 +54,7 @@ const auditedBytesMax = 1024
 const findingsPerKindMax = 5
 
 /** A request for an extra run expires after this time, so that the run cannot begin much later. */
-const requestTtlSeconds = 60
+const runRequestTtlSeconds = 60
 
 export class ConsoleSession implements StoreReader {
   readonly member: RunningStore
@@ -154,7 +154,7 @@ export class ConsoleSession implements StoreReader {
   retry(queue: string, job: string): Promise<null> {
     const access = { connection: this.#store, keys: new QueueKeys(queue) }
     const retried = retryJob(access, job, { timeoutMs }).then((hasRetried) => {
-      if (!hasRetried) throw new KontikiError('REFUSED', 'notApplied', jobHasChanged)
+      if (!hasRetried) throw new KontikiError('REFUSED', 'notApplied', jobMissingText)
     })
     return this.#audited('retry', auditedJob(queue, job), retried)
   }
@@ -162,7 +162,7 @@ export class ConsoleSession implements StoreReader {
   /** Deletes a failed job. A job that was retried since the page showed it is not deleted. */
   cancel(queue: string, job: string): Promise<null> {
     const key = new QueueKeys(queue).of('failed', job)
-    const deleted = this.#changeIf(isPresent(key), deletionOf(key), jobHasChanged)
+    const deleted = this.#changeIf(isPresent(key), deletionOf(key), jobMissingText)
     return this.#audited('cancel', auditedJob(queue, job), deleted)
   }
 
@@ -173,7 +173,7 @@ export class ConsoleSession implements StoreReader {
     const put = putOf(request, bytesOf('true'), leaseId)
     // Check the permission first, so that a refused request leaves no lease behind.
     this.#requireAccess({ ...put, leaseId: 0n })
-    const grant = { kind: 'grantLease', leaseId, ttlSeconds: requestTtlSeconds } as const
+    const grant = { kind: 'grantLease', leaseId, ttlSeconds: runRequestTtlSeconds } as const
     await this.member.propose(grant, { timeoutMs })
     const problem = 'no instance of this release has had that task'
     const requested = this.#changeIf(isPresent(status), put, problem)
@@ -193,7 +193,7 @@ export class ConsoleSession implements StoreReader {
   put(key: Uint8Array, modRevision: number, value: Uint8Array): Promise<null> {
     const isNew = modRevision === 0
     const put = putOf(key, value, isNew ? 0n : null)
-    const problem = isNew ? 'the key exists already' : keyHasChanged
+    const problem = isNew ? 'the key exists already' : keyChangedText
     return this.#audited(
       'put',
       { key: auditedKey(key) },
@@ -202,7 +202,7 @@ export class ConsoleSession implements StoreReader {
   }
 
   delete(key: Uint8Array, modRevision: number): Promise<null> {
-    const deleted = this.#changeIf(isUnchanged(key, modRevision), deletionOf(key), keyHasChanged)
+    const deleted = this.#changeIf(isUnchanged(key, modRevision), deletionOf(key), keyChangedText)
     return this.#audited('delete', { key: auditedKey(key) }, deleted)
   }
 

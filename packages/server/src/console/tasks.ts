@@ -120,12 +120,12 @@ function nameOfTask(record: string): string | null {
 }
 
 /** The scheduled time of the last run, and the revision at which that run was claimed. */
-interface SlotRecord {
+interface LastRunRecord {
   readonly slotAt: number
   readonly revision: number
 }
 
-function readRecord(entry: KeyValue | undefined): SlotRecord | null {
+function readRecord(entry: KeyValue | undefined): LastRunRecord | null {
   if (entry === undefined || entry.value.length > 100) return null
   const slotAt = Date.parse(/^"(.*)"$/.exec(textOf(entry.value))?.[1] ?? '')
   return Number.isNaN(slotAt) ? null : { slotAt, revision: entry.modRevision }
@@ -134,7 +134,7 @@ function readRecord(entry: KeyValue | undefined): SlotRecord | null {
 /** Returns the current and the last run. Runs by earlier releases store no result. */
 function latestRuns(
   status: TaskStatus | null,
-  record: SlotRecord | null,
+  record: LastRunRecord | null,
   holder: KeyValue | undefined,
 ): Pick<TaskRow, 'running' | 'last'> {
   const { running = null, last = null } = status ?? {}

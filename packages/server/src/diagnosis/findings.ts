@@ -31,7 +31,7 @@ export function findingsOf(clusters: readonly ClusterPart[], view: ClusterView):
 }
 
 /** Refused votes older than this are not reported: they no longer explain the current state. */
-const refusalAgeMaxMs = 60_000
+const voteRefusalAgeMaxMs = 60_000
 
 /** The smallest lag, in entries, that is reported. A smaller lag is normal replication delay. */
 const reportedLagMin = 100
@@ -232,7 +232,7 @@ function divergenceFindings({ servers }: ClusterView): Finding[] {
 function voteRefusalFindings({ servers }: ClusterView): Finding[] {
   return servers.flatMap(({ id, status }) =>
     (status?.recent ?? [])
-      .filter(({ kind, agoMs }) => kind === 'voteRefused' && agoMs <= refusalAgeMaxMs)
+      .filter(({ kind, agoMs }) => kind === 'voteRefused' && agoMs <= voteRefusalAgeMaxMs)
       .map(({ text, agoMs, count }) => {
         const often = count === 1 ? '' : `, ${count} times`
         return note(id, `${text} (${seconds(agoMs)} ago${often})`, 'voteRefused')

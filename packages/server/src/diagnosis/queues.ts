@@ -8,7 +8,7 @@ import type { QueueFigures, RunningStore, StoreReader } from 'kontiki/internal/s
 import { type Finding, fault } from './findings.ts'
 
 /** A queue without a worker is reported once a job has been due this long. Restarts take less. */
-const unattendedAfterMs = 15_000
+const noWorkerAfterMs = 15_000
 
 /** Returns a reader of the member's local store. It needs no majority, and counts no requests. */
 export function localStoreReader(
@@ -33,7 +33,7 @@ export function queueTitle({ name }: QueueFigures): string {
 /** Reports a queue with due jobs and no worker. A crashed worker's jobs count as `running`. */
 export function queueFindings(queue: QueueFigures): Finding[] {
   const { workers, waiting, running, oldest } = queue
-  const hasDueJobs = running > 0 || (oldest?.dueForMs ?? 0) > unattendedAfterMs
+  const hasDueJobs = running > 0 || (oldest?.dueForMs ?? 0) > noWorkerAfterMs
   if (workers > 0 || !hasDueJobs) return []
   const jobs = counted(waiting + running, 'job')
   const remedy = 'start a program that calls work for this queue'

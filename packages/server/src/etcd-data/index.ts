@@ -26,7 +26,7 @@ export interface EtcdDirectory {
 }
 
 /** Advice for error messages: how to make etcd apply its whole log and save its database. */
-export const catchUp: string =
+export const catchUpAdvice: string =
   'start etcd again on all members, write or delete one key, stop the clients, and stop etcd ' +
   'with SIGTERM'
 
@@ -103,7 +103,7 @@ export function openEtcdDirectory(
       if (typeof result !== 'string') return counted(result)
       throw new Error(
         `the write-ahead log of etcd in ${walDir} has ${result}, which its database lacks; ` +
-          `nothing was imported: ${catchUp}`,
+          `nothing was imported: ${catchUpAdvice}`,
       )
     }
     return {

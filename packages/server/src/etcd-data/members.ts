@@ -52,13 +52,13 @@ function nodeAt(root: V2Node | undefined, path: string): V2Node | undefined {
 
 const changeTypes = { add: 0, remove: 1, update: 2, addLearner: 3 } as const
 
-interface Change {
+interface MemberChange {
   readonly index: number
   readonly type: number
   readonly given: EtcdMember
 }
 
-function decodeMemberChange({ index, data }: WalEntry): Change {
+function decodeMemberChange({ index, data }: WalEntry): MemberChange {
   const fields = new Fields(data)
   const json = fields.bytes(4).length > 0 ? fields.bytes(4) : Buffer.from('{}')
   return { index, type: fields.number(2), given: EtcdSnapshot.memberIn(fields.id(3), json) }
@@ -117,7 +117,7 @@ export function membersOf(
 function withAddress(
   member: EtcdMember,
   stored: ReadonlyMap<bigint, EtcdMember>,
-  changes: readonly Change[],
+  changes: readonly MemberChange[],
 ): EtcdMember {
   const logged = changes.find(({ given }) => given.id === member.id && given.address !== '')?.given
   const described = stored.get(member.id) ?? logged ?? member

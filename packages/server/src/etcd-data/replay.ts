@@ -66,7 +66,7 @@ export function replay(
   const ofSpace = database.alarms().filter(({ alarm }) => alarm === alarmTypes.noSpace)
   const fullMembers = new Set(ofSpace.map(({ memberID }) => memberID))
   const steps = entries.flatMap((entry) => {
-    const step = stepOf(entry, database, fullMembers)
+    const step = replayStepOf(entry, database, fullMembers)
     return step === null || (fullMembers.size > 0 && needsSpace(step)) ? [] : step
   })
   if (steps.length === 0) return database.content(quotaBytes)
@@ -104,7 +104,7 @@ function applyAlarm(bytes: Uint8Array, fullMembers: Set<bigint>): ReplayStep | n
 }
 
 /** Translates an entry into a step. Returns null if the entry changes nothing. */
-function stepOf(
+function replayStepOf(
   { isMembershipChange, data }: WalEntry,
   { header: { access } }: Database,
   fullMembers: Set<bigint>,
@@ -131,7 +131,7 @@ function stepOf(
     const command = { kind: 'grantLease', leaseId, ttlSeconds: Math.max(TTL, 1) } as const
     return TTL > ttlSecondsMax ? null : { command, by: clusterMember }
   }
-  const command = changeOf(field, bytes)
+  const command = commandOfRequest(field, bytes)
   if (command === null) return `an unknown request (${field})`
   // etcd rejects a request whose login predates the last change of users or roles.
   const sender = request.message(requestFields.header)
@@ -142,7 +142,7 @@ function stepOf(
 
 const noOperation = decode('RequestOp', new Uint8Array())
 
-function changeOf(field: number, bytes: Uint8Array): StoreCommand | null {
+function commandOfRequest(field: number, bytes: Uint8Array): StoreCommand | null {
   const operation = (one: Partial<typeof noOperation>): StoreCommand => {
     return operationOf(Object.assign(Object.create(noOperation), one))
   }

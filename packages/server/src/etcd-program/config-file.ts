@@ -34,7 +34,7 @@ const flagOfKey: ReadonlyMap<string, string> = new Map([
 ])
 
 /** Matches the flags for which a plain number in the file means nanoseconds. */
-const durations = /(notify|keepalive)-interval$|-check-time$/
+const durationFlagPattern = /(notify|keepalive)-interval$|-check-time$/
 
 /** Returns the flags in a file's first document. As in etcd, the last duplicate wins. */
 export function readEtcdFile(path: string): FileFlag[] {
@@ -51,7 +51,7 @@ export function readEtcdFile(path: string): FileFlag[] {
     const offset = isNode(node) ? node.range?.[0] : undefined
     const place = offset === undefined ? path : `${path}:${lineCounter.linePos(offset).line}`
     const written = isScalar(node) ? node.source : undefined
-    const value = textOf(name, given, written, content)
+    const value = flagValueText(name, given, written, content)
     const problem = encodingProblem(value)
     if (problem !== null) throw new Error(`${place}: ${name} is invalid. ${problem}`)
     return [{ name: flagOfKey.get(name) ?? name, value, place, isMap: given instanceof Map }]
@@ -84,14 +84,14 @@ function load(path: string, lineCounter: LineCounter) {
  * Converts a YAML value to command-line text. etcd reads `name: 01` as the number 1, and so uses
  * the name `1`. Here a name or directory stays as written, unless etcd's form is already in use.
  */
-function textOf(
+function flagValueText(
   name: string,
   value: unknown,
   written: string | undefined,
   file: ReadonlyMap<unknown, unknown>,
 ): string {
   const text = `${value}`
-  if (typeof value === 'number' && durations.test(name)) return `${text}ns`
+  if (typeof value === 'number' && durationFlagPattern.test(name)) return `${text}ns`
   if (typeof value === 'string' || written === undefined) return text
   // etcd's YAML parser reads `010` as octal, so keep the leading zero.
   if (isInteger(name) && /^0\d+$/.test(written)) return written

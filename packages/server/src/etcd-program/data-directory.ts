@@ -25,7 +25,7 @@ export function ownDirectoryIn(dataDir: string): string {
 
 /** Classifies a directory. `backup` means restored, but its cluster is not bootstrapped yet. */
 export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
-  if (pathsOf(dataDir, clusterRecordName).length === 0) {
+  if (existingCopiesOf(dataDir, clusterRecordName).length === 0) {
     // A member that has lost its cluster record must not import etcd's older data again.
     const names = existsSync(join(dataDir, fingerprintFileName)) ? readdirSync(dataDir) : []
     return names.some((name) => name.endsWith('.snap')) ? 'member' : 'nothing'
@@ -42,17 +42,17 @@ export function hasData(dataDir: string): boolean {
 }
 
 /** Returns the id of the server that a directory belongs to. */
-export function storedIdIn(dataDir: string): string | null {
+export function readServerId(dataDir: string): string | null {
   return readJsonField(dataDir, 'identity.json', 'serverId')
 }
 
 /** Returns the paths of a file and of its redundant copy, omitting any that is missing. */
-function pathsOf(dataDir: string, file: string): string[] {
+function existingCopiesOf(dataDir: string, file: string): string[] {
   return [file, copyNames.get(file) ?? file].map((name) => join(dataDir, name)).filter(existsSync)
 }
 
 function readJsonField(dataDir: string, file: string, field: string): string | null {
-  for (const path of pathsOf(dataDir, file)) {
+  for (const path of existingCopiesOf(dataDir, file)) {
     try {
       const value: unknown = JSON.parse(readTextFile(path))[field]
       return typeof value === 'string' ? value : null

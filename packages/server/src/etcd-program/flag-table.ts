@@ -169,12 +169,12 @@ function splitWords(text: string): string[] {
   return text.trim().split(/\s+/)
 }
 
-const effectiveFlags: Readonly<Record<string, Row>> = {
+const implementedFlags: Readonly<Record<string, Row>> = {
   ...generalFlags,
   ...clientTlsFlags,
   ...peerTlsFlags,
 }
-const rows = new Map(Object.entries({ ...effectiveFlags, ...programFlags }))
+const rows = new Map(Object.entries({ ...implementedFlags, ...programFlags }))
 
 export const knownFlags: ReadonlySet<string> = new Set([
   ...rows.keys(),
@@ -189,7 +189,7 @@ export function isKnown(name: string): boolean {
 }
 
 export function hasEffect(name: string): boolean {
-  return Object.hasOwn(effectiveFlags, name)
+  return Object.hasOwn(implementedFlags, name)
 }
 
 export function isSwitch(name: string): boolean {

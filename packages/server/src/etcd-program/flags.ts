@@ -138,7 +138,7 @@ function expandFeatureGates<Flags extends Map<string, string>>(flags: Flags): Fl
 function normalizeValue(name: string, given: string): string {
   if (/-(dir|file)$/.test(name)) return userPath(given)
   const value = unquoted(given)
-  if (isInteger(name)) return goInteger(value) ?? value
+  if (isInteger(name)) return normalizeGoInteger(value) ?? value
   if (/-(state|mode|format)$/.test(name)) return value.toLowerCase()
   if (!name.endsWith('-urls') && name !== 'initial-cluster') return value
   return value.replace(/\b(https?|unixs?):\/\//gi, (scheme) => scheme.toLowerCase())
@@ -148,7 +148,7 @@ function normalizeValue(name: string, given: string): string {
  * Converts a Go integer literal to decimal; null for other text. In Go and in etcd's YAML, `010` is
  * 8. Huge numbers, which operators use to turn a limit off, are capped at the largest safe integer.
  */
-function goInteger(text: string): string | null {
+function normalizeGoInteger(text: string): string | null {
   const [, sign, digits] = /^([+-]?)(\d(?:_?[\da-fox])*)$/i.exec(text) ?? []
   const value = Number(digits?.replaceAll('_', '').replace(/^0(?=\d)/, '0o'))
   if (!Number.isInteger(value)) return null
@@ -162,7 +162,7 @@ function parse(args: readonly string[]): Map<string, string> {
     if (arg === '--' && at === args.length - 1) break
     const match = /^--?([a-z][\w.-]*)(?:=(.*))?$/s.exec(arg)
     if (match === null) throw new UsageError(`'${arg}' is not a flag`)
-    const name = currentName(match[1] as string)
+    const name = currentFlagName(match[1] as string)
     if (!isKnown(name)) throw new UsageError(`unknown flag --${match[1]}`)
     let value = match[2] ?? (isSwitch(name) ? 'true' : undefined)
     if (value === undefined) {
@@ -178,12 +178,12 @@ function parse(args: readonly string[]): Map<string, string> {
 }
 
 /** Maps an old flag name to the current one: etcd 3.6 dropped `experimental-` from many flags. */
-function currentName(name: string): string {
+function currentFlagName(name: string): string {
   return name.replace(/^experimental-/, '').replace(/^log-output$/, 'log-outputs')
 }
 
 function flagOfVariable(variable: string): string {
-  return currentName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
+  return currentFlagName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'))
 }
 
 /** Returns the flags that `ETCD_` variables set. Unknown variables are skipped. */
@@ -208,7 +208,7 @@ export async function flagsInFile(path: string): Promise<FlagsInFile> {
   const { readEtcdFile } = await import('./config-file.ts')
   const flags = Object.assign(new Map<string, string>(), { places: new Map<string, string>() })
   for (const { name: written, value, place, isMap } of readEtcdFile(path)) {
-    const name = currentName(written)
+    const name = currentFlagName(written)
     if (isMap && name in generalFlags) throw new Error(`${place}: ${name} must be a single value`)
     flags.set(name, normalizeValue(name, value))
     flags.places.set(name, place)

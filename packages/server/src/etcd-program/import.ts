@@ -17,7 +17,7 @@ import { reasonFor } from '../cli/errors.ts'
 import { createDirectory, folderBytes, saveSnapshot } from '../commands/new-directory.ts'
 import { idOf, nameOf, readMembers, tagOf, wantsVote } from '../etcd/index.ts'
 import {
-  catchUp,
+  catchUpAdvice,
   type EtcdDirectory,
   type EtcdMember,
   fingerprintOf,
@@ -56,13 +56,13 @@ interface Candidate extends EtcdMember {
   readonly serverId: string
   /** Identifies the member's directory; null for this member, whose directory will be rewritten. */
   readonly incarnation: number | null
-  readonly progress: Position
+  readonly progress: EtcdProgress
 }
 
 /** The measures of an etcd member's progress, in the order of importance. */
-const progressNames = ['etcdTerm', 'etcdIndex', 'etcdApplied', 'etcdRevision'] as const
+const progressFields = ['etcdTerm', 'etcdIndex', 'etcdApplied', 'etcdRevision'] as const
 
-type Position = Readonly<Record<(typeof progressNames)[number], number>>
+type EtcdProgress = Readonly<Record<(typeof progressFields)[number], number>>
 
 /** Imports etcd's data, if needed. Resolves when the imported directory belongs to a cluster. */
 export async function importEtcd(settings: ImportSettings, log: ServerLog): Promise<void> {
@@ -242,13 +242,13 @@ function candidateOf(
   if (status?.cluster?.standing !== 'joining' || idOf(status.id) !== member.id) return null
   if (status.machine.etcdCluster !== etcdCluster) return null
   const incarnation = Number(`0x${status.cluster.incarnation}`)
-  const progress = status.machine as Position
+  const progress = status.machine as EtcdProgress
   return { ...member, serverId: status.id, incarnation, progress }
 }
 
 /** Orders voters first, then by newest data. It uses only reported values, so all members agree. */
 function byProgress(a: Candidate, b: Candidate): number {
-  const differences = progressNames.map((name) => b.progress[name] - a.progress[name])
+  const differences = progressFields.map((name) => b.progress[name] - a.progress[name])
   const voterFirst = Number(wantsVote(b.serverId)) - Number(wantsVote(a.serverId))
   return voterFirst || (differences.find(Boolean) ?? (a.id < b.id ? -1 : 1))
 }
@@ -273,7 +273,7 @@ async function bootstrap(
   const lastIndex = Math.max(etcd.last.index, etcd.appliedIndex)
   const ahead = members.find(({ progress }) => progress.etcdApplied > lastIndex)
   if (ahead !== undefined) {
-    throw new Error(`the database of ${ahead.name} has changes that no log has; ${catchUp}`)
+    throw new Error(`the database of ${ahead.name} has changes that no log has; ${catchUpAdvice}`)
   }
   const content = etcd.content()
   const into = importDirectoryIn(dataDir)

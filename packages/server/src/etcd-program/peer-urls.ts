@@ -32,7 +32,7 @@ export async function findEndpoint(
 const wildcardHostPattern = /^(0\.0\.0\.0|\[::\]):/
 
 /** Returns the address at which a server reaches its own listener. */
-export function dialable(listener: string): string {
+export function connectAddress(listener: string): string {
   return listener.replace(wildcardHostPattern, '127.0.0.1:')
 }
 

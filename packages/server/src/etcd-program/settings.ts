@@ -53,7 +53,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   if (/^jwt/i.test(flagValue(flags, 'auth-token'))) {
     lines.push('tokens are no JWTs, despite --auth-token; a new password of root revokes them')
   }
-  if (!isDeepStrictEqual(logOutputsFrom(flags), askedLogOutputs(flags))) {
+  if (!isDeepStrictEqual(logOutputsFrom(flags), requestedLogOutputs(flags))) {
     lines.push('files are not rotated, so their log goes to standard error')
   }
   return [...lines, ...adjust(flags).warnings]
@@ -61,12 +61,12 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
 
 /** Returns the log targets. Files are not rotated here, so with rotation the log goes to stderr. */
 export function logOutputsFrom(flags: ReadonlyMap<string, string>): string[] {
-  const asked = askedLogOutputs(flags)
+  const asked = requestedLogOutputs(flags)
   if (!isOn(flags, 'enable-log-rotation')) return asked
   return [...new Set(asked.map((one) => (one === 'stdout' ? one : 'stderr')))]
 }
 
-function askedLogOutputs(flags: ReadonlyMap<string, string>): string[] {
+function requestedLogOutputs(flags: ReadonlyMap<string, string>): string[] {
   const asked = listOf(flagValue(flags, 'log-outputs'))
   const plain = (one: string): string => /^(?:\/dev\/)?(std(?:out|err))$/.exec(one)?.[1] ?? one
   const isUsual = (one: string): boolean => one === 'default' || one === 'systemd/journal'
@@ -109,11 +109,11 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
     tls: peerTlsFrom(flags, given),
     etcd: {
       ...optionsFrom(given),
-      ...httpFrom(given),
+      ...httpOptionsFrom(given),
       ...clientTlsFrom(flags, given),
       ...featuresFrom(flags),
     },
-    ...loginsFrom(given),
+    ...authSettingsFrom(given),
     ...connectionLimitsFrom(given),
     logFormat: given('log-format') === 'json' ? 'json' : 'text',
     logLevel: logLevelOf(given('log-level')),
@@ -216,12 +216,12 @@ function featuresFrom(flags: ReadonlyMap<string, string>): EtcdOptions {
 function connectionLimitsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
   const [all, perAddress] = [given('clients-max'), given('clients-per-address')]
   return {
-    ...(all && { clientsMax: numberOf('clients-max', all) }),
-    ...(perAddress && { clientsPerAddress: numberOf('clients-per-address', perAddress) }),
+    ...(all && { clientsMax: parseNumberFlag('clients-max', all) }),
+    ...(perAddress && { clientsPerAddress: parseNumberFlag('clients-per-address', perAddress) }),
   }
 }
 
-function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
+function authSettingsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings> {
   const [type = '', ...options] = listOf(given('auth-token'))
   if (!/^(simple|jwt)$/i.test(type)) {
     throw new Error(`--auth-token must begin with simple or jwt; it has '${type}'`)
@@ -239,10 +239,10 @@ function loginsFrom(given: (name: GeneralFlag) => string): Partial<ServeSettings
     : timeoutOf('auth-token-ttl', seconds, 1000)
   const tokens = { authTokenTtl, renewsTokens: !isJwt }
   if (given('bcrypt-cost') === '') return tokens
-  return { ...tokens, bcryptCost: numberOf('bcrypt-cost', given('bcrypt-cost')) }
+  return { ...tokens, bcryptCost: parseNumberFlag('bcrypt-cost', given('bcrypt-cost')) }
 }
 
-function httpFrom(given: (name: GeneralFlag) => string): EtcdOptions {
+function httpOptionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
   const httpOnly = endpointsOf('listen-client-http-urls', given)
   const ofGrpc = endpointsOf('listen-client-urls', given)
   if (httpOnly.some((place) => ofGrpc.some((one) => isDeepStrictEqual(one, place)))) {
@@ -259,7 +259,7 @@ function httpFrom(given: (name: GeneralFlag) => string): EtcdOptions {
 function optionsFrom(given: (name: GeneralFlag) => string): EtcdOptions {
   const quota = given('quota-backend-bytes')
   const hasCallsMax = !['', '0'].includes(given('max-concurrent-streams'))
-  const numberFrom = (name: GeneralFlag): number => numberOf(name, given(name))
+  const numberFrom = (name: GeneralFlag): number => parseNumberFlag(name, given(name))
   return {
     clientUrls: [...new Set(listOf(given('advertise-client-urls') || given('listen-client-urls')))],
     sockets: endpointsOf('listen-client-urls', given).filter((one) => typeof one === 'string'),
@@ -319,14 +319,14 @@ function endpointsOf(
 }
 
 function listeningEndpointOf(flag: GeneralFlag, url: string): HostAndPort | string {
-  return socketOf(url) ?? splitHostAndPort(listeningAddress(addressOf(flag, url)))
+  return unixSocketPathOf(url) ?? splitHostAndPort(listeningAddress(addressOf(flag, url)))
 }
 
 /** The longest path of a Unix socket on all systems. Node.js would truncate a longer one. */
 const socketPathBytesMax = 103
 
 /** Returns the path in the URL of a Unix socket; null for another URL. */
-function socketOf(url: string): string | null {
+function unixSocketPathOf(url: string): string | null {
   const path = /^unixs?:(?:\/\/)?(.+)$/.exec(url)?.[1] ?? null
   if (path === null || Buffer.byteLength(path) <= socketPathBytesMax) return path
   throw new Error(`the path of a socket must have at most ${socketPathBytesMax} bytes: ${url}`)
@@ -360,7 +360,7 @@ function logLevelOf(text: string): LogLevel {
   throw new Error(`--log-level must be info, warn or error; it is '${text}'`)
 }
 
-function numberOf(flag: GeneralFlag, text: string): number {
+function parseNumberFlag(flag: GeneralFlag, text: string): number {
   const value = parseWholeNumber(text) ?? 0
   if (value > 0) return value
   throw new Error(`--${flag} must be a whole number above 0; it is '${text}'`)
@@ -380,7 +380,7 @@ function historyRetentionOf(mode: string, text: string): EtcdOptions {
   // Keep all history by default. Unlike Infinity, a finite time still lets a full store compact.
   if (text === '') return { historyMs: Number.MAX_SAFE_INTEGER }
   if (mode === 'revision' && (parseWholeNumber(text) ?? 0) > 0) {
-    return { historyRevisions: numberOf('auto-compaction-retention', text) }
+    return { historyRevisions: parseNumberFlag('auto-compaction-retention', text) }
   }
   const ms = durationOf('auto-compaction-retention', text, 3_600_000)
   return { historyMs: ms === 0 ? Infinity : ms }

@@ -28,13 +28,13 @@ import {
   type MemberIdentity,
   ownDirectoryIn,
   readMemberIdentity,
-  storedIdIn,
+  readServerId,
   writeMemberIdentity,
 } from './data-directory.ts'
 import { discoveryFlags } from './flag-table.ts'
 import { forceNewCluster, forceNewClusterWarning } from './force-new-cluster.ts'
 import { importEtcd } from './import.ts'
-import { dialable, findEndpoint, isOutdatedAddress, listenerFor } from './peer-urls.ts'
+import { connectAddress, findEndpoint, isOutdatedAddress, listenerFor } from './peer-urls.ts'
 import { requireEtcdStopped } from './running-etcd.ts'
 import { advertisedAddresses, initialMembers, peerListeners } from './settings.ts'
 import { promoteUntilVoter } from './take-vote.ts'
@@ -63,7 +63,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
   const dataDir = ownDirectoryIn(given.dataDir)
   const content = contentOf(dataDir)
   const settings = {
-    ...(content === 'backup' ? asInitialMember(given, flags, log) : given),
+    ...(content === 'backup' ? bootstrapSettingsOf(given, flags, log) : given),
     dataDir,
   }
   const { id: name } = settings
@@ -79,7 +79,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
     writeMemberIdentity(dataDir, known)
   }
   const place = known === null ? { id: name, address } : await withCurrentAddress(known, flags, log)
-  if (!hasName(place, name)) checkOtherName(place, settings, flags, log)
+  if (!hasName(place, name)) checkNameMismatch(place, settings, flags, log)
   if (isForced && content === 'member')
     await forceNewCluster(dataDir, place.address, listeners, log)
   if (isForced && content === 'nothing') {
@@ -97,7 +97,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
   }
   const listen = await listenerFor(place.address, listeners)
   // The advertised address may be outdated, but TLS needs it: the certificate may name no other.
-  const ownAddress = settings.tls === undefined ? dialable(listen) : place.address
+  const ownAddress = settings.tls === undefined ? connectAddress(listen) : place.address
   const etcd = { ...settings.etcd, ownAddress }
   const own = { ...(known === null ? {} : alone), listen, etcd, onReady, stopAfterRemovalMs }
   const member = await serve({ ...settings, ...own }, probes)
@@ -115,7 +115,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
  * lacks the members that joined after this one. So if every server in that flag is in the backup,
  * all of the backup's members become initial members.
  */
-function asInitialMember(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
+function bootstrapSettingsOf(settings: ServeSettings, flags: Flags, log: ServerLog): ServeSettings {
   const listed = readMembers(settings.servers).map(({ id, address }) => `${id}=${address}`)
   const path = join(settings.dataDir, formerMembersName)
   const former = existsSync(path) ? readTextFile(path).trim().split('\n') : []
@@ -137,7 +137,7 @@ function asInitialMember(settings: ServeSettings, flags: Flags, log: ServerLog):
 
 /** Returns the id and address of a member whose directory another program has written. */
 async function identityInLog(dataDir: string, listed: string): Promise<MemberIdentity | null> {
-  const id = storedIdIn(dataDir)
+  const id = readServerId(dataDir)
   if (id === null) return null
   const configuration = configurationIn(await inspect(dataDir, 'refuse'))
   return { id, address: configuration?.addresses.get(id) ?? listed }
@@ -167,7 +167,7 @@ function hasName({ id }: MemberIdentity, name: string): boolean {
 }
 
 /** Warns if `--name` is not the stored name. Throws if the flags show another member's data. */
-function checkOtherName(
+function checkNameMismatch(
   place: MemberIdentity,
   given: ServeSettings,
   flags: Flags,

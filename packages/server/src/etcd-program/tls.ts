@@ -96,7 +96,7 @@ export function tlsFrom(
   needs(ca, needsCertificate, revoked, names, hosts)
   needs(cert, key, ca)
   needs(key, cert)
-  const options = side === 'client' ? protocolOf(flags) : {}
+  const options = side === 'client' ? tlsProtocolOptions(flags) : {}
   const [certFile = '', keyFile = '', caFile = ''] = [cert, key, ca].map((one) => flags.get(one))
   if (certFile === '') {
     if (isOn(flags, auto)) return automaticTls(options)
@@ -115,7 +115,7 @@ export function tlsFrom(
 }
 
 /** Returns the versions and ciphers for clients. Servers always use TLS 1.3 with each other. */
-function protocolOf(flags: Flags): TlsOptions {
+function tlsProtocolOptions(flags: Flags): TlsOptions {
   const versionOf = (flag: string, usual: string): 'TLSv1.2' | 'TLSv1.3' => {
     const text = flags.get(flag) || usual
     if (/^TLS ?v?1\.2$/i.test(text)) return 'TLSv1.2'
@@ -125,14 +125,14 @@ function protocolOf(flags: Flags): TlsOptions {
   const minVersion = versionOf('tls-min-version', 'TLS1.2')
   const maxVersion = versionOf('tls-max-version', 'TLS1.3')
   if (minVersion > maxVersion) throw new Error('--tls-min-version is above --tls-max-version')
-  const ciphers = listOf(flags.get('cipher-suites')).map(cipherOf).join(':')
+  const ciphers = listOf(flags.get('cipher-suites')).map(openSslCipherName).join(':')
   // Forbid renegotiation, in which a client could swap its certificate after the checks.
   const secureOptions = constants.SSL_OP_NO_RENEGOTIATION
   return { minVersion, maxVersion, secureOptions, ...(ciphers === '' ? {} : { ciphers }) }
 }
 
 /** Translates the name of a cipher suite from that of IANA to that of OpenSSL. */
-function cipherOf(name: string): string {
+function openSslCipherName(name: string): string {
   const short = name
     .replace(/^TLS_(RSA_)?|WITH_|CBC_|(?<=POLY1305)_SHA256|(?<=AES)_/g, '')
     .replaceAll('_', '-')
@@ -146,7 +146,7 @@ function certificateRulesOf(flags: Flags, side: TlsSide): CertificateRules {
   const names = listOf(flags.get(flagNamesBySide[side].names))
   const hosts = listOf(flags.get(flagNamesBySide[side].hosts))
   const path = flags.get(flagNamesBySide[side].revoked) ?? ''
-  if (path !== '') revokedIn(path)
+  if (path !== '') readRevokedSerials(path)
   else if (names.length + hosts.length === 0) return {}
   const problemOf = (certificate: DetailedPeerCertificate): string | null => {
     if (names.length > 0 && !names.includes(certificate.subject?.CN as string)) {
@@ -158,7 +158,7 @@ function certificateRulesOf(flags: Flags, side: TlsSide): CertificateRules {
     ) {
       return `has no host of --${flagNamesBySide[side].hosts}`
     }
-    return path === '' ? null : revocationOf(certificate, path)
+    return path === '' ? null : revocationProblem(certificate, path)
   }
   return { problemOf, checksIssuers: path !== '' }
 }
@@ -203,8 +203,8 @@ function matchesHost(host: string, certificate: X509Certificate): boolean {
  * and only its serial numbers are checked. OpenSSL would refuse all clients once the list expires.
  */
 
-function revocationOf(certificate: DetailedPeerCertificate, path: string): string | null {
-  const revoked = revokedIn(path)
+function revocationProblem(certificate: DetailedPeerCertificate, path: string): string | null {
+  const revoked = readRevokedSerials(path)
   const chain = new Set([certificate])
   for (const { serialNumber, issuerCertificate } of chain) {
     if (revoked.includes(BigInt(`0x${serialNumber}`))) return `is revoked by ${path}`
@@ -214,7 +214,7 @@ function revocationOf(certificate: DetailedPeerCertificate, path: string): strin
 }
 
 /** Returns the serial numbers in a file in the format DER or PEM. */
-function revokedIn(path: string): bigint[] {
+function readRevokedSerials(path: string): bigint[] {
   try {
     const bytes = readFileSync(path)
     const text = bytes[0] === sequenceTag ? bytes.toString('latin1') : decodeText(bytes)
@@ -231,17 +231,17 @@ const sequenceTag = 0x30
 const timeTags = [0x17, 0x18]
 
 function serialNumbersOf(list: Buffer): bigint[] {
-  const first = (bytes: Buffer): Buffer => elementsOf(bytes)[0]?.content ?? Buffer.of()
-  const fields = elementsOf(first(first(list)))
+  const first = (bytes: Buffer): Buffer => parseDer(bytes)[0]?.content ?? Buffer.of()
+  const fields = parseDer(first(first(list)))
   const issuedAt = fields.findIndex(({ tag }) => timeTags.includes(tag))
   if (issuedAt < 0) throw new RangeError('no time of issue')
   const entries = fields.slice(issuedAt).find(({ tag }) => tag === sequenceTag)
   if (entries === undefined) return []
-  return elementsOf(entries.content).map((one) => BigInt(`0x${first(one.content).toString('hex')}`))
+  return parseDer(entries.content).map((one) => BigInt(`0x${first(one.content).toString('hex')}`))
 }
 
 /** Splits DER bytes into their elements. Throws a RangeError if the bytes are incomplete. */
-function elementsOf(bytes: Buffer): { tag: number; content: Buffer }[] {
+function parseDer(bytes: Buffer): { tag: number; content: Buffer }[] {
   const elements = []
   for (let at = 0; at < bytes.length; ) {
     const short = bytes.readUint8(at + 1)

@@ -11,7 +11,7 @@ import { checkpointsFeature } from 'kontiki/internal/store'
 import type { RunningStore } from 'kontiki/internal/store-api'
 import * as store from 'kontiki/internal/store-api'
 import { EndlessCalls } from './endless-calls.ts'
-import { type AllowedRequests, onlyAllowed } from './http/allowed.ts'
+import { type AllowedRequests, withHostAndOriginChecks } from './http/allowed.ts'
 import { Gateway } from './http/gateway.ts'
 import { httpListener } from './http/http.ts'
 import { type CountedCalls, Metrics } from './http/metrics.ts'
@@ -20,7 +20,7 @@ import { authMethods } from './services/auth.ts'
 import { EtcdBackend, type Methods } from './services/backend.ts'
 import { clusterMethods } from './services/cluster.ts'
 import { electionMethods } from './services/elections.ts'
-import { type HashChecks, HashComparison } from './services/hashes.ts'
+import { type HashCheckOptions, HashComparison } from './services/hashes.ts'
 import { keyValueMethods } from './services/key-values.ts'
 import { leaseMethods } from './services/leases.ts'
 import { statusMethods } from './services/status.ts'
@@ -45,7 +45,7 @@ export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'
 
 /** Options of etcd's API, with etcd's defaults. Size and history limits also bind the member. */
-export interface EtcdOptions extends HashChecks {
+export interface EtcdOptions extends HashCheckOptions {
   /** The URLs at which clients reach this member. Default: the addresses for clients. */
   readonly clientUrls?: readonly string[]
   /** The address at which this member reaches its own peer port. Default: the server's address. */
@@ -121,7 +121,7 @@ const defaultProgressMs = 10 * 60 * 1000
 const defaultCallsMax = 65_536
 
 /** The pause before a failed readiness read is retried. */
-const retryMs = 100
+const readinessRetryMs = 100
 
 /** How far a message may exceed the request limit before it is rejected without being read. */
 const messageOverheadBytes = 512 * 1024
@@ -142,7 +142,7 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   const messageBytesMax = (settings.requestBytesMax ?? store.requestBytesMax) + messageOverheadBytes
   const limits = { messageBytesMax, ...(callsMax && { callsMax }), ...(silentMs && { silentMs }) }
   const gateway = hasGateway ? new Gateway(methods, { ...limits, onError }) : undefined
-  const http = onlyAllowed(allowed, httpListener(etcd, measured, gateway))
+  const http = withHostAndOriginChecks(allowed, httpListener(etcd, measured, gateway))
   let admitClients = (): void => {}
   const ready = new Promise<void>((resolve) => {
     admitClients = resolve
@@ -229,7 +229,7 @@ async function catchUp(etcd: EtcdBackend, closed: AbortSignal): Promise<boolean>
       await etcd.confirm()
       return true
     } catch {
-      await delay(retryMs)
+      await delay(readinessRetryMs)
     }
   }
   return false

@@ -50,7 +50,7 @@ export class RemoteServer implements ShownServer {
       const sentAt = performance.timeOrigin + performance.now()
       try {
         const answer = await this.#client.observe(this.#address(), after)
-        this.#setClock(answer.now, sentAt)
+        this.#updateClockOffset(answer.now, sentAt)
         this.isRunning = true
         if (this.#lastObservation === after) this.#lastObservation = answer.last
         for (const text of answer.observations) this.#report(JSON.parse(text) as Observation)
@@ -63,7 +63,7 @@ export class RemoteServer implements ShownServer {
     this.#isPolling = false
   }
 
-  #setClock(time: number, sentAt: number): void {
+  #updateClockOffset(time: number, sentAt: number): void {
     const tookMs = performance.timeOrigin + performance.now() - sentAt
     if (tookMs > this.#clockOffset.precisionMs) return
     this.#clockOffset = { aheadMs: time - sentAt - tookMs / 2, precisionMs: tookMs }

@@ -41,10 +41,10 @@ const streamEveryMs = 50
 const fullStateEveryMs = 30_000
 
 /** The interval of the checks for servers that have joined or left the cluster. */
-const membersEveryMs = 1000
+const membersCheckEveryMs = 1000
 
 /** How long the servers keep reporting after the last page has closed, in case it reconnects. */
-const graceMs = 10_000
+const reconnectGraceMs = 10_000
 
 const viewersMax = 16
 
@@ -111,7 +111,7 @@ export class ClusterPage {
   #timer: NodeJS.Timeout | null = null
   #lastViewerAt = 0
   #lastFullStateAt = 0
-  #lastMembersAt = 0
+  #lastMembersCheckAt = 0
 
   constructor(parts: PageParts) {
     this.#parts = parts
@@ -163,7 +163,7 @@ export class ClusterPage {
     } else if (request.method === 'POST' && path.startsWith('/console/') && this.#parts.console) {
       const name = path.slice('/console/'.length)
       const token = tokenOf(request)
-      if (!this.#isAllowed(token, response)) return
+      if (!this.#checkToken(token, response)) return
       this.#parts.console(name, request, response, isSameToken(token, this.#token))
     } else if (request.method === 'POST' && path === '/act')
       void this.#handleAction(request, response)
@@ -188,7 +188,7 @@ export class ClusterPage {
   }
 
   /** Returns whether the token is valid. If not, responds with status 401. */
-  #isAllowed(token: string, response: ServerResponse): boolean {
+  #checkToken(token: string, response: ServerResponse): boolean {
     if (isSameToken(token, this.#token) || isSameToken(token, limitedToken(this.#token)))
       return true
     endResponse(response, 401, 'Open the whole address that was printed: it ends with a token.')
@@ -197,7 +197,7 @@ export class ClusterPage {
 
   async #handleAction(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const token = tokenOf(request)
-    if (!this.#isAllowed(token, response)) return
+    if (!this.#checkToken(token, response)) return
     try {
       let line = ''
       for await (const text of request.setEncoding('utf8')) {
@@ -212,7 +212,7 @@ export class ClusterPage {
 
   #openEventStream(request: IncomingMessage, response: ServerResponse): void {
     const token = tokenOf(request)
-    if (!this.#isAllowed(token, response)) return
+    if (!this.#checkToken(token, response)) return
     if (this.#stream.viewers >= viewersMax) {
       endResponse(response, 503, `The page is open ${viewersMax} times. Close one of them.`)
       return
@@ -222,11 +222,11 @@ export class ClusterPage {
     const names = JSON.stringify(this.#servers.map(({ name }) => name))
     const isResumed = this.#stream.add(response, request.headers['last-event-id'], names)
     this.#timer ??= setInterval(() => this.#send(), streamEveryMs)
-    if (isFirst || !isResumed) this.#observe()
+    if (isFirst || !isResumed) this.#observeAll()
   }
 
   /** Asks for the whole state of all servers, and for what they do from now on. */
-  #observe(): void {
+  #observeAll(): void {
     this.#lastFullStateAt = now()
     this.#reportedAsStopped.clear()
     for (const server of this.#servers) this.#observeOne(server)
@@ -238,7 +238,7 @@ export class ClusterPage {
     })
   }
 
-  #dropRemoved(members: readonly ShownServer[], time: number): void {
+  #dropRemovedServers(members: readonly ShownServer[], time: number): void {
     const ids = new Set(members.map(({ id }) => id))
     for (const server of this.#servers.filter(({ id }) => !ids.has(id))) {
       server.observe(null)
@@ -249,7 +249,7 @@ export class ClusterPage {
     this.#servers = this.#servers.filter(({ id }) => ids.has(id))
   }
 
-  #addJoined(members: readonly ShownServer[]): void {
+  #addJoinedServers(members: readonly ShownServer[]): void {
     const known = new Set(this.#servers.map(({ id }) => id))
     const joined = members.filter(({ id }) => !known.has(id))
     this.#servers = [...this.#servers, ...joined]
@@ -261,16 +261,16 @@ export class ClusterPage {
       if (!isAdmitted()) response.destroy()
     const time = now()
     if (this.#stream.viewers > 0) this.#lastViewerAt = time
-    if (time - this.#lastViewerAt > graceMs) {
+    if (time - this.#lastViewerAt > reconnectGraceMs) {
       this.#stopReports()
       return
     }
-    if (time - this.#lastFullStateAt > fullStateEveryMs) this.#observe()
-    if (time - this.#lastMembersAt > membersEveryMs) {
-      this.#lastMembersAt = time
+    if (time - this.#lastFullStateAt > fullStateEveryMs) this.#observeAll()
+    if (time - this.#lastMembersCheckAt > membersCheckEveryMs) {
+      this.#lastMembersCheckAt = time
       const members = this.#parts.servers()
-      this.#dropRemoved(members, time)
-      this.#addJoined(members)
+      this.#dropRemovedServers(members, time)
+      this.#addJoinedServers(members)
     }
     for (const server of this.#servers) {
       if (server.isRunning) this.#reportedAsStopped.delete(server)
@@ -282,11 +282,11 @@ export class ClusterPage {
     this.#reports.sort((one, other) => one.at - other.at)
     const later = this.#reports.findIndex(({ at }) => at > time - this.#parts.sortingMs)
     const ready = this.#reports.splice(0, later === -1 ? this.#reports.length : later)
-    if (ready.length > 0) this.#stream.send(this.#withNames(JSON.stringify(ready)))
+    if (ready.length > 0) this.#stream.send(this.#replaceIdsWithNames(JSON.stringify(ready)))
   }
 
   /** Replaces server ids by names in a JSON text. This is safe: no command contains such an id. */
-  #withNames(text: string): string {
+  #replaceIdsWithNames(text: string): string {
     return this.#servers.reduce((result, { id, name }) => {
       return id === name ? result : result.replaceAll(`"${id}"`, `"${name}"`)
     }, text)
@@ -369,17 +369,17 @@ export function diskView(dataDir: string): DiskView | null {
  */
 
 /** Maximum total length of the buffered events: several minutes of an idle cluster. */
-const recentLengthMax = 8 * 1024 * 1024
+const bufferedLengthMax = 8 * 1024 * 1024
 
 /** A viewer with more unread bytes than this is disconnected. It resumes when it reconnects. */
-const unreadBytesMax = 2 * recentLengthMax
+const unreadBytesMax = 2 * bufferedLengthMax
 
 class EventStream {
   readonly #viewers = new Set<ServerResponse>()
   /** A random prefix of all event ids. A browser may reconnect with an id of an earlier run. */
   readonly #idPrefix = randomBytes(4).toString('hex')
   #recentEvents: { readonly id: string; readonly text: string }[] = []
-  #recentLength = 0
+  #bufferedLength = 0
   #eventCount = 0
 
   get viewers(): number {
@@ -405,7 +405,7 @@ class EventStream {
   /** Deletes the recent events. The next viewer begins with the state of that moment. */
   forget(): void {
     this.#recentEvents = []
-    this.#recentLength = 0
+    this.#bufferedLength = 0
   }
 
   send(data: string): void {
@@ -413,9 +413,9 @@ class EventStream {
     const id = `${this.#idPrefix}-${this.#eventCount}`
     const text = `id: ${id}\ndata: ${data}\n\n`
     this.#recentEvents.push({ id, text })
-    this.#recentLength += text.length
-    while (this.#recentLength > recentLengthMax) {
-      this.#recentLength -= this.#recentEvents.shift()?.text.length ?? 0
+    this.#bufferedLength += text.length
+    while (this.#bufferedLength > bufferedLengthMax) {
+      this.#bufferedLength -= this.#recentEvents.shift()?.text.length ?? 0
     }
     for (const viewer of this.#viewers) {
       viewer.write(text)

@@ -33,9 +33,9 @@ function modifiedAtMs(path: string): number {
 }
 
 export class Site {
-  #build: ChildProcess | null = null
-  #problem: string | null = null
-  #isChecked = false
+  #buildProcess: ChildProcess | null = null
+  #buildError: string | null = null
+  #isBuildChecked = false
   /** Attributes of the page's root element, which list the features that this server offers. */
   readonly #attributes: string
 
@@ -47,8 +47,8 @@ export class Site {
   }
 
   #buildIfOutdated(): void {
-    if (!isClone || this.#isChecked) return
-    this.#isChecked = true
+    if (!isClone || this.#isBuildChecked) return
+    this.#isBuildChecked = true
     const codeBuiltAt = modifiedAtMs(join(repository, 'course/dist/.built'))
     if (modifiedAtMs(join(sitePath, 'index.html')) <= codeBuiltAt) void this.#buildFiles()
   }
@@ -67,23 +67,23 @@ export class Site {
           env: { ...process.env, NODE_ENV: 'production' },
         },
       )
-      this.#build = build.child
+      this.#buildProcess = build.child
       // Lower the build's priority, so that it does not slow down the Raft servers.
       if (build.child.pid !== undefined) setPriority(build.child.pid, 19)
       await build
       rmSync(sitePath, { recursive: true, force: true })
       renameSync(output, sitePath)
     } catch (error) {
-      this.#problem = `The page could not be built. Try npm run page:build. ${error}`
+      this.#buildError = `The page could not be built. Try npm run page:build. ${error}`
       rmSync(output, { recursive: true, force: true })
     }
-    this.#build = null
+    this.#buildProcess = null
   }
 
   async answer(path: string, response: ServerResponse): Promise<void> {
     this.#buildIfOutdated()
-    if (this.#problem !== null) return endResponse(response, 500, this.#problem)
-    if (this.#build !== null) return endResponse(response, 200, waitingPage, 'text/html')
+    if (this.#buildError !== null) return endResponse(response, 500, this.#buildError)
+    if (this.#buildProcess !== null) return endResponse(response, 200, waitingPage, 'text/html')
     const name = path === '/' ? '/index.html' : path
     const type = contentTypes[extname(name)]
     if (type === undefined || !/^(\/assets)?\/[\w-][\w.-]*$/.test(name)) {
@@ -99,7 +99,7 @@ export class Site {
   }
 
   close(): void {
-    this.#build?.kill('SIGKILL')
+    this.#buildProcess?.kill('SIGKILL')
   }
 }
 

@@ -73,12 +73,12 @@ function writeTo(target: string, text: string): void {
 export class ServerLog {
   readonly #isText: boolean
   readonly #levelMin: number
-  readonly #source: EventFields
+  readonly #sourceFields: EventFields
 
   constructor(format: LogFormat, server: string, levelMin: LogLevel = 'info') {
     this.#isText = format === 'text' || (format === 'auto' && process.stderr.isTTY === true)
     this.#levelMin = logLevels[levelMin]
-    this.#source = { pid: process.pid, hostname: hostname(), server }
+    this.#sourceFields = { pid: process.pid, hostname: hostname(), server }
     // A closed pipe must not stop the server.
     process.stderr.on('error', () => {})
   }
@@ -89,7 +89,7 @@ export class ServerLog {
     const isNeeded = event === 'page' || event.startsWith('audit')
     if (logLevels[level] < this.#levelMin && !isNeeded) return
     const msg = line.replace(/\s*\n\s*/g, ' ').replace(/\p{Cc}/gu, ' ')
-    const head = { level: logLevels[level], time: Date.now(), ...this.#source, event }
+    const head = { level: logLevels[level], time: Date.now(), ...this.#sourceFields, event }
     const text = this.#isText
       ? `${new Date(head.time).toISOString()} ${level.padEnd(5)} ${msg}`
       : JSON.stringify({ ...head, ...fields, msg })
@@ -118,7 +118,7 @@ type RoleEvent = ServerEvents['role']
  */
 const candidaciesLoggedInFull = 4
 
-const repeatAfterMs = 10_000
+const candidacyLogIntervalMs = 10_000
 
 export class ElectionLines {
   /** Number of candidacies since a leader was last known. */
@@ -127,7 +127,7 @@ export class ElectionLines {
   #loggedAt = 0
 
   /** Resets the count: a leader is known, so the next election is logged in full. */
-  leaderIsKnown(): void {
+  resetCandidacies(): void {
     this.#candidacies = 0
   }
 
@@ -139,7 +139,7 @@ export class ElectionLines {
   /** Returns the log line for a role change; null if repeated candidacies are being throttled. */
   line({ role, term, why }: RoleEvent, nowMs: number): string | null {
     const line = `became ${role} in term ${term}: ${why}`
-    if (role === 'leader') this.leaderIsKnown()
+    if (role === 'leader') this.resetCandidacies()
     if (role === 'leader' || role === 'follower') return line
     this.#candidacies += 1
     if (this.#candidacies === 1) this.#firstCandidacyAt = nowMs
@@ -147,7 +147,7 @@ export class ElectionLines {
       this.#loggedAt = nowMs
       return line
     }
-    if (nowMs - this.#loggedAt < repeatAfterMs) return null
+    if (nowMs - this.#loggedAt < candidacyLogIntervalMs) return null
     this.#loggedAt = nowMs
     const seconds = Math.round((nowMs - this.#firstCandidacyAt) / 1000)
     return `${line} (no leader for ${seconds} s, ${this.#candidacies} elections started)`

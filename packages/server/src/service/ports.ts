@@ -36,7 +36,7 @@ export async function openPorts(
     const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
     const onReady = (urls: readonly string[]): void => {
       settings.onReady?.()
-      readyForEtcd(log, urls.join(','))
+      logReadyForEtcd(log, urls.join(','))
       if (settings.etcd !== undefined) notifySystemd(log)
     }
     const onWarning = (line: string): void => log.write('warn', 'etcd', line)
@@ -165,7 +165,7 @@ export function encryptionProblem(settings: ServeSettings, ...own: string[]): st
 }
 
 /** Logs the phrases that launchers of etcd wait for: `published`, `ready to serve`, `enabled`. */
-function readyForEtcd(log: ServerLog, urls: string): void {
+function logReadyForEtcd(log: ServerLog, urls: string): void {
   log.write('info', 'published', `published the address for clients of etcd: ${urls}`, { urls })
   const version = `enabled capabilities for version ${minorVersion}`
   log.write('info', 'readyForEtcd', `ready to serve client requests; ${version} of etcd`)

@@ -12,7 +12,7 @@ export interface ProbePort extends HostAndPort {
 const reason = 'the server is loading its data'
 
 /** The code of gRPC for a call that the client may repeat at another member. */
-const unavailable = 14
+const grpcUnavailable = 14
 
 function answerProbe({ url = '' }: IncomingMessage, response: ServerResponse): void {
   const [path = '', query] = url.split('?')
@@ -27,7 +27,7 @@ function answerProbe({ url = '' }: IncomingMessage, response: ServerResponse): v
   if (/^\/livez(\/|$)/.test(path)) send(200, 'ok')
   else if (path === '/health' && isLocal) send(200, { health: 'true', reason: '' })
   else if (path === '/health') send(503, { health: 'false', reason })
-  else if (path.startsWith('/v3')) send(503, { code: unavailable, message: reason })
+  else if (path.startsWith('/v3')) send(503, { code: grpcUnavailable, message: reason })
   else send(503, reason)
 }
 

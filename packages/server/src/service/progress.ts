@@ -3,7 +3,7 @@ import { sizeText } from 'kontiki/internal/base/space.js'
 import type { ServerLog } from './log.ts'
 
 /** No progress is shown for work that ends within this time. */
-const slowMs = 1000
+const showAfterMs = 1000
 const lineIntervalMs = 5000
 const barIntervalMs = 100
 const barColumns = 20
@@ -31,7 +31,7 @@ export class Progress {
     this.#onSlow = settings.onSlow
     this.#terminal = settings.terminal ?? process.stderr
     this.#now = settings.now ?? (() => performance.now())
-    this.#nextBarAt = this.#now() + slowMs
+    this.#nextBarAt = this.#now() + showAfterMs
   }
 
   /** Reports progress; cheap enough to call very often. `step` is like "loading the snapshot". */

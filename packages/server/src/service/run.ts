@@ -216,7 +216,7 @@ function logEventsOf(server: ByteServer, log: ServerLog): void {
   })
   server.on('decision', ({ text }) => log.write('info', 'decision', text))
   server.on('leader', ({ leaderId }) => {
-    if (leaderId !== null) elections.leaderIsKnown()
+    if (leaderId !== null) elections.resetCandidacies()
   })
   server.on('removed', ({ index }) => {
     const next = server.status().cluster?.discovers !== true ? ', and can be stopped' : ''

@@ -387,14 +387,14 @@ export const serveFlags: Readonly<Record<SettingName, FlagRow>> = rows
 
 type Values = { readonly [Name in SettingName]: FlagTypes[Rows[Name]['type']] }
 
-type AlwaysSet = {
+type AlwaysSetNames = {
   [Name in SettingName]: Rows[Name] extends { isRequired: true } | { default: string }
     ? Name
     : never
 }[SettingName]
 
 /** The values of the flags. */
-export type FlagSettings = Pick<Values, AlwaysSet> & Partial<Values>
+export type FlagSettings = Pick<Values, AlwaysSetNames> & Partial<Values>
 
 /** The settings that `kontiki serve` and `kontiki-etcd` pass to the service. */
 export type ServeSettings = FlagSettings & {

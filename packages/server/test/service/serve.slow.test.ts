@@ -277,7 +277,7 @@ describe('elections in the log', () => {
     for (let i = 0; i < 10; i++) lines.line(candidacy, i)
     expect(lines.line(candidacy, 10)).toBe(null)
     expect(lines.isStuck).toBe(true)
-    lines.leaderIsKnown()
+    lines.resetCandidacies()
     expect(lines.line(candidacy, 11)).toBe(line)
     expect(lines.isStuck).toBe(false)
     for (let i = 0; i < 10; i++) lines.line(candidacy, i)

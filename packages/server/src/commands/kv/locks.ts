@@ -95,7 +95,7 @@ async function renewLease(
       await sleep((ttlSeconds * 1000) / 3, signal)
     } catch (error) {
       if (!(error instanceof StoreError)) throw error
-      if (error.code === 'leaseNotFound') return noLease(id)
+      if (error.code === 'leaseNotFound') return missingLeaseReply(id)
       // Retry after `notLeader`, which means that the leader has just changed.
       if (error.code !== 'notLeader') throw error
       await sleep(100, signal)
@@ -111,7 +111,7 @@ async function revokeLease(
     await connection.propose({ kind: 'revokeLease', leaseId: id, term: null }, settings())
     return successReply('revoked\n', { kind: 'revoked', lease: idText(id) })
   } catch (error) {
-    if (error instanceof StoreError && error.code === 'leaseNotFound') return noLease(id)
+    if (error instanceof StoreError && error.code === 'leaseNotFound') return missingLeaseReply(id)
     throw error
   }
 }
@@ -121,7 +121,7 @@ async function listLeases({ connection, settings }: OperationContext): Promise<K
   return successReply(leases.map((id) => `${id}\n`).join(''), { kind: 'leases', leases })
 }
 
-function noLease(id: bigint): KvReply {
+function missingLeaseReply(id: bigint): KvReply {
   return missingReply(`lease ${idText(id)}`, { kind: 'absent', lease: idText(id) })
 }
 
@@ -176,7 +176,7 @@ async function lock(
       return context.store.lock(name, action, { ttl, signal })
     })
   } catch (error) {
-    if (error instanceof LockLostError) return lostReply(what)
+    if (error instanceof LockLostError) return ownershipLostReply(what)
     if (isHeld || ended.aborted || limit?.aborted !== true) throw error
     return { output: '', json: { kind: 'busy', name }, complaint: `another client holds ${name}` }
   }
@@ -235,11 +235,11 @@ async function runWhileHeld(
     signal.throwIfAborted()
     return 1
   })
-  if (lost.aborted && !signal.aborted) return lostReply(what)
+  if (lost.aborted && !signal.aborted) return ownershipLostReply(what)
   return { output: '', json: null, complaint: null, status }
 }
 
-function lostReply(what: string): KvReply {
+function ownershipLostReply(what: string): KvReply {
   return { output: '', json: null, complaint: `${what} was lost`, status: 1 }
 }
 

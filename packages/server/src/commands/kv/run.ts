@@ -65,7 +65,7 @@ interface OperationLabel {
   readonly isChange: boolean
 }
 
-const notAsExpectedStatus = 3
+const mismatchExitStatus = 3
 
 export async function run(
   settings: KvSettings,
@@ -106,7 +106,7 @@ function printReply(
   if (json && object !== null) printLines([JSON.stringify(object)])
   else if (!json) process.stdout.write(process.stdout.isTTY ? forTerminal(output) : output)
   if (complaint !== null) printNotice(complaint)
-  process.exitCode = status ?? (complaint === null ? 0 : notAsExpectedStatus)
+  process.exitCode = status ?? (complaint === null ? 0 : mismatchExitStatus)
 }
 
 /**

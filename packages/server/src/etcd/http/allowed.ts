@@ -10,7 +10,7 @@ export interface AllowedRequests {
 }
 
 /** Returns a listener that passes allowed requests to `answer`, and refuses all others. */
-export function onlyAllowed(
+export function withHostAndOriginChecks(
   { hosts = [], origins = [] }: AllowedRequests,
   answer: RequestListener,
 ): RequestListener {

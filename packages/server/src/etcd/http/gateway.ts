@@ -145,7 +145,7 @@ class CallQueue {
 
   async handle(call: JsonCall): Promise<void> {
     if (this.#freeSlots > 0) this.#freeSlots -= 1
-    else await this.#wait(call.signal)
+    else await this.#waitForSlot(call.signal)
     try {
       await call.handle()
     } finally {
@@ -158,13 +158,13 @@ class CallQueue {
     }
   }
 
-  #wait(signal: AbortSignal): Promise<void> {
+  #waitForSlot(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     return new Promise((resolve, reject) => {
       this.#waitingCalls.add(resolve)
       signal.addEventListener(
         'abort',
-        () => this.#waitingCalls.delete(resolve) && reject(callEnded),
+        () => this.#waitingCalls.delete(resolve) && reject(callEndedError),
       )
     })
   }
@@ -199,7 +199,7 @@ class CallMemory {
 const metadataPrefix = 'grpc-metadata-'
 
 /** Once this many response bytes are queued, `write` returns false to apply backpressure. */
-const waitingBytesMax = 64 * 1024
+const queuedBytesMax = 64 * 1024
 
 /** The largest HTTP chunk. It is larger for streams: some clients need one message per chunk. */
 const chunkBytesMax = { unary: 256 * 1024, stream: 8 * 1024 * 1024 }
@@ -208,12 +208,12 @@ const chunkBytesMax = { unary: 256 * 1024, stream: 8 * 1024 * 1024 }
 const piecesPerTurn = 2000
 
 /** A client loses its connection if it does not read a chunk in this time. */
-const stalledMs = 60_000
+const stallTimeoutMs = 60_000
 
 /** After this time without traffic, TCP checks whether the client of a call still exists. */
-const silentMs = 120_000
+const tcpKeepAliveMs = 120_000
 
-const callEnded = new GrpcError(Status.CANCELLED, 'the call has ended')
+const callEndedError = new GrpcError(Status.CANCELLED, 'the call has ended')
 
 /** Adapts an HTTP request to the call interface of the gRPC handlers. */
 class JsonCall implements BidirectionalCall {
@@ -226,11 +226,11 @@ class JsonCall implements BidirectionalCall {
   readonly #response: ServerResponse
   readonly #socket: Socket
   readonly #memory: CallMemory
-  readonly #abort = new AbortController()
+  readonly #abortController = new AbortController()
   #requests: Uint8Array[] = []
   #isStreaming = false
   #isEnding = false
-  #waitingBytes = 0
+  #queuedBytes = 0
   /** Resolves when the socket has taken all responses, or the call has ended. */
   #allSent: Promise<void> = Promise.resolve()
 
@@ -249,12 +249,12 @@ class JsonCall implements BidirectionalCall {
     this.#request = request
     this.#response = response
     this.#memory = memory
-    this.#socket = request.socket.setKeepAlive(true, silentMs).on('close', this.#close)
+    this.#socket = request.socket.setKeepAlive(true, tcpKeepAliveMs).on('close', this.#close)
     response.setHeader('content-type', 'application/json')
   }
 
   get signal(): AbortSignal {
-    return this.#abort.signal
+    return this.#abortController.signal
   }
 
   get certifiedName(): string {
@@ -317,7 +317,7 @@ class JsonCall implements BidirectionalCall {
     this.#allSent = this.#allSent
       .then(() => this.#send(message, heldBytes))
       .catch(() => this.disconnect())
-    return this.#waitingBytes < waitingBytesMax
+    return this.#queuedBytes < queuedBytesMax
   }
 
   async drained(): Promise<void> {
@@ -344,7 +344,7 @@ class JsonCall implements BidirectionalCall {
   readonly #close = (): void => {
     this.#socket.off('close', this.#close)
     this.#memory.release(this)
-    this.#abort.abort(callEnded)
+    this.#abortController.abort(callEndedError)
   }
 
   /** Reads the body. An oversized body is still drained, so the client receives the error. */
@@ -369,7 +369,7 @@ class JsonCall implements BidirectionalCall {
   }
 
   #holdBytes(bytes: number): void {
-    this.#waitingBytes += bytes
+    this.#queuedBytes += bytes
     this.#memory.hold(this, bytes)
   }
 
@@ -402,7 +402,7 @@ class JsonCall implements BidirectionalCall {
 
   async #sendChunk(text: string): Promise<void> {
     if (this.#response.write(text)) return
-    const timer = setTimeout(() => this.disconnect(), stalledMs)
+    const timer = setTimeout(() => this.disconnect(), stallTimeoutMs)
     await once(this.#response, 'drain', { signal: this.signal }).finally(() => clearTimeout(timer))
   }
 }

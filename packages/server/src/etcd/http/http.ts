@@ -13,17 +13,17 @@ const sharedHeaders = {
   'access-control-allow-headers': 'accept, content-type, authorization',
 }
 
-interface Page {
+interface Reply {
   readonly status: number
   readonly type: 'application/json' | 'text/plain; charset=utf-8'
   readonly text: string
 }
 
-function jsonPage(status: number, body: Readonly<Record<string, string>>): Page {
+function jsonReply(status: number, body: Readonly<Record<string, string>>): Reply {
   return { status, type: 'application/json', text: JSON.stringify(body) }
 }
 
-function textPage(status: number, text: string): Page {
+function textReply(status: number, text: string): Reply {
   return { status, type: 'text/plain; charset=utf-8', text }
 }
 
@@ -38,13 +38,13 @@ export function httpListener(
     if (gateway?.serves(path)) return gateway.answer(path, request, response)
     const { status, type, text } =
       path === '/metrics'
-        ? textPage(200, await metrics.text())
-        : await pageAt(member, path, new URLSearchParams(query))
+        ? textReply(200, await metrics.text())
+        : await replyTo(member, path, new URLSearchParams(query))
     response.writeHead(status, { ...sharedHeaders, 'content-type': type }).end(text)
   }
 }
 
-async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams): Promise<Page> {
+async function replyTo(member: EtcdBackend, path: string, query: URLSearchParams): Promise<Reply> {
   const [, name = '', check] = path.split('/')
   const checks = probes.get(name)
   if (checks !== undefined && (check === undefined || checks.includes(check))) {
@@ -52,7 +52,7 @@ async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams)
   }
   switch (path) {
     case '/version':
-      return jsonPage(200, {
+      return jsonReply(200, {
         etcdserver: version,
         etcdcluster: minorVersion,
         storage: minorVersion,
@@ -69,10 +69,10 @@ async function pageAt(member: EtcdBackend, path: string, query: URLSearchParams)
           : isLocal
             ? ''
             : await linearizableReadProblem(member)
-      return jsonPage(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
+      return jsonReply(reason === '' ? 200 : 503, { health: String(reason === ''), reason })
     }
     default:
-      return textPage(404, 'there is nothing at this path\n')
+      return textReply(404, 'there is nothing at this path\n')
   }
 }
 
@@ -98,21 +98,21 @@ async function probe(
   member: EtcdBackend,
   checks: readonly string[],
   query: URLSearchParams,
-): Promise<Page> {
+): Promise<Reply> {
   const excluded = query.getAll('exclude')
   const lines: string[] = []
   let hasFailed = false
   for (const name of checks.filter((one) => !excluded.includes(one))) {
-    const problem = await problemOf(member, name)
+    const problem = await checkFailure(member, name)
     if (problem !== '') hasFailed = true
     lines.push(problem === '' ? `[+]${name} ok\n` : `[-]${name} failed: ${problem}\n`)
   }
-  if (hasFailed) return textPage(503, lines.join(''))
-  return textPage(200, query.has('verbose') ? `${lines.join('')}ok\n` : 'ok\n')
+  if (hasFailed) return textReply(503, lines.join(''))
+  return textReply(200, query.has('verbose') ? `${lines.join('')}ok\n` : 'ok\n')
 }
 
 /** Returns why a check fails, or ''. `serializable_read` always passes on a running server. */
-async function problemOf(member: EtcdBackend, check: string): Promise<string> {
+async function checkFailure(member: EtcdBackend, check: string): Promise<string> {
   if (check === 'linearizable_read') return linearizableReadProblem(member)
   const isCorrupt = alarmsOf(member).map(kindOf).includes('CORRUPT')
   if (check === 'data_corruption' && isCorrupt) return 'alarm activated: CORRUPT'

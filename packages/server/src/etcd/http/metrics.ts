@@ -21,7 +21,7 @@ type MetricTable = Readonly<Record<string, readonly [string, number | boolean | 
 /** Counts durations in buckets. The upper bound of each is twice that of the one before. */
 class Histogram {
   readonly #buckets: { readonly bound: number; count: number }[]
-  #seconds = 0
+  #totalSeconds = 0
 
   constructor(firstBoundSeconds: number, length: number) {
     const bounds = [...Array.from({ length }, (_, i) => firstBoundSeconds * 2 ** i), Infinity]
@@ -30,12 +30,12 @@ class Histogram {
 
   add(durationMs: number): void {
     const seconds = durationMs / 1000
-    this.#seconds += seconds
+    this.#totalSeconds += seconds
     for (const bucket of this.#buckets) if (seconds <= bucket.bound) bucket.count += 1
   }
 
   samples(label?: string): Sample[] {
-    return samplesOf({ buckets: this.#buckets, seconds: this.#seconds }, label)
+    return samplesOf({ buckets: this.#buckets, seconds: this.#totalSeconds }, label)
   }
 }
 
@@ -76,14 +76,14 @@ export class Metrics {
     const status = member.server.status()
     const gauges = { ...raftGauges(status), ...storeGauges(member), ...processGauges(status) }
     return (
-      formatMetrics('gauge', { ...gauges, ...queueTable(queues), ...this.#certificate() }) +
+      formatMetrics('gauge', { ...gauges, ...queueTable(queues), ...this.#certificateGauges() }) +
       formatMetrics('counter', counters(member, status)) +
       formatMetrics('counter', { ...peerCounters(member), ...callCounters(this.#calls) }) +
       formatMetrics('histogram', this.#histograms())
     )
   }
 
-  #certificate(): MetricTable {
+  #certificateGauges(): MetricTable {
     if (this.#credentials === null) return {}
     const { validTo } = new X509Certificate(this.#credentials.serverOptions.cert as string)
     const help = 'When the certificate of this member expires.'
@@ -222,7 +222,7 @@ function peerCounters({ peers }: EtcdBackend): MetricTable {
 }
 
 /* The labels of gRPC, as servers in Go spell them. */
-const kindNames = { unary: 'unary', serverStreaming: 'server_stream', bidirectional: 'bidi_stream' }
+const grpcTypes = { unary: 'unary', serverStreaming: 'server_stream', bidirectional: 'bidi_stream' }
 const statusNames = Object.keys(Status).map((name) => {
   if (name === 'OK') return name
   if (name === 'CANCELLED') return 'Canceled'
@@ -231,7 +231,7 @@ const statusNames = Object.keys(Status).map((name) => {
 
 function labelsOf(path: string, { kind }: CallCounts): string {
   const [, service, method] = path.split('/')
-  return `grpc_method="${method}",grpc_service="${service}",grpc_type="${kindNames[kind]}"`
+  return `grpc_method="${method}",grpc_service="${service}",grpc_type="${grpcTypes[kind]}"`
 }
 
 function callCounters(calls: CountedCalls): MetricTable {

@@ -37,7 +37,7 @@ const headerBytes = 16
 const elementBytes = 16
 const metaBytes = 80
 /** The size of a bucket header: root page and counter. Root page 0 means an inline leaf follows. */
-const bucketBytes = 16
+const bucketHeaderBytes = 16
 
 /** Returns the checksum of a meta page: 64-bit FNV-1a. */
 function checksumOf(meta: Buffer): bigint {
@@ -68,7 +68,7 @@ export function* layOut(buckets: Buckets): Generator<BoltNode> {
   const roots: BoltItem[] = []
   for (const [name, items] of Object.entries(buckets)) {
     const root = yield* layOutTree('leaf', items, next)
-    roots.push({ key: Buffer.from(name), value: Buffer.concat([root], bucketBytes) })
+    roots.push({ key: Buffer.from(name), value: Buffer.concat([root], bucketHeaderBytes) })
   }
   yield* layOutTree('buckets', roots, next)
 }
@@ -89,13 +89,13 @@ function* layOutTree(
     next.page += pages
   }
   function* children(): Generator<BoltItem> {
-    for (const [at, key] of keys.entries()) yield { key, value: pointerTo(places[at] as number) }
+    for (const [at, key] of keys.entries()) yield { key, value: encodePageId(places[at] as number) }
   }
-  if (places.length === 1) return pointerTo(places[0] as number)
+  if (places.length === 1) return encodePageId(places[0] as number)
   return yield* layOutTree('branch', children(), next)
 }
 
-function pointerTo(page: number): Buffer {
+function encodePageId(page: number): Buffer {
   const bytes = Buffer.alloc(8)
   bytes.writeBigUInt64LE(BigInt(page))
   return bytes
@@ -138,7 +138,7 @@ export function* writeBolt(buckets: Buckets, root: BoltNode): Generator<Buffer> 
 
 function emptyPages(page: number, kind: number, pages: number): Buffer {
   const bytes = Buffer.alloc(pages * pageBytes)
-  bytes.set(pointerTo(page), headerOffsets.page)
+  bytes.set(encodePageId(page), headerOffsets.page)
   bytes.writeUInt16LE(kind, headerOffsets.kind)
   bytes.writeUInt32LE(pages - 1, headerOffsets.morePages)
   return bytes
@@ -149,9 +149,9 @@ function encodeMeta(page: number, root: BoltNode): Buffer {
   bytes.writeUInt32LE(magic, metaOffsets.magic)
   bytes.writeUInt32LE(formatVersion, metaOffsets.version)
   bytes.writeUInt32LE(pageBytes, metaOffsets.pageBytes)
-  bytes.set(pointerTo(root.page), metaOffsets.root)
-  bytes.set(pointerTo(freeListPage), metaOffsets.freeList)
-  bytes.set(pointerTo(root.page + root.pages), metaOffsets.pages)
+  bytes.set(encodePageId(root.page), metaOffsets.root)
+  bytes.set(encodePageId(freeListPage), metaOffsets.freeList)
+  bytes.set(encodePageId(root.page + root.pages), metaOffsets.pages)
   bytes.writeBigUInt64LE(BigInt(page), metaOffsets.transaction)
   bytes.writeBigUInt64LE(checksumOf(bytes), metaOffsets.checksum)
   return bytes
@@ -197,15 +197,15 @@ export class BoltReader {
 
   constructor(file: ReadableFile) {
     this.#file = file
-    const first = this.#meta(0)
+    const first = this.#readMetaPage(0)
     this.#pageBytes = first.readUInt32LE(metaOffsets.pageBytes)
-    const second = this.#meta(this.#pageBytes)
+    const second = this.#readMetaPage(this.#pageBytes)
     const isNewer =
-      numberAt(second, metaOffsets.transaction) > numberAt(first, metaOffsets.transaction)
+      readUint64(second, metaOffsets.transaction) > readUint64(first, metaOffsets.transaction)
     const visited = new Set<number>()
-    const root = this.#node(numberAt(isNewer ? second : first, metaOffsets.root), visited)
+    const root = this.#readNode(readUint64(isNewer ? second : first, metaOffsets.root), visited)
     for (const { key, value } of this.#itemsBelow(root, visited, 0)) {
-      if (value.length < bucketBytes) throw damaged(file, 'a bucket is not valid')
+      if (value.length < bucketHeaderBytes) throw damaged(file, 'a bucket is not valid')
       this.#buckets.set(key.toString(), Buffer.from(value))
     }
   }
@@ -218,9 +218,9 @@ export class BoltReader {
   *items(bucket: string): Generator<BoltItem> {
     const value = this.#buckets.get(bucket)
     if (value === undefined) return
-    const page = numberAt(value, 0)
+    const page = readUint64(value, 0)
     const visited = new Set<number>()
-    const root = page === 0 ? value.subarray(bucketBytes) : this.#node(page, visited)
+    const root = page === 0 ? value.subarray(bucketHeaderBytes) : this.#readNode(page, visited)
     let last: Buffer = Buffer.alloc(0)
     for (const item of this.#itemsBelow(root, visited, 0)) {
       if (last.compare(item.key) >= 0) throw damaged(this.#file, 'its keys are out of order')
@@ -238,7 +238,7 @@ export class BoltReader {
       const position = headerBytes + at * elementBytes
       const element = this.#sliceOfNode(node, position, elementBytes)
       if (kind === pageKinds.branch) {
-        const child = this.#node(numberAt(element, branchOffsets.page), visited)
+        const child = this.#readNode(readUint64(element, branchOffsets.page), visited)
         yield* this.#itemsBelow(child, visited, depth + 1)
       } else {
         const start = position + element.readUInt32LE(leafOffsets.key)
@@ -253,17 +253,17 @@ export class BoltReader {
     }
   }
 
-  #meta(position: number): Buffer {
+  #readMetaPage(position: number): Buffer {
     const meta = this.#read(position, metaBytes)
     const isIntact = meta.readBigUInt64LE(metaOffsets.checksum) === checksumOf(meta)
     if (isIntact && meta.readUInt32LE(metaOffsets.version) === formatVersion) return meta
     throw damaged(this.#file, 'its first pages are not valid')
   }
 
-  #node(page: number, visited: Set<number>): Buffer {
+  #readNode(page: number, visited: Set<number>): Buffer {
     const position = page * this.#pageBytes
     const header = this.#read(position, headerBytes)
-    if (visited.has(page) || numberAt(header, headerOffsets.page) !== page) {
+    if (visited.has(page) || readUint64(header, headerOffsets.page) !== page) {
       throw damaged(this.#file, `page ${page} is in the wrong place`)
     }
     visited.add(page)
@@ -284,6 +284,6 @@ export class BoltReader {
   }
 }
 
-function numberAt(bytes: Buffer, position: number): number {
+function readUint64(bytes: Buffer, position: number): number {
   return Number(bytes.readBigUInt64LE(position))
 }

@@ -55,7 +55,7 @@ function invalidArgument(problem: string): GrpcError {
 
 /** Converts a sequence of JSON objects into protobuf messages. */
 export function requestsFromJson(name: MessageName, text: string): Uint8Array[] {
-  return objectTexts(text).map((one) => encode(name, messageOf(name, parse(one), depthMax)))
+  return splitObjects(text).map((one) => encode(name, messageOf(name, parse(one), depthMax)))
 }
 
 function parse(text: string): unknown {
@@ -67,7 +67,7 @@ function parse(text: string): unknown {
 }
 
 /** Splits a text after each outermost object, and quotes integers that `JSON.parse` would round. */
-function objectTexts(text: string): string[] {
+function splitObjects(text: string): string[] {
   const texts: string[] = []
   const tokens = /["{}]|[-\d][-+.\deE]*/g
   let current = ''
@@ -113,7 +113,7 @@ function messageOf(name: MessageName, json: unknown, depthLeft: number): Record<
     const { type, isRepeated } = field
     const convert = (item: unknown): unknown => {
       if (isMessageName(type)) return messageOf(type, item, depthLeft - 1)
-      return scalarOf(name, field, item)
+      return scalarFromJson(name, field, item)
     }
     if (isRepeated && !Array.isArray(value)) throw invalidArgument(`${key} must be an array`)
     message[field.name] = isRepeated ? value.map(convert) : convert(value)
@@ -121,7 +121,7 @@ function messageOf(name: MessageName, json: unknown, depthLeft: number): Record<
   return message
 }
 
-function scalarOf(message: MessageName, field: Field, json: unknown): unknown {
+function scalarFromJson(message: MessageName, field: Field, json: unknown): unknown {
   switch (field.type) {
     case 'bytes':
       if (typeof json === 'string' && isBase64(json)) return Buffer.from(json, 'base64')
@@ -133,9 +133,9 @@ function scalarOf(message: MessageName, field: Field, json: unknown): unknown {
       if (typeof json === 'boolean') return json
       throw invalidArgument(`${field.name} must be true or false`)
     case 'id':
-      return integerOf(message, field, json)
+      return integerFromJson(message, field, json)
     default: {
-      const value = Number(integerOf(message, field, json))
+      const value = Number(integerFromJson(message, field, json))
       return Math.min(Math.max(value, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER)
     }
   }
@@ -147,7 +147,7 @@ function isBase64(text: string): boolean {
   return digits.length % 4 !== 1 && !/[^\w+/-]/.test(digits)
 }
 
-function integerOf(message: MessageName, field: Field, json: unknown): bigint {
+function integerFromJson(message: MessageName, field: Field, json: unknown): bigint {
   const names = enums[message]?.[field.name]
   const text = typeof json === 'string' || typeof json === 'number' ? String(json) : ''
   if (names?.includes(text)) return BigInt(names.indexOf(text))

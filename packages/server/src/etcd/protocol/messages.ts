@@ -480,7 +480,7 @@ interface MessageSchema {
 }
 
 /** The wire types of protobuf, which are the lowest three bits of a tag. */
-const encodings = { varint: 0, eightBytes: 1, withLength: 2, fourBytes: 5 } as const
+const wireTypes = { varint: 0, eightBytes: 1, withLength: 2, fourBytes: 5 } as const
 
 const scalarDefaults: Readonly<Fields> = {
   bytes: noBytes,
@@ -505,7 +505,7 @@ function schemaOf(
 ): MessageSchema {
   const fields = Object.entries(table).map(([name, [number, type, repeated]]): Field => {
     const hasLength = type !== 'number' && type !== 'id' && type !== 'flag'
-    const tag = 8 * number + (hasLength ? encodings.withLength : encodings.varint)
+    const tag = 8 * number + (hasLength ? wireTypes.withLength : wireTypes.varint)
     const isRepeated = repeated !== undefined
     const missing = isRepeated ? noItems : (scalarDefaults[type] ?? null)
     return { name, type, tag, hasLength, isRepeated, missing }
@@ -514,7 +514,7 @@ function schemaOf(
   // Repeated numbers are usually packed: one tag and one length for all of them.
   for (const field of fields) {
     if (field.isRepeated && field.type === 'number') {
-      byTag.set(field.tag + encodings.withLength, field)
+      byTag.set(field.tag + wireTypes.withLength, field)
     }
   }
   const empty = fields.map(({ name, missing }) => [name, missing])
@@ -669,9 +669,9 @@ export function* fieldsIn(name: MessageName, bytes: Uint8Array): Iterable<[Field
 
 /** Skips a field of a newer version of the API. */
 function skipUnknownField(reader: ByteReader, encoding: number): void {
-  if (encoding === encodings.varint) readInteger(reader)
-  else if (encoding === encodings.eightBytes) reader.bytes(8)
-  else if (encoding === encodings.withLength) reader.bytes()
-  else if (encoding === encodings.fourBytes) reader.bytes(4)
+  if (encoding === wireTypes.varint) readInteger(reader)
+  else if (encoding === wireTypes.eightBytes) reader.bytes(8)
+  else if (encoding === wireTypes.withLength) reader.bytes()
+  else if (encoding === wireTypes.fourBytes) reader.bytes(4)
   else reader.fail()
 }

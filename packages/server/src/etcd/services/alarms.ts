@@ -36,7 +36,7 @@ export function alarmsOf(
   const raised = raisedAlarms(machine)
   // Alarms of etcd belong to members, so the quota's alarm is attributed to the leader.
   const ofQuota = { memberID: idOf(leaderId ?? server.id), alarm: alarmKinds.noSpace }
-  const isListed = raised.some((one) => nameOf(one) === nameOf(ofQuota))
+  const isListed = raised.some((one) => alarmListName(one) === alarmListName(ofQuota))
   return isFull && !isListed ? [ofQuota, ...raised] : raised
 }
 
@@ -56,7 +56,7 @@ export function checkAlarms({ machine, ownQuotaBytes }: EtcdBackend, command: St
   for (const { alarm } of raisedAlarms(machine)) {
     if (alarm === alarmKinds.noSpace && bytesAddedBy(command) > 0)
       throwEtcdError(new StoreError('noSpace'))
-    if (alarm === alarmKinds.corrupt && changesData.has(command.kind)) {
+    if (alarm === alarmKinds.corrupt && writeCommandKinds.has(command.kind)) {
       throw etcdError(Status.DATA_LOSS, 'corrupt cluster')
     }
   }
@@ -74,7 +74,7 @@ export async function handleAlarm(
   const present = all.filter((one) => alarm === alarmKinds.any || one.alarm === alarm)
   if (action === alarmActions.get) return present
   if (alarm !== alarmKinds.noSpace && alarm !== alarmKinds.corrupt) return []
-  const name = nameOf({ memberID, alarm })
+  const name = alarmListName({ memberID, alarm })
   const names = member.machine.clientUrls
   if (action === alarmActions.activate) {
     if (names.size >= alarmNamesMax && !names.has(name)) {
@@ -86,15 +86,15 @@ export async function handleAlarm(
   if (action !== alarmActions.deactivate) return []
   if (names.has(name)) await member.publishList(name, [])
   if (alarm === alarmKinds.noSpace) await by.propose({ kind: 'setAlarm', isFull: false }, 'done')
-  const left = new Set(alarmsOf(member, false).map(nameOf))
-  return present.filter((one) => !left.has(nameOf(one)))
+  const left = new Set(alarmsOf(member, false).map(alarmListName))
+  return present.filter((one) => !left.has(alarmListName(one)))
 }
 
 export function raiseCorrupt(member: EtcdBackend, memberID: bigint): Promise<void> {
-  return member.publishList(nameOf({ memberID, alarm: alarmKinds.corrupt }), ['raised'])
+  return member.publishList(alarmListName({ memberID, alarm: alarmKinds.corrupt }), ['raised'])
 }
 
-function nameOf({ alarm, memberID }: Alarm): string {
+function alarmListName({ alarm, memberID }: Alarm): string {
   return `${alarmNamePrefix}${alarm} ${BigInt.asUintN(64, memberID)}`
 }
 
@@ -108,7 +108,7 @@ export function raisedAlarms({ clientUrls }: StoreMachine): Alarm[] {
   return raised
 }
 
-const changesData: ReadonlySet<StoreCommand['kind']> = new Set([
+const writeCommandKinds: ReadonlySet<StoreCommand['kind']> = new Set([
   'put',
   'delete',
   'transaction',

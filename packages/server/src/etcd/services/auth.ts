@@ -90,11 +90,11 @@ function changeMethods(member: EtcdBackend): Methods {
     AuthEnable: change('AuthEnableRequest', () => ({ action: 'enable', secret: newSecret() })),
     AuthDisable: change('AuthDisableRequest', () => ({ action: 'disable' })),
     UserAdd: change('AuthUserAddRequest', async (request) => {
-      const passwordHash = request.options?.no_password ? '' : await hashOf(member, request)
+      const passwordHash = request.options?.no_password ? '' : await passwordHashOf(member, request)
       return { action: 'addUser', user: request.name, passwordHash }
     }),
     UserChangePassword: change('AuthUserChangePasswordRequest', async (request) => {
-      const passwordHash = await hashOf(member, request)
+      const passwordHash = await passwordHashOf(member, request)
       return { action: 'changePassword', user: request.name, passwordHash }
     }),
     UserDelete: change('AuthUserDeleteRequest', ({ name }) => {
@@ -128,7 +128,7 @@ async function propose(by: Requester, change: AccessChange): Promise<number> {
 }
 
 /** Hashes the request's password, or returns the bcrypt hash that the client sent in base64. */
-async function hashOf(
+async function passwordHashOf(
   { guard }: EtcdBackend,
   { password, hashedPassword }: Message<'AuthUserChangePasswordRequest'>,
 ): Promise<string> {

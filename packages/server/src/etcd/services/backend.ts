@@ -55,11 +55,11 @@ function tokenOf(call: Call): string {
 }
 
 /** How long a member waits to receive an entry. The limit matters if it is partitioned. */
-const entryWaitMs = 1000
+const entryWaitMaxMs = 1000
 
-/** Polls until `hasArrived` returns true, but for at most {@link entryWaitMs}. */
+/** Polls until `hasArrived` returns true, but for at most {@link entryWaitMaxMs}. */
 export async function waitBriefly(hasArrived: () => boolean): Promise<void> {
-  const deadline = performance.now() + entryWaitMs
+  const deadline = performance.now() + entryWaitMaxMs
   while (!hasArrived() && performance.now() < deadline) await delay(5)
 }
 
@@ -106,7 +106,7 @@ export class EtcdBackend {
   #leaderlessTimer: NodeJS.Timeout | undefined
   readonly #callsRequiringLeader = new Set<(error: GrpcError) => void>()
   /** The encoded header fields that rarely change; null if they must be encoded again. */
-  #headerStart: Uint8Array | null = null
+  #encodedHeaderPrefix: Uint8Array | null = null
   /** The read-index request that new reads share; null once it has been sent. */
   #sharedReadIndex: Promise<void> | null = null
   /** The `catchUp` promise that the writes of one event-loop turn share; null once it has begun. */
@@ -138,7 +138,7 @@ export class EtcdBackend {
     })
     server.on('term', (event) => {
       this.#term = event.term
-      this.#headerStart = null
+      this.#encodedHeaderPrefix = null
     })
   }
 
@@ -189,15 +189,15 @@ export class EtcdBackend {
 
   /** Returns the header of a response. A revision of 0 is left out. */
   header(revision: number): Uint8Array {
-    const start = this.#headerStart ?? this.#encodeHeaderStart()
+    const start = this.#encodedHeaderPrefix ?? this.#encodeHeaderPrefix()
     if (revision === 0) return start
     // The fields of a message can be in any order.
     return new ByteWriter().raw(start).byte(revisionTag).number(revision).finish()
   }
 
   /** Encodes a response with only a header, faster than `encode`. `revision` must not be 0. */
-  plainResponse(revision: number): Uint8Array {
-    const start = this.#headerStart ?? this.#encodeHeaderStart()
+  headerOnlyResponse(revision: number): Uint8Array {
+    const start = this.#encodedHeaderPrefix ?? this.#encodeHeaderPrefix()
     // A header has fewer than 128 bytes, so its length fits into one byte.
     const length = start.length + 1 + varintLength(revision)
     const response = new Uint8Array(2 + length)
@@ -221,7 +221,7 @@ export class EtcdBackend {
   /** Runs the first step now, the others in later event-loop turns. Rejects if the call ends. */
   inTurns<Result>(call: Call, steps: Steps<Result>): Result | Promise<Result> {
     const first = steps.next()
-    return first.done === true ? first.value : this.store.inTurns(whileOpen(call, steps))
+    return first.done === true ? first.value : this.store.inTurns(untilCallEnds(call, steps))
   }
 
   /** The URLs at which clients reach a member. */
@@ -277,7 +277,7 @@ export class EtcdBackend {
     return {
       unary: (bytes, call) => {
         if (bytes.length > bytesMax) throw etcdError(...tooLarge)
-        this.#admit(call)
+        this.#requireServable(call)
         return this.machine.access.isEnabled || tokenOf(call) !== '' || this.#mustWaitForUsers(call)
           ? this.#authorize(call).then((by) => handle(bytes, call, by), throwEtcdError)
           : handle(bytes, call, this.#anonymous)
@@ -292,7 +292,7 @@ export class EtcdBackend {
   ): Method {
     return {
       serverStreaming: async (bytes, call) => {
-        this.#admit(call)
+        this.#requireServable(call)
         const served = this.#authorize(call).then((by) => handle(decode(name, bytes), call, by))
         await this.#rejectIfLeaderless(call, served).catch(throwEtcdError)
       },
@@ -303,7 +303,7 @@ export class EtcdBackend {
   bidirectional(handle: (call: BidirectionalCall, by: () => Requester) => Promise<void>): Method {
     return {
       bidirectional: (call) => {
-        this.#admit(call)
+        this.#requireServable(call)
         const served = this.#authorize(call).then((first) => {
           let by = first
           // A logged-in stream keeps its user even after the token expires. An anonymous stream is
@@ -363,7 +363,7 @@ export class EtcdBackend {
     }
   }
 
-  #admit(call: Call): void {
+  #requireServable(call: Call): void {
     if (!this.#isVoter && !learnerMethods.test(call.path)) this.requireVoter(call)
     this.requireLeader(call)
   }
@@ -408,7 +408,7 @@ export class EtcdBackend {
     const stats = await this.itself.ask({ kind: 'stats' }, 'stats', Math.max(1, timeoutMs))
     const { compactRevision, accessRevision = 0 } = stats
     await this.catchUp()
-    await this.compactedAt(compactRevision)
+    await this.waitForCompaction(compactRevision)
     if (this.machine.access.revision >= accessRevision) return
     if (!(await this.guard.hasUsersOf(accessRevision, this.timeoutMs))) throw notApplied()
   }
@@ -428,14 +428,14 @@ export class EtcdBackend {
   }
 
   /** Resolves when this member has compacted its history up to `revision`. */
-  async compactedAt(revision: number): Promise<void> {
+  async waitForCompaction(revision: number): Promise<void> {
     while (this.machine.watches.compactRevision < revision) await this.#whenCompacted()
   }
 
   /** Waits for `served`. Rejects if the client requires a leader, and none is found in time. */
   async #rejectIfLeaderless(call: Call, served: Promise<void>): Promise<void> {
     if (call.header('hasleader') !== 'true') return served
-    const { promise, reject } = promiseParts()
+    const { promise, reject } = createDeferred()
     this.#callsRequiringLeader.add(reject)
     try {
       await Promise.race([served, promise])
@@ -459,36 +459,36 @@ export class EtcdBackend {
 
   /** Resolves when this member, which is a follower, has applied a change. */
   async #whenApplied(revision: number): Promise<void> {
-    const wait = promiseParts()
+    const wait = createDeferred()
     const watch = this.machine.watches.open({ ...wholeWatch, fromRevision: revision }, wait.resolve)
     await this.#withTimeout(wait).finally(() => watch.close())
   }
 
   /** Resolves when this member has applied its next compaction. */
   async #whenCompacted(): Promise<void> {
-    const wait = promiseParts()
+    const wait = createDeferred()
     const listeners = this.machine.watches.onCompaction.add(wait.resolve)
     await this.#withTimeout(wait).finally(() => listeners.delete(wait.resolve))
   }
 
-  async #withTimeout({ promise, reject }: PromiseParts): Promise<void> {
+  async #withTimeout({ promise, reject }: Deferred): Promise<void> {
     const timer = setTimeout(() => reject(notApplied()), this.timeoutMs)
     await promise.finally(() => clearTimeout(timer))
   }
 
-  #encodeHeaderStart(): Uint8Array {
+  #encodeHeaderPrefix(): Uint8Array {
     const clusterId = this.server.status().cluster?.clusterId ?? null
     const start = encode('ResponseHeader', {
       cluster_id: clusterIdOf(clusterId ?? ''),
       member_id: idOf(this.server.id),
       raft_term: this.#term,
     })
-    if (clusterId !== null) this.#headerStart = start
+    if (clusterId !== null) this.#encodedHeaderPrefix = start
     return start
   }
 }
 
-function* whileOpen<Result>(call: Call, steps: Steps<Result>): Steps<Result> {
+function* untilCallEnds<Result>(call: Call, steps: Steps<Result>): Steps<Result> {
   for (;;) {
     yield
     call.signal.throwIfAborted()
@@ -497,13 +497,13 @@ function* whileOpen<Result>(call: Call, steps: Steps<Result>): Steps<Result> {
   }
 }
 
-interface PromiseParts {
+interface Deferred {
   readonly promise: Promise<void>
   readonly resolve: () => void
   readonly reject: (error: unknown) => void
 }
 
-function promiseParts(): PromiseParts {
+function createDeferred(): Deferred {
   let resolve = (): void => {}
   let reject = (_: unknown): void => {}
   const promise = new Promise<void>((settle, fail) => {

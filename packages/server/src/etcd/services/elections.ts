@@ -39,14 +39,14 @@ export function electionMethods(member: EtcdBackend): Methods {
       },
     ),
     '/v3electionpb.Election/Proclaim': member.unary('ProclaimRequest', async (request, _, by) => {
-      const { key, lease: leaseId } = leaderOf(request)
+      const { key, lease: leaseId } = leaderKeyOf(request)
       const put = { kind: 'put', key, value: request.value, leaseId, withPrevious: false } as const
-      const { succeeded, revision } = await asLeader(by, request, put)
+      const { succeeded, revision } = await changeIfLeader(by, request, put)
       if (!succeeded) throw new GrpcError(Status.UNKNOWN, 'election: not leader')
       return encode('ProclaimResponse', { header: member.header(revision) })
     }),
     '/v3electionpb.Election/Resign': member.unary('ResignRequest', async (request, _, by) => {
-      const { revision } = await asLeader(by, request, deletionOf(leaderOf(request).key))
+      const { revision } = await changeIfLeader(by, request, deletionOf(leaderKeyOf(request).key))
       return encode('ResignResponse', { header: member.header(revision) })
     }),
     '/v3electionpb.Election/Leader': member.unary('LeaderRequest', async ({ name }, _, by) => {
@@ -195,17 +195,17 @@ function changeIfCandidate(
   )
 }
 
-function leaderOf({ leader }: Message<'ResignRequest'>): Message<'LeaderKey'> {
+function leaderKeyOf({ leader }: Message<'ResignRequest'>): Message<'LeaderKey'> {
   if (leader !== null) return leader
   throw new GrpcError(Status.UNKNOWN, '"leader" field must be provided')
 }
 
 /** Executes an operation if the client is still the leader. */
-function asLeader(
+function changeIfLeader(
   by: Requester,
   request: Message<'ResignRequest'>,
   operation: Operation,
 ): Promise<ResultOf<'transaction'>> {
-  const { key, rev } = leaderOf(request)
+  const { key, rev } = leaderKeyOf(request)
   return changeIfCandidate(by, { key, revision: rev }, operation)
 }

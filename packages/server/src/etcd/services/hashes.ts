@@ -43,19 +43,19 @@ const roundListName = 'hash round'
 const answerListName = (serverId: string): string => `hash of ${serverId}`
 
 /** How often a member polls for a new comparison, and for the answers to its own. */
-const pollMs = 500
+const pollIntervalMs = 500
 
 /** How long a comparison waits for missing answers before it counts as complete. */
 const answerTimeoutMs = 60_000
 
-export interface HashChecks {
+export interface HashCheckOptions {
   /** The leader compares the checksums at this interval. Default: never. */
   readonly hashCheckMs?: number
   /** Whether this member compares the checksums once after its start. */
   readonly checksHashAtStart?: boolean
 }
 
-interface Round {
+interface ComparisonRound {
   readonly id: string
   readonly revision: number
   readonly beganMs: number
@@ -68,11 +68,11 @@ export class HashComparison {
   readonly #member: EtcdBackend
   readonly #intervalMs: number
   #isStartupCheckDue: boolean
-  #beganMs = performance.now()
+  #lastRoundAtMs = performance.now()
   /** The last round that this member has begun. */
-  #round: Round | null = null
+  #round: ComparisonRound | null = null
 
-  constructor(member: EtcdBackend, { hashCheckMs, checksHashAtStart = false }: HashChecks) {
+  constructor(member: EtcdBackend, { hashCheckMs, checksHashAtStart = false }: HashCheckOptions) {
     this.#member = member
     this.#intervalMs = hashCheckMs || Infinity
     this.#isStartupCheckDue = checksHashAtStart
@@ -82,13 +82,13 @@ export class HashComparison {
   async run(report: (error: unknown) => void): Promise<void> {
     const { store } = this.#member
     for (;;) {
-      await delay(Math.min(pollMs, this.#intervalMs), null, { ref: false })
+      await delay(Math.min(pollIntervalMs, this.#intervalMs), null, { ref: false })
       if (store.closed.aborted) return
       if (this.#member.leaderId === null || this.#member.isReplaying) continue
       try {
-        await this.#answer()
+        await this.#publishChecksum()
         await this.#raiseAlarms(report)
-        await this.#begin()
+        await this.#beginRoundIfDue()
       } catch (error) {
         // Ignore cluster errors, such as a missing majority: the next iteration tries again.
         if (!(error instanceof KontikiError) || error instanceof StoreError) report(error)
@@ -96,9 +96,9 @@ export class HashComparison {
     }
   }
 
-  async #begin(): Promise<void> {
+  async #beginRoundIfDue(): Promise<void> {
     const { machine, leaderId, server } = this.#member
-    const elapsedMs = performance.now() - this.#beganMs
+    const elapsedMs = performance.now() - this.#lastRoundAtMs
     // Wait for the previous round, which can take longer than the interval on a large store.
     const isOver = this.#round === null || this.#isComplete(this.#round)
     const isDue = leaderId === server.id && elapsedMs >= this.#intervalMs && isOver
@@ -111,17 +111,17 @@ export class HashComparison {
     const id = randomUUID()
     await this.#member.publishList(roundListName, [id, `${revision}`, `${compactRevision}`])
     this.#isStartupCheckDue = false
-    this.#beganMs = performance.now()
+    this.#lastRoundAtMs = performance.now()
     this.#round = {
       id,
       revision,
-      beganMs: this.#beganMs,
+      beganMs: this.#lastRoundAtMs,
       isStartupCheck,
       alarmedMembers: new Set(),
     }
   }
 
-  async #answer(): Promise<void> {
+  async #publishChecksum(): Promise<void> {
     const member = this.#member
     const { clientUrls: lists, watches } = member.machine
     const [id, revision, compactRevision] = lists.get(roundListName) ?? []
@@ -135,7 +135,7 @@ export class HashComparison {
   }
 
   /** Returns the members that have answered, with their checksums if they have one. */
-  #answersIn({ id }: Round): [serverId: string, hash: string | undefined][] {
+  #answersIn({ id }: ComparisonRound): [serverId: string, hash: string | undefined][] {
     const { server, machine } = this.#member
     const { voters, learners } = server.status()
     return [...voters, ...learners].flatMap((serverId) => {
@@ -144,7 +144,7 @@ export class HashComparison {
     })
   }
 
-  #isComplete(round: Round): boolean {
+  #isComplete(round: ComparisonRound): boolean {
     const { voters, learners } = this.#member.server.status()
     const hasAll = this.#answersIn(round).length === voters.length + learners.length
     return hasAll || performance.now() - round.beganMs > answerTimeoutMs

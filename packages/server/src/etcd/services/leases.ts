@@ -48,7 +48,7 @@ export function leaseMethods(member: EtcdBackend): Methods {
           ID,
           TTL: Math.floor(lease.remainingMs / 1000),
           grantedTTL: lease.ttlSeconds,
-          keys: request.keys ? await keysOf(member, by, ID) : [],
+          keys: request.keys ? await attachedKeysOf(member, by, ID) : [],
         })
       },
     ),
@@ -77,14 +77,14 @@ export async function grantLease(
 }
 
 /** The pause before a renewal is retried, while the leader removes the lease's checkpoint. */
-const retryMs = 50
+const renewRetryMs = 50
 
 async function renew(
   { timeoutMs }: EtcdBackend,
   by: Requester,
   leaseId: bigint,
 ): Promise<ResultOf<'lease'> | null> {
-  for (const deadline = performance.now() + timeoutMs; ; await delay(retryMs)) {
+  for (const deadline = performance.now() + timeoutMs; ; await delay(renewRetryMs)) {
     try {
       return await queryLease(by, { kind: 'renewLease', leaseId })
     } catch (error) {
@@ -123,7 +123,7 @@ async function leaseTimeOf(
 }
 
 /** Reads a lease's keys locally, because they may not fit into a message from the leader. */
-async function keysOf(
+async function attachedKeysOf(
   member: EtcdBackend,
   by: Requester,
   leaseId: bigint,

@@ -17,7 +17,7 @@ import type { EtcdBackend } from './backend.ts'
 import { etcdErrorOf, throwEtcdError } from './errors.ts'
 
 /** How many keys a busy host changes per millisecond. It scales timeouts with the store's size. */
-const keysPerMs = 25
+const changedKeysPerMs = 25
 
 /** Retry delays while the leader activates a feature. Their sum is below etcdctl's 5 s timeout. */
 const activationPausesMs = [10, 40, 150, 300, 500, 1000, 1000, 1000]
@@ -78,11 +78,11 @@ export class Requester {
     // The unapplied log can contain an alarm, so apply it first.
     if (member.isReplaying) await member.confirm()
     checkAlarms(member, command)
-    const workMs = Math.floor(member.machine.describe().keys / keysPerMs)
+    const workMs = Math.floor(member.machine.describe().keys / changedKeysPerMs)
     const settings = { ...this.proposeSettings, timeoutMs: member.timeoutMs + workMs }
     const result = expectResult(await this.store.proposeListed(command, settings), kind)
     if (!member.hasApplied(result.revision)) await member.catchUp()
-    if (command.kind === 'compact') await member.compactedAt(command.revision)
+    if (command.kind === 'compact') await member.waitForCompaction(command.revision)
     return result
   }
 
@@ -118,7 +118,7 @@ export class Requester {
   #put(put: PutRequest): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       checkAlarms(this.#member, put)
-      this.store.beginPut(put, this.proposeSettings, new WaitingPut(this.#member, resolve, reject))
+      this.store.beginPut(put, this.proposeSettings, new PendingPut(this.#member, resolve, reject))
     })
   }
 
@@ -141,7 +141,7 @@ export class Requester {
   }
 }
 
-class WaitingPut implements PutCaller {
+class PendingPut implements PutCaller {
   readonly #member: EtcdBackend
   readonly #respond: (response: Uint8Array) => void
   readonly #fail: (error: unknown) => void
@@ -157,7 +157,7 @@ class WaitingPut implements PutCaller {
   }
 
   resolve(revision: number): void {
-    const response = this.#member.plainResponse(revision)
+    const response = this.#member.headerOnlyResponse(revision)
     if (this.#member.hasApplied(revision)) this.#respond(response)
     else this.#member.catchUp().then(() => this.#respond(response), this.#fail)
   }

@@ -49,7 +49,7 @@ import { ExpiryLeases } from './expiry-leases.ts'
 import { keyValueOf } from './key-values.ts'
 
 /** The length of a revision key: eight bytes, `_`, and eight bytes for the number of the change. */
-const revisionBytes = 17
+const revisionKeyBytes = 17
 
 /** The suffix of the revision key of a deletion (a tombstone). */
 const deletionMark = 't'
@@ -58,7 +58,7 @@ const deletionMark = 't'
 const compactionKeys = ['finishedCompactRev', 'scheduledCompactRev']
 
 const indexKey = 'consistent_index'
-const enabledKey = 'authEnabled'
+const authEnabledKey = 'authEnabled'
 const accessRevisionKey = 'authRevision'
 
 /** A member in the database of etcd. */
@@ -166,7 +166,7 @@ function bucketsOf(
     lease: leaseItems(leases),
     members: members.map(memberItem).sort(byKey),
     members_removed: [],
-    meta: [{ key: Buffer.from(indexKey), value: eightBytes(BigInt(lastIndex)) }, ...compaction],
+    meta: [{ key: Buffer.from(indexKey), value: encodeUint64(BigInt(lastIndex)) }, ...compaction],
   }
 }
 
@@ -186,8 +186,8 @@ function accessBuckets(access: AccessState | undefined): Buckets {
   })
   return {
     auth: [
-      { key: Buffer.from(enabledKey), value: Uint8Array.of(Number(access.isEnabled)) },
-      { key: Buffer.from(accessRevisionKey), value: eightBytes(BigInt(access.revision + 1)) },
+      { key: Buffer.from(authEnabledKey), value: Uint8Array.of(Number(access.isEnabled)) },
+      { key: Buffer.from(accessRevisionKey), value: encodeUint64(BigInt(access.revision + 1)) },
     ],
     authRoles: roles.sort(byKey),
     authUsers: users.sort(byKey),
@@ -204,18 +204,18 @@ function byKey(a: BoltItem, b: BoltItem): number {
   return Buffer.compare(a.key, b.key)
 }
 
-function eightBytes(value: bigint): Buffer {
+function encodeUint64(value: bigint): Buffer {
   const bytes = Buffer.alloc(8)
   bytes.writeBigInt64BE(value)
   return bytes
 }
 
 function revisionKey(revision: number, number: number, mark: string): Buffer {
-  const key = Buffer.alloc(revisionBytes + mark.length)
+  const key = Buffer.alloc(revisionKeyBytes + mark.length)
   key.writeBigInt64BE(BigInt(revision))
   key[8] = '_'.charCodeAt(0)
-  key.writeUInt32BE(number, revisionBytes - 4)
-  if (mark !== '') key[revisionBytes] = mark.charCodeAt(0)
+  key.writeUInt32BE(number, revisionKeyBytes - 4)
+  if (mark !== '') key[revisionKeyBytes] = mark.charCodeAt(0)
   return key
 }
 
@@ -237,7 +237,7 @@ function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
   const seconds = new Map(leases.map(({ leaseId, ttlSeconds }) => [leaseId, ttlSeconds]))
   // bbolt needs the keys in ascending byte order, so sort the ids as unsigned numbers.
   for (const ID of new BigInt64Array(BigUint64Array.from(seconds.keys()).sort())) {
-    yield { key: eightBytes(ID), value: encode('StoredLease', { ID, TTL: seconds.get(ID) ?? 0 }) }
+    yield { key: encodeUint64(ID), value: encode('StoredLease', { ID, TTL: seconds.get(ID) ?? 0 }) }
   }
 }
 
@@ -265,13 +265,13 @@ export class EtcdSnapshot {
     this.#bolt = new BoltReader(file)
     if (!this.#bolt.has('key')) throw damaged(file, 'it has no bucket for the keys of etcd')
     const index = [...this.#bolt.items('meta')].find(({ key }) => key.toString() === indexKey)
-    this.lastIndex = index === undefined ? 0 : this.#numberIn(Buffer.from(index.value))
+    this.lastIndex = index === undefined ? 0 : this.#readUint64(Buffer.from(index.value))
     const compactRevision = this.#compactRevision()
     // Start at the compacted revision: a compaction removes the last change if it is a deletion.
     let revision = Math.max(firstRevision, compactRevision)
     for (const { modRevision } of this.#changes()) revision = Math.max(revision, modRevision)
     const others = { clientUrls: new Map(), quotaBytes: firstQuotaBytes, isFull: false }
-    const access = this.#access()
+    const access = this.#readAccessState()
     this.header = {
       features: { ...firstFeatures, names: access === undefined ? [] : [accessFeature] },
       revision,
@@ -284,7 +284,7 @@ export class EtcdSnapshot {
 
   /** The SHA-256 of the file. */
   get digest(): Buffer {
-    return this.#checkedDigest ?? hashOf('', this.#file)
+    return this.#checkedDigest ?? sha256Of('', this.#file)
   }
 
   /** Yields a Kontiki snapshot that contains this store and no client sessions. */
@@ -334,10 +334,10 @@ export class EtcdSnapshot {
     })
   }
 
-  #access(): AccessState | undefined {
+  #readAccessState(): AccessState | undefined {
     const settings = [...this.#bolt.items('auth')]
     const setting = (name: string) => settings.find(({ key }) => key.toString() === name)?.value
-    const isEnabled = setting(enabledKey)?.[0] === 1
+    const isEnabled = setting(authEnabledKey)?.[0] === 1
     const users = Array.from(this.#bolt.items('authUsers'), ({ value }): [string, User] => {
       const { name, password, roles, options } = this.#decode('StoredUser', value)
       return [
@@ -350,10 +350,10 @@ export class EtcdSnapshot {
       return [name, keyPermission.flatMap((one) => permissionOf(one) ?? [])] as const
     })
     if (!isEnabled && users.length + roles.length === 0) return undefined
-    const stored = this.#numberIn(Buffer.from(setting(accessRevisionKey) ?? eightBytes(0n)))
+    const stored = this.#readUint64(Buffer.from(setting(accessRevisionKey) ?? encodeUint64(0n)))
     const revision = Math.max(1, stored - 1)
     // All servers need the same secret. It must not be derivable from the public digest.
-    const secret = isEnabled ? hashOf('secret', this.#file).toString('base64url') : ''
+    const secret = isEnabled ? sha256Of('secret', this.#file).toString('base64url') : ''
     return { isEnabled, revision, secret, users: new Map(users), roles: new Map(roles) }
   }
 
@@ -365,7 +365,7 @@ export class EtcdSnapshot {
       if (item.value.length === 0 && modRevision <= compactRevision) continue
       const stored = this.#decode('KeyValue', item.value)
       const { key, value, version, create_revision: createRevision, lease: leaseId } = stored
-      const isDeletion = item.key.length > revisionBytes
+      const isDeletion = item.key.length > revisionKeyBytes
       const isPut = stored.mod_revision === modRevision && createRevision > 0 && version > 0
       if (key.length === 0 || modRevision < firstRevision || !(isDeletion || isPut)) {
         throw damaged(this.#file, `a change in revision ${modRevision} is not valid`)
@@ -377,12 +377,12 @@ export class EtcdSnapshot {
   }
 
   #revisionIn(key: Buffer): number {
-    const mark = key.toString('latin1', revisionBytes)
-    if (key.length === revisionBytes || mark === deletionMark) return this.#numberIn(key)
+    const mark = key.toString('latin1', revisionKeyBytes)
+    if (key.length === revisionKeyBytes || mark === deletionMark) return this.#readUint64(key)
     throw damaged(this.#file, 'a revision is not valid')
   }
 
-  #numberIn(bytes: Buffer): number {
+  #readUint64(bytes: Buffer): number {
     const value = bytes.length < 8 ? Infinity : Number(bytes.readBigUInt64BE())
     if (value <= revisionOrIndexMax) return value
     throw damaged(this.#file, `a revision or an index is not a number up to ${revisionOrIndexMax}`)
@@ -397,7 +397,7 @@ export class EtcdSnapshot {
   }
 }
 
-function hashOf(prefix: string, file: ReadableFile): Buffer {
+function sha256Of(prefix: string, file: ReadableFile): Buffer {
   const hash = createHash('sha256').update(prefix)
   for (const part of partsOf(file, 0, file.size)) hash.update(part)
   return hash.digest()

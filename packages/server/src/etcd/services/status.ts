@@ -20,7 +20,7 @@ export const minorVersion = '3.6.0'
 const servingResponse = encode('HealthCheckResponse', { status: 1 })
 
 /** Returns the handlers of gRPC's `Health`, which clients and load balancers call. */
-function connectionMethods(): Methods {
+function healthMethods(): Methods {
   return {
     '/grpc.health.v1.Health/Check': {
       unary: (request) => {
@@ -39,7 +39,7 @@ function connectionMethods(): Methods {
 
 export function statusMethods(member: EtcdBackend): Methods {
   return {
-    ...connectionMethods(),
+    ...healthMethods(),
     '/etcdserverpb.Maintenance/Status': member.unary('StatusRequest', async () => {
       await member.replayed()
       const { term, leaderId, commitIndex, lastApplied } = member.server.status()
@@ -163,11 +163,11 @@ async function moveLeader(
   }
 }
 
-const cancelDowngrade = 2
+const cancelDowngradeAction = 2
 
 /** Refuses a downgrade with etcd's errors: no etcd version can read Kontiki's data. */
 async function refuseDowngrade(request: Message<'DowngradeRequest'>): Promise<never> {
-  if (request.action === cancelDowngrade) {
+  if (request.action === cancelDowngradeAction) {
     throw etcdError(Status.FAILED_PRECONDITION, 'no inflight downgrade job')
   }
   const isVersion = /^\d+\.\d+(\.\d+)?$/.test(request.version)

@@ -74,7 +74,7 @@ const compactedIdsMax = 1024
 const messagesPerTurn = 100
 
 /** The overhead of sending one message, in changes, which counts towards `turnWorkMax`. */
-const messageWork = 4
+const workPerMessage = 4
 const turnWorkMax = 2 * defaultStepWork
 
 /** Messages are split above this size if the client asks for it. */
@@ -99,7 +99,7 @@ const batching = { watches: 16, bytes: 16 * 1024 }
 const batchDelayMs = 15
 
 /** Go's names of gRPC status codes, for cancel reasons, which Go clients compare as text. */
-const statusNames: Readonly<Partial<Record<Status, string>>> = {
+const goStatusNames: Readonly<Partial<Record<Status, string>>> = {
   [Status.INVALID_ARGUMENT]: 'InvalidArgument',
   [Status.PERMISSION_DENIED]: 'PermissionDenied',
   [Status.UNAUTHENTICATED]: 'Unauthenticated',
@@ -181,7 +181,7 @@ class WatchStream {
     const { create_request: create, cancel_request: cancel } = request
     if (create !== null) this.#create(create, revision)
     else if (cancel !== null) this.#cancel(cancel.watch_id)
-    else if (request.progress_request !== null) this.#progressAnswered = this.#confirmProgress()
+    else if (request.progress_request !== null) this.#progressAnswered = this.#answerProgress()
   }
 
   #create(request: Message<'WatchCreateRequest'>, revision: number): void {
@@ -189,9 +189,9 @@ class WatchStream {
     const { machine } = this.#member
     // Copy the keys, so that the watch does not keep the whole request buffer alive.
     const keys = keysOf(new Uint8Array(key.length === 0 ? [0] : key), new Uint8Array(end))
-    const denial = this.#denialOf(keys)
+    const denial = this.#accessErrorFor(keys)
     const header = this.#member.header(denial === null ? revision : 0)
-    const refusal = denial ?? this.#refusalOf(request, keys)
+    const refusal = denial ?? this.#creationErrorFor(request, keys)
     if (refusal !== null) {
       const refused = { created: true, canceled: true, cancel_reason: refusal }
       this.#send({ header, watch_id: noWatchId, ...refused })
@@ -205,13 +205,13 @@ class WatchStream {
       withoutDeletions: filters.includes(1),
     }
     const reportProgress = (): void => this.#reportProgress(one)
-    const id = request.watch_id === 0 ? this.#freeId() : request.watch_id
+    const id = request.watch_id === 0 ? this.#nextFreeId() : request.watch_id
     const one: OpenWatch = {
       id,
       idField: encode('WatchResponse', { watch_id: id }),
       watch: machine.watches.open(wanted, () => this.#wake(one)),
       subject: sharingKeyOf(request),
-      slots: slotsFor(request),
+      slots: watchSlotsFor(request),
       allowsFragments: request.fragment,
       createdAt: revision,
       progressTimer: request.progress_notify
@@ -228,7 +228,7 @@ class WatchStream {
   }
 
   /** Returns why a watch cannot be created, or null. */
-  #refusalOf(request: Message<'WatchCreateRequest'>, keys: KeyRange): string | null {
+  #creationErrorFor(request: Message<'WatchCreateRequest'>, keys: KeyRange): string | null {
     const { watch_id: id, start_revision: start } = request
     if (start < 0) return 'etcdserver: mvcc: required revision has been compacted'
     if (keys.kind === 'range' && keys.end !== null && compareBytes(keys.first, keys.end) >= 0) {
@@ -237,7 +237,7 @@ class WatchStream {
     if (id !== 0 && this.#isIdTaken(id)) {
       return 'mvcc: duplicate watch ID provided on the WatchStream'
     }
-    return slotsFor(request) > this.#limits.free ? 'etcdserver: too many watches' : null
+    return watchSlotsFor(request) > this.#limits.free ? 'etcdserver: too many watches' : null
   }
 
   #isIdTaken(id: number): boolean {
@@ -245,7 +245,7 @@ class WatchStream {
   }
 
   /** Returns the error text if the client is not logged in or may not read the keys; else null. */
-  #denialOf(keys?: KeyRange): string | null {
+  #accessErrorFor(keys?: KeyRange): string | null {
     if (!this.#member.machine.access.isEnabled) return null
     try {
       this.#requester().require(keys === undefined ? 'user' : { ...wholeRange, keys })
@@ -253,11 +253,11 @@ class WatchStream {
     } catch (cause) {
       const error = etcdErrorOf(cause)
       if (!(error instanceof GrpcError)) throw error
-      return `rpc error: code = ${statusNames[error.code]} desc = ${error.message}`
+      return `rpc error: code = ${goStatusNames[error.code]} desc = ${error.message}`
     }
   }
 
-  #freeId(): number {
+  #nextFreeId(): number {
     while (this.#isIdTaken(this.#nextId)) this.#nextId += 1
     return this.#nextId++
   }
@@ -266,7 +266,7 @@ class WatchStream {
     const one = this.#watches.get(id)
     if (one !== undefined) this.#remove(one)
     else if (!this.#compactedIds.delete(id)) return
-    const header = this.#member.header(this.#denialOf() === null ? this.#member.revision : 0)
+    const header = this.#member.header(this.#accessErrorFor() === null ? this.#member.revision : 0)
     this.#send({ header, watch_id: id, canceled: true })
   }
 
@@ -343,7 +343,7 @@ class WatchStream {
     const limits = this.#limits
     if (limits.turnWork === 0) setImmediate(endTurn, limits)
     limits.turnWork +=
-      message.kind === 'changes' ? messageWork + message.changes.length : defaultStepWork
+      message.kind === 'changes' ? workPerMessage + message.changes.length : defaultStepWork
   }
 
   #historyBytesFor({ allowsFragments }: OpenWatch): number {
@@ -358,8 +358,8 @@ class WatchStream {
     message: Exclude<WatchMessage<List<Change>>, { kind: 'searching' }>,
   ): boolean | Promise<boolean> {
     const { id: watch_id } = one
-    const cancel_reason = this.#denialOf(one.watch.request.keys)
-    if (cancel_reason !== null) return this.#end(one, cancel_reason)
+    const cancel_reason = this.#accessErrorFor(one.watch.request.keys)
+    if (cancel_reason !== null) return this.#endWatch(one, cancel_reason)
     if (message.kind === 'compacted') {
       this.#remove(one)
       const [oldest = watch_id] = this.#compactedIds
@@ -377,7 +377,7 @@ class WatchStream {
     if (!(answers instanceof Promise)) return this.#write(one, answers)
     return answers.then(
       (late) => this.#write(one, late),
-      (error: Error) => this.#write(one, []) && this.#end(one, error.message),
+      (error: Error) => this.#write(one, []) && this.#endWatch(one, error.message),
     )
   }
 
@@ -388,7 +388,7 @@ class WatchStream {
     return isCanceled || answers.map((answer) => this.#call.write(answer)).every(Boolean)
   }
 
-  #end(one: OpenWatch, cancel_reason: string): boolean {
+  #endWatch(one: OpenWatch, cancel_reason: string): boolean {
     if (this.#watches.get(one.id) !== one) return true
     this.#remove(one)
     const header = this.#member.header(0)
@@ -408,7 +408,7 @@ class WatchStream {
   }
 
   /** Answers a progress request if all watches are up to date. Otherwise the client asks again. */
-  async #confirmProgress(): Promise<void> {
+  async #answerProgress(): Promise<void> {
     const waiting = this.#delayedWatches.size
     this.#progressRequests += 1
     this.#releaseDelayed()
@@ -421,7 +421,7 @@ class WatchStream {
   }
 
   #sendProgress(id: number): void {
-    if (this.#denialOf() !== null) return
+    if (this.#accessErrorFor() !== null) return
     const { revision } = this.#member.machine.watches
     this.#send({ header: this.#member.header(revision), watch_id: id })
   }
@@ -436,7 +436,7 @@ function endTurn(limits: WatchLimits): void {
   limits.shared.clear()
 }
 
-function slotsFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
+function watchSlotsFor({ key, range_end: end }: Message<'WatchCreateRequest'>): number {
   return 1 + Math.floor((key.length + end.length) / keyBytesPerSlot)
 }
 
