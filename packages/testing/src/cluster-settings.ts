@@ -93,8 +93,8 @@ const trailingEntriesMax = 16
 const snapshotDefaults: GivenSnapshotOptions = { logEntriesMax: 48 }
 
 /**
- * In the test of a deploy, s1, s3 and so on restart from a snapshot of their former program. The
- * other servers replay their logs from the first entry.
+ * Returns the snapshot options for testing a deploy. s1, s3 and so on restart from a snapshot that
+ * their previous program wrote. The other servers replay their whole logs.
  */
 function snapshotsOn(id: ServerId): GivenSnapshotOptions {
   return { logEntriesMax: Number(id.slice(1)) % 2 === 1 ? 1 : Number.MAX_SAFE_INTEGER }
@@ -116,7 +116,7 @@ export function deployOptions({ snapshots }: { snapshots?: unknown }): Partial<T
   return { checkEveryMs: featureCheckIntervalMs, ...(snapshots === undefined && { snapshotsOn }) }
 }
 
-/** Validates the settings. `made` receives each state machine that a server is started with. */
+/** Validates and converts the settings. `made` is called with each server's new state machine. */
 export function testClusterOptions<Command, Query, Result, Answer>(
   servers: number,
   settings: ClusterSettings<Command, Query, Result, Answer>,

@@ -1,4 +1,4 @@
-/** The cluster that `openCluster` returns: a test cluster with promises. */
+/** The cluster that `openCluster` returns: a promise-based API on top of `TestCluster`. */
 import { copyError } from 'kontiki/internal/base/errors.js'
 import { OptionError } from 'kontiki/internal/base/options.js'
 import { checkTime, KontikiError } from 'kontiki/internal/client'
@@ -209,7 +209,7 @@ export class Cluster<Command, Query, Result, Answer>
     return (kind) => files.close(kind)
   }
 
-  /** Connects `stamps` to this cluster, which then supplies its timestamps and random seeds. */
+  /** Makes `stamps` take its timestamps and random seeds from this cluster. */
   supply(stamps: SimulatedStamps): void {
     stamps.world = this.#world
   }
@@ -305,9 +305,7 @@ export class Cluster<Command, Query, Result, Answer>
   }
 }
 
-/**
- * Returns true if the condition holds or throws. If it throws, the wait rejects with that error.
- */
+/** Calls `done` and returns true if the condition holds or throws. `done` receives any error. */
 function finishIfConditionHolds(
   condition: () => boolean,
   done: (error: Error | null) => void,

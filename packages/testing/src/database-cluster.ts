@@ -36,7 +36,7 @@ export function openDatabaseCluster(
       const target = new Operations(running.host.client, diskCodecs, true)
       const member = { server, whenOpen: runner.whenOpen.bind(runner) }
       started.program = server
-      // Creating the member's calls also starts its write lock and its comparison of the copies.
+      // `callsOf` also starts the database's write lock and its comparison of the copies.
       withRuntime(machine, server).callsOf(target, server.timeOfCalls(timeoutMs), member)
     }
     for (const server of world.servers) world.onStart(server)

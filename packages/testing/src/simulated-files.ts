@@ -67,7 +67,7 @@ export class SimulatedFiles {
     for (const state of this.#openDatabases?.states ?? []) state.check?.()
   }
 
-  /** Calls `action` with the paths of all files. Its changes survive a power failure. */
+  /** Lets `action` modify the files, given their paths. The changes survive a power failure. */
   change<Result>(action: (paths: readonly string[]) => Result): Result {
     const directory = this.#openDatabases?.directory ?? unpackImage(this.#writtenFiles)
     const result = action(fileNamesIn(directory).map((name) => join(directory, name)))

@@ -18,7 +18,7 @@ import type { RunningHost, ServerProgram } from './sim/index.ts'
 import { type ProgramWorld, SimulatedProgram } from './simulated-program.ts'
 import type { SimulatedTime } from './simulated-time.ts'
 
-/** A host with the promises and the listeners that `openServer` adds to it. */
+/** A simulated `Host` with the promise and event API that `openServer` gives a real one. */
 export class EmbeddedServer extends SimulatedProgram implements ByteServer, ServerProgram {
   readonly id: ServerId
   readonly running: RunningHost

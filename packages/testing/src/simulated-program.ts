@@ -31,7 +31,7 @@ import type { SimulatedTime } from './simulated-time.ts'
 
 type WaitTracker = Pick<SimulatedTime, 'begin' | 'end'>
 
-/** For a process whose waits do not decide whether simulated time passes. */
+/** For background processes: waiting in them does not make simulated time advance. */
 export const background: WaitTracker = { begin: () => {}, end: () => {} }
 
 /** The parts of a simulation that a simulated program uses. */
@@ -42,7 +42,7 @@ export interface ProgramWorld {
   readonly connections: SimConnections
 }
 
-/** After this many calls at one simulated time, further results wait for a millisecond. */
+/** The calls allowed at one simulated instant. Further calls are delayed by a millisecond. */
 const callsPerTurn = 1000
 
 /** The clocks and random numbers of a process. Simulated time passes while it waits for a timer. */
@@ -108,7 +108,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
     this.after(0, action)
   }
 
-  /** Delays calls beyond `callsPerTurn` at one instant, so that a busy loop lets time pass. */
+  /** Delays a call if too many happen at one instant, so that a busy loop lets time pass. */
   readonly pace = (): Promise<void> | null => {
     if (this.process.isGone) return realClock.pace?.() ?? null
     const now = this.now()
@@ -144,7 +144,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
     if (this.process.isGone) return () => false
     const end = (): boolean => {
       if (!this.#pendingWaits.delete(end)) return false
-      // A background wait was not counted. Count it now, so that its end pauses time for a turn.
+      // `end()` pauses time for a turn, but needs a `begin()`, which a background wait skipped.
       if (isBackground) this.#time.begin()
       this.#time.end()
       return !this.process.isGone

@@ -7,7 +7,7 @@
 // Imported, because a test runner's fake timers replace the global `setImmediate`.
 import { setImmediate } from 'node:timers'
 
-/** The real event loop gets a turn after this many events, so that tests can time out. */
+/** Yield to the real event loop after this many events, so that a test's timeout can fire. */
 const eventsAtOnceMax = 5000
 
 const sleepBuffer = new Int32Array(new SharedArrayBuffer(4))
@@ -33,9 +33,7 @@ export class SimulatedTime {
     this.#runNextEvent = step
   }
 
-  /**
-   * Starts a wait. Time passes from the next turn on, after the caller has reached its own `await`.
-   */
+  /** Starts a wait. Time advances from the next event-loop turn, once the caller is awaiting. */
   begin(): void {
     this.#pendingWaits += 1
     if (this.#isAdvancing) return

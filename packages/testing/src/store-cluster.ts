@@ -47,7 +47,7 @@ export type SimulatedMachines = Readonly<
 export interface StoreMachinesSettings<Machines> {
   /** The results of `defineMachine` and `defineDatabase` that the clients call. */
   readonly machines: Machines
-  /** Returns the state machines of a server that starts, to test a deploy. Default: `machines`. */
+  /** For testing a deploy: returns a server's state machines at each start. Default: `machines`. */
   readonly machinesOn?: ((id: ServerId) => SimulatedMachines) | undefined
 }
 
@@ -60,7 +60,7 @@ export interface StoreCluster<Additions = unknown>
 
 /** The store as one simulated program uses it, returned by `cluster.connect`. */
 export interface SimulatedStore<Value = unknown> extends Store<Value> {
-  /** Resolves after this simulated time, in place of real work. Rejects when `close` is called. */
+  /** Waits `ms` of simulated time, to imitate real work. Rejects when `close` is called. */
   sleep(ms: number): Promise<void>
   /** Ends the program: its leases are not renewed, and its promises never settle. */
   crash(): void
@@ -81,7 +81,7 @@ export class StoreSimulation {
   readonly #connections: SimulatedConnection[] = []
   /** The additional state machines of each started server, keyed by the server's state machine. */
   readonly #programs = new WeakMap<object, SimulatedMachines | undefined>()
-  /** A client of each database. */
+  /** One client for each database, used by `compareDatabases`. */
   #databaseClients: readonly Database[] = []
   readonly #failedMigrations = new Map<ServerId, SqlError>()
   #endError: Error | null = null
@@ -112,7 +112,7 @@ export class StoreSimulation {
         const own = checkedMachines(machinesOn(id))
         const machine = storeWith(own, this.stamps)
         this.#programs.set(machine, own)
-        // `checkMachine` also accepts the router of a store with additional state machines.
+        // With additional state machines this is a router, which `checkMachine` accepts too.
         return machine as StoreMachine
       },
     }
@@ -130,7 +130,7 @@ export class StoreSimulation {
       const program = new EmbeddedServer(world, time, server.running as RunningHost)
       const member = new SimulatedMember(program, machine, this.#limits)
       server.program = program
-      // Creating the member's calls also starts its write lock and its comparison of databases.
+      // `addMachines` also starts each database's write lock and its comparison of the copies.
       const own = this.#programs.get(machine)
       const { machines } = program.addMachines({}, member.bytes, own, timeoutMs, member)
       const databases = machines as Record<string, Database>
@@ -158,7 +158,7 @@ export class StoreSimulation {
 
   /** Makes the servers compare their databases. Throws the error of any failed migration. */
   async compareDatabases(): Promise<void> {
-    // In the middle of a deploy, a new database has no contents yet.
+    // Ignore `NOT_ACTIVE`: in the middle of a deploy, a new database has no contents yet.
     const unlessInactive = (error: { code?: string }) =>
       error.code === 'NOT_ACTIVE' || Promise.reject(error)
     for (const db of this.#databaseClients) await db.compare().catch(unlessInactive)

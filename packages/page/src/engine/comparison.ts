@@ -116,7 +116,7 @@ export class ComparedRun extends RecordedRun {
     })
   }
 
-  /** Whether a story line is no duplicate. Both clusters report each comment of the script. */
+  /** Filters out duplicate story lines: both clusters report each comment of the script. */
   #isNew({ weight, text }: News): boolean {
     if (weight !== 'chapter') return true
     const isNew = text !== this.#chapter

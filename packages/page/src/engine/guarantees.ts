@@ -1,7 +1,7 @@
 /**
- * The guarantees of Figure 3.2, checked after each event on what the page shows, so that it can
- * point to the servers and entries that break one. The checkers of the simulator are stricter and
- * would end a run earlier, for example when a server forgets its vote, before any harm is visible.
+ * Checks the guarantees of Figure 3.2 on the displayed state after each event, so that the page can
+ * highlight the servers and entries that break one. The simulator's checkers are stricter: they end
+ * a run before any harm is visible, for example when a server forgets its vote.
  */
 import {
   type Breach,

@@ -201,8 +201,8 @@ function peerView({ id, nextIndex, matchIndex }: PeerView): PeerView {
 }
 
 /**
- * Returns the earlier description if it is still true, so that the page redraws only what has
- * changed. A timer that has only counted down is no change.
+ * Returns the previous view if it equals the new one, so that the page redraws only what has
+ * changed. A timer that has only counted down is treated as unchanged.
  */
 export function reuseViewIfEqual(known: ServerView | null, view: ServerView): ServerView {
   if (known === null) return view

@@ -4,14 +4,14 @@
  * be sent between threads.
  */
 
-/** The cluster after an event. Servers that the event did not change are the same objects. */
+/** The cluster after an event. Unchanged servers reuse the previous moment's objects. */
 export interface Moment {
   /** Milliseconds since the beginning. Each moment is later than the one before it. */
   readonly time: number
   /** What happened, in a few words: "s2 receives AppendEntries from s1". */
   readonly what: string
   readonly servers: readonly ServerView[]
-  /** The id of the message that has arrived; null if the event was another one. */
+  /** The id of the message that arrived in this event; null for other kinds of events. */
   readonly arrived: number | null
   /** Ids of the messages in flight: see {@link Flight}. */
   readonly inFlight: readonly number[]
@@ -60,7 +60,7 @@ export interface PeerView {
   readonly matchIndex: number
 }
 
-/** The election timer: `left` of `length` milliseconds at the time `at`. */
+/** An election timer. At the time `at`, `left` of its `length` milliseconds remained. */
 export interface TimerView {
   readonly at: number
   readonly left: number
@@ -91,7 +91,7 @@ export interface Flight {
 /** A sentence of the story. */
 export interface News {
   readonly text: string
-  /** The text in the plural, without a subject, to merge equal lines: "vote for s3 in term 2." */
+  /** The plural form, for merging the sentences of several servers: "vote for s3 in term 2." */
   readonly ofMany: string | null
   /** The reason for the event, with its actual values; empty if the rule explains enough. */
   readonly why: string
@@ -104,7 +104,7 @@ export interface News {
   /** The label of the event's marker on the timeline; null for no marker. */
   readonly label: string | null
   readonly term: number | null
-  /** The protocol that the sentence is about in a comparison; otherwise, or for both, null. */
+  /** The protocol that the sentence is about; null if it is about both, or only Raft is shown. */
   readonly protocol: Protocol | null
 }
 
@@ -128,7 +128,7 @@ export function protocolOf(id: string): Protocol | null {
   return (/^(\w+)\//.exec(id)?.[1] ?? null) as Protocol | null
 }
 
-/** The id without the protocol, as in commands, which apply to both clusters. */
+/** Strips the protocol from a server id. Commands use such ids, and apply to both clusters. */
 export function ownId(id: string): string {
   return id.replace(/^\w+\//, '')
 }

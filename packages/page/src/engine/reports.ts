@@ -42,7 +42,7 @@ export class Reports {
 
   readonly #isRemote: boolean
 
-  /** `isRemote`: a server that is reported as stopped may only be paused, or cut off. */
+  /** If `isRemote` is true, a server reported as stopped may just be paused or unreachable. */
   constructor(ids: readonly string[], isRemote = false) {
     this.#isRemote = isRemote
     this.#servers = ids.map(unknownServer)
@@ -53,7 +53,7 @@ export class Reports {
     const { server: id, at, changed, received, sent } = report
     if (report.isRemoved === true) return this.#remove(id, at)
     const isKnown = this.#fullyReported.has(id)
-    // A server that has joined the cluster later.
+    // Add a server that joined the cluster after the recording began.
     const isNew = this.#servers.every((server) => server.id !== id)
     if (isNew) this.#servers = [...this.#servers, unknownServer(id)]
     const before = this.#servers

@@ -48,7 +48,7 @@ interface PlannedEvent {
   readonly line: number
   readonly what: string
   readonly cause: Cause
-  /** A comment of the script that belongs before this event. */
+  /** A comment from the script, shown as a chapter heading before this event; null if none. */
   readonly chapter: string | null
   readonly run: () => void
 }
@@ -62,7 +62,7 @@ function roundToMicroseconds(time: number): number {
 const [networkMinMs, networkMaxMs] = [8, 13]
 const [diskMinMs, diskMaxMs] = [1, 3]
 
-/** The pause between two commands of a script, except directly after a `run` command. */
+/** The time between two commands of a script. There is no such pause after a `run` command. */
 export const pauseMs = 8
 
 /** A message in flight. */
@@ -70,7 +70,7 @@ type SentMessage = Datagram<Carried>
 
 export class ClusterRun extends RecordedRun {
   plan: Plan
-  /** Expectations of the script that failed, as they may with a mistake in the code. */
+  /** The script's expectations that failed. A deliberate bug can make them fail. */
   readonly disappointed: string[] = []
   readonly flights: Flight[] = []
   readonly #protocol: Protocol
@@ -126,7 +126,7 @@ export class ClusterRun extends RecordedRun {
     return this.#nextEvent
   }
 
-  /** Runs the next event, at `earliest` or later. Returns false if there is none. */
+  /** Runs the next event, but not before the time `earliest`. Returns false if there is none. */
   advance(earliest = 0): boolean {
     if (this.isOver) return false
     this.peek()
@@ -171,8 +171,6 @@ export class ClusterRun extends RecordedRun {
   #afterLastEvent(time: number): number {
     return roundToMicroseconds(Math.max(time, this.#now + 0.001))
   }
-
-  // Playing the script.
 
   *#playScript(parts: readonly ScriptStep[]): Generator<PlannedEvent, void> {
     for (const { commands, chapter, isFirst, line } of parts) {
@@ -255,8 +253,6 @@ export class ClusterRun extends RecordedRun {
       this.disappointed.push(String(error))
     }
   }
-
-  // Running without a script.
 
   /** Starts the servers' clocks, and gives disk writes a delay. */
   #runFreely(): void {
@@ -366,8 +362,6 @@ export class ClusterRun extends RecordedRun {
       if (!isHeld && network.isCut(from, to)) network.remove(datagram)
     }
   }
-
-  // The recording.
 
   /** Runs an event and records the state after it. `run` returns what caused the changes. */
   #record(time: number, what: string, chapter: readonly News[], run: () => readonly Cause[]): void {
@@ -485,8 +479,6 @@ function breachOf(error: unknown): Breach | null {
   const text = error instanceof Error ? error.message : String(error)
   return { guarantee: 'The run ends here', text, servers: [], index: null }
 }
-
-// Scripts.
 
 /** The commands of one step of a script, and the comment above them. */
 interface ScriptStep {

@@ -60,7 +60,7 @@ export function tell(change: StoryEvent): News[] {
   for (const [i, server] of after.entries()) {
     const old = before[i]
     if (old === undefined || old === server) continue
-    // The sentence about a crash or a restart already contains what the server lost or found.
+    // Skip crashes and restarts: their own sentences describe the server's changes.
     if (old.status === 'stopped' || server.status === 'stopped') continue
     sentences.push(...tellRole(old, server, change), ...tellVote(old, server, change))
     sentences.push(...tellLog(old, server), ...tellCommit(old, server, change))
@@ -68,8 +68,6 @@ export function tell(change: StoryEvent): News[] {
   sentences.push(...tellRefusals(change))
   return sentences
 }
-
-// Elections.
 
 function tellRole(old: ServerView, server: ServerView, change: StoryEvent): News[] {
   const { role, currentTerm } = server
@@ -215,8 +213,6 @@ function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
   return [news(text, { ...details, rule: 'consistency', why, index: prevLogIndex })]
 }
 
-// The log.
-
 function tellLog(old: ServerView, server: ServerView): News[] {
   if (old.log === server.log) return []
   const name = nameOf(server.id)
@@ -301,8 +297,6 @@ function logEndText(index: number, term: number): string {
   return index === 0 ? 'is empty' : `ends with entry ${index} of term ${term}`
 }
 
-// What the user or a script does.
-
 function tellCommands(commands: readonly ActionCommand[], change: StoryEvent): News[] {
   const cuts = commands.filter((one) => one.kind === 'cut')
   const id = cuts[0]?.links.from ?? null
@@ -332,7 +326,7 @@ function tellProposal({ id, commands }: Proposal, { before, after }: StoryEvent)
   return news(text, { servers: [id], rule: 'append', index: to < from ? null : from })
 }
 
-/** Returns the sentences for a script command; none if only the command's effects are described. */
+/** Returns the sentences for a script command. Some commands have none of their own. */
 function tellCommand(command: ActionCommand): News[] {
   const act = (text: string, details: NewsDetails): News[] => [
     news(text, { weight: 'headline', ...details }),

@@ -1,6 +1,6 @@
 /**
- * What a session needs of a simulated cluster, whatever its protocol. raft-cluster.ts and
- * alpo-cluster.ts provide it.
+ * The protocol-independent interface through which a session uses a simulated cluster.
+ * raft-cluster.ts and alpo-cluster.ts implement it.
  */
 import type {
   Carried,
@@ -37,12 +37,12 @@ export interface Subject {
   save(id: string): void
   /** Gives all disk writes a delay from now on. */
   slowDisks(): void
-  /** Lets all disks complete their writes at once, beginning with those in progress. */
+  /** Completes the pending disk writes, and makes all later writes instant. */
   endDiskDelays(): void
 }
 
 export interface MessageDescription {
-  /** The message as the story needs it, in the words of Raft. */
+  /** The message for the story, translated to its Raft equivalent if necessary. */
   readonly asRaft: StoryMessage
   readonly text: string
   readonly term: number

@@ -1,6 +1,6 @@
 /**
- * ALPO, the predecessor of Raft, beside Raft: both run the same script. Each situation but the
- * first shows an error of ALPO, and the rule of Raft that prevents it. See course/alpo.md.
+ * Situations that run the same script on Raft and on ALPO, its predecessor. All but the first show
+ * an error of ALPO, and the rule of Raft that prevents it. See course/alpo.md.
  */
 import type { Situation } from './situations.ts'
 

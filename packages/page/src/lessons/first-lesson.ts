@@ -7,7 +7,7 @@ import type { Situation } from './situations.ts'
 /** One step of the first lesson. In its texts, `*stars*` mark a term that is being defined. */
 export interface Step {
   readonly title: string
-  /** Explains a rule. It does not describe the state, because it is shown at any time. */
+  /** Explains a rule. It is shown throughout the step, so it must not describe the state. */
   readonly text: string
   /** The label of the button that plays the step. */
   readonly action: string

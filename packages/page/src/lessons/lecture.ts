@@ -6,7 +6,7 @@ import { oldEntryScript } from './alpo.ts'
 import type { Situation } from './situations.ts'
 
 interface LectureSituation extends Omit<Situation, 'about' | 'command'> {
-  /** The name of the experiment that measures or shows the same in the terminal. */
+  /** The name of the `kontiki experiment` that answers the same question in the terminal. */
   readonly experiment: string
 }
 

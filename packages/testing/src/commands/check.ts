@@ -251,7 +251,7 @@ function checkFile(
     memoryBytesMax: budgetMegabytes * bytesPerMegabyte,
     shouldStop: deadlineCheck(budgetSeconds),
   })
-  // The diagnosis has the same time limit again: a verdict without its reason is of little use.
+  // The diagnosis gets a full time limit of its own: a verdict without a reason is of little use.
   const diagnosis = diagnose(model, result, { shouldStop: deadlineCheck(budgetSeconds) })
   const counts = [
     counted(history.operations.length, 'operation'),
@@ -285,14 +285,14 @@ function writePage(path: string, page: string): void {
   }
 }
 
-/* Recorded histories, read in the format and model of the command line. */
+/* Reading history files, in the format and for the model that the command line selects. */
 
 const formatNames = ['json', 'jepsen', 'kv'] as const
 type FormatName = (typeof formatNames)[number]
 
 type ModelName = keyof typeof readersByModel
 
-/** Readers of the format `json`. */
+/** For each model, the parser of its histories in the `json` format. */
 const readersByModel = {
   register: readerOf(registerModel, registerCodec),
   'cas-register': readerOf(casRegisterModel, casRegisterCodec),

@@ -48,7 +48,7 @@ interface SimOptions {
   readonly json?: true
 }
 
-/** Simulates ALPO. The course adds it to this command. */
+/** The simulator of ALPO, Raft's predecessor. The course package adds it to this command. */
 export interface AlpoSimulation {
   readonly faults: readonly FaultKind[]
   /** Prints the result. Returns true for exit status 0. */
@@ -267,7 +267,7 @@ async function runInThreads(
   throw new Error(`seed ${failedSeed} failed in another thread, but not when it was repeated`)
 }
 
-/** Returns the first seed of a soak. It comes from the clock, so that soaks rarely repeat seeds. */
+/** Returns the first seed for `--soak`. It comes from the clock, so runs rarely repeat seeds. */
 function freshSeed(): number {
   return Date.now() % 2 ** 30
 }

@@ -32,7 +32,7 @@ interface Queue {
   next(): boolean
 }
 
-/** Servers and a client in simulated time, which their owner runs event by event. */
+/** Servers and a client in simulated time. The caller runs them event by event. */
 export class TestCluster extends sim.TestCluster {
   declare readonly client: Client
   /** @deprecated Use `now`, `at` and `step`. */

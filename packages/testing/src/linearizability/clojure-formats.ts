@@ -26,7 +26,7 @@ interface Event {
   readonly line: number
 }
 
-/** The parsing functions in which the two formats differ. */
+/** The parsing functions that differ between Jepsen's logs and the key-value format. */
 interface FormatParsers<Input, Output> {
   /** Returns null for a line that is not about a client. */
   readonly parseLine: (line: Line) => Event | null
@@ -147,8 +147,8 @@ function parseValue(text: string | null, line: number): RegisterValue {
 }
 
 /*
- * Key-value stores with lines such as `{:process 9, :type :invoke, :f :append, :key "0", :value "x
- * 9 0 y"}`. The value is nil if there is none, as in the call of a get.
+ * The key-value format. The value is nil if there is none, as in the call of a get. A line is like
+ * `{:process 9, :type :invoke, :f :append, :key "0", :value "x 9 0 y"}`.
  */
 
 const text = String.raw`"(?:[^"\\]|\\.)*"`

@@ -230,12 +230,11 @@ function commandsText(commands: readonly string[]): string {
 }
 
 /**
- * /* The positions of commands that the answers reveal. The answer to an append contains its index,
+ * The positions of commands that the answers reveal. The answer to an append contains its index,
  * and a read contains the first commands. An order that puts another command at such a position, or
  * the command elsewhere, cannot succeed. Without these positions, a dozen unanswered appends would
  * have to be tried in every order before a contradiction is found.
  */
-
 class CommandPositions {
   /** The position of each command that an answer reveals, from 1. */
   readonly #positionOf = new Map<string, number>()
@@ -265,7 +264,7 @@ class CommandPositions {
     }
     // A digest does not reveal its commands, so it may include any unanswered one.
     if (hasDigest) this.#unseenCommands.clear()
-    // With dense indexes, an unread command may be needed to fill a gap between known positions.
+    // With dense indexes, even a command that no client read may be needed to fill a gap.
     this.#canIgnoreUnseen = indexes === 'growing'
   }
 

@@ -31,9 +31,9 @@ export interface Diagnosis<State, Input, Output> {
    */
   readonly possibleStates: readonly State[]
   /**
-   * True if `possibleStates` is complete. If it is complete and empty, the earlier answers require
-   * that the operation took effect with another answer than the client received. Then the
-   * linearization contains the operation without its answer.
+   * True if `possibleStates` lists all possible states. If that list is empty, the earlier answers
+   * show that the operation took effect with an answer other than the one that the client received.
+   * `linearization` then contains the operation without its answer.
    */
   readonly areAllPossibleStates: boolean
   /**
@@ -65,7 +65,7 @@ export interface DiagnosisOptions {
 export const diagnosisStepsMaxDefault = 50_000_000
 /** The step limit of each of the many searches for contradicting answers. */
 const conflictStepsMax = 1_000_000
-/** The step limit of a search with the model not narrowed, which ends either soon or very late. */
+/** The step limit of a search without `Model.narrow`. It is either quick or very slow. */
 const unnarrowedStepsMax = 100_000
 /** Steps between two calls of shouldStop: a few milliseconds. */
 const stepsPerSliceMax = 16_384
@@ -182,7 +182,7 @@ class Diagnoser<State, Input, Output> {
     Diagnosis<State, Input, Output>,
     'linearization' | 'possibleStates' | 'areAllPossibleStates'
   > {
-    // Narrow the model without the failing answer, which would make the search stop too early.
+    // Hide the failing answer from `narrow`, or the narrowed search would stop too early.
     const seen = operationsBefore(operations, position)
     const wide = this.#searchSubset(operations, {
       narrowed: this.#model,
@@ -200,7 +200,7 @@ class Diagnoser<State, Input, Output> {
         areAllPossibleStates: isWideEnough && states.length < possibleStatesMax,
       }
     }
-    // Either the failing operation must take effect earlier, or the budget ran out.
+    // Either the failing operation had to take effect earlier, or the step budget ran out.
     const before = this.#searchSubset(seen)
     return {
       linearization: (before?.status === 'ok' ? before : partition).search.linearization(),
@@ -210,8 +210,8 @@ class Diagnoser<State, Input, Output> {
   }
 
   /**
-   * Returns the linearization from the search of `check`, which also used the later answers.
-   * Returns null unless that search stopped at this position.
+   * Returns the linearization that `check` found with the help of the later answers. Returns null
+   * unless its search got stuck at this position.
    */
   #linearizationUpTo(
     partition: PartitionResult<State, Input, Output>,
@@ -327,8 +327,8 @@ export class FurthestOrders {
   readonly #orders = new Map<number, Int32Array>()
 
   /**
-   * Records that the first `depth` operations of `stack` lead to `state`, where a return blocks the
-   * search.
+   * Records an order that got stuck at the return at `position`. The order is the first `depth`
+   * operations of `stack`, and leads to `state`.
    */
   record(position: number, state: number, stack: Int32Array, depth: number): void {
     if (position < this.position) return

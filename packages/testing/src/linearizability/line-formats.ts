@@ -16,7 +16,7 @@ const formatName = 'kontiki'
 const formatVersion = 1
 
 /**
- * Returns the model in the first line, or null if there is no such line.
+ * Returns the name of the model in a history's header line, or null if there is no header.
  *
  * @example
  * ```ts
@@ -98,12 +98,12 @@ function recordLine<Input, Output>(
 }
 
 /**
- * Writes a history in this format. The format allows one open call per process. If a process calls
- * while an earlier call is open or was never answered, the new call has another process name, such
- * as `c1~2`.
+ * Formats a history as JSON Lines. The format allows one open call per process, so a call that
+ * follows an open or unanswered call of the same process gets a new process name, such as `c1~2`.
  *
  * @example
- * ```ts writeFileSync('history.jsonl', formatJsonLines('kv', keyValueCodec, history))
+ * ```ts
+ * writeFileSync('history.jsonl', formatJsonLines('kv', keyValueCodec, history))
  * ```
  */
 export function formatJsonLines<Input, Output>(
@@ -152,10 +152,9 @@ function processNames<Input, Output>(
 }
 
 /**
- * /* The fields of a line of JSON. Reading a field removes it, so that errors can name missing or
+ * The fields of a line of JSON. Reading a field removes it, so that errors can name missing or
  * unknown fields.
  */
-
 export class Fields {
   readonly line: number
   readonly #values: Map<string, unknown>
@@ -179,7 +178,7 @@ export class Fields {
     return typeof value === 'string' ? value : this.#failWrongType(name, 'a text')
   }
 
-  /** Reads a field with a name, which may be a string or an integer. Returns it as a string. */
+  /** Reads a field whose value is a string or an integer, and returns the value as a string. */
   name(name: string): string {
     const value = this.#takeField(name)
     if (typeof value === 'string') return value
@@ -247,7 +246,7 @@ function parseJson(text: string, line: number): unknown {
   }
 }
 
-/* Shared by all formats: the error, the lines, and the open calls. */
+/* Shared by all formats: the error class, line splitting, and matching of returns to calls. */
 
 /** The history cannot be read. The message is one line and contains the line number. */
 export class HistoryFormatError extends Error {
@@ -262,7 +261,7 @@ export class HistoryFormatError extends Error {
   }
 }
 
-/** A line of a text that is not blank, without its line end. */
+/** A non-blank line of the input, without its line ending. */
 export interface Line {
   readonly text: string
   /** The line number, counted from 1. */

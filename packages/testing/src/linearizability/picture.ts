@@ -120,7 +120,7 @@ function headingOf<State, Input, Output>(
   partition: PartitionResult<State, Input, Output>,
   diagnosis: Diagnosis<State, Input, Output> | null,
 ): string {
-  // The diagnosis may find that another partition fails first.
+  // The diagnosis may blame a partition that `check` left undecided, if that one fails earlier.
   const verdict = diagnosis?.partition === partition ? 'illegal' : partition.verdict
   return `Partition ${JSON.stringify(partition.key)}: ${verdict}`
 }
@@ -225,8 +225,8 @@ class Timeline<State, Input, Output> {
   }
 
   /**
-   * Places events and points from left to right. An operation takes effect as early as possible:
-   * after its call and all operations before it in the order, and before the next event.
+   * Assigns x positions to events and effect points. Each effect point is placed as early as
+   * possible: after its operation's call and all earlier points, and before the next event.
    */
   #placeColumns(): void {
     const waiting = this.#unplacedPoints()
@@ -251,7 +251,7 @@ class Timeline<State, Input, Output> {
     this.#width = x + eventWidth + marginWidth
   }
 
-  /** Returns the points to place. Each must follow the event at the position `after`. */
+  /** Returns the effect points without x positions. Each must follow the event at `after`. */
   #unplacedPoints(): (Omit<EffectPoint<State, Input, Output>, 'x'> & { readonly after: number })[] {
     const drawn = new Set(this.#operations.map(({ id }) => id))
     let after = -1

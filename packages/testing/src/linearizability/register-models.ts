@@ -14,7 +14,7 @@ export type RegisterInput =
   | { readonly kind: 'read'; readonly key: string }
   | { readonly kind: 'write'; readonly key: string; readonly value: RegisterValue }
 
-/** `value` is the answer to a read, `done` to a write. */
+/** A read returns `value`, and a write returns `done`. */
 export type RegisterOutput =
   | { readonly kind: 'value'; readonly value: RegisterValue }
   | { readonly kind: 'done' }
@@ -135,7 +135,7 @@ export type KeyValueInput =
   | { readonly kind: 'put'; readonly key: string; readonly value: string }
   | { readonly kind: 'append'; readonly key: string; readonly value: string }
 
-/** `value` is the answer to a get, `done` to a put or an append. */
+/** A get returns `value`. A put or an append returns `done`. */
 export type KeyValueOutput =
   | { readonly kind: 'value'; readonly value: string }
   | { readonly kind: 'done' }
@@ -190,12 +190,10 @@ function keyValueLabel(input: KeyValueInput, output: KeyValueOutput | undefined)
 }
 
 /**
- * /* Speeds up the key-value model with the reads of the whole history: a value only matters if it
- * is a prefix of a value that a client read. Otherwise, appends whose order no client observed
- * would have to be tried in every order.
+ * Returns a faster model for the given operations on one key: a value only matters if it is a
+ * prefix of a value that a client read. Otherwise, appends whose order no client observed would
+ * have to be tried in every order.
  */
-
-/** Narrows the model to the operations on one key. */
 function narrowKeyValue(
   model: Model<string, KeyValueInput, KeyValueOutput>,
   operations: readonly RecordedOperation<KeyValueInput, KeyValueOutput>[],
@@ -267,16 +265,14 @@ class ReadTexts {
   }
 }
 
-/*
- * Narrowed models of registers. Values that no client read or expected cannot be distinguished, so
- * they all are one state. An unanswered operation that sets such a value makes no difference,
- * unless a compare-and-set was refused: that may require some value other than the expected one.
- */
-
-/** Replaces every value that no client read or expected. NaN is equal to no value. */
+/** Stands for every value that no client read or expected. NaN equals no real value. */
 const unseenValue = Number.NaN
 
-/** Narrows the register model to the operations on one register. */
+/**
+ * Returns a faster model for the given operations on one register. All values that no client read
+ * or expected become one state. An unanswered operation that sets such a value has no effect,
+ * unless a compare-and-set was refused, which may need a value other than the expected one.
+ */
 function narrowRegister(
   model: Model<RegisterValue, CasRegisterInput, CasRegisterOutput>,
   operations: readonly RecordedOperation<CasRegisterInput, CasRegisterOutput>[],

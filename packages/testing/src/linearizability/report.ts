@@ -31,9 +31,7 @@ export function explain<State, Input, Output>(
   return [`${limit} was reached before an answer was found.`]
 }
 
-/**
- * Maximum number of contradicting operations in the text. There are more only if a budget ran out.
- */
+/** The limit on conflicting operations in a report. Only an unfinished diagnosis has more. */
 const conflictsShownMax = 20
 
 const limitNames: Readonly<Record<Exhausted, string>> = {

@@ -1,8 +1,8 @@
 /**
- * The operations as the search uses them. Answered operations come first, each with a bit and two
- * events, then the unanswered ones that could matter. The events are doubly linked lists in typed
- * arrays. An operation is removed in O(1) when it is added to the order, and restored when that is
- * undone.
+ * The operations as the search uses them: first the answered ones, each with a bit and two events,
+ * then the unanswered ones that could matter. The events form doubly linked lists in typed arrays,
+ * so the search can remove an operation in O(1) when it adds it to the linearization, and restore
+ * it when it backtracks.
  */
 import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
@@ -113,12 +113,12 @@ export class EventList {
     this.#link(this.unansweredHead, unansweredNodes)
   }
 
-  /** The first event of an answered operation in the list. */
+  /** The first node in the list of the answered operations' events. */
   get first(): number {
     return this.#next[this.answeredHead] as number
   }
 
-  /** The first call of an unanswered operation in its list. */
+  /** The first node in the list of the unanswered operations' calls. */
   get firstUnanswered(): number {
     return this.#next[this.unansweredHead] as number
   }
@@ -131,7 +131,7 @@ export class EventList {
     return this.#positions[node] as number
   }
 
-  /** Returns whether an event of an answered operation is its return. */
+  /** Whether this node, which must belong to an answered operation, is a return event. */
   isReturn(node: number): boolean {
     return (node & 1) === 1
   }

@@ -30,11 +30,11 @@ const wordsPerStep = 16
  */
 export type SearchStatus = 'paused' | 'ok' | 'illegal' | 'full'
 
-/** The phases of a configuration: which operations are tried next. */
+/** The search tries candidates in phases. This first phase tries only the reads. */
 const readsPhase = 0
-/** Phase: try the answered operations except reads, because no read fits here. */
+/** The phase that tries the answered writes. It is used if no read is legal in this state. */
 const changesPhase = 1
-/** Phase: try all answered operations, because a read fits here but would have an effect. */
+/** The phase that tries all answered operations. It is used after `#deferReads`. */
 const changesAndReadsPhase = 2
 const unansweredPhase = 3
 const exhaustedPhase = 4
@@ -61,7 +61,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   #state: number
   #remainingCount: number
   #phase = readsPhase
-  /** The next event to examine, in the list of the current phase. */
+  /** The node of the next event to examine, in the event list that the current phase uses. */
   #cursor: number
   /** The node of the first return in the event list. Valid after the reads have been tried. */
   #firstReturn: number
@@ -118,7 +118,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   }
 
   /**
-   * Returns the states in which the search reached the furthest return, at most possibleStatesMax.
+   * Returns the states at the latest return that the search reached, at most `possibleStatesMax`.
    */
   furthestStates(): readonly State[] {
     return this.#furthestOrders
@@ -188,8 +188,8 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   }
 
   /**
-   * Of interchangeable unanswered operations that could take effect now, only the one with the
-   * earliest deadline is tried. Exchanging it with another one never makes an order wrong.
+   * Whether this unanswered operation has the earliest deadline among the interchangeable ones that
+   * could take effect now. Only that one is tried: no other can allow more orders.
    */
   #isFirstOfItsKind(operation: number): boolean {
     const { previousEquivalent, deadlines } = this.#sortedOperations
@@ -199,7 +199,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
       const { callPosition, returnPosition } = this.#operation(earlier)
       const isPossible = callPosition < barrier && returnPosition >= this.#latestCall
       if (isPossible && !this.#linearized.has(earlier)) return false
-      // Without deadlines, such operations are added in call order, so one comparison is enough.
+      // Without deadlines, interchangeable operations are used in call order: one check suffices.
       if (deadlines.length === 0) return true
       earlier = previousEquivalent[earlier] as number
     }
@@ -235,8 +235,8 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
   }
 
   /**
-   * Continues with all answered operations: a read fits here, but adding it would have an effect,
-   * so the alternatives must be tried too.
+   * Switches to trying all answered operations. This is needed if a read is legal here, but would
+   * change the state or pass the deadline of an unanswered operation.
    */
   #deferReads(): void {
     while (!this.#events.isReturn(this.#cursor)) this.#cursor = this.#events.after(this.#cursor)
@@ -260,7 +260,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
     this.#cursor = this.#events.first
   }
 
-  /** Undoes the last operation, and the preceding reads that had no alternative. */
+  /** Undoes the last operation, and any reads before it that were added without alternatives. */
   #backtrack(): boolean {
     do {
       if (this.#depth === 0) return false
@@ -308,8 +308,8 @@ function narrowModel<State, Input, Output>(
  */
 
 /**
- * The words of an entry: the next entry of its chain (plus one, 0 for none), state, low, high,
- * expired.
+ * The offsets of the header fields of a cache entry. `nextWord` holds the offset of the chain's
+ * next entry plus one, or 0 at the end of the chain.
  */
 const nextWord = 0
 const stateWord = 1
@@ -327,16 +327,14 @@ export interface MemoryBudget {
 }
 
 export class ConfigurationCache {
-  /** Number of words that the last `add` compared for unanswered operations. */
+  /** How many words the last `add` compared in the bit sets of unanswered operations. */
   wordsCompared = 0
   readonly #budget: MemoryBudget
   #chargedBytes = 0
   /** The hash table. A slot holds the offset of a chain's first entry plus one, or 0 if free. */
   #slots = new Int32Array(initialSlots)
   #hashes = new Int32Array(initialSlots)
-  /**
-   * All entries. Each has a header, the unanswered bits, and the answered words low to high - 1.
-   */
+  /** All entries, each as a header, `unansweredWords`, and `words` from `low` to `high - 1`. */
   #arena = new Int32Array(initialArenaWords)
   #arenaLength = 0
   #chainCount = 0
@@ -369,9 +367,9 @@ export class ConfigurationCache {
   }
 
   /**
-   * Adds a configuration. Returns false if the cache already has it, or one that is at least as
-   * good; then the search need not continue from it. `state` is the number of a state. The first
-   * `expired` unanswered operations can no longer take effect, whether they are used or not.
+   * Adds a configuration. Returns false if the cache has the same or a dominating one, so that the
+   * search can skip it. `state` is the number of a state. `expired` counts the unanswered
+   * operations whose deadline has passed: it no longer matters whether they were used.
    */
   add(set: LinearizedSet, state: number, expired: number): boolean {
     this.wordsCompared = 0

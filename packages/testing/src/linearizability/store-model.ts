@@ -140,7 +140,7 @@ class PendingState {
   readonly #before: StoreState
   readonly #changes: KeyValue[] = []
   #entries: readonly KeyValue[]
-  /** What the request changes besides the keys. */
+  /** The new values of the state's fields other than the keys, such as the leases. */
   #otherFields: Partial<StoreState> = {}
   /** The space that the request needs. Deletions need none. */
   #neededBytes = 0
@@ -232,7 +232,7 @@ class PendingState {
         return { kind: 'changes', revision, changes: changesSince(this.#before, request), next }
       }
       case 'page': {
-        // The model's values are small, so a page ends only at its limit of keys.
+        // Treat a page as a range: the values are too small to reach a page's limit of bytes.
         const result = this.#executeOperation({ ...wholeRange, ...request, kind: 'range' })
         return result.kind === 'range' ? { ...result, count: result.entries.length } : result
       }
@@ -241,7 +241,7 @@ class PendingState {
       case 'checkpoint':
       case 'increment':
       case 'expire':
-        // These requests need features, which the model never activates.
+        // These requests need optional features, which the model never activates.
         throw new Refusal('malformed')
       case 'renewLease':
         // Renewing a lease needs a leader's clock, and the model has no clock.
@@ -370,7 +370,7 @@ function sizeOf(changes: readonly KeyValue[]): number {
 /** Returns the size of the changes that can still be read or watched. */
 function sizeAfterCompaction(state: StoreState, compactRevision: number): number {
   let size = 0
-  /** For each key, the revision of its next change, which supersedes the change being visited. */
+  /** For each key, the revision of the change that replaced the one being visited. */
   const nextRevision = new Map<string, number>()
   for (let at: StoreState | null = state; at !== null; at = at.before) {
     for (const change of at.changes) {
@@ -454,7 +454,7 @@ function createStoreModel(
       if (isUnchecked(input, output)) return isAtRevision(state, output) ? state : undefined
       if (input.kind === 'history') return isHistoryOf(state, output) ? state : undefined
       if (!revisionMayFollow(state, output)) return undefined
-      // The model has no terms, so execute a revocation in the term that it names.
+      // The model has no terms, so run a revocation in the term that it expects.
       const term = input.kind === 'revokeLease' ? (input.term ?? 0) : 0
       const next = executeInModel(state, input, term)
       if (output !== undefined && !isSameResult(next.result, output)) return undefined
@@ -495,16 +495,16 @@ function isAtRevision(state: StoreState, output: StoreOutput | undefined): boole
   return output === undefined || !('revision' in output) || output.revision === state.revision
 }
 
-/** A cheap test whether the answer's revision can follow this state. It rejects most orders. */
+/** A quick filter: whether the answer's revision can follow this state. Most orders fail it. */
 function revisionMayFollow({ revision }: StoreState, output: StoreOutput | undefined): boolean {
   if (output === undefined || !('revision' in output)) return true
-  // Revoking a lease creates a revision only if the lease had keys, so both are possible.
+  // Revoking a lease raises the revision only if the lease had keys, so accept either case.
   if (output.kind === 'done' && output.revision === revision + 1) return true
   return output.revision === revision + (hasChanged(output) ? 1 : 0)
 }
 
 /**
- * Whether the operation with this answer has changed a key. Unknown for `done`.
+ * Whether this answer shows that a key has changed. False for `done`, which does not show it.
  *
  * @internal
  */
@@ -533,7 +533,7 @@ function isReadOnly(input: StoreInput): boolean {
   return input.kind === 'range' || input.kind === 'history' || uncheckedKinds.includes(input.kind)
 }
 
-/** What the answers reveal about the position of each operation. */
+/** Uses the revisions in the answers to rule out orders of the operations early. */
 class RevisionHints {
   /** The changes of each revision, as text, if they are known. */
   readonly #changes = new Map<number, string>()
@@ -575,7 +575,7 @@ class RevisionHints {
     return this.#ignorableInputs.has(input)
   }
 
-  /** Whether an operation may have led to this state with a new revision. */
+  /** Whether the answers allow an operation to create the revision of this state. */
   allows({ revision, changes }: StoreState, isAnswered: boolean): boolean {
     if (revision > this.#lastRevision) return false
     if (!isAnswered && this.#answeredRevisions.has(revision)) return false
@@ -612,7 +612,7 @@ export function changesText(changes: readonly KeyValue[]): string {
     .join('\0')
 }
 
-/* Descriptions for people. */
+/* Short texts that describe requests and results in reports. */
 
 /**
  * Describes a request in a few words, which can follow "asked to".

@@ -26,7 +26,7 @@ export class StoreHistory {
     return this.#states.slice(1).map(({ changes }) => changes)
   }
 
-  /** Appends a state, and any missing ones before it. An equal revision replaces the last state. */
+  /** Appends a state and its missing predecessors. It replaces a state with the same revision. */
   add(state: StoreState): void {
     if (state.before !== null && state.before.revision > this.last.revision) this.add(state.before)
     this.#states[state.revision - emptyStore.revision] = state
@@ -43,7 +43,7 @@ export class StoreHistory {
     this.add({ ...before, revision: before.revision + 1, entries, changes, before })
   }
 
-  /** Returns the store after a revision; undefined if there is none. */
+  /** Returns the state of the store at a revision; undefined if the history lacks that revision. */
   at(revision: number): StoreState | undefined {
     return this.#states[revision - emptyStore.revision]
   }

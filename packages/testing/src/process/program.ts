@@ -118,7 +118,7 @@ export class Program {
     return this.#exitResult === null
   }
 
-  /** How the program has ended, and why; null if it runs, or if this process has killed it. */
+  /** The exit status or signal, with the last error line; null if running or killed by `kill`. */
   get death(): string | null {
     if (this.#exitResult === null || this.#isKilled) return null
     const { status, signal } = this.#exitResult
@@ -158,7 +158,7 @@ export class Program {
         reject(new ProgramError(`${this.name} ${how}, without ${what}${words}`))
       }
       const timer = setTimeout(() => fail(`runs for ${timeoutMs / 1000} s`), timeoutMs)
-      // The check stays registered after a timeout, so that it consumes a late answer.
+      // `check` stays registered after a timeout, so that no later call receives the late output.
       const check = (): void => {
         const found = look() ?? null
         if (found === null && this.isRunning) return

@@ -15,7 +15,7 @@ export interface StartOptions extends Pick<ProgramOptions, 'cwd' | 'env' | 'hasG
   readonly flags?: readonly string[]
   /** The command line before `serve`, such as Node.js and another release. Default: this build. */
   readonly program?: readonly string[]
-  /** Replaces the word `serve`, for a program that accepts the same flags. */
+  /** The arguments to use instead of `serve`, for another program that accepts the same flags. */
   readonly subcommand?: readonly string[]
 }
 

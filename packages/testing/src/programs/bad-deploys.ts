@@ -16,7 +16,7 @@ interface ShopState {
   migrations: number
 }
 
-/** Defines version 1, or, given `fails`, a version 2 whose migration throws if `fails` holds. */
+/** Defines the shop. With `fails`, it is version 2, whose migration throws if `fails` is true. */
 function defineShop(fails?: (state: ShopState) => boolean) {
   const migration = (state: ShopState): void => {
     state.migrations += 1
@@ -34,7 +34,7 @@ function defineShop(fails?: (state: ShopState) => boolean) {
     },
     queries: { counts: ({ orders, migrations }) => [orders, migrations] },
   })
-  // Ignore failed migrations, as a real cluster does. They would fail a test cluster.
+  // Ignore failed migrations, as a real cluster does. By default they fail a test cluster.
   const create = machine.create.bind(machine)
   machine.create = (host) => create(host && { stamp: () => host.stamp(), migrationFailed() {} })
   return machine

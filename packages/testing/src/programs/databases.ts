@@ -20,9 +20,9 @@ const pageBytes = 4096
 export class Databases implements Workload {
   readonly #stage: Stage
   readonly #folders: readonly SimFolders<SimulatedFiles>[]
-  /** The files of all folders, including the deleted ones. */
+  /** The database files of every folder of the run, including folders that were deleted. */
   readonly #allFiles: SimulatedFiles[] = []
-  /** For each server, the value of `lives` when it last closed its files for a repair. */
+  /** For each server, its start count (`lives`) when it last closed its files for a repair. */
   readonly #livesAtLastRepair = new Map<WorldServer, number>()
 
   constructor(stage: Stage) {
@@ -62,7 +62,7 @@ export class Databases implements Workload {
     for (const files of this.#filesOf(server).all) files.close(kind)
   }
 
-  /** Whether the server may stop with this error: a process repairs its files only once. */
+  /** Whether the server may stop with this error. It may if damage recurs after its one repair. */
   excuses(server: WorldServer, error: Error): boolean {
     return isDamage(error) && this.#livesAtLastRepair.get(server) === server.lives
   }
@@ -72,7 +72,7 @@ export class Databases implements Workload {
     this.#recordDiscard(server)
   }
 
-  /** Damages a database. SQLite has no page checksums, so a flipped bit must invalidate a page. */
+  /** Damages a database file. A flipped bit must break a page's format: SQLite has no checksums. */
   damageDatabase(server: WorldServer, how: FileDamage): string {
     const { random } = this.#stage
     server.isDamaged = true

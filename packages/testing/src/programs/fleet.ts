@@ -15,7 +15,7 @@ const remoteProgramNames = ['p1', 'p2']
 /** Time between two checks of the lock holders, before scaling by `options.pace`. */
 const checkEveryMs = 50
 
-/** Time limit for settling after the faults. Exceeds all lease TTLs and the silence timeout. */
+/** Time limit to settle after the faults. Exceeds all lease TTLs and connection timeouts. */
 const settleMsMax = 60_000
 
 export class Fleet implements Workload {
@@ -67,7 +67,7 @@ export class Fleet implements Workload {
     for (const repair of this.#undoActions) repair()
   }
 
-  /** Recovery waits for closing servers, so that a later phase does not count on them. */
+  /** Delays the end of recovery while a server is closing, as later phases expect it to be up. */
   pending(): string | null {
     const [server] = this.#closingServers
     return server === undefined ? null : `${server.id} has not restarted after its close`
@@ -96,7 +96,7 @@ export class Fleet implements Workload {
     }
   }
 
-  /** Closes programs at random and, once faults have begun, injects faults until they end. */
+  /** Restarts random programs gracefully, and injects faults into them during the fault phase. */
   async #injectFaults(): Promise<void> {
     const stage = this.#stage
     await stage.hasUsers
@@ -138,7 +138,7 @@ export class Fleet implements Workload {
     if (server !== null && (servers.length < 3 || servers.some(({ isUp }) => !isUp))) return
     if (server !== null) this.#closingServers.add(server)
     const restart = async (): Promise<void> => {
-      // If the server crashes meanwhile, this never resolves, and the nemesis restarts it.
+      // If the server crashes meanwhile, `close` never resolves, and the nemesis restarts it.
       await program.close()
       this.#undoLater(stage.drawMs(10, 300), () => {
         if (server === null) {
@@ -150,7 +150,7 @@ export class Fleet implements Workload {
     stage.spawn(restart())
   }
 
-  /** Injects a fault into a program mid-operation, after this number of requests. */
+  /** Injects a fault into a program mid-operation, after it has sent `requests` more requests. */
   #faultAfterRequests(program: Program, requests: number): void {
     program.ambush = () => {
       if (this.#stage.world.isHealed || !program.isRunning) return
@@ -178,7 +178,7 @@ export class Fleet implements Workload {
     }
   }
 
-  /** Restarts all servers. Each is then behind its clients, until it has replayed its log. */
+  /** Restarts all servers, so that their state is older than the clients' until the log replays. */
   #restartServers(): void {
     this.#undoLater(0, () => {
       for (const server of this.#stage.world.deployment.members) {
@@ -221,7 +221,7 @@ export class Fleet implements Workload {
   }
 }
 
-/** Returns something that must still happen after the faults have ended; null if there is none. */
+/** Returns a condition that must hold after the faults and does not hold yet, or null. */
 function unmetExpectation(stage: Stage, fleet: Fleet, sinceMs: number): [Broken, string] | null {
   const { history, options } = stage
   const { holders, intervals, keys, jobs } = fleet.checks

@@ -34,11 +34,11 @@ export class History {
   /** All changes in order, including those that a restore or a recovery has lost. */
   readonly changes: RecordedChange[] = []
   readonly lives: KeyLifetime[] = []
-  /** The length of the prefix of `changes` that programs have seen acknowledged. */
+  /** How many of the first `changes` were acknowledged to at least one program. */
   acknowledged = 0
-  /** The highest revision of a compaction. */
+  /** The highest revision up to which any server has compacted its store. */
   compactRevision = 0
-  /** True during a request of the operator. Deletions then count as the operator's. */
+  /** True during a request of the simulated operator. Deletions are then attributed to it. */
   isOperatorActing = false
   /** Called after the keys have changed. */
   onState: () => void = () => {}
@@ -62,7 +62,7 @@ export class History {
     return found.sort((one, other) => one.createRevision - other.createRevision)
   }
 
-  /** Records that a revision was acknowledged. Returns the number of changes through it. */
+  /** Marks a revision as acknowledged. Returns the number of changes up to and including it. */
   acknowledge(revision: number): number {
     const count = this.changes.findLastIndex((change) => change.revision === revision) + 1
     this.acknowledged = Math.max(this.acknowledged, count)
@@ -125,7 +125,7 @@ export class History {
   }
 }
 
-/** A store that records its changes in the history. Tiny limits force multi-part answers. */
+/** A store that records its changes. Its tiny limits split commands and answers into parts. */
 export class RecordedStore extends MigratingStore {
   readonly #history: History
 

@@ -18,11 +18,11 @@ import type { Stage } from './stage.ts'
 /** The TTL of the programs' locks and leases, before scaling by `options.pace`. */
 export const ttlSeconds = 3
 
-/** Deadlines without faults: for a round trip, and for one that waits for a leader change. */
+/** The time to notice a lost lock without faults: normally, and during a leader change. */
 const roundTripMs = 100
 const handOverMs = 1500
 
-/** How long `lock` tries to confirm its keys after an action. Then it relies on the clock. */
+/** How long `lock` tries to confirm ownership after its action, before it relies on the clock. */
 const confirmationMs = 1000
 
 interface Holder extends HeldLock {
@@ -72,7 +72,7 @@ export class Holders {
       return () => {}
     }
     const tokens = this.#tokensByLock.get(name) ?? []
-    // A delayed answer may carry a lower token, but only if its key is already deleted.
+    // Tokens must rise. A delayed answer may have a lower one, but only if its key is deleted.
     const higher = tokens.find(({ token, atMs }) => {
       return token === fencingToken || (token > fencingToken && (atMs < askedAtMs || !life.end))
     })
@@ -93,14 +93,14 @@ export class Holders {
   }
 
   /**
-   * Records the end of a `lock` action. Returns a function that checks whether `lock` reported a
-   * loss of the lock exactly if it had to.
+   * Records the end of a `lock` action. Returns a function that checks that `lock` reported every
+   * loss of the lock that it had to report, and no loss without a cause.
    */
   ended(names: readonly string[], fencingToken: number): (isReportedLost: boolean) => void {
     const stage = this.#stage
     const endedAtMs = stage.now
     const lives = names.flatMap((name) => this.#findLockKey(name, fencingToken) ?? [])
-    // A copy, because a restore can bring the key back before the call resolves.
+    // Copy the records, because a restore can bring a key back before `lock` resolves.
     const lost = lives.map((life) => ({ ...life })).find(({ end }) => end !== null)
     return (isReportedLost) => {
       if (isReportedLost) {
@@ -113,7 +113,7 @@ export class Holders {
     }
   }
 
-  /** Records that a program closes. Call the result when `close` resolves: it checks the locks. */
+  /** Records that a program closes. The returned callback checks that its locks were released. */
   closing(program: ProcessRuntime): () => void {
     const stage = this.#stage
     const held = this.#activeHolders().filter((holder) => holder.program === program)

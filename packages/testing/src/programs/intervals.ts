@@ -1,8 +1,7 @@
 /**
  * Checks `every`. Runs do not overlap, no interval runs twice, and later runs have higher tokens.
- * An interval needs a run or an error in three cases: a program has recorded it and has not ended;
- * the program with the next run was already waiting for it; there was neither a fault nor a long
- * run.
+ * An interval must run or be reported as missed if a program recorded it and is still alive, if the
+ * program that ran the next one was already waiting for it, or if no fault or long run interfered.
  */
 
 import type { Milliseconds } from 'kontiki/internal/raft'
@@ -24,7 +23,7 @@ const recordKey = `every/${taskName}`
 /** The TTL of the task's lock. It does not scale with `options.pace`. */
 const lockTtlMs = 10_000
 
-/** An attempt to record an interval, by the holder of the lock with this token. */
+/** A program's attempt to store the time of an interval while it holds the task's lock. */
 interface RecordAttempt {
   readonly timeMs: Milliseconds
   readonly lockToken: number
@@ -33,7 +32,7 @@ interface RecordAttempt {
 interface TaskRun {
   readonly timeMs: Milliseconds
   readonly token: number
-  /** The history's generation of the run's record; NaN if only a recovery has applied it. */
+  /** The number of restores and recoveries before the run; NaN if the history missed its write. */
   readonly generation: number
   endMs: Milliseconds
 }
@@ -56,7 +55,7 @@ export class Intervals {
     this.#intervalMs = intervalSeconds * 1000 * stage.options.pace
   }
 
-  /** Called with each command that a program sends. Returns whether it records an interval. */
+  /** Inspects a command that a program sends. Returns whether it stores the time of an interval. */
   sent(program: ProcessRuntime, bytes: Uint8Array): boolean {
     const [, rest] = splitPrincipal(bytes)
     const batch = decodeTransactions(rest)
@@ -66,14 +65,14 @@ export class Intervals {
     const [put] = command.success
     if (put?.kind !== 'put' || put.value === null || textOf(put.key) !== recordKey) return false
     const held = command.conditions.find(({ target }) => target === 'createRevision')
-    // Without this condition, the command is a closing program that releases its interval.
+    // A put without the lock condition comes from a closing program that releases its interval.
     if (held === undefined) return false
     const lockToken = Number(held.operand)
     this.#lastAttempts.set(program, { timeMs: parseRecordedTime(textOf(put.value)), lockToken })
     return true
   }
 
-  /** Checks a run's start. `sinceMs` is when `every` was called. Call the result at its end. */
+  /** Checks a starting run, and returns a callback for its end. `every` was called at `sinceMs`. */
   ran(
     program: ProcessRuntime,
     { time, fencingToken: token, signal }: Slot,
@@ -88,7 +87,7 @@ export class Intervals {
     const generation = record?.generation ?? Number.NaN
     for (const run of this.#runs) {
       const isEarlier = (run.generation - generation || run.timeMs - timeMs) < 0
-      // A restore can lose the record of the last runs, so only one generation is compared.
+      // An interval may run again after a restore, which can lose the record of the last runs.
       if (run.generation === generation && run.timeMs === timeMs) {
         stage.fail('one run in each interval', `${what}, after a run with the token ${run.token}`)
       } else if (isEarlier && run.token >= token) {

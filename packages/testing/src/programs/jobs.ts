@@ -39,11 +39,11 @@ export class Jobs {
   readonly stored: Set<number> = new Set()
   serials = 0
   readonly #stage: Stage
-  /** By job id: the serial number of each unfinished job, and the revision that claimed it. */
+  /** The serial number of each unfinished job, and the revision that claimed it, both by job id. */
   readonly #openJobs = new Map<string, number>()
   readonly #claimRevisions = new Map<string, number>()
   readonly #committedSerials = new Set<number>()
-  /** By job and attempt: whether that attempt's worker has stopped, which allows a restart. */
+  /** For each job and attempt, a test whether its worker has stopped. Only then may it restart. */
   readonly #attemptStarts = new Map<KeyLifetime | undefined, (() => boolean)[]>()
   #checkedChangeCount = 0
   #generation = 0
@@ -134,7 +134,7 @@ export class Jobs {
         const { serial }: JobInput = read(key).input
         if ((this.#openJobs.get(id) ?? serial) !== serial) fail('is replaced by another one')
         const isOrdered = read(orderKey) === serial
-        // Skip this after a recovery, which can apply jobs that the history has not recorded.
+        // Skip this check after a recovery, which can apply jobs that the history has not recorded.
         if (isOrdered === this.stored.has(serial) && this.#generation === 0) {
           fail(isOrdered ? 'is added twice' : 'is added without its changes')
         }

@@ -70,7 +70,7 @@ export class Keys {
     const key = this.#drawKey()
     const ttlMs = Math.ceil(stage.drawMs(50, 3000))
     const value = this.#expiringPuts.size
-    // The leader rounds its time down.
+    // Round down, as the leader does when it computes the expiry time.
     const earliestEndMs = Math.floor(stage.now) + ttlMs
     const put = { ifAbsent, earliestEndMs, latestEndMs: Infinity, wasStored: false }
     this.#expiringPuts.set(String(value), put)
@@ -104,7 +104,7 @@ export class Keys {
     return this.#stage.history.existing(expiringPrefix)[0]?.key
   }
 
-  /** The tolerated error of expiry times. A member needs this long to correct a wrong clock. */
+  /** The tolerated error of expiry times: the time that a member needs to correct a wrong clock. */
   get #clockErrorMs(): Milliseconds {
     return this.#stage.options.hasWrongClock ? 1000 : 0
   }

@@ -1,4 +1,4 @@
-/** Runs the member of `openStore` on each server, with its guard and its state machines. */
+/** Runs the member of `openStore` on each server, with its `StoreGuard` and its state machines. */
 import type { Database } from '@kontiki/sqlite'
 import { type DiskMachine, defineMachine, type Machine } from 'kontiki/internal/library'
 import type { FeatureStatus } from 'kontiki/internal/state-machine'
@@ -120,8 +120,8 @@ export class Members implements Workload {
       const server = victim && this.running.get(victim)?.server
       if (!server) continue
       const { clock, voters } = server.status()
-      // A member can correct its clock only after it has compared it with a majority. The only
-      // voter never can, and the last sleep may end after `kontiki recover` has left only one.
+      // Skip members that cannot correct their clock: those that have not compared it with a
+      // majority yet, and a sole voter, which `kontiki recover` may have left during the sleep.
       if (clock?.aheadMs == null || voters.length === 1) continue
       server.aheadMs = random.pick([-2, 0, 2]) * 3_600_000
       stage.tell(`the clock of ${server.id} is ${server.aheadMs} ms ahead`)

@@ -25,7 +25,7 @@ import { electionName, lockName } from './program.ts'
 import type { Stage } from './stage.ts'
 import { dataPrefix } from './watches.ts'
 
-/** The wall-clock time at which a run begins, for the tools that derive revisions from it. */
+/** The simulated wall-clock time at the start. `restore` and `recover` derive revisions from it. */
 const startDateMs = Date.UTC(2026, 0, 1)
 
 const targetPrefixes = [
@@ -74,7 +74,7 @@ export class OperatorActions implements Workload {
     left.lagMs = stage.drawMs(0, 1000)
     yield* world.wait(stage.drawMs(0, 2000))
     left.lagMs = 0
-    // Raft's checkers cannot follow the servers into a new cluster.
+    // Turn off the Raft checkers: their records do not apply to the new cluster.
     world.checkers = null
     wanted.clear()
     for (const server of world.servers) server.crash(random.pick(['kill', 'power']))
@@ -106,7 +106,7 @@ export class OperatorActions implements Workload {
     }
   }
 
-  /** Fills the quota for some seconds. Keeps deleting the filler, which a restore can revive. */
+  /** Briefly fills the quota. Keeps deleting the filler, as a restore can bring it back. */
   async #fillQuotaSometimes(quotaBytes: number): Promise<void> {
     const stage = this.#stage
     const store = new Store(stage.connect('filler', 'root'), jsonCodec())

@@ -1,4 +1,4 @@
-/** The options of a simulation with user programs. They extend those of a run of hosts. */
+/** The options of a simulation with user programs. They extend `HostOptions`. */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientOptions } from 'kontiki/internal/client'
 import { ownClientOptions, replicaOptions } from 'kontiki/internal/library'
@@ -35,8 +35,8 @@ export interface ProgramOptions extends HostOptions {
 }
 
 /**
- * A `plain` run has only the store, as `restore` and `recover` require here. The other runs can
- * have workers, users and state machines: on fixed servers, or on a platform with discovery.
+ * The cluster setups, repeated by weight. `plain` has only the store, as `restore` and `recover`
+ * require here. `fixed` and `discovery` can also have workers, users and state machines.
  */
 const weightedSetups = ['plain', 'plain', 'plain', 'fixed', 'fixed', 'fixed', 'discovery'] as const
 
@@ -54,7 +54,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   const activities: ActivityName[] = random.shuffle(activityNames).slice(0, random.integer(2, 3))
   if (hasUpgrade) activities.push('machine')
   if (!isPlain && random.chance(0.6) && hasSql) activities.push('bank')
-  // Periodic tasks use their process's clock, so such runs get no wrong clock.
+  // Periodic tasks depend on their process's clock, so runs with tasks keep all clocks correct.
   const hasTasks = activities.includes('every') || activities.includes('private')
   return drawQueue(random, {
     ...hosts,
@@ -66,7 +66,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
     disk: { ...hosts.disk, syncMeanMs: calmMs > 0 ? 0.5 : hosts.disk.syncMeanMs },
     delayMeanMs: calmMs > 0 ? 1 : hosts.delayMeanMs,
     breakChance: calmMs === 0 && random.chance(0.5) ? hosts.breakChance : 0,
-    // Use small segments with a small tail: a server then reads a segment for almost every entry.
+    // With a small log tail in memory, almost every entry is read from disk: keep segments small.
     segmentBytes: ((hosts.tailBytes ?? Infinity) <= 1000 ? 16 : 64) * 1024,
     reserveBytes: 64 * 1024,
     historyMs: random.pick([1000, 3000, 300_000]) * pace,
@@ -96,7 +96,7 @@ function drawQueue(random: Random, options: ProgramOptions): ProgramOptions {
   return { ...options, activities: ['queue', ...machines], smallQuotaBytes: 32 * 1024 }
 }
 
-/** Draws the defaults of the store, or settings that differ from them. */
+/** Randomly picks either the store's default settings or varied ones. */
 function drawSettings(random: Random, pace: number) {
   const hasDefaults = pace === 1 && random.chance(0.6)
   const varied = {
@@ -121,7 +121,7 @@ function drawSettings(random: Random, pace: number) {
   return { ...replicaOptions(storeServerSettings({ raft })), snapshots, client }
 }
 
-/** Draws the faults. Most are rarer here, as a lock or transaction needs several requests. */
+/** Picks the fault rates. Most are lowered, as a lock or transaction needs several requests. */
 function drawFaults(random: Random, { kind, strikes, downMs }: HostOptions, pace: number) {
   const rarity = random.pick(kind === 'discovery' ? [1, 2] : [2, 4, 12]) * pace
   const length = (kind === 'discovery' ? 1 : random.pick([1, 3])) * pace

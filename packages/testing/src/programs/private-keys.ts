@@ -76,7 +76,7 @@ const checkHiddenChanges: Sequence = async (store, name, expect, history) => {
     seen.push(change.kind)
     if (change.kind === 'put') break
   }
-  // After a compaction, a watch cannot recognize a deleted key as that of an election.
+  // Skip the check after a compaction: a watch then cannot tell that a deleted key was internal.
   if (history.compactRevision <= fromRevision)
     expect('the reports of a watch', seen, ['error /bad', 'put'])
   await store.delete({ prefix: `${name}/` })
@@ -118,7 +118,7 @@ const checkBusyLock: Sequence = async (store, name, expect) => {
   }
 }
 
-/** Checks that a manual request, as from the console, runs a task that is not due once. */
+/** Checks that a manual request, as from the console, runs a task once although it is not due. */
 const checkRequestedRun: Sequence = async (store, name, expect) => {
   const { request } = taskKeys(name)
   const stop = new AbortController()
@@ -128,7 +128,7 @@ const checkRequestedRun: Sequence = async (store, name, expect) => {
     stop.abort()
   }
   await store.every(name, '0 0 1 7 *', task, { signal: stop.signal, onError: () => {} })
-  // `every` also returns when its member closes, and then the request may still exist.
+  // Check only if the task ran: `every` also returns when its member closes.
   if (stop.signal.aborted) expect('the request after its run', await store.get(request), null)
 }
 

@@ -41,7 +41,7 @@ export class Checks {
   readonly counts: Set<number> = new Set()
   /** Each state that the watched keys have had. */
   readonly states: Set<string> = new Set([stateText([])])
-  /** The programs that have started, and the earliest time at which all of them read again. */
+  /** The programs that have started, and the earliest time of their next round of reads. */
   readonly programs: Set<Program> = new Set()
   nextReadsAtMs: Milliseconds = 0
 
@@ -62,20 +62,20 @@ export class Checks {
 export class Program {
   readonly name: string
   readonly runtime: ProcessRuntime
-  /** Called once, when the program sends its next request. */
+  /** A hook for injecting a fault. It is called once, when the program sends its next request. */
   ambush: (() => void) | null = null
-  /** Called at critical moments, which a randomly timed fault would rarely hit. */
+  /** A hook for injecting faults at critical moments, which random timing would rarely hit. */
   onMoment: (moment: 'records an interval' | 'is inside a revision') => void = () => {}
   /** The checker of the program's open watch; null if none is open. */
   watch: WatchCheck | null = null
-  /** The last state and the last leader's token that `observe` reported; null if not observing. */
+  /** The keys and the leader's token that `observe` reported last; null while not observing. */
   observed: string | null = null
   observedLeader: number | null = null
   readonly #stage: Stage
   readonly #checks: Checks
   readonly #store: Store & WithMachines<AdditionalMachines>
   readonly #connection: StoreConnection
-  /** The length of the history's prefix that this program must see, as it was acknowledged. */
+  /** How many of the history's first changes this program must see, as they were acknowledged. */
   #acknowledgedChanges: number
 
   constructor(
@@ -243,7 +243,7 @@ export class Program {
       () => false,
       (error) => error.code === 'LOCK_LOST' || Promise.reject(error),
     )
-    // A store that is closing cannot read the keys any more.
+    // Skip the check while the store closes, because `lock` cannot read its keys any more.
     if (this.isRunning) checkOutcome(isLost)
   }
 
@@ -259,7 +259,7 @@ export class Program {
     this.#readEverywhere((program) => bank.read(program.#store.machines.bank))
   }
 
-  /** Lets all programs read right after a write, which their members may not have applied yet. */
+  /** Makes all programs read right after a write, which their members may not have applied yet. */
   #readEverywhere(read: (program: Program) => Promise<void>): void {
     const [stage, checks] = [this.#stage, this.#checks]
     if (stage.isSettling || stage.now < checks.nextReadsAtMs) return
@@ -307,7 +307,7 @@ export class Program {
     try {
       const { revision } = await this.#store.put(`${name}/${lease.id}`, '', { lease })
       const held = { fencingToken: revision, signal: lease.signal }
-      // No deadline to notice a loss: a restore can bring back the lease without its key.
+      // The holder need not notice a lost key: a restore can bring back the lease without it.
       await this.#workWhileHolding(
         held,
         this.#checks.holders.acquired(this.runtime, name, held, now, Infinity),
@@ -354,7 +354,7 @@ export class Program {
   async #watch(): Promise<void> {
     const stage = this.#stage
     const { random, history } = stage
-    // A stale read first: its old revision must not become the start of the watch.
+    // Sometimes do a stale read first, to check that the watch does not start at its revision.
     if (random.chance(0.3)) await this.#store.get(dataPrefix, { consistency: 'stale' })
     const recent = random.chance(0.3) ? history.changes.at(-random.integer(1, 8)) : undefined
     const from = recent === undefined ? {} : { fromRevision: recent.revision }

@@ -37,7 +37,7 @@ export class QueueUser {
     this.#queue = store.queue(queueName, { keep: pace, keepFailed: 5 * pace })
   }
 
-  /** Makes one call, or several that can share a log entry. */
+  /** Retries or cancels a job, or adds jobs concurrently so that they can share a log entry. */
   async call(): Promise<void> {
     const { random, isSettling } = this.#stage
     if (isSettling) return
@@ -55,7 +55,7 @@ export class QueueUser {
     }
   }
 
-  /** Runs a worker for a while. At the end workers stay, as a restart could hide stuck jobs. */
+  /** Runs a worker for a while. The last workers never stop, as a restart could hide stuck jobs. */
   async work(): Promise<void> {
     const [stage, owner] = [this.#stage, this.#owner]
     const { random, options, marks } = stage
@@ -70,7 +70,7 @@ export class QueueUser {
       const { code } = error as { code?: string }
       stage.tell(`${owner.name} reports of ${id ? `the job ${id}` : 'its worker'}: ${error}`)
       if (/has crashed/.test(`${error}`)) marks.hit('job of a lost worker recovered')
-      // `malformed` is expected until key expiry is activated: finished jobs need it.
+      // Finishing a job needs key expiry, and fails with `malformed` until that is activated.
       if (id !== undefined || code === 'malformed') return
       stage.spawn(Promise.resolve().then(() => owner.rethrowUnlessExpected(error)))
     }
@@ -104,7 +104,7 @@ export class QueueUser {
     const stage = this.#stage
     const { random, isSettling } = stage
     const receipt = { id: run.id, serial, token: run.fencingToken }
-    // Reuse four keys: they fit into a small quota, and make the changes of jobs collide.
+    // Use only four keys, so that they fit into a small quota and different jobs conflict.
     run.changes.push({ put: attemptKeyPrefix + (serial % 4), value: receipt })
     if (!isSettling && random.chance(0.03)) await new Promise(() => {})
     const ms = isSettling ? 0 : stage.drawMs(0, random.pick([0, 300, 300, 6000]))

@@ -80,7 +80,7 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
   }
 }
 
-/** Returns the options of a seed's run of programs. */
+/** Returns the options that a seed selects for its simulation with user programs. */
 export function programOptions(seed: number, overrides: Overrides): ProgramOptions {
   return drawOptions(new Random(`options of programs ${seed}`), overrides, missingDriver() === null)
 }
@@ -110,7 +110,7 @@ export function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
   const workers = new SharedMembers(stage, checks, members)
   const rows: [boolean, Workload][] = [
     [hasDiscovery, new Damage(world)],
-    // The timeouts of a repair do not scale with `pace`, so slow runs have no damage.
+    // Inject damage only at normal pace, because the timeouts of a repair do not scale.
     [options.pace === 1, new SelfRepair(world)],
     [hasDiscovery, new DiscoveryChecks(world)],
     [options.hasUpgrade, new Upgrade(world)],
@@ -144,7 +144,7 @@ export function play(world: HostWorld, hasFiles: boolean): Promise<void> {
         setImmediate(step)
       }
     }
-    // Promises settle between immediates, but file I/O ends only between turns of the event loop.
+    // With files, run one event per turn: unlike promises, file I/O completes only between turns.
     for (let count = hasFiles ? 1 : eventsPerTurn; count > 0; count--) setImmediate(step)
   })
 }

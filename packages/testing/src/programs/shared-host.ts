@@ -27,11 +27,11 @@ export class SharedHost {
   /** Passes the member to the worker that takes over. */
   #onMemberOpened: (member: SimulatedMember) => void = () => {}
   #workersAdded = 0
-  /** Whether only the holder is being ended, so that the workers stay alive. */
+  /** True while the member's process is being ended alone, so the other workers must stay alive. */
   #isEndingOnlyHolder = false
-  /** Whether this workload has ended the holder, and so must restart the server itself. */
+  /** Whether this workload ended the member's process, and so must restart the server itself. */
   #mustRestartServer = false
-  /** Whether a closed holder left its place as a voter to a worker that has not taken over yet. */
+  /** True if the member closed without giving up its vote, and no worker has taken over yet. */
   #owesVoteHandOver = false
   /** Called when all processes have ended after `stopAll`; null at other times. */
   #onAllStopped: (() => void) | null = null
@@ -76,7 +76,7 @@ export class SharedHost {
     this.#socket = { process, accept: served.accept }
     this.#sharing = { identity }
     if (this.holder !== null) this.#onMemberOpened(member)
-    // Without a holder, the platform has restarted the instance, which ends a `stopAll`.
+    // No worker started the member, so the platform restarted the instance: `stopAll` is over.
     if (this.holder === null) this.#onAllStopped = null
   }
 
@@ -115,7 +115,7 @@ export class SharedHost {
   stop(worker: SimWorker): void {
     if (worker.isLeaving || !this.workers.has(worker)) return
     const left = worker.leave().then(() => {
-      // If the worker has become the holder, `ended` removes it when its server stops.
+      // A worker that has taken over the member is removed by `ended`, when its server stops.
       if (worker === this.holder || !this.workers.has(worker)) return
       this.#killWorker(worker)
       this.#handleLastExit()
@@ -137,7 +137,7 @@ export class SharedHost {
     return this.#isEndingOnlyHolder || this.holder?.isLeaving === true
   }
 
-  /** Lets a worker start the member. If that fails, the worker ends and the promise hangs. */
+  /** Starts the member in a worker. On failure the worker ends, and the promise never settles. */
   #startMemberIn(worker: SimWorker, sharing: Sharing): Promise<SimulatedMember> {
     const { server } = this
     if (server.isUp) return Promise.reject(Object.assign(new Error('locked'), { code: 'LOCKED' }))

@@ -17,7 +17,7 @@ function emptyState() {
   return {
     byName: new Map<string, Account>(),
     byCard: new Map<string, Account>(),
-    /** Without a prototype, `constructor` is a name like any other. */
+    /** An object without a prototype, so `constructor` is an ordinary key in it. */
     visits: null as Record<string, number> | null,
   }
 }
@@ -71,7 +71,7 @@ export async function checkSharedState(stage: Stage, seed: number): Promise<void
     },
   })
   const expected = emptyState()
-  // Also test shared objects and null prototypes alone: the encoding of one can hide the other.
+  // Also test shared objects and null prototypes separately: one can hide a bug in the other.
   const used = random.pick([['issue', 'pay'], ['visit'], ['issue', 'pay', 'visit']] as const)
   try {
     for (let count = 0; count < commandCount; count++) {

@@ -18,7 +18,7 @@ export class Stage {
   readonly marks: Marks
   readonly world: HostWorld
   readonly history: History = new History(() => this.world.now)
-  /** When the programs began to work; Infinity before. */
+  /** The time at which the programs started their work; Infinity until then. */
   begunAtMs: Milliseconds = Infinity
   /** True at the end of the run: there are no more faults, and programs change no more data. */
   isSettling = false
@@ -36,7 +36,7 @@ export class Stage {
     return this.world.now
   }
 
-  /** When the faults begin. Until then, programs only start and close, and the operator deletes. */
+  /** When the faults begin. Earlier, only graceful restarts and operator requests disturb a run. */
   get faultsFromMs(): Milliseconds {
     return this.begunAtMs + this.options.calmMs
   }

@@ -5,7 +5,7 @@ import type { Stage } from './stage.ts'
 
 export const dataPrefix = 'data/'
 
-/** Checks one watch: each change once, in order, and none from before its beginning. */
+/** Checks that a watch reports each change once and in order, and none from before its start. */
 export class WatchCheck {
   readonly #stage: Stage
   readonly #host: string
@@ -13,7 +13,7 @@ export class WatchCheck {
   #nextPositionMin: number
   #nextPositionMax = Infinity
   #lastReported: RecordedChange | null = null
-  /** The oldest revision that the watch still needs. Only a later compaction may end it. */
+  /** The oldest revision that the watch still needs. Only a compaction beyond it may end it. */
   #neededRevision: number
 
   /** Without `fromRevision`, the watch must not report the first `acknowledged` changes. */

@@ -28,7 +28,7 @@ interface WorkerOptions {
   readonly version: number
   /** False for a worker of a release that reports no features. */
   readonly reportsFeatures: boolean
-  /** Returns the socket of the current or last holder. */
+  /** Returns the socket of the process that runs the member, or that ran it last. */
   socket(): Socket
   /** Starts the member, or rejects with the code `LOCKED`. */
   open(sharing: Sharing): Promise<RunningStore>
@@ -88,7 +88,7 @@ export class SimWorker {
     return this.#server.status().role !== 'stopped'
   }
 
-  /** Closes as after SIGTERM. */
+  /** Shuts down gracefully, as a real worker does on SIGTERM. */
   async leave(): Promise<void> {
     this.isLeaving = true
     await this.#opened
@@ -100,7 +100,7 @@ export class SimWorker {
     for (const connection of this.#connections) connection.close()
   }
 
-  /** Connects to the holder. Like a local socket, the link loses nothing while both ends live. */
+  /** Connects to the member's process. As on a local socket, no data is lost while both run. */
   #linkToHolder(holder: Socket): HostLink {
     const { process } = this.#runtime
     const accept: Listener = (connection) => deferTo(holder.process, holder.accept(connection))

@@ -89,7 +89,7 @@ export class SharedMembers implements Workload {
     return null
   }
 
-  /** Scales up, then stops a voter's workers. The last one must hand the vote to the learner. */
+  /** Adds a learner, then stops all workers of a voter. The learner must become a voter instead. */
   *afterRecovery(): Script {
     const world = this.#world
     const platform = world.workload(Platform)
@@ -131,12 +131,12 @@ export class SharedMembers implements Workload {
   #addWorker(host: SharedHost): void {
     const world = this.#world
     if (this.#reloadedHosts !== null) return void host.addWorker(2)
-    // A worker that reports no features blocks all activations, so only use one before an upgrade.
+    // A worker that reports no features blocks every activation. Add one only before an upgrade.
     const mayBeSilent = world.options.hasUpgrade && activeVersion(world, host.server) === 1
     host.addWorker(1, !(mayBeSilent && this.#random.chance(0.3)))
   }
 
-  /** On each host, a new worker replaces the holder. The old workers stop some seconds later. */
+  /** Upgrades each host: a version 2 worker takes over the member, then the old workers stop. */
   #replaceWorkers(): void {
     const world = this.#world
     const hosts = [...this.#hosts.values()].filter(({ workers }) => workers.size > 0)

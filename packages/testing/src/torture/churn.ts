@@ -172,7 +172,7 @@ export class Churn {
  * servers, and changes of leader. Without them, the run would pass without testing anything.
  */
 
-/** Shorter runs skip this check: membership changes wait for faults to end, so they have few. */
+/** Shorter runs skip the check: they have few membership changes, as these wait out faults. */
 const churnExpectedAfterSeconds = 60
 
 /**

@@ -12,10 +12,10 @@ import { restUntil } from '../process/index.ts'
 import type { Recorder } from './recorder.ts'
 
 /**
- * The behaviours of clients, which are assigned in turn. `hasty`: uses short timeouts, and is
- * closed during its operations from time to time, to continue as a new client. `patient`: waits for
- * each answer, and runs to the end. `reader`: hasty, only reads, and uses one random server per
- * client, leader or not.
+ * The kinds of clients, assigned round-robin. A `hasty` client has short timeouts, and is sometimes
+ * closed mid-operation and replaced. A `patient` client waits for each answer, and is never
+ * replaced. A `reader` is a hasty client that only reads, from one random server, whether or not
+ * that server is the leader.
  */
 const behaviours = ['hasty', 'patient', 'reader', 'hasty'] as const
 
@@ -124,7 +124,7 @@ export class TortureClient {
   }
 }
 
-/** Whether an injected fault explains the error. The store has no reason to refuse a request. */
+/** Whether an injected fault explains the error. A refusal never counts: all requests are valid. */
 function isCausedByFault(error: Error): boolean {
   if (error.name !== 'KontikiError' || !(error instanceof KontikiError)) return false
   if (error.outcome === 'applied') return false
@@ -133,7 +133,7 @@ function isCausedByFault(error: Error): boolean {
 
 const compactEveryMs = 30_000
 
-/** Compacts the history periodically. Servers rarely stay up long enough to do so themselves. */
+/** Compacts the store periodically, as servers rarely stay up long enough to do it themselves. */
 export async function compactHistory(
   { servers, watchedRevision }: ClientEnvironment,
   over: AbortSignal,
@@ -160,7 +160,7 @@ export async function holdLeases(
     const client = new StoreClient({ servers })
     try {
       const lease = await client.leases.open(leaseSeconds)
-      // Record a revocation without an answer: the lease may expire at any time from now on.
+      // The lease may expire at any time from now on. Record that as an unanswered revocation.
       recorder.call(`lease ${number}`, { kind: 'revokeLease', leaseId: lease.id, term: null })
       const key = utf8Encode(`lease/${number}`)
       const put = putOf(key, key, lease.id)

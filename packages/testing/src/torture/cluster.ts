@@ -188,18 +188,18 @@ export class TortureCluster {
 }
 
 /**
- * A slot for a server: a public address with a proxy, and the server behind it. The address stays
- * when members change, but the next server in the slot has another name.
+ * A slot for a server: a public address with a proxy, and the server behind it. When a member is
+ * replaced, the new server keeps the slot's address, but gets a new name.
  */
 
 const portsPerSlot = 4
 
 class ServerSlot {
-  /** The public address, with the proxy. */
+  /** The public address, on which the proxy listens. */
   readonly address: string
   /** The address on which the server itself listens. */
   readonly ownAddress: string
-  /** The public and the server's own address for etcd's API. */
+  /** The addresses for etcd's API: that of the proxy, and that of the server behind it. */
   readonly etcdAddress: string
   readonly ownEtcdAddress: string
   /** The proxies of this slot, by their public ports. */

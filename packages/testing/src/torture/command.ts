@@ -15,7 +15,7 @@ import { runWarden } from './warden.ts'
 /** The longest run. The whole history stays in memory until it is checked. */
 const secondsMax = 3600
 
-/** The most clients that one host can serve. Each has a session and three concurrent operations. */
+/** The most clients that one host can run. Each has a session and three concurrent operations. */
 const clientsMax = 50
 
 export function tortureCommand(): Command {
@@ -180,7 +180,7 @@ function churnLines({ churn, sights }: TortureResult): string[] {
   ]
 }
 
-/** Returns the report for JSON. */
+/** Returns the fields of the report that `--json` prints. */
 function reportFields(result: TortureResult): object {
   const { workedMs, longestGapMs, clientLives, faults, churn, etcd, locks, sights } = result
   const { linearizable, unknownApplied } = result.judgement

@@ -14,9 +14,8 @@ export const damages = ['flipped', 'emptied', 'removed'] as const
 export type Damage = (typeof damages)[number]
 
 /**
- * Damages a file in place. A bit is flipped in the first half of the data, because damage to a
- * log's last write cannot be distinguished from a crash. `share`, from 0 to 1, selects the byte
- * there.
+ * Damages a file in place. Bits are flipped only in the first half of the data, because damage to a
+ * log's last write looks like a crash. `share`, from 0 to 1, is the position within that half.
  */
 export function damageFile(path: string, how: Damage, share: number): void {
   if (how === 'removed') rmSync(path)
@@ -45,7 +44,7 @@ const smallFiles =
   /^(identity\.json|cluster\.json|terms\.json|starts|starts\.json|machine|reserve)$/
 const logFiles = /^(segment-\d+\.log|snapshot-\d+\.snap)$/
 
-/** Damages a random file of a directory, mostly one of the log. Returns what has happened. */
+/** Damages a random file in a directory, usually a log segment or snapshot. Returns a summary. */
 export function damageSomeFile(directory: string): string {
   const pick = <Item>(items: readonly Item[]): Item => {
     return items[Math.floor(Math.random() * items.length)] as Item

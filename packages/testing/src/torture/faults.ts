@@ -63,7 +63,7 @@ const hasServer = (target: TortureCluster, slot: number): boolean => target.idAt
 const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
   /** Kills servers with SIGKILL, and restarts them afterwards. */
   kill: { draw: oneOrTwoServers, ...killAndRestart },
-  /** Kills all servers, so that only the data on disk remains. Short: no client can work then. */
+  /** Kills all servers, so that only their disks remain. It is brief, as it blocks all clients. */
   blackout: { draw: allServers, forMsMax: 500, ...killAndRestart },
   /** Pauses servers with SIGSTOP, and resumes them with SIGCONT. */
   pause: {
@@ -97,7 +97,7 @@ const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
   mute: { draw: oneServer, createLinkFault: ([id = '']) => blockOutgoing(id) },
   /** Blocks all traffic between a server and the clients. */
   seclude: { draw: oneServer, createLinkFault: ([id = '']) => blockClients(id) },
-  /** Requests of clients arrive at the server, its answers do not. */
+  /** The server receives the clients' requests, but its answers are blocked. */
   unanswer: { draw: oneServer, createLinkFault: ([id = '']) => blockClientResponses(id) },
   /** Resets all connections of a server. */
   reset: { draw: oneServer, forMsMax: 0, begin: (target, slot) => target.reset(slot) },
@@ -113,7 +113,7 @@ const faultTypes: Readonly<Record<TortureFaultKind, FaultType>> = {
 export const faultKinds: readonly TortureFaultKind[] = Object.keys(faultTypes) as TortureFaultKind[]
 
 interface PlannedFault {
-  /** Time since the start of the previous fault. */
+  /** The delay between the start of the previous fault and the start of this one. */
   readonly afterMs: number
   readonly fault: TortureFault
 }
@@ -123,8 +123,8 @@ const faultMinMs = 50
 const faultMaxMs = 2500
 
 /**
- * Yields faults without end. The run uses as many as its time allows. `calm` multiplies the times
- * between them.
+ * Yields an endless sequence of faults. The run uses as many as its time allows. The pauses between
+ * the faults are multiplied by `calm`.
  */
 export function* plannedFaults(
   random: Random,
@@ -133,7 +133,7 @@ export function* plannedFaults(
   calm = 1,
 ): Generator<PlannedFault> {
   for (;;) {
-    // All kinds in turn, in random order, so that even a short run has many of them.
+    // Use each kind once per round, in random order, so that even a short run has many kinds.
     for (const kind of random.shuffle(kinds)) {
       const { draw, forMsMax = faultMaxMs, delaysMs = [0] } = faultTypes[kind]
       const afterMs = calm * random.integer(100, 1500)

@@ -21,10 +21,10 @@ interface FolderTest<Result> {
   readonly name: string
   /** The first line of the output. */
   readonly heading: string
-  /** The verdict if there is no problem. */
+  /** The text to print as the verdict if the run passes. */
   readonly passed: string
   readonly run: (run: FolderRun) => Promise<Result>
-  /** The report before the verdict, as text and for JSON. */
+  /** Format the report that precedes the verdict: `lines` as text, `fields` for `--json`. */
   readonly lines: (result: Result, paint: Paint) => string[]
   readonly fields: (result: Result) => object
 }

@@ -33,7 +33,7 @@ export interface Judgement {
 /** Maximum number of problems of each kind. Later ones usually follow from the first. */
 const problemsShownMax = 5
 
-/** Checks a run. One that ended early has no watches: then only the answers' order is checked. */
+/** Checks a run. If it ended early, it has no watches, and only the order of answers is checked. */
 export function judge(
   attempts: readonly Attempt[],
   watches: readonly WatchReport[],
@@ -134,7 +134,7 @@ class RevisionOrder {
   }
 }
 
-/** Whether the request makes the changes of this revision. */
+/** Whether the request, run on the previous state, produces exactly this revision's changes. */
 function producesRevision(request: StoreInput, { before, changes }: StoreState): boolean {
   if (request.kind === 'history' || before === null) return false
   const { state } = executeInModel(before, request, 0)

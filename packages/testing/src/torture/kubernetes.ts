@@ -27,7 +27,7 @@ const pageSize = 5
 const leaseSeconds = 3
 /** Maximum pause between two steps of a client, for about twenty operations per second in all. */
 const thinkTimeMaxMs = 600
-/** Maximum pause of the compactor and of an informer, so that some informers miss a compaction. */
+/** Maximum pause of the compactor and of an informer. It lets compactions overtake some watches. */
 const pauseMaxMs = 8000
 
 /** The errors that injected faults can cause. Clients of etcd recognize errors by their text. */
@@ -207,7 +207,7 @@ export class KubernetesClients {
     let renewedAt = performance.now()
     const mayHaveEnded = (): boolean => performance.now() >= renewedAt + leaseSeconds * 1000
     const { ID } = await etcd.call(['Lease', 'LeaseGrant'], { TTL: leaseSeconds })
-    // Record a revocation without an answer: the lease may expire at any time from now on.
+    // The lease may expire at any time from now on. Record that as an unanswered revocation.
     const revocation = { kind: 'revokeLease', leaseId: ID, term: null } as const
     this.#environment.recorder.call(`lease ${ID}`, revocation)
     const prefix = `lease/${++this.#lastSerial}/`

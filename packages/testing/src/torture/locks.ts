@@ -11,18 +11,18 @@ import { Program, restUntil } from '../process/index.ts'
 import { programPath, type Warden } from './warden.ts'
 
 const lockName = 'lock'
-/** The lock's TTL. Each new leader restarts it, so a longer TTL would rarely expire. */
+/** The lock's TTL. A longer one would rarely expire, because each new leader restarts it. */
 const ttlMs = 1000
 const processCount = 3
 
-/** A holder works in short steps, checks its signal after each, and then releases the lock. */
+/** The length of one step of a lock holder's work. It checks its abort signal after each step. */
 const stepMs = 20
 const stepsPerHold = 12
 
 /** How long a paused holder stays paused at most, if no other process gets the lock. */
 const pauseMaxMs = 20_000
 
-/** A run fails unless it has a minimum of lock activity for each period of this length. */
+/** A run must have a minimum of lock acquisitions, pauses and kills per period of this length. */
 const periodSeconds = 100
 
 export function isLockKey(key: Uint8Array): boolean {
@@ -45,7 +45,7 @@ async function workWhileHolding({ fencingToken, signal }: HeldLock): Promise<voi
   for (let step = 0; step < stepsPerHold; step++) {
     // A monotonic clock that is comparable between the processes of one host.
     const atMs = Number(process.hrtime.bigint()) / 1e6
-    // After a pause, the overdue timers that abort the signal fire before this sleep ends.
+    // If the process was paused, its overdue timers abort the signal before this sleep ends.
     await sleep(stepMs)
     if (signal.aborted) break
     process.stderr.write(`holds ${fencingToken} ${atMs}\n`)
@@ -133,7 +133,7 @@ export class LockClients {
     holding.toMs = Number(atMs)
   }
 
-  /** Skips `passing` holders of the lock, and resolves to the next; to null if the run ends. */
+  /** Skips `passing` lock acquisitions. Resolves to the next holder, or null if the run ends. */
   async #holderAfter(passing: number, over: AbortSignal): Promise<Program | null> {
     const last = this.#holdIntervals.length + passing
     for (; !over.aborted; await restUntil(over, stepMs)) {

@@ -10,9 +10,9 @@ import { type ControlFrame, decodeControlFrame } from 'kontiki/internal/transpor
 type Caller = string | null
 
 interface LinkState {
-  /** Nothing arrives from the caller at the callee. */
+  /** Whether data from the connecting side to the server is blocked. */
   readonly inwardIsCut: boolean
-  /** Nothing arrives from the callee at the caller. */
+  /** Whether data from the server back to the connecting side is blocked. */
   readonly outwardIsCut: boolean
   /** Delay of all data, in each direction. */
   readonly delayMs: number
@@ -131,7 +131,7 @@ class Link {
     return this.#inward.heldBytes + this.#outward.heldBytes
   }
 
-  /** Forwards held data after a change of the network. */
+  /** Forwards buffered data that the network's faults no longer block. */
   flush(): void {
     this.#inward.flush()
     this.#outward.flush()
@@ -250,7 +250,7 @@ export class LinkProxy {
     })
   }
 
-  /** Forwards held data after a change of the network. */
+  /** Forwards buffered data that the network's faults no longer block. */
   flush(): void {
     for (const link of this.#links.keys()) link.flush()
   }
@@ -262,7 +262,7 @@ export class LinkProxy {
     return sum
   }
 
-  /** Resets the connections of the selected callers. */
+  /** Resets the connections of all callers for which `isMeant` returns true. */
   reset(isMeant: (caller: Caller) => boolean): void {
     for (const [link, { caller }] of this.#links) if (isMeant(caller)) link.reset()
   }
@@ -319,7 +319,7 @@ class FirstFrame {
     this.end()
   }
 
-  /** Stops reading: the caller is known, or the connection has ended. */
+  /** Stops reading, because the caller was identified or the connection has ended. */
   end(): void {
     this.isKnown = true
     this.#bytes = Buffer.alloc(0)

@@ -39,7 +39,7 @@ export class ClusterObservation {
   /** By number of applied entries: the first reported digest, and its server. */
   readonly #digests = new Map<number, { readonly id: string; readonly digest: string }>()
   readonly #leaders = new Set<string>()
-  /** By server: the index of its last snapshot. Contains all servers that have had a log entry. */
+  /** The index of each server's last snapshot. A server is added once it has a log entry. */
   readonly #snapshotIndexes = new Map<string, number>()
   #snapshotsTaken = 0
   #snapshotsInstalled = 0
@@ -70,7 +70,7 @@ export class ClusterObservation {
     }
   }
 
-  /** Requests the status of all servers until `over` is aborted. `calm` multiplies the pauses. */
+  /** Polls the status of all servers until `over` is aborted. The pauses are scaled by `calm`. */
   async watch(over: AbortSignal, calm: number): Promise<void> {
     while (!over.aborted) {
       await this.fetchStatuses()
@@ -114,7 +114,7 @@ export class ClusterObservation {
     this.#snapshotBytes = Math.max(this.#snapshotBytes, snapshotBytes)
     const before = this.#snapshotIndexes.get(id)
     if (before === undefined) {
-      // A new server starts empty. If it has a snapshot with its first entries, a peer sent it.
+      // A new server starts empty, so a snapshot seen with its first entries came from a peer.
       if (lastLogIndex === 0) return
       if (snapshotIndex > 0) this.#snapshotsInstalled += 1
     } else if (snapshotIndex > before) this.#snapshotsTaken += 1
@@ -130,9 +130,9 @@ export class ClusterObservation {
   }
 
   /**
-   * The maximum size of a data directory (docs/internals/storage-format.md): two snapshots and two
-   * unfinished ones; the entries since the snapshot before last, and a quarter for slow followers;
-   * one segment at the front and one at the end; and the reserve of two segments.
+   * The maximum size of a data directory (docs/internals/storage-format.md). It allows for two
+   * finished and two unfinished snapshots, two snapshot intervals of log plus a quarter interval
+   * for slow followers, a partly used segment at each end of the log, and two reserve segments.
    */
   get #directoryBytesMax(): number | null {
     if (this.#logBounds === null) return null
@@ -160,8 +160,8 @@ export class ClusterObservation {
 }
 
 /**
- * The worst ratio of disk space to an entry's counted size. An entry counts as at least 33 bytes
- * (its command and 32 more), and may use a whole sector of 512 bytes if it is saved alone.
+ * The worst ratio of an entry's space on disk to its size for `snapshotLogBytes`. An entry counts
+ * as at least 33 bytes (its command plus 32), but may fill a 512-byte sector if it is saved alone.
  */
 const diskOverheadFactorMax = 512 / 33
 

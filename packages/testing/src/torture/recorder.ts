@@ -27,7 +27,7 @@ export type Outcome = StoreOutput | 'notApplied' | 'unknown'
 
 export interface Attempt {
   readonly request: StoreInput
-  /** The highest revision in any answer before the request. */
+  /** The highest revision that any client had received when this request was sent. */
   readonly floor: number
   ending: Outcome
 }
@@ -60,7 +60,7 @@ export class Recorder {
   /** Events that wait until the watch has reported their revision. */
   readonly #unwrittenEvents: HistoryEvent[] = []
 
-  /** `watch` reports the changes of the lock's clients, which run in other processes. */
+  /** `watch` supplies the changes made by the lock's clients, which run in other processes. */
   constructor(path: string, watch?: WatchReport) {
     this.#watch = watch
     this.#file = createWriteStream(path).on('error', () => {})
@@ -177,7 +177,7 @@ export class Recorder {
     this.#history.return(id, ending, this.#write('return', process, fields, timeMs))
   }
 
-  /** Writes an event, and returns its time for messages. */
+  /** Writes an event to the history file. Returns its time as text, for use in error messages. */
   #write(event: string, process: string, fields: object, timeMs: number): string {
     const time = Math.round(timeMs * 1000) / 1000
     this.#file.write(`${JSON.stringify({ event, process, time, ...fields })}\n`)

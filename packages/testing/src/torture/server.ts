@@ -17,8 +17,8 @@ export interface ServerPlan {
 }
 
 /**
- * Delays a program until a line of input arrives, which is sent after the process id is registered
- * for cleanup. Otherwise a server would be left running if this process were killed in between.
+ * A shell wrapper that starts a program only after a line of input. The line is sent once the pid
+ * is registered for cleanup, so that killing this process never leaves a server running.
  */
 const waitForInputWrapper = ['sh', '-c', 'read _ && exec "$@"', 'sh']
 

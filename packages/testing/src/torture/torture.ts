@@ -63,30 +63,30 @@ export interface TortureResult {
   readonly faults: FaultCounts
   /** How long the clients worked. */
   readonly workedMs: number
-  /** The longest time during that work without an acknowledged change. */
+  /** The longest time without an acknowledged change while the clients worked. */
   readonly longestGapMs: number
   readonly sights: Observations
   readonly attempts: readonly Attempt[]
   /** The counts of membership changes; null without `--churn`. */
   readonly churn: ChurnCounts | null
-  /** The counts of the etcd clients; null without `--etcd`. */
+  /** Statistics of the etcd clients; null without `--etcd`. */
   readonly etcd: KubernetesCounts | null
-  /** The counts of the lock clients; null if the run has none. */
+  /** Statistics of the clients that compete for the lock; null if the run has none. */
   readonly locks: LockCounts | null
-  /** Number of clients, including replacements: hasty clients are often closed and opened again. */
+  /** The number of clients opened during the run, including those that replaced closed ones. */
   readonly clientLives: number
   /** The reasons for a failure; empty if the run passed. */
   readonly problems: readonly string[]
 }
 
-/** With `churn`, there is a snapshot about every second, so that new servers receive one. */
+/** The log limits with `--churn`: about one snapshot per second, so new servers receive one. */
 const shortLog: LogBounds = { snapshotLogBytes: 16 * 1024, segmentBytes: 32 * 1024 }
 const shortLogFlags = [
   ...['--snapshot-log-bytes', String(shortLog.snapshotLogBytes)],
   ...['--segment-bytes', String(shortLog.segmentBytes)],
 ]
 
-/** The pace of faults and membership changes. Long `etcd` runs save CPU time with fewer of them. */
+/** The pace of faults and membership changes. Long `etcd` runs have fewer, to save CPU time. */
 const paceByWorkload = {
   store: { calm: 1, churnRestMs: 500 },
   etcd: { calm: 7, churnRestMs: 40_000 },
@@ -325,12 +325,10 @@ export class Torture {
   }
 }
 
-/*
- * When a cluster without faults has settled: there is one leader, the others follow it, and all
- * servers have applied the same log with the same result.
+/**
+ * Returns why the cluster has not settled, or null. It has settled if there is one leader, the
+ * others follow it, and all servers have applied the same log with the same result.
  */
-
-/** Returns why the cluster has not settled, or null if it has. */
 export function whyUnsettled(statuses: readonly (ServerStatus | null)[]): string | null {
   const known = statuses.flatMap((status) => (status === null ? [] : [status]))
   if (known.length < statuses.length) {

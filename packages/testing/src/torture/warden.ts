@@ -43,7 +43,7 @@ export class Warden {
     this.#send('sweep', folder)
   }
 
-  /** Ends the warden without deleting the folder, which was already kept or deleted. */
+  /** Ends the warden process without deleting the folder. The caller has kept or deleted it. */
   dismiss(): void {
     this.#send('dismiss', '')
     this.#child.stdin?.end()

@@ -11,7 +11,7 @@ import { restUntil } from '../process/index.ts'
 export const firstChangeRevision = 2
 /** The key that a run writes last. A watch ends when it reports this key. */
 export const lastKey: Uint8Array = utf8Encode('store/last')
-/** How long each watch but the first uses one client before it resumes with a new one. */
+/** How often a watch switches to a new client. Only the first watch keeps its client. */
 const shortWatchMs = 3000
 
 export interface WatchReport {
@@ -19,7 +19,7 @@ export interface WatchReport {
   readonly changes: KeyValue[]
 }
 
-/** A watch through etcd's API, which begins after the revision of a list. */
+/** A watch through etcd's API that starts after listing the keys, like a Kubernetes informer. */
 export interface Informer {
   readonly keys: KeyRange
   readonly listed: number
@@ -40,7 +40,7 @@ export function watchedRevision(reports: readonly WatchReport[]): number {
   return Math.min(...reports.map(({ changes }) => changes.at(-1)?.modRevision ?? 0))
 }
 
-/** Runs the watches until each reports `lastKey`. All but the first change clients regularly. */
+/** Runs the watches until each reports `lastKey`. All but the first regularly switch clients. */
 export function watchStore(
   servers: readonly string[],
   reports: readonly WatchReport[],

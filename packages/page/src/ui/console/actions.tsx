@@ -14,7 +14,7 @@ interface Action {
   /** The title of the dialog, and the text of its button. */
   readonly title: string
   readonly effect: ComponentChildren
-  /** A likely mistake, which the dialog shows before the effect. */
+  /** A warning about a likely mistake. The dialog shows it above `effect`. */
   readonly warning?: string | false
   readonly isDestructive: boolean
   /** Performs the action, and resolves with a success message. */
@@ -27,7 +27,7 @@ const statusMessageMs = 6000
 let statusMessageTimer: ReturnType<typeof setTimeout> | undefined
 
 interface ButtonProps {
-  /** Creates the action at the click, so that it uses the revision that is shown at that time. */
+  /** Called on the click, so that the action uses the revision that is shown at that time. */
   readonly action: () => Action
   readonly label?: string
   readonly isPossible?: boolean

@@ -67,7 +67,7 @@ export function indentedJson(text: string): string | null {
   })
 }
 
-/** Matches invisible and reordering characters, except the joiners that scripts and emoji need. */
+/** Matches invisible and bidi characters, except the joiners that emoji and some languages need. */
 const invisibleCharacters = /((?:(?![ \u200c\u200d])[\p{Cc}\p{Cf}\p{Z}])+)/u
 
 /**

@@ -11,10 +11,10 @@ import { token } from '../shared/server.ts'
 
 export const health: Signal<Health | null> = signal(null)
 
-/** The time since which the server has not answered; null while it answers. */
+/** When the server stopped answering; null while it answers. */
 export const lostSince: Signal<number | null> = signal(null)
 
-/** Why the server denies access. No further request is sent, since wrong passwords block a user. */
+/** Why the server denied access. Requests then stop, as repeated wrong passwords block a user. */
 export const refusal: Signal<string | null> = signal(null)
 
 /** Whether the keys on the page are up to date. */
@@ -37,7 +37,7 @@ const noAnswerMessage = 'the server of this console does not answer'
 
 const refreshMs = 1000
 
-/** The pause after a slow request is this many times as long as that request. */
+/** After a slow request, polling pauses for this multiple of the request's duration. */
 const pauseFactor = 5
 
 /** Sends a request to the console's server. Rejects with the server's error text. */

@@ -16,7 +16,7 @@ export function Keys(): JSX.Element {
   const list = useRef<HTMLElement>(null)
   const [isAdding, setAdding] = useState(false)
   useEffect(() => setAdding(false), [key])
-  // The clicked link is no longer on the page, so the list takes the focus.
+  // Focus the list after navigation, because the clicked link is no longer on the page.
   useEffect(() => {
     if (document.activeElement === document.body) list.current?.focus({ preventScroll: true })
   }, [prefix, from])

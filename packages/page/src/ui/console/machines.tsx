@@ -137,7 +137,7 @@ function summarize(outcome: SqlResult | Error | 'running' | null): string {
   return `${rows.length < rowCount ? some : counted(rowCount, 'row')} · ${milliseconds(tookMs)}`
 }
 
-/** Shows a query's rows. Unlike `Table`, it allows equal column names, and scrolls if narrow. */
+/** Shows a query's rows. Unlike `Table`, it allows duplicate column names, and can scroll. */
 function Rows({ of: { columns, rows } }: { readonly of: SqlResult }): JSX.Element {
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must scroll the rows.

@@ -5,7 +5,7 @@ import { bytesOf, partsOf } from './bytes.ts'
 import type { Live } from './connection.ts'
 import { sentence } from './format.ts'
 
-/** A longer key is truncated where it is shown as a name. */
+/** Keys longer than this are truncated for display. */
 const nameBytesMax = 1024
 
 interface TextProps {
@@ -13,7 +13,7 @@ interface TextProps {
   readonly hasLines?: boolean
 }
 
-/** Shows text with invisible characters escaped. Escapes are coloured, unlike real backslashes. */
+/** Shows text with invisible characters escaped, in a colour that real backslashes lack. */
 export function Text({ of, hasLines = false }: TextProps): JSX.Element {
   return (
     <bdi class="text" dir="ltr">
@@ -65,7 +65,7 @@ export function InstanceName({ of }: { readonly of: Instance }): JSX.Element {
 
 interface TableProps {
   readonly name: string
-  /** The cells of each row by the titles of their columns. A title '' is for buttons. */
+  /** The rows. `cells` is keyed by column title, and the title '' marks the column of buttons. */
   readonly rows: readonly {
     readonly id: string
     readonly class?: string

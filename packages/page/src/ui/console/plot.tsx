@@ -16,12 +16,12 @@ interface PlotProps {
   readonly children: ComponentChildren
 }
 
-/** Returns the whole minutes that the plots cover. A server that has just started has fewer. */
+/** Returns how many minutes the plots cover: five, or fewer if the server has just started. */
 export function minutesOf({ points, at }: Health): number {
   return Math.min(5, Math.ceil((at - (points[0]?.at ?? at)) / 60_000)) || 1
 }
 
-/** Returns the top of an axis: 2, 4 or 10 times a power of ten, so that its half is round too. */
+/** Returns an axis maximum of 2, 4 or 10 times a power of ten, so the midpoint is round too. */
 function axisTop(highest: number, unit = 1): number {
   const power = unit * 10 ** Math.floor(Math.log10(Math.max(highest / unit, 1)))
   return power * ([1, 2, 4].find((step) => step * power >= Math.max(highest, 2)) ?? 10)
@@ -41,7 +41,7 @@ export function Plot(props: PlotProps): JSX.Element {
     else runs.at(-1)?.push([Math.max(0, x), height * (1 - value / top)])
   }
   const drawn = runs.filter((run) => run.length > 0)
-  // A single point is drawn by the round cap of an empty line.
+  // `h0` adds a segment of length zero, whose round cap makes a single point visible.
   const line = drawn.map((run) => `M${run.join('L')}h0`).join('')
   const area = drawn.map((run) => `M${run.join('L')}V${height}H${run[0]?.[0]}Z`).join('')
   const last = values.at(-1)

@@ -19,10 +19,10 @@ import {
   run,
 } from './simulation.ts'
 
-/** Scenarios of the tests are loaded only when they are needed. */
+/** Marks the ids of the test suite's scenarios, which are loaded only on demand. */
 const scenarioPrefix = 'test/'
 
-/** The URL hash that selects the real servers of a demo begins with this. */
+/** The start of a URL hash that selects the real servers instead of a simulation. */
 const clusterPrefix = '#cluster'
 
 function textOf(run: Run, at: number | null): string {
@@ -72,7 +72,7 @@ function isOfCluster(hash: string): boolean {
   return hasCluster && (hash === '' || hash.startsWith(clusterPrefix))
 }
 
-/** Redirects a demo's first visit to the lesson. Unlike localStorage, a cookie ignores the port. */
+/** Redirects a demo's first visit to the lesson. Uses a cookie, as localStorage is per port. */
 function welcome(): void {
   if (!hasCluster || hasConsole || document.cookie.includes('kontiki-visited')) return
   // biome-ignore lint/suspicious/noDocumentCookie: not all browsers have the Cookie Store API

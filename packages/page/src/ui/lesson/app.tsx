@@ -1,4 +1,4 @@
-/** The page: its header, the cluster, the logs, the story, and time below them. */
+/** The layout of the page: the header, the cluster, the logs, the story, and the timeline. */
 import { type Signal, signal } from '@preact/signals'
 import { type JSX, render } from 'preact'
 import { useEffect } from 'preact/hooks'
@@ -147,7 +147,7 @@ function RealServers(): JSX.Element {
   )
 }
 
-/** The error message. It is above the buttons, so each tab of a narrow screen shows it. */
+/** Shows an error. It sits above the buttons, so it is visible in every tab on a narrow screen. */
 function ErrorMessage(): JSX.Element | null {
   const text = player.isReal.value ? problemOfServers() : problemOfRun()
   if (text === null) return null
@@ -254,7 +254,7 @@ function hintOf(isReal: boolean): string {
   return isReal ? '' : 'Click a message or a link. Draw a line to divide the network.'
 }
 
-/** Blurs a clicked button, so that the space bar controls playback and repeats no click. */
+/** Blurs a clicked button, so that the space bar controls playback instead of clicking again. */
 function blurClickedButton({ detail, target }: MouseEvent): void {
   if (detail > 0 && target instanceof Element)
     target.closest<HTMLElement>('button, .server')?.blur()

@@ -13,9 +13,7 @@ export const refusal: Signal<string | null> = signal(null)
 /** Whether the event stream from the servers is connected. */
 export const isConnected: Signal<boolean> = signal(true)
 
-/**
- * Beyond this many moments, those without story lines are dropped from the recording's older half.
- */
+/** Above this many moments, the recording's older half is pruned to those with story lines. */
 const momentsMax = 20_000
 
 let stream: EventSource | null = null
@@ -42,7 +40,7 @@ export function openCluster(): void {
     const all = waiting
     waiting = []
     const moments = all.map((report) => reports.add(report)).filter((one) => one !== null)
-    // The first moment of a recording replaces the empty one.
+    // The first real moment replaces the empty placeholder.
     const { length } = player.moments.value
     const isFirst = player.moments.value[0]?.servers.length === 0
     batch(() => {

@@ -1,4 +1,4 @@
-/** The lists to choose from: situations, mistakes, messages to drop, and the keys. */
+/** The dialogs that list situations, mistakes, messages to drop, and keyboard shortcuts. */
 import { type Signal, signal } from '@preact/signals'
 import type { JSX } from 'preact'
 import { nameOf, protocolOf } from '../../engine/recording.ts'

@@ -1,4 +1,4 @@
-/** A step of the first lesson. Its texts and buttons follow from the run and the time shown. */
+/** Shows a step of the first lesson. Its texts and buttons depend on the run and the time shown. */
 import { computed, type ReadonlySignal } from '@preact/signals'
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect } from 'preact/hooks'
@@ -97,7 +97,7 @@ function nextMove(step: number): [label: string, move: () => void] {
   }
 }
 
-/** Ignores the second click of a double click, because the first has changed the button. */
+/** Ignores the second click of a double click, as the first one changes the button's action. */
 function unlessDoubleClick(move: () => void): (event: MouseEvent) => void {
   return ({ detail }) => {
     if (detail !== 2) move()

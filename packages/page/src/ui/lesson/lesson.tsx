@@ -1,4 +1,4 @@
-/** The parts that only a simulation shows: its question, its outcome, and a replaced history. */
+/** UI that only a simulation has: its question, its outcome, and the button to restore a run. */
 import { changes } from 'virtual:code'
 import type { JSX } from 'preact'
 import { mistakes } from '../../lessons/mistakes.ts'
@@ -62,7 +62,7 @@ export function Introduction(): JSX.Element | null {
   )
 }
 
-/** The election timeouts on offer: the usual range, narrower ranges, and very short timeouts. */
+/** The selectable election timeouts: the usual range, narrower ranges, and very short ones. */
 const timeouts: readonly (readonly [bounds: string, name: string])[] = [
   ['150-300', '150 to 300 ms'],
   ['150-200', '150 to 200 ms'],
@@ -96,7 +96,7 @@ function RandomnessControls(): JSX.Element {
   )
 }
 
-/** The changed lines of the code. */
+/** Shows the lines of code that a deliberate bug changes. */
 function Change({ id }: { readonly id: string }): JSX.Element {
   const { file = '', replace = '', by = '' } = changes[id] ?? {}
   return (
@@ -111,7 +111,7 @@ function Change({ id }: { readonly id: string }): JSX.Element {
   )
 }
 
-/** The guarantee that was broken, and why; or what to do at the end of a situation. */
+/** Shows which guarantee was broken and why, or the next steps when a situation ends. */
 export function Outcome(): JSX.Element | null {
   const { breach } = moment.value
   const wrong = mistake.value

@@ -24,7 +24,7 @@ const lastIndex: ReadonlySignal<number> = computed(() => {
   return Math.max(0, ...moment.value.servers.map(({ baseIndex, log }) => baseIndex + log.length))
 })
 
-/** The log indexes shown as columns. They change only with the longest log, to avoid redraws. */
+/** The log indexes shown as columns. They depend only on the highest index, to avoid redraws. */
 const shownIndexes: ReadonlySignal<readonly number[]> = computed(() => {
   const last = lastIndex.value
   const first = Math.max(1, last - columnsMax + 1)
@@ -103,7 +103,7 @@ interface RowProps {
   readonly next: number | null
 }
 
-/** One server's log. It reads a signal, so Preact redraws it only if that or its props change. */
+/** One server's log. Preact redraws it only if its props or the selected server change. */
 function Row({ server, indexes, meant, next }: RowProps): JSX.Element {
   const { id, status, log, baseIndex, commitIndex, durableIndex } = server
   return (

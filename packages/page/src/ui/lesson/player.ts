@@ -5,7 +5,7 @@
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import { dropOf, type Flight, type Moment } from '../../engine/recording.ts'
 
-/** Where a recording comes from: a simulation, or a real cluster. It calls `record`. */
+/** The producer of a recording: a simulation or a real cluster. It adds moments with `record`. */
 export interface Source {
   /** Whether the servers are real. Their recording grows by itself, in real time. */
   readonly isReal: boolean
@@ -52,7 +52,7 @@ const behindMs = 200
 export const shownMs = 250
 
 export const moments: Signal<readonly Moment[]> = signal([emptyMoment])
-/** All messages, by their ids. They change only together with the moments. */
+/** All messages by id. This is no signal, because it changes only when `moments` does. */
 export const flights: Map<number, Flight> = new Map()
 export const index: Signal<number> = signal(0)
 export const time: Signal<number> = signal(0)
@@ -76,7 +76,7 @@ export const end: ReadonlySignal<number> = computed(() => (moments.value.at(-1) 
 /** The messages to draw. */
 export const shownFlights: ReadonlySignal<readonly number[]> = computed(() => {
   if (!isFollowing.value) return moment.value.inFlight
-  // If no server runs, no reports advance the time, and the last messages would stay frozen.
+  // Draw nothing if no server runs: time stands still, so the last messages would stay frozen.
   if (moment.value.servers.every(({ status }) => status !== 'running')) return []
   const shown = new Set<number>()
   const last = moment.value.time

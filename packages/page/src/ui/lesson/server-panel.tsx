@@ -175,7 +175,7 @@ interface ActProps {
 
 function Act({ text, isBad = false, children }: ActProps): JSX.Element {
   const actHere = (): void => {
-    // Select the shown server, so that a second click does not stop the next leader.
+    // Keep this server selected, or a second click would stop the next leader instead.
     selected.value = shownServer()?.id ?? null
     act(text)
   }

@@ -62,7 +62,7 @@ export const mistake: ReadonlySignal<Mistake | null> = computed(
   () => mistakes.find(({ id }) => id === run.value.situation) ?? null,
 )
 
-/** The index of the step of the first lesson that is shown; null for anything else. */
+/** The index of the current step of the first lesson; null outside that lesson. */
 export const step: ReadonlySignal<number | null> = computed(() => {
   return player.isReal.value ? null : (situation.value?.step ?? null)
 })
@@ -102,7 +102,7 @@ worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
 }
 
 function onRunOpened(scriptEnd: number): void {
-  // A lesson's step is the last chapter of its script. Playback waits at its start.
+  // Each step of the lesson is the last chapter of its script. Playback waits at that chapter.
   const all = player.moments.value
   const chapter = all.findLastIndex(({ news }) => news[0]?.weight === 'chapter')
   stepStart.value = step.value === null ? null : (all[chapter - 1]?.time ?? 0)
@@ -114,8 +114,8 @@ function onRunOpened(scriptEnd: number): void {
 }
 
 /**
- * Where the lesson continues after a reload: just after the reader's last action, which happens at
- * the end of the script at the earliest. Null without an action, and outside of the lesson.
+ * Returns the time at which the lesson resumes after a reload: just after the reader's last action,
+ * but not before the script ends. Null if there is no action, or outside the lesson.
  */
 function afterActions(scriptEnd: number): number | null {
   const last = run.value.actions.findLast(({ time }) => time >= 0 && time <= linkTimeMaxMs)
@@ -174,15 +174,15 @@ function withTimeouts(script: string, timeouts: string | null): string {
     .replace(/\n/, `\noptions ${options} heartbeatIntervalMs=${heartbeat}\n`)
 }
 
-/** Beyond this many events, a live action is applied at the recording's end, to avoid a replay. */
+/** In longer runs, a live action is delayed to the end of the recording, to avoid a replay. */
 const replayedEventsMax = 5000
 
 function act(text: string): void {
   const { time, end, index, moments, speed, isOver } = player
   if (isOver.value && index.value >= moments.value.length - 1) return
-  // While the cluster runs, the recording is a little ahead of what the page shows.
+  // The view counts as live if it is at most one real second behind the end of the recording.
   const isLive = end.value - time.value < 1000 * speed.value && !isScripted()
-  // Never delay a drop: its `#n` counts messages in flight, and would select another one later.
+  // Never delay `drop #n`: later, n would refer to another of the messages in flight.
   const canWait = isLive && index.value > replayedEventsMax && !text.includes(' #')
   const at = canWait ? end.value : time.value
   if (!isLive && isWorthKeeping(at)) branch.value = { run: run.value, time: at }
@@ -194,7 +194,7 @@ function isScripted(): boolean {
   return Number.isFinite(player.stopAt.value) && player.time.value < player.stopAt.value
 }
 
-/** Whether the events that an action would replace include a headline of the story. */
+/** Whether an action at this time would discard an event that has a headline in the story. */
 function isWorthKeeping(at: number): boolean {
   const next = player.indexAt(at) + 1
   return player.moments.value.slice(next).some(({ news }) => {

@@ -50,7 +50,7 @@ interface Ring {
   readonly places: ReadonlyMap<string, Place>
   /** The radius of a server. */
   readonly radius: number
-  /** The ids of each cluster: there are two if protocols are compared. */
+  /** The server ids of each cluster. There are two clusters if protocols are compared. */
   readonly clusters: readonly (readonly string[])[]
 }
 
@@ -228,7 +228,7 @@ function placeOf({ from, to, sentAt, dueAt, endedAt, isLost }: Flight, now: numb
   const { places, radius } = ring.peek()
   const [p, q] = [places.get(from) ?? center, places.get(to) ?? center]
   const isNow = player.isFollowing.peek()
-  // A message that is lost on its way does not reach the receiver.
+  // Time a lost message by its due time, so that it disappears before it reaches the receiver.
   const arrival = Math.max(endedAt ?? dueAt, isLost ? dueAt : 0)
   const whole = isNow ? player.shownMs : arrival - sentAt
   const passed = whole <= 0 ? 1 : (now - sentAt) / whole
@@ -383,10 +383,10 @@ function arc({ x, y }: Point, radius: number, from: number, to: number): string 
   return `M ${at(from)} A ${radius} ${radius} 0 ${to - from > Math.PI ? 1 : 0} 1 ${at(to)}`
 }
 
-// Dividing the network by a line.
+// The line that the user drags across the stage to partition the network.
 
 const partitionLine: Signal<{ readonly from: Point; readonly to: Point } | null> = signal(null)
-/** A shorter drag counts as a click. */
+/** The minimum length of a partition line. A shorter drag counts as a click. */
 const lineMin = 70
 
 function PartitionLine(): JSX.Element | null {
@@ -425,7 +425,7 @@ const pointerHandlers: SVGAttributes<SVGSVGElement> = {
     partitionLine.value = null
     if (line === null) return
     if (Math.hypot(line.to.x - line.from.x, line.to.y - line.from.y) < lineMin) {
-      // A click. Links carry the command that cuts or restores them.
+      // Treat this as a click. A link's element holds the command that cuts or restores the link.
       const command = (event.target as Element).getAttribute('data-command')
       if (command !== null) act(command)
       return

@@ -7,7 +7,7 @@ import { rules } from '../../lessons/rules.ts'
 import { goTo, index, isPlaying, moment, moments, pause } from './player.ts'
 import { clock, protocolNames, termColor } from './terms.ts'
 
-/** A sentence of the story. It can merge the same event of several servers. */
+/** A sentence of the story. If several servers do the same thing, one item covers them all. */
 interface Item {
   readonly news: News
   /** The index of the last moment that contributed to the sentence. */
@@ -15,7 +15,7 @@ interface Item {
   readonly servers: readonly string[]
 }
 
-/** The number of sentences shown, and the largest distance at which equal ones are merged. */
+/** How many sentences are shown, and how far apart equal sentences can be and still be merged. */
 const itemsMax = 40
 const mergedMax = 5
 
@@ -40,7 +40,7 @@ function storyTo(last: number): Item[] {
 /** The largest distance, in sentences, at which equal sentences of ALPO and Raft are merged. */
 const repeatedMax = 12
 
-/** Combines the sentences about what ALPO and Raft do alike. */
+/** Merges each pair of equal sentences about ALPO and Raft into one. */
 function withoutRepetitions(items: readonly Item[]): Item[] {
   const result: Item[] = []
   for (const item of items) {
@@ -78,7 +78,7 @@ interface Highlight {
   readonly index: number | null
 }
 
-/** The servers and the entry that the chosen sentence is about, or that break a guarantee. */
+/** The servers and entry to highlight: those of a broken guarantee, or of the chosen sentence. */
 export const highlighted: ReadonlySignal<Highlight> = computed(() => {
   const { breach } = moment.value
   if (breach !== null) return breach

@@ -9,7 +9,7 @@ import * as player from './player.ts'
 import { clock, termColor } from './terms.ts'
 
 interface TimelineProps {
-  /** The content drawn on the time axis, and the content after it. */
+  /** `children` is drawn on the time axis, and `after` is placed after the axis. */
   readonly children: ComponentChildren
   readonly after: ComponentChildren
 }
@@ -77,7 +77,7 @@ const span: ReadonlySignal<number> = computed(() => {
 
 const steps = [1, 1.25, 1.5, 1.75, 2, 2.5, 3, 3.5, 4, 5, 6, 7, 8, 10]
 
-/** A headline of the story, or the end of a run that has broken a guarantee. */
+/** A marker on the timeline, for a headline of the story or for a broken guarantee. */
 interface Mark {
   readonly time: number
   readonly text: string

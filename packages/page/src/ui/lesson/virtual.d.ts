@@ -2,9 +2,9 @@
 
 /** Written by vite/repository.ts. */
 declare module 'virtual:code' {
-  /** The source of the function of each rule in lessons/rules.ts. */
+  /** For each rule in lessons/rules.ts, the source code of the function that implements it. */
   export const functions: Readonly<Record<string, string>>
-  /** The change that each mistake in lessons/mistakes.ts makes. */
+  /** For each mistake in lessons/mistakes.ts, its edit to the source code. */
   export const changes: Readonly<
     Record<string, { readonly file: string; readonly replace: string; readonly by: string }>
   >

@@ -6,7 +6,7 @@ const { cluster, console } = document.getElementById('page')?.dataset ?? {}
 /** Whether this page is served by real servers, and not only as static files. */
 export const hasCluster: boolean = cluster !== undefined
 
-/** Whether those servers run a store, for which the page has a console. */
+/** Whether the page's servers run a store. The page then has an operator's console. */
 export const hasConsole: boolean = console !== undefined
 
 /** The commands that the servers accept: see `words` in packages/server/src/page/server.ts. */
