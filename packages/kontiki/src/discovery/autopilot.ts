@@ -34,7 +34,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
   const { size, voters, learners, newcomers } = assessment
   if (voters.filter(({ isLive }) => isLive).length < majorityOf(voters.length)) return null
   const others = voters.length === 1 ? voters : voters.filter(({ id }) => id !== view.leaderId)
-  // Silent voters are removed first, because the majority may need a closing voter until then.
+  // Remove silent voters first: a closing voter still responds, and the majority may need it.
   const lost = others
     .filter(({ gone }) => gone !== null)
     .sort((one, other) => Number(one.isLive) - Number(other.isLive))
@@ -50,7 +50,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
     const promotion = nextChange(view, { kind: 'promote', id: successor.id }, why)
     return promotion && { ...promotion, successor }
   }
-  // A lost voter may return, so it is removed without a successor only if in the way or surplus.
+  // A lost voter may return. Remove it unreplaced only if it is surplus or blocks a newcomer.
   const useless = [
     ...learners.filter(({ gone }) => gone !== null),
     ...lost.filter(({ isInTheWay }) => isInTheWay || voters.length > size),
@@ -107,7 +107,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
   }
   const size = info.size || input.size
   const stored = voters.filter(isReliable).map(({ matchIndex }) => matchIndex)
-  // One or two voters tolerate no failure anyway, so it is enough that all of them have the entry.
+  // Require a majority plus one. With one or two voters that is impossible, so require all.
   const needed = Math.max(Math.min(size, 3), Math.min(voters.length, majorityOf(voters.length) + 1))
   const hasVacancy = voters.length < size || voters.some(({ gone }) => gone !== null)
   const isInPlace = member.part === 'voter' || (!hasVacancy && member.catchUp?.isCaughtUp === true)
@@ -115,7 +115,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
   return { ...unsafe, safeIndex: isInPlace ? safeIndex : 0 }
 }
 
-/** Returns a positive number that keeps changing until a learner has caught up. */
+/** Returns a learner's progress: a positive number that changes while it catches up. */
 function progressOf({ catchUp, matchIndex }: MemberHealth, view: MembersAnswer): number {
   if (catchUp?.isCaughtUp === true) return 1
   return 2 + matchIndex + (catchUp?.snapshot?.sentBytes ?? 0) + (view.preparedBytes ?? 0)
@@ -133,7 +133,7 @@ function handOver({ leaderId }: MembersAnswer, voters: readonly MemberHealth[]):
   return { question: { kind: 'transfer', to: target.id }, text }
 }
 
-/** Updates the addresses of all moved members in one change, since they may have swapped them. */
+/** Updates the addresses of all moved members at once, since two may have swapped addresses. */
 function addressUpdate(
   view: MembersAnswer,
   { members, voters, learners }: Assessment,

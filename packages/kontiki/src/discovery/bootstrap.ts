@@ -96,7 +96,7 @@ export function nextBootstrapStep(input: BootstrapInput): BootstrapStep {
   return { kind: 'join', record: { clusterId: leader.clusterId, founders: null }, through: leader }
 }
 
-/** Returns why an instance may have been overlooked; null if all addresses are accounted for. */
+/** Returns why some instance may still be undiscovered; null if all addresses are accounted for. */
 export function missingAnswer(
   input: Pick<BootstrapInput, 'lookUpProblem' | 'probes'>,
 ): string | null {
@@ -155,7 +155,7 @@ function stepForNewCluster(
   const namesake = all.find((one, at) => all.findIndex(({ id }) => id === one.id) !== at)
   if (namesake !== undefined) return wait(`two instances are named ${namesake.id}`)
   if (own.backup !== undefined) {
-    // The highest incarnation bootstraps, because all initial members continue at that index.
+    // The highest incarnation bootstraps here, as it is the restored cluster's first log index.
     const restored = all.filter(({ backup }) => backup !== undefined).reverse()
     const other = restored.find(({ backup }) => backup !== own.backup)
     return other

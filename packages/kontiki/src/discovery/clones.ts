@@ -26,7 +26,7 @@ type Instance = Pick<ProbeResponse, 'info' | 'directory'>
  */
 export type CloneSearch = 'complete' | 'once' | 'brief'
 
-/** Limits the `brief` search, which can be short because a member's peers reject a clone anyway. */
+/** The time limit of a `brief` search. It is short, because peers reject a clone anyway. */
 const briefSearchMs: Milliseconds = 1000
 
 /** Returns the search for clones that an instance needs at its start; null if it needs none. */
@@ -57,7 +57,7 @@ export interface CloneSearchInput extends Omit<BootstrapInput, 'size'> {
 export function whyHeld(input: CloneSearchInput): string | null {
   const { own, search, uptimeMs, hasLookedUp, sinceFirstAnswerMs, probes } = input
   const pending = probes.find(({ pendingMs }) => pendingMs !== null)
-  // Count from the first answer, since a starved process can need over a second to read one.
+  // While probes are pending, count from the first answer: a starved process reads answers late.
   const waitedMs = pending === undefined ? uptimeMs : sinceFirstAnswerMs
   if (search === 'brief' && waitedMs >= briefSearchMs) return null
   if (!hasLookedUp) return 'its first look-up has not ended'
@@ -81,7 +81,7 @@ export function whyHeld(input: CloneSearchInput): string | null {
 function isRival(own: InstanceInfo, { info, members }: ProbeResult, search: CloneSearch): boolean {
   if (info === null || info.clusterId === '') return false
   if (info.clusterId === own.clusterId) return info.isLeader && !info.isHeld
-  // A held instance counts as a rival too, unless it is closing, or is alone and loses the tie.
+  // Ignore a held instance only if it is closing, or is a sole member with a higher incarnation.
   const yields = info.isLeaving || (members === 1 && info.incarnation > own.incarnation)
   if (info.isHeld && yields) return false
   return search === 'complete' && compareNames(own, info) !== 'other'
@@ -111,7 +111,7 @@ export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): s
   return `its data directory is stale, and ${id} at ${address} has later entries`
 }
 
-/** Whether clone `one` has priority. Both compute the same order, so at most one continues. */
+/** Whether `one` wins over its clone. Both compute the same order, so at most one continues. */
 function outranks(one: Instance, other: Instance): boolean {
   const theirs = rank(other)
   const differences = rank(one).map((value, at) => value - (theirs[at] as number))
@@ -121,7 +121,7 @@ function outranks(one: Instance, other: Instance): boolean {
 function rank({ info, directory }: Instance): number[] {
   const isServing = !info.isHeld && info.clusterId !== ''
   return [
-    // An earlier release (`startId` 0) ranks first, because it never gives up for a clone.
+    // An earlier release (`startId` 0) always wins, because it never withdraws as a clone.
     Number(info.startId === 0),
     Number(isServing),
     Number(!(info.isHeld && info.isLeaving)),

@@ -17,7 +17,7 @@ import {
   type Reachability,
 } from './messages.ts'
 
-/** An address is remembered for this long after a look-up of either instance listed the other. */
+/** How long an address is remembered after an address look-up last listed it, or listed us. */
 const rememberedMs: Milliseconds = 30_000
 
 /** After this time, a probe fails and an idle connection is closed. */
@@ -33,11 +33,11 @@ export class Contact {
   answer: ProbeResponse | null = null
   /** When the probe that got `answer` was sent. */
   answeredAt: Milliseconds = never
-  /** When the instance last sent the `info` in `answer`, in a response or in a probe of its own. */
+  /** When the instance last confirmed `answer.info`, in a response or in a probe of its own. */
   confirmedAt: Milliseconds = never
   /** When the instance at this address last sent a probe to this instance. */
   calledAt: Milliseconds = never
-  /** When a look-up of either instance last listed the address of the other. */
+  /** When our look-up last listed this address, or its instance's look-up listed ours. */
   listedAt: Milliseconds = never
   askedAt: Milliseconds = never
   isAsked = false
@@ -75,9 +75,8 @@ export class Contacts {
   }
 
   /**
-   * The addresses of instances that this instance's look-up has recently listed, or whose look-ups
-   * have listed this instance. Probes alone do not count: two instances would remember each other
-   * for ever.
+   * The addresses that our look-up has recently listed, and those of instances whose look-up has
+   * listed us. Probes alone do not count, or two instances would remember each other for ever.
    */
   get remembered(): string[] {
     return this.all.filter(({ listedAt }) => this.#isRecent(listedAt)).map(({ address }) => address)
@@ -137,7 +136,7 @@ export class Contacts {
     contact.channel.send(requestOf('admin', 1, { json: encodeProbe(probe) }))
   }
 
-  /** Probes an address unless it was probed after `since`. Returns whether that probe has ended. */
+  /** Ensures that a probe was sent to `address` since `since`. Returns whether it has ended. */
   hasAsked(address: string, since: Milliseconds): boolean {
     const contact = this.#contactAt(address)
     if (contact.askedAt < since) this.ask(address, 0)
@@ -211,7 +210,7 @@ export class Contacts {
     for (const contact of this.all) {
       const last = contact.answer?.info
       if (last?.isLeaving !== true || last.isHeld) continue
-      // Earlier releases send no `startId`, so their restart looks like the same process.
+      // After a restart, earlier releases look like the same process, as they send no `startId`.
       if (isClone(last, info) || isSameProcess(last, info)) contact.answer = null
     }
   }

@@ -80,7 +80,7 @@ export interface DiscoveryParts extends DiscoveryPlan {
 /** The intervals of the main loop: while work is in progress, and when idle. */
 const [busyTickMs, idleTickMs] = [50, 250]
 
-/** After a caller begins to wait, the loop runs at the short interval for this long. */
+/** The main loop polls at `busyTickMs` for this long after a caller has begun to wait. */
 const fastPollPeriodMs = 4000
 
 /** How often a member reports to its leader. After three missed reports, it counts as stopped. */
@@ -269,9 +269,9 @@ export class Discovery {
     const { isOld, start: _, ...presence } = this.#member.presence
     return {
       ...presence,
-      // Instances that have seen a restored directory must never bootstrap an empty cluster.
+      // An instance restored from a backup counts as a cluster, so others bootstrap no empty one.
       hasMetCluster: presence.hasMetCluster || presence.backup !== undefined,
-      // A withdrawn clone hides its cluster, or earlier releases would take it for the member.
+      // A withdrawn clone reports no cluster, or earlier releases would mistake it for the member.
       ...(this.#hasWithdrawn && { clusterId: '', founders: null }),
       ...(this.#parts.names?.() ?? { clusterName: '', dnsName: '' }),
       startId: this.#startId,
@@ -398,7 +398,7 @@ export class Discovery {
     }
   }
 
-  /** Logs entering a cluster only once, although a restored instance needs several attempts. */
+  /** Logs the decision to join or bootstrap only once, even if it takes several attempts. */
   #reportEntered(text: string): void {
     if (!this.#hasReportedEntry) this.#recordDecision(text)
     this.#hasReportedEntry = true
@@ -425,7 +425,7 @@ export class Discovery {
     for (const address of [this.#leaderAddress, ...leaders.map((info) => info.address)]) {
       if (address === null) continue
       this.#contacts.ask(address, everyMs)
-      // Also probe the addresses in the leader's response, which are clones of this instance.
+      // The leader's response lists the clones of this instance, so probe those too.
       const { others = [], info } = this.#contacts.at(address)?.answer ?? {}
       if (info?.isLeader) for (const other of others) this.#contacts.ask(other, reportEveryMs)
     }

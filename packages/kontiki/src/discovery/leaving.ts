@@ -8,7 +8,7 @@ export const defaultHandOverTimeoutMs: Milliseconds = 20_000
 /** A hand-over that has made no progress for this time is given up. */
 const stallTimeoutMs: Milliseconds = 4000
 
-/** If no learner can take its vote, a closing member waits only this long, to notify the leader. */
+/** A closing member that no learner can replace waits only this long, to notify the leader. */
 const notifyLeaderMs: Milliseconds = 1000
 
 export class Leaving {

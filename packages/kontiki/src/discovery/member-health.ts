@@ -58,7 +58,7 @@ export function assessCluster(input: AutopilotInput): Assessment {
     const hasClosed = input.closed.some((info) => isSameServer(info, member, input))
     return { ...member, isInTheWay: true, gone: hasClosed ? member.gone : taken }
   })
-  // Use the largest `size` setting, or instances with a larger setting would never be ready.
+  // Use the largest `size` setting. Otherwise an instance with a larger one would never be ready.
   const sizes = staying.map(({ size }) => size || input.size)
   const voters = members.filter(({ part }) => part === 'voter')
   // A new leader must not treat a voter as surplus before all members have reported their settings.
@@ -102,8 +102,8 @@ export function blockingMemberOf(
 }
 
 /**
- * Returns the member that occupies an address in the configuration. If that member has moved, it
- * will release the address, so the search continues with its new address.
+ * Returns the member that has `address` in the configuration. If that member has moved, it will
+ * release the address, so the result is the member that blocks its new address, if any.
  */
 export function memberAtAddress(
   address: string,

@@ -48,7 +48,7 @@ export interface InstanceInfo extends ClusterNames {
 export interface DirectoryState {
   /** How often the directory was opened. */
   readonly starts: number
-  /** The number of members in its newest configuration. */
+  /** The number of members in the newest configuration of the log. */
   readonly members: number
   readonly lastIndex: LogIndex
   /** An index that is certainly committed. */
@@ -59,9 +59,9 @@ export interface DirectoryState {
 export interface Readiness {
   /** The highest log index that survives the loss of any one member; 0 if there is none. */
   readonly safeIndex: LogIndex
-  /** The instance is closing, and has no reason to wait. */
+  /** Whether the closing instance may shut down now. */
   readonly mayLeave: boolean
-  /** For a closing voter: changes while successors catch up; 0 if no hand-over is possible. */
+  /** For a closing voter: a number that changes as learners catch up; 0 if none can replace it. */
   readonly progress: number
 }
 

@@ -36,7 +36,7 @@ export class OwnAddress {
     const isListed = listed.includes(best)
     this.#wasListed ||= listed.includes(this.#parts.current())
     const isBetter = !this.#wasListed && (isListed || !this.#wasReached)
-    // Switch only if the best address has changed, so that a dropped address is not chosen again.
+    // Switch only to a new best candidate, so that an unreachable address is not chosen again.
     if (isBetter && best !== this.#bestCandidate) {
       this.#move(best, isListed ? 'discover lists it' : 'it is nearest to the listed addresses')
       this.#wasListed = isListed

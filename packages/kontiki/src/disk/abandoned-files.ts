@@ -3,8 +3,8 @@ import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 
 /**
- * Removes the files and folders whose process has ended. `pidIn` returns the process id in a name,
- * or undefined for a foreign name. A process on another host also appears ended.
+ * Removes the files and folders whose process has ended. `pidIn` extracts the process id from a
+ * name, or returns undefined to keep the file. A process on another host counts as ended.
  */
 export function removeAbandoned(folder: string, pidIn: (name: string) => string | undefined): void {
   ignoringErrors(() => {

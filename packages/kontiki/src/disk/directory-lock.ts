@@ -231,7 +231,7 @@ export async function directoryHolder(directory: string): Promise<string | null>
   for (const { path, pid, host, state } of await otherLocks(directory, mountOf(directory))) {
     if (state === 'dead') continue
     if (state !== 'unreachable') return `process ${pid}`
-    // Probing fails in a read-only copy of a directory, which then counts as having no holder.
+    // In a read-only copy of a directory the probe fails. Treat that copy as not locked.
     const found = await observeHolder(path, lockTimes).catch(() => 'silent')
     if (found === 'running') return `process ${pid} on ${host}`
   }
@@ -254,7 +254,7 @@ async function examineLock(path: string, mount: Mount): Promise<OtherLock> {
   if (code === 'EACCES' || code === 'EPERM') return { ...lock, state: 'denied' }
   // Any other error counts as a living holder: refusing the directory is safer than sharing it.
   if (!noListenerCodes.includes(code)) return { ...lock, state: 'running' }
-  // A lock without a record is a socket file, for which the network namespace does not matter.
+  // A lock without a record file has a socket file, so ignore the network namespace.
   const own = theirs === null ? mountOf(dirname(path)) : mount
   if (!sharesSockets(own, theirs)) return { ...lock, state: 'unreachable' }
   return { ...lock, state: (await mayHaveFullBacklog(pid, path)) ? 'running' : 'dead' }

@@ -99,7 +99,7 @@ async function whenNotBusy(change: () => Promise<void>, attempt = 0): Promise<vo
   }
 }
 
-/** Renames or removes a file. On Windows, it blocks while another program has the file open. */
+/** Runs a rename or removal. On Windows, retries synchronously while the file is in use. */
 export function changeName(change: () => void, attempt = 0): void {
   try {
     change()

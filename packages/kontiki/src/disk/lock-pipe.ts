@@ -1,7 +1,7 @@
 /**
  * The lock's socket on Windows: a named pipe, whose name every user can see. A file in the data
- * directory has two secrets. The client sends the first, and the holder answers with the second.
- * That exposes a process that has only taken the name of a dead holder's pipe.
+ * directory has two secrets. The client sends the first, and the holder answers with the second. So
+ * the client detects an impostor that has taken the name of a dead holder's pipe.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import type { Socket } from 'node:net'
@@ -29,7 +29,7 @@ export function admitClient(socket: Socket, secrets: Buffer, admitted: () => voi
 
 /** The client's side. Calls `verified` if the holder has the secrets, and closes otherwise. */
 export function verifyHolder(socket: Socket, secrets: Buffer, verified: () => void): void {
-  // The holder may still be writing the file. Give up, or it would wait for the missing bytes.
+  // The holder may still be writing the secrets file. Close, or it would wait for missing bytes.
   if (secrets.length !== 2 * secretBytes) return void socket.destroy()
   socket.write(secrets.subarray(0, secretBytes))
   expectSecret(socket, secrets.subarray(secretBytes), verified)

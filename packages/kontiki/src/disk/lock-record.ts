@@ -35,7 +35,7 @@ export const suffixes = {
   copy: '.copy',
 } as const
 
-/** A record file begins with the holder's random answer. A probe writes `?` over its first byte. */
+/** The record begins with a random token, which the holder renews when a probe writes `?` on it. */
 const answerBytes = 8
 const probeMark = '?'
 const randomAnswer = (): string => randomBytes(answerBytes / 2).toString('hex')
@@ -58,7 +58,7 @@ export class LockRecord {
       fs.writeFileSync(lock + suffixes.record, text, { mode: fileMode })
     } catch (error) {
       fs.rmSync(lock + suffixes.record, { force: true })
-      // A server must start on a full disk. Other hosts then watch its writes instead.
+      // A server must start even on a full disk. Other hosts then watch its log files instead.
       if (!hasCode(error, 'ENOSPC', 'EDQUOT', 'EFBIG')) throw error
       this.#wasWritten = false
     }
@@ -102,7 +102,7 @@ export class LockRecord {
 }
 
 function revocationOf(lock: string): DirectoryError | null {
-  // Checked in this order, because the first file is renamed to the second.
+  // Check `.revoked` first, because it may be renamed to `.fenced` at any moment.
   const path = [lock + suffixes.revoked, lock + suffixes.fenced].find((one) => fs.existsSync(one))
   if (path === undefined) return null
   const taker = textIn(path) || 'another host'
@@ -110,7 +110,7 @@ function revocationOf(lock: string): DirectoryError | null {
   return new DirectoryError('LOCKED', `${problem}, because this process did not answer`, null)
 }
 
-/** Asks the holder for a new answer, and returns its latest one; null if the record is gone. */
+/** Asks the holder for a sign of life. Returns its latest token; null if the record is gone. */
 export function askHolder(lock: string): string | null {
   try {
     return withRecord(lock, 'r+', (head, write) => {

@@ -24,8 +24,8 @@ const lockName = /^lock\.(\d+)\.[0-9a-f]{8}$/
 const [othersWrite, othersEnter] = [0o022, 0o011]
 
 /**
- * The mode of the socket on macOS, where `fs.watch` throws for a socket. The file watcher chokidar
- * skips a file that cannot be read, and a connection needs only the right to write.
+ * The socket's mode on macOS, where `fs.watch` throws for a socket. It is write-only, because file
+ * watchers such as chokidar skip unreadable files, and connecting needs only write access.
  */
 const ownerWriteOnlyMode = 0o200
 
@@ -35,8 +35,8 @@ const probeTimeoutMs = 1000
 export type Accept = (socket: net.Socket) => void
 
 /**
- * Starts to listen at a name in the directory. `accept` gets the connections if other users cannot
- * connect. Otherwise each connection only receives the id of this process.
+ * Listens on the socket `name` in the directory. If only this user can connect to it, `accept` gets
+ * the connections. Otherwise each connection only receives the id of this process.
  */
 export async function listenIn(
   path: string,
@@ -46,10 +46,10 @@ export async function listenIn(
   if (isWindows()) return listenOnPipe(path, name, accept)
   const directory = new SocketDirectory(path)
   let isPrivate = false
-  // The socket is renamed only once it listens. Before that, others would take it for a stale lock.
   const answer: Accept = (socket) => (isPrivate ? accept : sendPid)(socket)
   let server: net.Server
   try {
+    // Use a temporary name first: a socket that does not listen yet looks like a stale lock.
     server = await listen(directory.address(`${name}.new`), answer)
   } catch (error) {
     if (!hasCode(error, ...noSocketCodes)) throw error
@@ -211,7 +211,7 @@ function askPid(address: string): Promise<number | null> {
     let text = ''
     socket.on('data', (piece) => {
       text += piece
-      // Another program may have taken the name, and may never end its answer.
+      // Another program may listen on this address and send without end, so stop at invalid data.
       if (!isPid(text)) socket.destroy()
     })
     socket.on('timeout', () => socket.destroy())

@@ -51,7 +51,7 @@ const zeros: Uint8Array = new Uint8Array(1024 * 1024)
 
 export class NodeDisk implements Disk {
   readonly path: string
-  /** The absolute path, so that the process may change its working directory. */
+  /** The absolute path, which stays valid if the process changes its working directory. */
   readonly #directory: string
   #system: FileSystem
   readonly #durability: Durability
@@ -253,7 +253,7 @@ async function freeBytesOf(directory: string): Promise<number> {
   return stats === null ? 0 : stats.bavail * stats.bsize
 }
 
-/** Returns `head`, then zeros up to `size`, in pieces. A sparse file gets only the last zero. */
+/** Yields the writes for a new file: `head`, then zeros up to `size` (only the last if sparse). */
 function* initialWrites(
   head: Uint8Array,
   size: number,
@@ -267,9 +267,9 @@ function* initialWrites(
 }
 
 /**
- * Creates the missing directories of the path, from the top, each durably, and returns them. They
- * are created one by one, because Node's recursive mkdir never returns if mkdir reports ENOENT
- * below an existing parent, as in /proc. The directories above the last one have the usual mode.
+ * Creates the missing directories of the path durably, and returns them. Only the last one gets
+ * `mode`. They are created one by one, because Node's recursive mkdir never returns if mkdir
+ * reports ENOENT below an existing parent, as in /proc.
  */
 function makeDirectory(system: FileSystem, path: string, mode?: number): string[] {
   if (isDirectory(system, path)) return []

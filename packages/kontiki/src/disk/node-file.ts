@@ -56,7 +56,7 @@ type Done = (error: Error | null) => void
 /** The mode of every new file: only this user may read it. */
 export const fileMode = 0o600
 
-/** Files from this size on are closed asynchronously: closing a deleted GiB takes half a second. */
+/** Files this large are closed asynchronously: closing a deleted 1 GiB file takes half a second. */
 const largeFileBytes = 32 * 1024 * 1024
 
 function closeFile(system: FileSystem, descriptor: number, size: number): void {
@@ -110,7 +110,7 @@ export class NodeFile implements DiskFile {
     writeAll(this.#system, this.#descriptor, bytes, position, this.#trackCall(done))
   }
 
-  /** Closes the file after pending writes. With a large `size`, it closes in the thread pool. */
+  /** Closes the file after pending writes; asynchronously if `size`, the file's size, is large. */
   close(size: number = 0): void {
     assert(!this.#isClosing, 'a file is closed once')
     this.#isClosing = true

@@ -69,7 +69,7 @@ export function lacksDescriptors(error: unknown): boolean {
   return hasCode(error, 'EMFILE', 'ENFILE')
 }
 
-/** The free descriptors to wait for. SQLite opens three files, and hides why an open fails. */
+/** How many descriptors must be free. SQLite opens three files, and does not report EMFILE. */
 const neededDescriptors = 4
 const descriptorWaitMaxMs = 300_000
 const retryMs = 100

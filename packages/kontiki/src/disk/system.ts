@@ -54,8 +54,8 @@ export function mountOf(directory: string): Mount {
 }
 
 /**
- * Returns the mount of a process whose lock is an abstract socket. Only processes in the same
- * network namespace can reach that socket, even on a local file system.
+ * Adds the network namespace to a mount, for a lock that is an abstract socket. Only processes in
+ * the same namespace can reach that socket, even on a local file system.
  */
 export function inOwnNetwork(mount: Mount): Mount {
   const namespace = fs.statSync('/proc/self/ns/net', { throwIfNoEntry: false })?.ino ?? randomUUID()
@@ -64,7 +64,7 @@ export function inOwnNetwork(mount: Mount): Mount {
 
 /** Whether this process could reach the lock socket of a running process with mount `theirs`. */
 export function sharesSockets(own: Mount, theirs: Mount | null): boolean {
-  // Without a record, assume a local file system, unless Linux shows that it is not local.
+  // If the other mount is unknown, assume a local file system, unless Linux reports otherwise.
   if (theirs === null) return own.isLocal || process.platform !== 'linux'
   return (own.isLocal && theirs.isLocal) || (own.host === theirs.host && own.id === theirs.id)
 }

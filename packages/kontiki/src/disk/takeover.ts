@@ -48,7 +48,7 @@ function canProbeHolder(lock: string): boolean {
   }
 }
 
-/** Returns a text that changes with the holder's writes, for a holder that cannot be probed. */
+/** Returns a fingerprint of the holder's latest writes, for a holder that cannot be probed. */
 function latestWrite(lock: string): string | null {
   if (!fs.existsSync(lock) && !fs.existsSync(lock + suffixes.record)) return null
   return [lock + suffixes.record, ...lastSegments(dirname(lock))].map(fileVersionOf).join()
@@ -59,7 +59,7 @@ export function revoke(lock: string): void {
     const taker = `process ${process.pid} on ${hostname()}`
     fs.writeFileSync(lock + suffixes.revoked, taker, { mode: fileMode })
   } catch (error) {
-    // On a full disk, an empty file is enough.
+    // On a full disk the file may stay empty, which still revokes the lock.
     if (!fs.existsSync(lock + suffixes.revoked)) throw error
   }
   removeLock(lock)
@@ -88,7 +88,7 @@ export async function fenceRevoked(
   const kept: string[] = []
   for (const path of [...lastSegments(directory), ...filesBelow(join(directory, 'machines'))]) {
     signal?.throwIfAborted()
-    // If a database file could not be replaced by a copy, its write-ahead log must stay shared too.
+    // If a database file was not replaced by a copy, do not replace its write-ahead log either.
     if (kept.some((one) => path.startsWith(`${one}-`))) continue
     if (!(await replaceByCopy(path, own + suffixes.copy, confirm))) kept.push(path)
   }
@@ -115,13 +115,13 @@ async function replaceByCopy(path: string, copy: string, confirm: () => void): P
     return true
   } catch (error) {
     removeFileSync(copy)
-    // A server must start on a full disk. Then only the lease protects this file.
+    // A server must start even on a full disk. Without the copy, only the lease protects the file.
     if (!hasCode(error, 'ENOENT', 'ENOSPC', 'EDQUOT', 'EXDEV')) throw error
     return false
   }
 }
 
-/** Returns a text that changes with each write. NFS checks its cache when a file is opened. */
+/** Returns a file's size and mtime. Opens the file first, so that NFS refreshes its cache. */
 function fileVersionOf(path: string): string {
   try {
     fs.closeSync(fs.openSync(path, 'r'))

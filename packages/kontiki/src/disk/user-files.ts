@@ -60,7 +60,7 @@ function decodeCharacters(given: Uint8Array, invalid: InvalidBytes): string {
   if (/^(fffe0000|0000feff|..000000|000000..)/.test(start)) {
     throw new Error('the text is in UTF-32, or is binary data; save it as UTF-8')
   }
-  // Without a byte order mark, the first character shows the encoding: it is ASCII in all formats.
+  // Without a byte order mark, assume that the first character is ASCII, and look for a zero byte.
   const isBigEndian = /^(feff|00)/.test(start)
   if (isBigEndian || /^(fffe|..00)/.test(start)) {
     if (bytes.length % 2 === 1) throw new Error('the text is incomplete UTF-16; save it as UTF-8')

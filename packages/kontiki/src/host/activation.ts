@@ -30,7 +30,7 @@ interface WritePause {
   bytes: number
 }
 
-/** A paused leader refuses further requests as overloaded, and their clients repeat them. */
+/** The limits for requests held in a write pause. Further requests are refused as overloaded. */
 const [heldMax, heldBytesMax] = [16_384, 64 * 1024 * 1024]
 
 /** While a member has not answered, it is asked again only after this time. */
@@ -56,7 +56,7 @@ export class Activator {
   readonly #parts: HostParts
   #pause: WritePause | null = null
   #nextCheckAt = -Infinity
-  /** A term in which this leader has applied every activation of its log. */
+  /** The term in which this leader is known to have applied all activations in its log. */
   #settledTerm: Term | null = null
   #isRelayingQuery = false
 
@@ -72,7 +72,7 @@ export class Activator {
     if (this.#pause !== null && this.#pauseContinues(this.#pause)) return
     const { features } = this.#parts.plan.machine
     if (features === undefined || this.#leader === null || this.#host.leadsWithOldState) return
-    // A new cluster needs no rollback, so activate on-demand features now, while all members run.
+    // A new cluster needs no downgrade, so activate on-demand features now, while all members run.
     if (this.#leader.state.configuration.addresses.size > 1 && this.#hasBootstrapped) {
       for (const name of features.use?.onDemand ?? []) features.want(name)
     }
@@ -147,7 +147,7 @@ export class Activator {
     if (features === undefined || lacked.length === 0) return false
     if (features.unused.some((name) => isFeatureListed(name, lacked))) return true
     if (lacked.some((name) => features.isUnwanted(name))) return true
-    // An entry that this leader has not applied yet can mark the feature as unused.
+    // Until the leader has applied its whole log, it cannot tell whether a feature is unused.
     const term = this.#leader?.state.currentTerm
     return term !== undefined && term !== this.#settledTerm && !this.#hasBootstrapped
   }
@@ -164,7 +164,7 @@ export class Activator {
     const done = (): void => {
       this.#isRelayingQuery = false
     }
-    // The request may come from the same client, which is still sending it.
+    // Deferred, because this client may still be in the middle of sending the original request.
     this.#parts.defer(() => this.#host.client.call('query', fields, options, done))
   }
 
@@ -253,7 +253,7 @@ export class Activator {
     return true
   }
 
-  /** Returns the next activation, without the migrations that a member may be unable to run. */
+  /** Returns the next activation, without migrations that failed or are untried on a member. */
   #agreedActivation(answers: Answers): Activation | null {
     let activation = this.#parts.plan.machine.features?.nextActivation(answers) ?? null
     const isEarly = answers.slice(1).some((one) => one?.failedMigrations === null)

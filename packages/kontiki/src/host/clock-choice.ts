@@ -1,10 +1,10 @@
 /** Chooses the wall-clock time among the clocks of the members, and describes the wrong clocks. */
 import type { Milliseconds, ServerId } from '../raft/index.ts'
 
-/** Two clocks agree if they differ by at most this time. A warning needs twice as much. */
+/** Two clocks agree if they differ by at most this time. Twice this difference causes a warning. */
 export const toleranceMs: Milliseconds = 500
 
-/** How far a member's clock is ahead of this server's. The bounds differ by one round trip. */
+/** How far a member's clock is ahead of this server's, as a range one round trip wide. */
 export interface ClockReading {
   readonly id: ServerId
   readonly leastMs: Milliseconds
@@ -15,7 +15,7 @@ export function distanceOf(one: ClockReading, other: ClockReading): Milliseconds
   return Math.max(0, one.leastMs - other.mostMs, other.leastMs - one.mostMs)
 }
 
-/** Returns the most precise clock with which a quorum agrees. */
+/** Among the clocks with which a quorum agrees, returns the most precisely measured one. */
 export function clockOfQuorum(
   clocks: readonly ClockReading[],
   isQuorum: (ids: ReadonlySet<ServerId>) => boolean,

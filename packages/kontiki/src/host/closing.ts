@@ -14,7 +14,7 @@ interface ClosingHost {
   readonly workers: HostWorkers | null
 }
 
-/** An unfinished snapshot is abandoned after this time. The log still has all its entries. */
+/** The longest wait for the snapshot on close. Giving up loses nothing: the log is complete. */
 const snapshotMsMax = 2000
 const snapshotPollMs = 10
 
@@ -26,11 +26,11 @@ export function withdraw(host: ClosingHost, parts: HostParts, done: () => void):
     let hasLed = leads()
     // If another process takes over the data directory, the member keeps its vote.
     const keepsVote = discovery !== null && host.workers?.hasSuccessor === true
-    // If that process has begun to close meanwhile, leave the cluster after all.
+    // If the successor has begun to close meanwhile, start again and hand the vote over.
     const end = (): void => (keepsVote && host.workers?.hasSuccessor !== true ? leave() : done())
     const redirect = (): void => {
-      // A former leader redirects clients for a moment. Without an answer, a command that is on
-      // its way here would have an unknown outcome.
+      // A former leader keeps redirecting clients briefly. Otherwise commands in flight would get
+      // no answer, and their outcome would be unknown.
       if (hasLed && !leads()) parts.dialer.later(redirectPeriodMs(parts), end)
       else parts.defer(end)
     }
@@ -58,7 +58,7 @@ export function withdraw(host: ClosingHost, parts: HostParts, done: () => void):
 
 /**
  * Takes a snapshot to speed up the next start. Skipped if another process waits for the data
- * directory, or if a member is absent, which could then need the whole snapshot.
+ * directory, or if a member is down, since it might then need the snapshot instead of the log.
  */
 function takeSnapshot({ member, workers }: ClosingHost, parts: HostParts, done: () => void): void {
   const isPresent = (id: string): boolean => id === member.id || !!member.transport.connectedAs(id)

@@ -24,7 +24,7 @@ const requestMs = 1000
 /** An answer is used for this long after its request was sent. */
 const answerAgeMsMax = 5000
 
-/** The longest time that requests wait for a comparison, and the most requests that wait. */
+/** The limits for holding requests until the clocks are compared: the time, and their number. */
 const holdMsMax = 1500
 const heldRequestsMax = 10_000
 
@@ -33,7 +33,7 @@ interface ClockUser {
   ownWallClock(): Milliseconds
   /** The last timestamp that was applied from the log; 0 if it is unknown. */
   loggedTimestamp(): Milliseconds
-  /** Whether the state or this command needs the wall-clock time. Until then, no clock is read. */
+  /** Whether the state or this command needs wall-clock time. If not, no clocks are compared. */
   needsTimestamp(command: Uint8Array | null): boolean
 }
 
@@ -48,7 +48,7 @@ interface ClockAnswer {
   readonly askedAtMs: Milliseconds
   /** The member's clock; null for a member of an earlier release, which reports none. */
   readonly clock: ClockReading | null
-  /** The offset from this server's clock to the time that the other member has agreed on. */
+  /** The offset from this server's clock to the other member's corrected time; null if unknown. */
   readonly correctionMs: Milliseconds | null
 }
 
@@ -69,7 +69,7 @@ export class ClusterClock {
   #wallClockOffsetMs = 0
   #hadQuorum = false
   #hasCompared = false
-  /** The term in which the wait for a clock comparison timed out. No request waits again in it. */
+  /** The term in which requests gave up waiting for a clock comparison, and so wait no more. */
   #waitedInTerm: Term | null = null
   #cancelHold = (): void => {}
 
@@ -83,7 +83,7 @@ export class ClusterClock {
     this.#wallClockOffsetMs = user.ownWallClock() - this.#parts.clock.now()
   }
 
-  /** Returns the milliseconds since 1970. */
+  /** Returns the cluster's wall-clock time, in milliseconds since 1970. */
   now(): Milliseconds {
     return Math.floor(this.#ownWallClock() + this.#correctionMs)
   }
@@ -142,7 +142,7 @@ export class ClusterClock {
     if (state === undefined || this.#clockUser?.needsTimestamp(command) !== true) return false
     this.#ownWallClock()
     if (this.#hasCompared || this.#waitedInTerm === state.currentTerm) return false
-    // A follower uses the wall-clock time only when its own program reads from it.
+    // A follower needs the wall-clock time only for local reads of its own program.
     const isLocalRead = 'query' in request && request.query === readBarrier
     if (state.role.kind !== 'leader' && !isLocalRead) return false
     this.#compare()
@@ -220,7 +220,7 @@ export class ClusterClock {
       if (!isWithin) this.#correctionMs = chosen.leastMs
     }
     this.#hadQuorum ||= agreed !== undefined
-    // In a deploy, one member may be down while another, of an earlier release, reports no clock.
+    // Members of earlier releases report no clock, so in a deploy a quorum may be impossible.
     const isMixed = answers.some(({ clock }) => clock === null)
     const hasAskedAll = others.every((id) => this.#answers.has(id) || this.#silentMembers.has(id))
     const isDecided = (isMixed && hasAskedAll) || (earlierMs !== null && clocks.length > 1)

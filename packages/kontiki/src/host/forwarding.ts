@@ -87,7 +87,7 @@ export class Forwarding {
     }
   }
 
-  /** Records the log indexes of forwarded commands, from a commit offer of the leader of `term`. */
+  /** Records the log indexes that the leader of `term` has assigned to forwarded commands. */
   offered(receipts: readonly Receipt[], term: Term): void {
     if (term !== this.#term) this.#receipts.takeAll()
     this.#term = term
@@ -104,10 +104,10 @@ export class Forwarding {
       const receipt = this.#receipts.shift() as Receipt
       const call = this.#forwarded.get(receipt.ticket)
       if (call === null || receipt.index !== index || term !== this.#term) continue
-      // A failure may have its cause in this member, so the caller waits for the leader's answer.
+      // A failure may be local to this member, so let the caller wait for the leader's answer.
       if (outcome.kind === 'failed' || !this.#parts.member.participates) continue
       const { responseBytesMax } = this.#parts
-      // The leader decides whether a long response is sent.
+      // Leave an oversized response to the leader, whose size limit applies.
       if (outcome.kind === 'applied' && outcome.response.length > responseBytesMax) continue
       const response = outcomeResponse(call, outcome, index, responseBytesMax)
       // The caller may send another command, which must not reach the core during one of its steps.

@@ -1,6 +1,6 @@
 /**
- * One server with all its decisions: its member, its discovery and its own client. The host uses
- * only ports and callbacks. `openServer` passes real ports, and the simulator simulated ports.
+ * Combines the parts of one server: its member, its discovery and its own client. All I/O goes
+ * through ports and callbacks: `openServer` passes real ones, and the simulator simulated ones.
  */
 
 import { assert } from '../base/assert.ts'
@@ -169,7 +169,7 @@ export class Host {
     this.#parts.emit('warning', { code, text })
   }
 
-  /** Closes the server in order, and calls `done` after the event `closed`. May be repeated. */
+  /** Closes the server gracefully. Calls `done` after the event `closed`. May be called again. */
   close(done: () => void): void {
     if (this.#state === 'closed') this.#parts.defer(done)
     else this.#closeCallbacks.push(done)
@@ -261,7 +261,7 @@ export class Host {
       applied: (entry, outcome, mayBeWrong) => {
         observer.applied?.(entry, outcome)
         if (!mayBeWrong) this.#forwarding.applied(entry, outcome)
-        // After its first entry, a new leader knows which features are active.
+        // Check at once in a new term: a new leader now knows which features are active.
         if (entry.term > this.#appliedTerm) defer(() => this.#runChecks())
         this.#appliedTerm = entry.term
         migrated()
@@ -287,7 +287,7 @@ export class Host {
     }
   }
 
-  /** Returns the features for the status: those that all workers have, and failed migrations. */
+  /** Returns the status of the features: those that all workers support, and failed migrations. */
   #features(): Partial<Pick<ServerStatus, 'features'>> {
     const { features } = this.#parts.plan.machine
     if (features === undefined) return {}
@@ -315,7 +315,7 @@ export class Host {
     else if (replica !== null && !this.leadsWithOldState) proposeMigration(replica)
   }
 
-  /** Adds entries to the log that change no state: those of a session that is closed at once. */
+  /** Appends entries without effect to the log, by opening a session and closing it at once. */
   #appendEntry(): void {
     this.client.call('register', {}, {}, (session) => {
       if (session.error !== null) return

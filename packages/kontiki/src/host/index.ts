@@ -1,4 +1,4 @@
-/** The decisions of one server, over ports. `openServer` and the simulator both run them. */
+/** The logic of one server, with all I/O behind ports. `openServer` and the simulator run it. */
 
 export { damagedPagesIn } from './damaged-pages.ts'
 export type { ServerEvents } from './events.ts'

@@ -26,7 +26,7 @@ export function kindOfDefinition({ names }: Features): MachineKind {
   return names.includes(diskFeature) ? 'defineDiskMachine' : 'defineMachine'
 }
 
-/** Whether two definitions have no command in common. A new version keeps all earlier commands. */
+/** Whether two definitions share no command, and so cannot be versions of one state machine. */
 export function isOtherDefinition(one: Features, other: Features): boolean {
   const commands = one.names.filter((name) => name.startsWith('commands.'))
   return commands.length > 0 && !commands.some((name) => other.names.includes(name))

@@ -1,7 +1,7 @@
 /**
- * Tries the inactive migrations of this member's program on copies of its state, again and again
- * until they are active. A wrong migration is then detected by the first instance of a deploy. And
- * a leader with a corrected program activates no version whose migration fails on another member.
+ * Dry-runs this member's pending migrations on copies of its state, repeatedly, until they are
+ * activated. So the first instance of a deploy already detects a faulty migration, and a leader
+ * activates no version whose migration fails on another member.
  */
 import { StepQueue, type Steps } from '../base/steps.ts'
 import type { ClusterMember } from '../member/index.ts'
@@ -16,7 +16,7 @@ type TrialFailures = readonly (readonly [MigrationTrial, problem: string])[]
 /** A migration must fail for this long to be reported, since the state may be briefly invalid. */
 export const failureThresholdMs = 2000
 
-/** The pause between two dry runs: while a failure is not confirmed yet, and otherwise. */
+/** The pauses between dry runs: `retryMs` to confirm a failure, otherwise `repeatMs`. */
 const [retryMs, repeatMs] = [50, 2000]
 
 /** The pause is at least this multiple of a dry run's duration, because dry runs delay commands. */

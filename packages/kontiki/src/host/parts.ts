@@ -23,9 +23,9 @@ export type HostDiscovery = Omit<
 
 /** Access control for the clients of a server. */
 export interface ServerGuard {
-  /** Returns the receiver of a connection's requests. */
+  /** Returns the handler for a connection's requests, which checks their permissions. */
   protect(connection: Connection): ClientReplica
-  /** Identifies this server to the guards of the others; '' if that is not needed. */
+  /** Returns this server's credential for the member at `address`; '' if none is needed. */
   readonly memberProof: (address: string) => string
 }
 
@@ -33,7 +33,7 @@ export interface ServerGuard {
 export interface HostWorkers {
   /** Whether one of the processes will continue with this server's data after `close`. */
   readonly hasSuccessor: boolean
-  /** Reduces the features of the member to those that all processes have. */
+  /** Reduces the member's features to those that all worker processes support. */
   limit?(features: FeatureStatus): FeatureStatus
   /** Called just before the member is closed, also after a failure. */
   close?(): void
@@ -42,7 +42,7 @@ export interface HostWorkers {
 export interface HostParts
   extends Omit<MemberParts, 'events' | 'warn' | 'failed' | 'described' | 'appendEntry'> {
   readonly plan: HostPlan
-  /** The clock of the server's own client. A clock has one alarm, and the replica uses `clock`. */
+  /** A separate clock for the server's own client, because each clock has only one alarm. */
   readonly clientClock: Clock
   /** Connects the server's own client to the other members. */
   readonly clientDialer: Dialer

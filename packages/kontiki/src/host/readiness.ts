@@ -43,7 +43,7 @@ export function whenReady(
     const left = { timeoutMs: Math.max(1, deadline - clock.now()) }
     step = client.call('closeSession', { clientId }, left, (closed) => {
       if (closed.error !== null || discovery === null) return done(closed)
-      // A session's id is its log index. Members that have this entry were running just now.
+      // The session's id is the index of a fresh entry, so members that store it are running now.
       step = untilSafe(discovery, clientId)
     })
   })

@@ -6,7 +6,7 @@ import { damagedPagesIn } from './damaged-pages.ts'
 import { noticeWarning } from './notices.ts'
 import type { HostParts } from './parts.ts'
 
-/** A warning that each command or message can cause is repeated at most this often. */
+/** The minimum interval for repeating a warning that every command or message could trigger. */
 const repeatIntervalMs = 10_000
 
 /** A server warns when it has had no leader for this time. */

@@ -45,7 +45,7 @@ const nextStates: Readonly<Record<State, readonly State[]>> = {
 /** The attempts to lock the directory. Processes that try at the same moment can all fail. */
 const attemptsMax = 10
 
-/** The delay of a takeover per rank. The newest worker is first: a reload ends the older ones. */
+/** Workers take over this far apart, the newest first, because a reload ends the older ones. */
 const delayPerRankMs = 100
 
 export class Attachment {
@@ -154,7 +154,7 @@ export class Attachment {
     })
   }
 
-  /** The features of the previous holder's workers. The next holder briefly activates no others. */
+  /** The features of the previous holder's workers, which limit activation until they reattach. */
   get #expected(): Features | null {
     return this.#report && featuresIn(this.#report)
   }

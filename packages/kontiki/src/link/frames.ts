@@ -23,7 +23,7 @@ export interface AttachRequest {
   readonly startedAt: number
   /** The features of the worker's program. Workers of earlier releases omit them. */
   readonly features?: FeatureStatus | null
-  /** The `workerFeatures` of the previous holder, whose other workers are about to attach too. */
+  /** After a takeover: the common features of the former holder's workers, which will reattach. */
   readonly expected?: Features | null
 }
 
@@ -51,7 +51,7 @@ export interface WorkerReport {
 
 /** The settings that all users of one server share. Limits and timeouts may differ. */
 export interface SharedIdentity {
-  /** The JSON of each setting, as the program has spelled it. */
+  /** The value of each setting as JSON, exactly as the program passed it. */
   readonly settings: Readonly<Record<string, string>>
   /** Hashes of the secrets. Workers need only one in common, so a reload can rotate a secret. */
   readonly secrets: readonly string[]

@@ -61,7 +61,7 @@ interface AttachEvents {
   ended(isExclusive: boolean): void
 }
 
-/** Attaches to a holder, and receives its reports. No event follows the result's `close`. */
+/** Attaches to a holder, and receives its reports. Closing the result stops all events. */
 export function attach(
   link: HostLink,
   request: AttachRequest,

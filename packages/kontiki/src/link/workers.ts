@@ -33,7 +33,7 @@ export interface SharedHost {
   ready(timeoutMs: number, done: (result: { readonly error: Error | null }) => void): Cancel
 }
 
-/** How a member is shared. It is plain data, so that a thread can receive it. */
+/** The settings for sharing a member with workers. Plain data, so it can be sent to a thread. */
 export interface Sharing {
   readonly identity: SharedIdentity
   /** After a takeover: the features that all workers of the previous holder have. */
@@ -48,7 +48,7 @@ interface WorkersParts extends Sharing {
 
 const reportEveryMs = 1000
 
-/** How long after a takeover the previous holder's workers count as attached, for the features. */
+/** For this long after a takeover, the previous holder's workers still limit the features. */
 const reattachMs = 5000
 
 export class Workers {
@@ -59,7 +59,7 @@ export class Workers {
   readonly #expectedWorkers = new Map<Features, () => void>()
   readonly #connections = new Set<Connection>()
   #cancelReport = (): void => {}
-  /** `closing`: the member has kept or given up its vote. `released`: the directory is free. */
+  /** `closing`: the member has handed over or kept its vote. `released`: the lock is released. */
   #state: 'open' | 'closing' | 'released' = 'open'
 
   constructor(host: SharedHost, parts: WorkersParts) {
@@ -119,8 +119,8 @@ export class Workers {
   }
 
   /**
-   * Stops the reports when the member closes. The member may have kept its vote for a successor, so
-   * no worker is released from now on. A closing worker takes over first, and hands the vote over.
+   * Stops the status reports when the member closes. The member may have kept its vote for a
+   * successor, so no worker may leave now: a closing worker must take over, and hand the vote over.
    */
   close(): void {
     assert(this.#state === 'open', 'the member of the workers closes once')

@@ -98,16 +98,16 @@ function areKnownAndDifferent<Value extends string | number>(one: Value, other: 
 const serversMax = 1024
 
 interface SeenServer {
-  /** Whether this is the only incarnation accepted under this name, and so sent all its answers. */
+  /** Whether this is the name's only accepted incarnation, which thus sent all acknowledgements. */
   readonly isOnly: boolean
   readonly incarnation: number
   readonly boot: BootRecord
 }
 
 /**
- * Detects a server that returns with less data than it had. Its name and incarnation stay the same
- * if its data directory is stale, or if two copies run at once. The other
- * servers therefore remember, while they run, how often it was started and what it acknowledged.
+ * Detects a server that returns with less data than it had: a stale data directory, or two copies
+ * that run at once. Its name and incarnation are unchanged, so the other servers remember in memory
+ * how often it was started and what it acknowledged.
  */
 export class StaleCopyDetector {
   readonly #servers = new Map<ServerId, SeenServer>()
@@ -123,7 +123,7 @@ export class StaleCopyDetector {
    */
   admit(peer: ServerIdentity, running: ServerIdentity | null = null): Objection | null {
     const { serverId, incarnation, boot } = peer
-    // A server with start count 0 has no disk or awaits a rebuild. It must not displace another.
+    // Start count 0 means no disk, or a pending rebuild. Such a server must not displace another.
     if (boot.start === 0) {
       const isOther = running?.incarnation === incarnation && running.boot.startId !== boot.startId
       if (!isOther || boot.startId === 0) return null
@@ -131,7 +131,7 @@ export class StaleCopyDetector {
     }
     const seen = this.#servers.get(serverId)
     const before = seen?.incarnation === incarnation ? seen.boot : null
-    // The process is still the same, so it cannot have lost what it acknowledged since its start.
+    // The same process has reconnected, so it cannot have lost what it acknowledged.
     const isSame = before?.start === boot.start && before.startId === boot.startId
     if (isSame) return null
     const objection = cloneObjection(serverId, boot, before) ?? this.#staleObjection(peer)
@@ -143,7 +143,7 @@ export class StaleCopyDetector {
   #staleObjection({ serverId, incarnation, boot }: ServerIdentity): Objection | null {
     const acknowledged = this.#acknowledgedBy(serverId)
     if (acknowledged === null) return null
-    // The configuration may lack a learner's incarnation. Then use the only one that was seen.
+    // If the configuration lacks a learner's incarnation, use the one seen, if there was only one.
     const seen = this.#servers.get(serverId)
     const sender = acknowledged.incarnation ?? (seen?.isOnly === true ? seen.incarnation : null)
     if (sender !== incarnation) return null

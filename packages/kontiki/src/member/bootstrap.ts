@@ -41,14 +41,14 @@ export class Bootstrap {
     this.#hasOtherMembers = parts.data.hasMetCluster
   }
 
-  /** Bootstraps the cluster if no other initial member is needed. Returns false if it does not. */
+  /** Begins to bootstrap if this server is the only initial member. Returns whether it does. */
   start(): boolean {
     const record = this.#identity.newCluster()
     if (record !== null) this.#bootstrapAlone(record)
     return record !== null
   }
 
-  /** Handles an accepted connection. The peer may be the last initial member, or have a cluster. */
+  /** Handles an accepted peer, which may complete the initial members or already have a cluster. */
   identified(peer: ServerIdentity, by: 'us' | 'peer'): void {
     const record = this.#identity.identified(peer, by)
     if (record === null || this.#phase.isClosed) return
@@ -86,7 +86,7 @@ export class Bootstrap {
       this.#parts.data.noteCluster()
       this.#hasOtherMembers = true
     } catch {
-      // The write is retried at the next configuration or start. Until then, damage stops a start.
+      // Retried at the next configuration or start. Until then, a damaged log cannot be rebuilt.
     }
   }
 
@@ -97,7 +97,7 @@ export class Bootstrap {
   #provesClusterExists({ by, code }: RefusedServer): boolean {
     if (by !== 'peer' || this.#identity.standing !== 'founding' || this.#parts.data.backup !== null)
       return false
-    // Two initial members with different ids in their settings have no cluster yet.
+    // With a configured cluster id, this refusal may only mean that the settings differ.
     if (code === 'OTHER_CLUSTER') return this.#parts.plan.clusterId === ''
     return code === 'DATA_LOST' || code === 'NAME_TAKEN'
   }
@@ -136,8 +136,8 @@ export class Bootstrap {
   }
 
   /**
-   * Bootstraps the cluster after a waiting time in which no server with another list of initial
-   * members has connected.
+   * Bootstraps the cluster after a delay. The delay restarts if a server with a different list of
+   * initial members connects meanwhile.
    */
   #bootstrapLater(): void {
     const { clock } = this.#parts

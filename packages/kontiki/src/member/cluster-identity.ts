@@ -187,7 +187,7 @@ export class ClusterIdentity {
     const { standing, clusterId, incarnation } = peer
     if (incarnation === 0) return false
     if (this.#standing === 'joining') return standing === 'member' && clusterId !== ''
-    // The peer does not know yet which cluster has added it, and so has no configuration either.
+    // A joining peer does not know its cluster yet, so it must not report a configuration.
     if (standing === 'joining') return isMember && peer.committedConfigurationIndex === 0
     if (clusterId !== this.#clusterId) return false
     return isMember || !this.#knowsMembers || hasNewerView(peer, this.own)
@@ -279,7 +279,7 @@ export class ClusterIdentity {
     const { serverId: id, standing, founders = '' } = peer
     const us = `${this.#serverId} is bootstrapping a cluster of ${this.#initialMembersText}`
     if (standing === 'joining') return ['NOT_FOUNDED', `${us}, but ${id} was started to join one`]
-    // Warn the other initial member that a cluster exists, even if none of its members runs.
+    // Refuse the other initial member: a cluster exists, even if none of its members is running.
     if (this.hasMetCluster && standing === 'founding')
       return ['OTHER_CLUSTER', this.#existingClusterText]
     if (founders !== '' && founders !== this.#initialMembersText) {
@@ -293,7 +293,7 @@ export class ClusterIdentity {
       return ['NOT_FOUNDED', `${us}; ${id} is not among them`]
     }
     if (peer.incarnation === 0) return ['NOT_FOUNDED', `${us}; ${id} sent no data directory id`]
-    // A member that bootstrapped its cluster together with this server knows its incarnation.
+    // If the peer is a member, it must expect our incarnation, or its cluster began without us.
     if (standing === 'founding' || wanted === null || wanted === this.#incarnation) return null
     const theirs = `${id} belongs to cluster ${peer.clusterId}`
     const remedy = `start ${this.#serverId} with --join, and run kontiki member add`

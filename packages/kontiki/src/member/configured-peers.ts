@@ -55,7 +55,7 @@ export class ConfiguredPeers {
     const taken = new Set(newest.addresses.values())
     for (const { id } of this.#transport.status) {
       if (members.has(id)) continue
-      // The member that now has this server's address would refuse every connection.
+      // Drop a removed server whose address now belongs to a member, which would refuse us.
       const isReplaced = taken.has(this.#addresses.addressOf(id))
       // A removed server is still sent the log, unless it has never presented its join token.
       const stays = former.has(id) && !isReplaced && !isInvited(previous, id)
@@ -82,8 +82,8 @@ export class ConfiguredPeers {
   }
 
   /**
-   * Warns if a member connects to this server, reports another address, and does not answer at the
-   * one in use. The difference alone is no problem: the address in use may be that of a proxy.
+   * Warns if a member reports a new address, and does not answer at the address in use. A different
+   * address alone is no problem, since the address in use may be that of a proxy.
    */
   checkMoveLater(id: string): void {
     if (this.#phase.isClosed || this.#parts.plan.start === 'discover' || this.#moveChecks.has(id))

@@ -17,16 +17,16 @@ import { readStoreSnapshot, writeStoreSnapshot } from '../store/index.ts'
 /** The indexes to skip if the clock is wrong: enough for 115 days at 100,000 changes a second. */
 const defaultSkippedIndexes = 1e12
 
-/** The highest index at which a cluster may continue. Half of the safe integers remain. */
+/** The highest index at which a restored cluster may begin: half of the safe integers. */
 const continuationIndexMax = 2 ** 52 - 1
 
 /**
- * Returns the log index and the revision at which a new cluster continues. `used` is the highest of
- * them in the old data, and `nowMs` counts from 1970.
+ * Returns the first log index and revision of a restored cluster. `used` is the highest index or
+ * revision in the old data, and `nowMs` counts from 1970.
  *
- * It is the time in microseconds. No cluster counts that fast, so the result is above the numbers
- * of all earlier clusters, also of those that were made from the same data. If the data is ahead of
- * the clock, one of the clocks was wrong, and only a long skip helps.
+ * The result is the time in microseconds. No cluster counts that fast, so it exceeds the numbers of
+ * all earlier clusters, even those restored from the same data. If the data is ahead of the clock,
+ * a clock was wrong, and the result is `used` plus a large gap.
  */
 export function continuationOf(used: number, nowMs: Milliseconds): number {
   const now = Math.floor(nowMs * 1000)
@@ -59,7 +59,7 @@ export function snapshotAfter(
 /** Returns the revision in the snapshot of a store's server. */
 export function revisionIn(snapshot: Iterable<Uint8Array>): number {
   const reader = new SectionReader(snapshot)
-  // The sessions come before the store.
+  // Skip the first section, which holds the sessions. The store follows it.
   for (const _ of reader.section());
   return readStoreSnapshot(reader.section()).header.revision
 }

@@ -53,13 +53,13 @@ export interface MemberData {
   closeStorage(done: (error: Error | null) => void): void
   /** The cluster to which the server belongs; null if there is none yet. */
   readonly record: ClusterRecord | null
-  /** Whether the cluster begins with this start, although a test has already written `record`. */
+  /** Set by test clusters: whether this start begins a new cluster, although `record` exists. */
   readonly isNewCluster?: boolean
   /** The backup with which the server bootstraps a new cluster; null if there is none. */
   readonly backup: string | null
   /** Stores the record of the cluster. It is durable when this returns. */
   settle(record: ClusterRecord): void
-  /** Whether `noteCluster` was called before this start. */
+  /** Whether an earlier start has recorded that a cluster exists (see `noteCluster`). */
   readonly hasMetCluster: boolean
   /** Records that a cluster exists to which this server does not belong yet. */
   noteCluster(): void

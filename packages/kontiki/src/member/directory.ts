@@ -115,13 +115,13 @@ export class DataDirectory {
   readonly #options: SegmentedLogOptions
   #log: SegmentedLog | null = null
   #logId = ''
-  /** The count of starts that this process has written. */
+  /** The start count that this process has written to disk; Infinity until then. */
   #start = Number.POSITIVE_INFINITY
   #termLimit: TermLimit | null = null
   #isClosed = false
   /** Whether the directory was marked as stale. The marker file may not fit on a full disk. */
   #isMarkedStale = false
-  /** The number of directory changes in progress outside of the log, and their waiters. */
+  /** The number of writes in progress outside of the log, and the callbacks that wait for them. */
   #changesInProgress = 0
   readonly #idleCallbacks: (() => void)[] = []
   /** The latest entry that is known to be committed. */
@@ -201,11 +201,11 @@ export class DataDirectory {
     try {
       this.#disk.create(staleMarkerName, noBytes, 0)
     } catch {
-      // The flag in memory suffices for this process. The peers probably refuse the next one too.
+      // The flag in memory covers this process. After a restart, peers probably refuse us again.
     }
   }
 
-  /** When diverged state machines were last replaced; `pending` if that is due; NaN if never. */
+  /** When diverged state machines were last replaced: `pending` if still to do, NaN if never. */
   get divergedAt(): Milliseconds | 'pending' {
     if (!this.#disk.list().includes(divergedName)) return Number.NaN
     const text = utf8Decode(this.#disk.read(divergedName)) ?? ''
@@ -240,11 +240,11 @@ export class DataDirectory {
   rebuild(termMin: Term, done: (result: NewLog | Error) => void): void {
     this.#withClosedLog(done, () => {
       const before = this.#termBound()
-      // The log may show the term of an earlier rebuild, which the leader does not know.
+      // Without `terms.json`, exceed the log's own term: an earlier rebuild may have raised it.
       const saved = before === null ? this.#readableLog()?.currentTerm : 0
       const bound = boundOfRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
       markLogDiscarded(this.#disk, this.#logId, bound, this.#parts.checksum)
-      // The stale directory of a former sole voter may have a snapshot of entries that only it had.
+      // A stale directory's snapshot may hold entries that only this server, as sole voter, had.
       if (this.isStale) quarantineSnapshots(this.#disk)
       this.#unmarkStale()
       const log = this.#open()
@@ -346,12 +346,12 @@ export class DataDirectory {
     else this.#idleCallbacks.push(then)
   }
 
-  /** Counts a change of the directory until the returned function is called. */
+  /** Marks a write to the directory as in progress, until the returned function is called. */
   #trackChange(): () => void {
     this.#changesInProgress += 1
     return () => {
       if (--this.#changesInProgress > 0) return
-      // Latest first: closing a log may begin a write, for which the other callbacks must wait.
+      // Run the newest callback first: it may begin a write for which the others must wait.
       for (const then of this.#idleCallbacks.splice(0).reverse()) this.#whenIdle(then)
     }
   }
@@ -368,7 +368,7 @@ export class DataDirectory {
     const ended = this.#trackChange()
     log.close((error) => {
       this.#whenIdle(() => {
-        // The file may have been deleted since its last write.
+        // Force a rewrite of `committed`, which may have been deleted since its last write.
         this.#recordedProgress = { index: 0, sequence: 0 }
         if (error === null) this.#writeProgress(log)
         this.#whenIdle(() => done(error))
@@ -378,8 +378,8 @@ export class DataDirectory {
   }
 
   /**
-   * Records a new start with a count of at least the rebuild term. The other servers refuse a start
-   * count that they have seen, and a stale directory lacks the latest count.
+   * Records a new start, with a start count of at least the rebuild term. Peers refuse a start
+   * count that they have already seen, and a stale directory's own count is too low.
    */
   #recordNewStart(log: SegmentedLog, { rebuildTerm }: TermBound): StartRecord {
     if (log !== this.#log) return this.begin(log, rebuildTerm)
@@ -394,7 +394,7 @@ export class DataDirectory {
     repairSmallFiles(this.#disk, this.#parts.checksum)
   }
 
-  /** Returns an error if intact files show that the directory is not this process's; or null. */
+  /** Returns an error if another directory or process has replaced this one; otherwise null. */
   #foreignDirectoryError(): StorageError | null {
     const { path } = this.#disk
     try {
@@ -408,7 +408,7 @@ export class DataDirectory {
     return new StorageError('IDENTITY_MISMATCH', `${problem}; ${remedy}`, identityName)
   }
 
-  /** Returns an error if another process has opened the directory, as a failed lock allows. */
+  /** Returns an error if another process has opened the directory despite the lock; else null. */
   #otherProcessError(): StorageError | null {
     const found = readStartRecord(this.#disk, this.#logId, this.#parts.checksum)
     if (found === null || found.start < this.#start) return null
@@ -440,7 +440,7 @@ export class DataDirectory {
     return openSegmentedLog(this.#disk, this.#options)
   }
 
-  /** Opens a lone server's log. In a live copy, `committed` may be ahead, and is then removed. */
+  /** Opens a sole member's log. Tolerates missing last writes in a copy of a running server. */
   #openAsSoleMember(): SegmentedLog {
     try {
       return this.#open()
@@ -471,7 +471,7 @@ export class DataDirectory {
     }
   }
 
-  /** Whether the cluster has had other members. A lone initial member has a marker file then. */
+  /** Whether the cluster ever had other members. A sole initial member records that in a file. */
   #hasHadOtherMembers({ founders }: ClusterRecord): boolean {
     return founders?.length !== 1 || this.isStale || this.#disk.list().includes(metClusterName)
   }
@@ -495,7 +495,7 @@ export class DataDirectory {
     const disk = this.#disk
     const names = disk.list()
     const exists = names.includes(termBoundName)
-    // The first releases write none of these files, nor do commands that create a directory.
+    // Expect `terms.json` only beside these files: early releases and commands write none of them.
     const hadBound = exists || names.includes(startRecordName) || names.includes(clusterCopyName)
     // Without `rebuild`, a damaged file stays, and opening the log fails.
     if (!hadBound || (exists && !this.#plan.rebuild) || this.#termBound() !== null) return

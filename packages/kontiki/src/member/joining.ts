@@ -9,7 +9,7 @@ import { incarnationOf, leaderIdOf, type Milliseconds, type RaftState } from '..
 
 type Hash = (text: string) => string
 
-/** On a new server: refuses a member that asks for a token which this server does not have. */
+/** On a joining server: returns a refusal if a member expects a join token that it lacks. */
 export function missingToken(
   us: ServerIdentity,
   peer: ServerIdentity,

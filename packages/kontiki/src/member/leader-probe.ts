@@ -18,9 +18,9 @@ interface ProbeParts {
   /** A random id, so that an answer to an earlier process is not mistaken for this one's. */
   readonly requestId: number
   /**
-   * How long a leader must have been heard before it is asked. A leader without a majority steps
-   * down within this time. That matters for leaders of earlier releases, which count the requester
-   * toward the quorum.
+   * How long to receive a leader's messages before asking it for a read index. A leader without a
+   * majority steps down within this time. That matters for leaders of earlier releases, which count
+   * the requester toward the quorum.
    */
   readonly patienceMs: Milliseconds
   readonly send: (message: Message) => void
@@ -28,7 +28,7 @@ interface ProbeParts {
 
 export class LeaderProbe {
   readonly #parts: ProbeParts
-  /** The latest term in which a leader was heard, and when it was heard first. */
+  /** The latest term with a message from a leader, and when its first message arrived. */
   #term: Term = 0
   #heardSince: Milliseconds = 0
 

@@ -1,7 +1,7 @@
 /**
  * Applies a recovered log before the server has a replica, and takes a snapshot of the result. All
- * its entries count as committed. On-disk state machines keep their files, and apply what those
- * lack.
+ * entries count as committed. On-disk state machines keep their files, and apply only the entries
+ * that they lack.
  */
 import type { Checksum } from '../base/crc32.ts'
 import type { Steps } from '../base/steps.ts'
@@ -13,7 +13,7 @@ import { type DiskHost, type Ended, type Runner, SessionMachine } from '../state
 interface ReplayParts {
   readonly machine: Runner
   readonly snapshots: SnapshotStore
-  /** The entries of the log, which has at least one. */
+  /** The entries to apply; never empty. */
   readonly entries: readonly Entry[]
   readonly clock: Clock
   readonly checksum: Checksum

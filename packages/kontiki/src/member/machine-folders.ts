@@ -31,10 +31,10 @@ export interface FolderPort {
   exists(folder: string): boolean
   /** Whether the disk is known to have less free space than this. */
   lacks(bytes: number): boolean
-  /** Opens all state machines in a folder, which is created if needed. Each uses `adapt(port)`. */
+  /** Opens all state machines in `folder`, creating it if needed. `adapt` wraps each one's port. */
   open(folder: string, adapt: (port: DiskPort) => DiskPort, done: Done): void
   close(done: Done): void
-  /** Throws, unlike the other functions, if a state machine finds that its files are gone. */
+  /** Throws if a state machine finds its files gone. It is the only function here that throws. */
   check(): void
   /** The new name is durable when `done` is called. */
   rename(from: string, to: string, done: Done): void
@@ -154,7 +154,7 @@ export class MachineFolders {
     return {
       ...port,
       sync: (forgetThrough, done) => {
-        // Safe to ignore: after a crash, the snapshot shows that the files lack entries.
+        // The error is safe to ignore: after a crash, the snapshot shows the files to be behind.
         port.sync(forgetThrough, (ended) => done(this.#isAbandoned ? { value: undefined } : ended))
       },
       apply: (batch, done) => {
@@ -164,7 +164,7 @@ export class MachineFolders {
         })
       },
       restore: (chunks, done) => {
-        // The snapshot that is about to be restored is durable, so no other files are needed.
+        // The snapshot to restore is durable, so quarantined files may be deleted to make room.
         const neededBytes = (this.#directory?.snapshots?.latest?.size ?? 0) + logHeadroomBytes
         // If there is still no space, the restore reports its own failure.
         this.#enqueue(this.#freeSpaceSteps(neededBytes), () => port.restore(chunks, done))
@@ -176,7 +176,7 @@ export class MachineFolders {
     if (this.#changes.push({ change, done }) === 1) this.#continueChange(null)
   }
 
-  /** Continues the first change with the result of its last operation. */
+  /** Resumes the change at the head of the queue with the result of its last operation. */
   #continueChange(error: Error | null): void {
     const { change, done } = this.#changes[0] as QueuedChange
     let operation: Operation | undefined
@@ -191,7 +191,7 @@ export class MachineFolders {
       return
     }
     this.#changes.shift()
-    // A change that `done` adds to an empty queue begins by itself.
+    // Check before `done`: a change that `done` adds to an empty queue is started by `#enqueue`.
     const hasNext = this.#changes.length > 0
     done(failure)
     if (hasNext) this.#continueChange(null)

@@ -63,7 +63,7 @@ export class ClusterMember {
   readonly #bootstrap: Bootstrap
   readonly #skip: Skip
   readonly #repairs: Repairs
-  /** A placeholder that is never started. It describes this server until the replica exists. */
+  /** A replica that is never started. It supplies the status until the real replica exists. */
   #placeholderReplica: Replica | null = null
   #initialMembers: ClusterRecord['founders'] = null
   /** Whether `hold` was called, and `resume` not yet. The transport is then not started. */
@@ -136,8 +136,8 @@ export class ClusterMember {
   resume(): void {
     const { record } = this.#parts.data
     this.#isHeld = false
-    // The first hello must already describe the recovered log. Peers remember that hello, and would
-    // take a later, different one for a stale data directory.
+    // The first hello must describe the recovered log. Peers remember it, and would mistake a
+    // later, different hello for the sign of a stale data directory.
     this.transport.become(this.#identity.own)
     this.transport.start((source, bytes) => {
       if (source.kind !== 'server') return
@@ -326,7 +326,7 @@ export class ClusterMember {
       events: {
         ...events,
         roleChanged: (...change) => {
-          // The placeholder stops with the server, which must report that only once.
+          // The placeholder replica stops too. Suppress its event, so the stop is reported once.
           if (data !== null || this.replica === null) events.roleChanged?.(...change)
         },
         noticed: (notice) => {
@@ -353,7 +353,7 @@ export class ClusterMember {
   /** Returns the incarnation of a server; null unless that server is connected now. */
   #incarnationOf(id: string): number | null {
     if (id === this.id) return this.#parts.data.incarnation
-    // Ignore connections of an invited server: one from before the invitation may still be open.
+    // An invited server has no incarnation yet. An open connection may predate the invitation.
     if (isInvited(this.#phase.configuration, id)) return null
     return this.transport.connectedAs(id)?.incarnation || null
   }
@@ -395,7 +395,7 @@ export class ClusterMember {
     const { serverId: id } = peer
     this.#gate.accepted(id, by)
     const isKnown = this.#parts.servers.has(id) || this.#gate.placeOf(peer).isMember
-    // Initial members stay at their listed addresses until the cluster exists.
+    // While bootstrapping, ignore reported addresses: initial members keep their listed ones.
     const isBelieved = isKnown && this.#identity.standing !== 'founding'
     if (hostAndPort(address) !== null) this.#addresses.declared(id, address, isBelieved)
     if (isBelieved && by === 'us') this.#peers.checkMoveLater(id)
@@ -406,7 +406,7 @@ export class ClusterMember {
   #joinCluster(record: ClusterRecord, isMigrated = false): void {
     if (this.#phase.isClosed) return
     if (this.#skip.isDue) {
-      // Create the placeholder now: during the skip, it would take over the on-disk state machines.
+      // Create the placeholder before skipping indexes, or it would take over the state machines.
       if (this.#parts.data.machineFiles !== undefined) this.#ensurePlaceholder()
       this.#skip.run(record, (error) =>
         error ? this.#parts.failed(error) : this.#joinCluster(record),
@@ -454,7 +454,7 @@ export class ClusterMember {
     this.#identity.begins({ ...noBoot, ...this.#parts.data.start })
   }
 
-  /** Stops participating, and reconnects with a hello that claims no data, which peers accept. */
+  /** Stops participating in Raft. Reconnects as a server without data, so that peers accept it. */
   #stopParticipating(isReplicaStopped: boolean): void {
     if (isReplicaStopped) this.#phase.enter({ kind: 'damaged', members: this.#phase.configuration })
     else this.#phase.continueAs('outdated')

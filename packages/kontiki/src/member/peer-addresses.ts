@@ -1,8 +1,8 @@
 /**
- * Determines the addresses of the other servers. A server may move while its name stays the same.
- * The addresses from this server's start replace those of older configurations in the log. A later
- * configuration replaces them, and so does a server that reports a new address for itself. If the
- * log and the server itself agree on an address, the one from the start is out of date.
+ * Determines the addresses of the other servers, which may move and keep their names. Addresses
+ * from this server's settings override those of configurations already in the log. They are in turn
+ * replaced by a later configuration, by a new address that a server reports for itself, or by an
+ * address on which the log and that server agree.
  */
 import type { ServerId } from '../raft/index.ts'
 
@@ -39,14 +39,14 @@ export class PeerAddresses {
     this.#addresses.set(this.#ownId, address)
   }
 
-  /** Returns the address that a server last reported for itself, if another one is in use. */
+  /** Returns the address that a server last reported for itself; null if that is the one in use. */
   unusedAddressOf(id: ServerId): string | null {
     const declared = this.#reportedAddresses.get(id)
     return declared === undefined || declared === this.addressOf(id) ? null : declared
   }
 
   /**
-   * Takes the addresses of a new configuration. The first configuration after the start only fills
+   * Adopts the addresses of a new configuration. The first configuration after the start only fills
    * in missing addresses.
    */
   configured(addresses: ReadonlyMap<ServerId, string>): void {
@@ -77,7 +77,7 @@ export class PeerAddresses {
     if (isMember && isNews) this.#setAddress(id, address)
   }
 
-  /** Takes the address at which a member has just answered. */
+  /** Switches to the address at which a member has just answered. */
   found(id: ServerId, address: string): void {
     this.#setAddress(id, address)
   }

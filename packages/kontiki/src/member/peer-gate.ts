@@ -48,8 +48,8 @@ export class PeerGate {
     const objection =
       this.#member.identity.objection(peer, wanted, this.placeOf(peer)) ??
       this.#checkJoining(peer, wanted)
-    // If this server made the connection, the peer is checked later, when it connects or sends
-    // a message.
+    // Check for a stale directory only on incoming connections. The peer of an outgoing one is
+    // checked later, when it connects or sends a message.
     if (objection !== null || wanted === null) return objection
     const isAnswering = this.#member.transport.openAddressOf(peer.serverId) !== null
     const running = isAnswering ? this.#member.transport.connectedAs(peer.serverId) : null
@@ -81,7 +81,7 @@ export class PeerGate {
   /** Reports a refusal by either side, and acts on it. */
   refused(refusal: RefusedServer): void {
     const { by, peer, code } = refusal
-    // An operator still has to add the server. The server that waits logs this itself.
+    // Not logged: a server that waits to be added logs that itself, and discovery fixes the rest.
     if (code === 'NOT_ADDED' || (this.#discovers && transientWithDiscovery.includes(code))) return
     if (this.#repairsStaleDirectory(refusal)) return
     const members = serversOf(this.#phase.configuration)
@@ -94,9 +94,9 @@ export class PeerGate {
   }
 
   /**
-   * Begins a repair if a refusal shows that the data directory is stale. A peer that has accepted
-   * this process before refuses it only because a second copy has started since. That copy is
-   * running, and must not be displaced.
+   * Begins a repair if a refusal shows that the data directory is stale. `OTHER_COPY` from a peer
+   * that has accepted this process before does not count: it means that a second copy has started
+   * since, which must not be displaced.
    */
   #repairsStaleDirectory({ by, peer, code, text }: RefusedServer): boolean {
     const isFirstContact = !this.#acceptedBy.has(peer) && !this.#member.repairs.isWaiting
@@ -116,7 +116,7 @@ export class PeerGate {
     const { own } = this.#member.identity
     const { current, replica } = this.#phase
     if (current.kind === 'damaged') return null
-    // A hello does not show whether this server is one of the initial members.
+    // With discovery, refuse peers until there is a cluster: a hello cannot show who bootstraps it.
     if (replica === null && this.#discovers) return ['NOT_ADDED', `${plan.id} has no cluster yet`]
     if (replica === null || !waitsForLog(replica.state, own, peer, clock.now())) {
       return missingToken(own, peer, wanted ?? 0, plan.joinToken, hash)

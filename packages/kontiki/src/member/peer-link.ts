@@ -42,7 +42,7 @@ interface LinkOwner {
   welcomed(identity: ServerIdentity): void
   /** Called for each message that arrives on this connection. */
   received(identity: ServerIdentity, bytes: Uint8Array): void
-  /** Called while a slow message is arriving, in either direction. */
+  /** Called while a large message is slowly being transferred, in either direction. */
   arriving(): void
   /** Called when a connection has ended or could not be made. */
   failed(problem: ConnectionProblem, lane: Lane): void
@@ -224,7 +224,7 @@ export class PeerLink {
     const { backoffMinMs, backoffMaxMs, random } = backoff
     const isRefused = this.#state === 'refused'
     this.#lastError = problem
-    // After a refusal, the longest pause applies at once.
+    // After a refusal, skip the exponential backoff and use the maximum pause.
     const longest = isRefused
       ? backoffMaxMs
       : Math.min(backoffMaxMs, backoffMinMs * 2 ** this.#attempts)

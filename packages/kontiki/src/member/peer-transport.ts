@@ -64,8 +64,8 @@ export interface RefusedServer {
   readonly code: string
   readonly text: string
   /**
-   * The cluster of a member that expected this server with another data directory. That cluster
-   * therefore has a member with this server's name. Null for any other refusal.
+   * Set if the peer expected this server to have another data directory: the id of the peer's
+   * cluster, which thus has a member with this server's name. Null for any other refusal.
    */
   readonly formerCluster: string | null
 }
@@ -226,10 +226,10 @@ export class PeerTransport implements Transport {
     this.#countSend(isTaken, bytes, isFull ? 'sendDroppedQueueFull' : 'sendDroppedNotConnected')
   }
 
-  /** Returns the connection of a server over which it may be answered; null if there is none. */
+  /** Returns an incoming connection from `to` that may carry replies; null if there is none. */
   #returnPath(to: string, lane: Lane): ServerConnection | null {
     const { address = '', incarnation = 0 } = this.#peers.get(to)?.peer ?? {}
-    // Any server can claim a newer configuration, so an invited one must present its token first.
+    // Any server can claim a newer configuration, so ignore that claim from an invited one.
     const mayBeNewer = !isInvitation(incarnation)
     const usable = this.#incoming.from(to).filter(({ lacksAddress, hello }) => {
       return (
@@ -301,7 +301,7 @@ export class PeerTransport implements Transport {
     for (const { links } of this.#peers.values()) for (const lane of lanes) links[lane].renew()
   }
 
-  /** Closes the links to a peer. Its own connections to this server stay open. */
+  /** Closes the outgoing connections to a peer. Its incoming connections stay open. */
   removePeer(id: string): void {
     const known = this.#peers.get(id)
     if (known === undefined) return
@@ -376,7 +376,7 @@ export class PeerTransport implements Transport {
     const remove = this.#incoming.add({ connection, hello, lacksAddress: !isKnown })
     const source: Source = { kind: 'server', id }
     const joinToken = isInvitation(hello.toIncarnation) ? this.#options.joinToken : undefined
-    // A server that joins learns the cluster's id from the welcome, and then connects again.
+    // Ignore a joining server's messages until it reconnects with the cluster id from the welcome.
     const isHeard = hello.from.standing !== 'joining' || hello.from.clusterId !== ''
     return {
       welcome: joinToken === undefined ? this.#identity : { ...this.#identity, joinToken },
@@ -389,7 +389,7 @@ export class PeerTransport implements Transport {
         },
         closed: (error) => {
           if (!remove() || this.#isStopped || !isClosedByPeer(error)) return
-          // Report the loss again if the bulk lane closes last, since it may have had a late ping.
+          // Report again if the bulk lane closes last: a late ping on it may have hidden the loss.
           const isGone = hello.lane === 'normal' || this.#incoming.from(id).length === 0
           if (isGone) this.#onDisconnected?.(id)
         },
@@ -440,7 +440,7 @@ export class PeerTransport implements Transport {
   }
 
   #connect({ peer, links }: LinkedPeer): void {
-    // The bulk lane is rarely needed, and is connected on first use.
+    // Connect only the normal lane. The bulk lane (large messages) connects on first use.
     if (!this.#isStopped) links.normal.reach(peer.address)
   }
 
@@ -536,8 +536,8 @@ class IncomingConnections {
   readonly #byLane = new Map<string, IncomingConnection>()
 
   /**
-   * Adds a connection, and closes an older one of the same server and lane. Returns the function to
-   * call when the connection has ended, which returns false if another one has replaced it.
+   * Adds a connection, and closes an older one of the same server and lane. Returns a function that
+   * removes the connection; that function returns false if the connection was already replaced.
    */
   add(incoming: IncomingConnection): () => boolean {
     const { connection, hello } = incoming

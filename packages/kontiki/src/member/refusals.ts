@@ -9,8 +9,8 @@ import type { RefusedServer } from './peer-transport.ts'
 const listedServersMax = 64
 
 /**
- * Limit for log lines about unknown servers, which are neither members nor listed by the operator:
- * this many lines per period. The next line includes the number of omitted connections.
+ * At most this many log lines per period concern unknown servers, which are neither members nor
+ * listed by the operator. The next logged line counts the omitted connections.
  */
 const unknownLinesMax = 10
 const unknownPeriodMs = 10 * 60_000
@@ -42,7 +42,7 @@ export class Refusals {
   /** The lines about unknown servers that were logged in this period. */
   readonly #unknownServerLines = new Set<string>()
   #periodEndsAt = Number.NEGATIVE_INFINITY
-  /** Refused connections of unknown servers: since the start, and since the last log line. */
+  /** The refused connections of unknown servers: their total, and those not logged yet. */
   #unknownCount = 0
   #unloggedCount = 0
 
@@ -157,7 +157,7 @@ export class Refusals {
     return `${what}: ${text}; stop it, or add it again (kontiki member add ${id}=${address})`
   }
 
-  /** Describes a name conflict. The running server has its data, so do not advise removing it. */
+  /** Describes two servers with one name. It advises no removal: the member still has its data. */
   #nameConflictLine({ by, peer, text, remote }: RefusedServer): string {
     if (by === 'us') {
       return `rejected another server ${peer} at ${remote}: ${text}; stop it, or rename it`

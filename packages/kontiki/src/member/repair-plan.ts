@@ -16,9 +16,9 @@ export type DamageKind =
   | 'state'
   /** The state differs from that of the majority. */
   | 'diverged'
-  /** The state has entries that the log lacks. Either of the two may be wrong. */
+  /** The state machines have applied entries that the log lacks. Either side may be wrong. */
   | 'foreignState'
-  /** The state is damaged, and the leader's release sends a state only together with a log. */
+  /** The state is damaged, and the leader's release is too old to send a state without the log. */
   | 'unfetchableState'
   /** The latest snapshot is durable, and has a complete state that must replace the current one. */
   | 'supersededState'
@@ -32,9 +32,9 @@ export interface Damage {
 export interface RepairFacts {
   /** The option `rebuild`: the member may get its data from the other members. */
   readonly rebuild: boolean
-  /** The voters in the member's log. A member that waits to be added knows `none`. */
+  /** Which voters the member's log lists; `none` while the member waits to be added. */
   readonly voters: 'others' | 'onlySelf' | 'none'
-  /** What was known about the state before this damage; `none` without an on-disk state machine. */
+  /** The condition of the on-disk state machines before this damage; `none` if there are none. */
   readonly state: 'none' | 'intact' | 'damaged'
   /** Whether the data directory was known to be stale before this damage. */
   readonly isStale: boolean
@@ -66,7 +66,7 @@ export type RepairPlan =
   | 'swapFiles'
   /** The member discards its log, once a leader has confirmed a majority without this member. */
   | 'rebuildLog'
-  /** Like `rebuildLog`, but also discards snapshot and state. The leader must have its state. */
+  /** Like `rebuildLog`, but also discards snapshot and state, which the leader must supply. */
   | 'rebuildAll'
   /** The member keeps its data and runs, but the other members refuse it. */
   | 'stayRefused'
@@ -77,7 +77,7 @@ export function planRepair({ kind }: Damage, facts: RepairFacts): RepairPlan {
   const { rebuild, voters, state, isStale } = facts
   if (kind === 'file') return 'rewrite'
   if (kind === 'staleDirectory') {
-    // The only voter commits without the others, so neither its log nor its state can be kept.
+    // A sole voter may have committed entries that no other member has, so it cannot rejoin.
     if (voters === 'onlySelf') return 'stop'
     return rebuild ? 'rejoin' : 'stayRefused'
   }
@@ -89,7 +89,7 @@ export function planRepair({ kind }: Damage, facts: RepairFacts): RepairPlan {
     return state === 'none' || (state === 'intact' && !isStale) ? 'rebuildLog' : 'rebuildAll'
   }
   if (kind === 'unfetchableState') return 'rebuildAll'
-  // Damage that returns is probably a fault of the program, which no repair removes.
+  // Repeated damage is probably a bug in the application, which another repair would not fix.
   if (facts.hasReplacedState || (kind === 'diverged' && facts.hasDivergedRecently)) return 'stop'
   return kind === 'foreignState' || isStale ? 'rebuildAll' : 'fetchState'
 }

@@ -33,7 +33,7 @@ const nextSteps: Readonly<Record<Step['kind'], readonly Step['kind'][]>> = {
   catchingUp: ['none', 'closingFiles', 'awaitingLeader'],
 }
 
-/** The plans that may reach each step. */
+/** For each step, the repair plans that include it. */
 const plansByStep: Readonly<Record<Exclude<Step['kind'], 'none'>, readonly RepairPlan[]>> = {
   closingFiles: ['fetchState', 'swapFiles', 'rebuildLog', 'rebuildAll'],
   awaitingLeader: ['rejoin', 'rebuildLog', 'rebuildAll'],
@@ -76,7 +76,7 @@ export class RepairProgress {
     if (this.isWithdrawn) this.#rewrite = null
   }
 
-  /** Begins a rewrite, or ends it with null. */
+  /** Records that a damaged file is being rewritten; null records that the rewrite has ended. */
   setRewrite(repair: Repair | null): void {
     assert(repair === null || repair.plan === 'rewrite', 'only a rewrite runs in the background')
     this.#rewrite = repair && { ...repair, checks: 0 }

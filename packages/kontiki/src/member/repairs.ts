@@ -58,7 +58,7 @@ const closingPauseMs = 50
 
 const divergenceMemoryMs = 24 * 60 * 60 * 1000
 
-/** A repair that still needs a snapshot after this many checks requests one less often. */
+/** A repair requests a snapshot in each of its first checks, up to this many, then less often. */
 const eagerSnapshotChecks = 5
 const checksPerLateSnapshot = 15
 
@@ -69,7 +69,7 @@ export class Repairs {
   /** The condition of the on-disk state machines. Unless intact, they have to be replaced. */
   #machineState: 'intact' | 'damaged' | 'diverged' = 'intact'
   #hasReplacedState = false
-  /** The code of the warning about a fetch that still fails. */
+  /** The code of the current warning about a failing state fetch; null if there is none. */
   #fetchWarning: string | null = null
   #repairCount = 0
   #latestProblem: string | null = null
@@ -246,7 +246,7 @@ export class Repairs {
   #chooseRepair(damage: Damage, known: Partial<RepairFacts> = {}): Repair {
     const { plan, data, clock } = this.#parts
     const state = this.#machineState === 'intact' ? 'intact' : 'damaged'
-    // Other damage may have made the directory unreadable.
+    // Read the file only for a divergence: other damage may have made the directory unreadable.
     const divergedAt = damage.kind === 'diverged' ? this.#directory.divergedAt : undefined
     const facts: RepairFacts = {
       rebuild: plan.rebuild,
@@ -277,7 +277,7 @@ export class Repairs {
     else if (this.#machineState === 'intact')
       this.#reportRepair('REBUILD', problem, this.#fetchingLine)
     if (kind === 'diverged') {
-      // Store the divergence: after a restart, the digest of a fetched snapshot would hide it.
+      // Record the divergence on disk. After a restart, a fetched snapshot's digest would hide it.
       this.#directory.noteDivergence('pending')
       this.#machineState = 'diverged'
     } else if (kind !== 'log' && this.#machineState === 'intact') this.#machineState = 'damaged'
@@ -288,7 +288,7 @@ export class Repairs {
       const next = this.#onStepDone(() =>
         keepsLog ? this.#reopen(repair) : this.#awaitLeader(repair),
       )
-      // If a state machine cannot be reset, the server stops, and its next start is rebuilt.
+      // If the reset fails, the server stops, and the repair is repeated at its next start.
       this.#resetMachines((failure) => next(failure && (cause ?? failure)))
     })
     this.#member.withdraw(true)
@@ -337,7 +337,7 @@ export class Repairs {
 
   #rejoin(repair: Repair, termMin: Term): void {
     const replica = this.#member.replica() as Replica
-    // Wait for the pending save, whose messages have the old term. The probe will ask again.
+    // Wait for the pending save, whose messages have the old term. The next probe answer retries.
     if (replica.isSaving) return
     const ownMin = Math.max(termMin, replica.state.currentTerm + 1)
     const { start, rebuildTerm } = this.#directory.markOutdated(ownMin)
@@ -352,8 +352,8 @@ export class Repairs {
       directory.rebuild(termMin, this.#onStepResult(then))
     if (repair.plan === 'rebuildLog') rebuildLog((log) => this.#restartWithState(repair, log))
     else {
-      // The stale marker makes the rebuild quarantine the snapshot, which lacks the state's files.
-      // After a crash, it also keeps the old log from being used with the new state.
+      // Mark the directory stale, so that the rebuild quarantines the snapshot, which needs the old
+      // files. After a crash, the marker also keeps the old log from being used with the new state.
       directory.repairSmallFiles()
       directory.markStale()
       this.#replaceMachines(() => rebuildLog((log) => this.#restart(repair, log)))
@@ -370,7 +370,7 @@ export class Repairs {
     data.machineFiles?.replace(replaced)
   }
 
-  /** Opens the state that was kept. If that turns out to be damaged, the new replica fetches it. */
+  /** Reopens the state machines' files. If they are damaged, the new replica fetches the state. */
   #restartWithState(repair: Repair, log: NewLog): void {
     const { machineFiles } = this.#parts.data
     const resumed = this.#onStepDone(() => {
@@ -518,7 +518,7 @@ export class Repairs {
     if (!replica.isStopped) replica.retire(() => this.#closeFiles(this.#chooseRepair(damage)))
   }
 
-  /** Whether a repair of the state must wait for a rewrite of the log, which it will reopen. */
+  /** Whether the repair of the state machines must wait, because the log is being rewritten. */
   #awaitsLog(damage: Error): boolean {
     const { rewrite } = this.#progress
     const isRewriting = rewrite !== null && rewrite.checks <= eagerSnapshotChecks

@@ -2,9 +2,8 @@
  * Skips log indexes and revisions (continuation.ts) before a server first participates in a cluster
  * that is made from old data. The commands that write the data directory cannot always do that:
  *
- * - Each initial member is restored at another time, but all need the same snapshot. The
- * incarnation of a
- *   restored directory is the index at which it would continue, and all skip to the highest one.
+ * - Initial members are restored at different times, but need the same snapshot. Each restored
+ *   directory's incarnation is its proposed first index, and all members skip to the highest.
  * - `kontiki recover` cannot apply a log to the state machine of another program.
  */
 import type { Checksum } from '../base/crc32.ts'
@@ -26,8 +25,8 @@ import { LogReplay } from './log-replay.ts'
 
 /**
  * Returns the `backup` field for the cluster record of a restored directory. `bump` is the number
- * of skipped revisions, or null if the revision follows the index. Initial members ignore the final
- * index when they compare this field. Earlier versions compare it too, and so refuse to bootstrap.
+ * of skipped revisions, or null if the revision follows the index. Initial members compare the
+ * field without `index`. Earlier releases compare all of it, and so refuse to bootstrap.
  */
 export function backupMark(hash: string, bump: number | null, index: number): string {
   return `${hash}+${bump ?? 'time'} skipped@${index}`
@@ -80,7 +79,7 @@ export class Skip {
     return this.#state !== 'over'
   }
 
-  /** Starts the skip, unless it is running. After a crash it can be repeated. */
+  /** Starts to skip indexes, unless that is running or done. It can be repeated after a crash. */
   run({ founders }: ClusterRecord, done: Done): void {
     if (this.#state !== 'due') return
     this.#state = 'running'
@@ -96,8 +95,8 @@ export class Skip {
   }
 
   /**
-   * Returns why this restored server cannot join; null if it can. It can if its snapshot still has
-   * the backup's index, which is below the cluster's log. The leader then sends it a snapshot.
+   * Returns why this restored server cannot join an existing cluster; null if it can. Its snapshot
+   * must still have the backup's low index, so that the leader replaces it with a newer snapshot.
    */
   #followerProblem(): Error | null {
     const isEarlier = (this.#recovered?.snapshot?.lastIndex ?? 0) < this.#parts.data.incarnation
@@ -127,7 +126,7 @@ export class Skip {
     const { index, term, command } = entries.at(-1) as Entry
     const save = (ended: Ended<Iterable<Uint8Array>>): void => {
       if ('error' in ended) throw ended.error
-      // Only a store has additional state machines. Other stores skip in `kontiki recover`.
+      // Only a store has additional state machines. `kontiki recover` itself handles other stores.
       const isStore = machine.additionalMachines().size > 0
       const revision = isStore ? Number(machine.describe().revision) : 0
       const lastIndex = continuationOf(Math.max(index, revision), this.#parts.clock.now())

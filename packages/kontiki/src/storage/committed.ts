@@ -17,7 +17,7 @@ export interface CommittedEntry {
   readonly term: Term
 }
 
-/** The frames below `sequence` were durable when the segment with this salt was in use. */
+/** Records that the frames below `sequence` are durable. `salt` identifies their segment. */
 export interface DurableFrames {
   readonly sequence: number
   readonly salt: number
@@ -59,9 +59,9 @@ export function mayBeLiveCopy(disk: Disk, segment: string, checksum: Checksum): 
 }
 
 /**
- * Returns two numbers that distinguish files from copies; zeros if that is not possible. A copy has
- * a new inode, unless it was written over the original. That changes the times of a file that the
- * server never changes. A new owner or mode changes only the first number, which has the ctime.
+ * Returns two fingerprints that differ in a copy of the directory; zeros if they are unavailable.
+ * They cover the segment's inode and, for a copy made in place, the times of `identity.json`. The
+ * first uses the ctime, so it also changes with the owner or mode.
  */
 function fingerprintsOf(disk: Disk, segment: string, checksum: Checksum): [number, number] {
   try {
@@ -87,7 +87,7 @@ function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number
   }
 }
 
-/** Writes the file in the background. Calls `done` afterwards, or at once, even after a failure. */
+/** Writes `committed` in the background. Always calls `done`, even on failure, perhaps at once. */
 export function writeCommitted(
   disk: Disk,
   { index, term, sequence, salt, segment, isClosed }: CommittedRecord,

@@ -235,10 +235,10 @@ export function incarnationOfLog(logId: string): number {
 }
 
 /*
- * `starts`: how often the directory was opened. Each opening increases the count and draws a
- * random number, before the server sends any message. Other servers remember the highest count that
- * they have seen. A stale data directory has a lower count. Two copies
- * that run at once have different random numbers.
+ * The file `starts` counts how often the directory was opened. Each opening increases the count and
+ * draws a random number, before the server sends any message. Other servers remember the highest
+ * count that they have seen. A stale data directory has a lower count, and two copies that run at
+ * once have different random numbers.
  *
  * The name has no extension, because nodemon restarts a program when a `.json` file changes.
  * Earlier releases count in `starts.json`. That file gets a count far above the real one, with the
@@ -259,8 +259,8 @@ export const startRecordName = 'starts.json'
 const startMargin = 2 ** 20
 
 /**
- * Increases the count of starts, durably. The first count is 1, also in a directory from an earlier
- * version, which has no count. The count skips to `startMin`. Throws {@link StorageError}.
+ * Increases the start count durably, to at least `startMin`. A directory without a count, new or
+ * from an earlier release, begins at 1. Throws {@link StorageError}.
  */
 export function countStart(
   disk: Disk,

@@ -15,7 +15,7 @@ interface LogSpaceParts {
   readonly roomBytes: () => number
   /** Makes the next segment if it is missing. `made` receives whether it exists. */
   readonly makeNext: (made: (isThere: boolean) => void) => void
-  /** Returns true while a snapshot is being written, which needs the space itself. */
+  /** Returns true while a snapshot is being written. The reserve is not recreated meanwhile. */
   readonly isWanted: () => boolean
   /** Called when no disk operation of this class is in progress any more. */
   readonly whenQuiet: () => void
@@ -85,7 +85,7 @@ export class LogSpace implements Space {
     })
   }
 
-  /** Deletes the reserve for a snapshot, which may allow the log to remove segments. */
+  /** On a full disk, deletes the reserve so that a snapshot fits and the log can be compacted. */
   makeRoom(): void {
     if (!this.#isFull || this.#isChecking) return
     this.#parts.reserve.giveUp(() => this.#retryBlockedSave())
@@ -139,10 +139,9 @@ export class LogSpace implements Space {
 }
 
 /*
- * The reserve: a file of zeros that only keeps room. It is removed when the disk is full and
- * something has to be written nevertheless, and made again when there is space. The zeros are
- * really written, so that the room exists (except on file systems that compress, or copy on every
- * write).
+ * The reserve is a file of zeros that holds disk space for emergencies. It is deleted when a write
+ * needs room on a full disk, and recreated when there is space. It is not sparse, so its space is
+ * really allocated (except on file systems that compress or copy on write).
  */
 
 export const reserveName = 'reserve'
@@ -158,7 +157,7 @@ export class Reserve {
   readonly #disk: Disk
   readonly #bytes: number
   #state: 'there' | 'gone' | 'changing'
-  /** The callbacks that wait for the removal. */
+  /** The callbacks to run once the reserve file has been deleted. */
   #removalCallbacks: (() => void)[] = []
 
   /** `isThere`: whether the reserve file exists, as {@link openReserve} returns. */

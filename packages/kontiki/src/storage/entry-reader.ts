@@ -126,8 +126,8 @@ export class EntryReader {
   }
 
   /**
-   * Returns the entries of a segment from `first` on. Returns none if the entry was overwritten,
-   * and so must be in a later segment. Throws if the segment is damaged.
+   * Returns a segment's entries from `first` on. Returns [] if `first` must be in a later segment,
+   * because its index was written again after a truncation. Throws if the segment is damaged.
    */
   #entriesIn(segment: Segment, first: ReadEntries, segmentsLeft: number): Entry[] {
     const { disk, checksum } = this.#parts

@@ -129,8 +129,8 @@ export function isUnreadable(error: unknown): boolean {
 }
 
 /**
- * Returns the damage that a failed read of a file shows. Returns null for a lack of file
- * descriptors, which says nothing about the file.
+ * Converts the error of a failed read into a `StorageError`. Returns null for a lack of file
+ * descriptors, which is no sign of damage.
  */
 export function damageOf(path: string, file: string, error: unknown): StorageError | null {
   if (isDamage(error)) return error

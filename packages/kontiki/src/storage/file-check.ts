@@ -20,7 +20,7 @@ const bytesPerRead = 64 * 1024
 /** The reads per step for a file that another program has changed, which is checked at once. */
 const urgentReadsPerStep = 256
 
-/** This many steps after the last save, the current segment's timestamps must stay unchanged. */
+/** From this many steps after the last save, a changed timestamp means a foreign write. */
 const writeSettleSteps = 2
 
 /** One step checks the headers of this many older segments, in turn. */
@@ -51,7 +51,7 @@ export class FileCheck {
   readonly #changedFiles = new Set<string>()
   readonly #fullPass = new CheckPass(readsPerStep)
   readonly #urgentPass = new CheckPass(urgentReadsPerStep)
-  /** The log's sequence number, and the step that first saw it. */
+  /** The log's latest sequence number, and the step of the check that first saw it. */
   #lastSave = { sequence: 0, step: 0 }
   /** The steps since the end of the last pass. */
   #idleStepCount = idleSteps.min
@@ -71,11 +71,11 @@ export class FileCheck {
     const { kept, spare, active } = log.extent
     for (const { number } of [...kept, spare ?? active]) this.#detectSegmentChange(number)
     if (log.snapshots.latest) this.#changes.look(snapshotName(log.snapshots.latest.lastIndex), true)
-    // Another program may overwrite a new snapshot before the next step has seen its timestamps.
+    // Record a new snapshot's timestamps at once: another program may overwrite it before a step.
     log.snapshots.onPublished = (name) => this.#changes.look(name, true)
   }
 
-  /** Checks the header and the size of one in `every` segments, and of the newest two. */
+  /** Checks the header and size of the newest two segments, and of every `every`-th older one. */
   checkHeaders(every: number): void {
     const { kept, spare, active } = this.#log.extent
     for (const { number } of [...kept, ...(spare === null ? [] : [spare])]) {
@@ -91,7 +91,7 @@ export class FileCheck {
     if (sequence !== this.#lastSave.sequence) this.#lastSave = { sequence, step: this.#steps }
     this.checkHeaders(Math.ceil(kept.length / headersPerStep))
     const { snapshots } = this.#log
-    // A snapshot with the same index replaces the file a moment before it becomes the latest.
+    // Skip while busy: a new snapshot with the same index may just be replacing the file.
     if (snapshots.latest !== null && !snapshots.isBusy) {
       const name = snapshotName(snapshots.latest.lastIndex)
       if (this.#changes.look(name, true) === 'changed') this.#changedFiles.add(name)
@@ -125,14 +125,14 @@ export class FileCheck {
     return Math.min(idleSteps.min + idleSteps.perMiB * sizeMiB, idleSteps.max)
   }
 
-  /** Queues a changed segment for reading. Returns its salt if it is open, but was replaced. */
+  /** Queues a segment for reading if it changed. Returns its salt if the open file was replaced. */
   #detectSegmentChange(number: number): number | undefined {
     const { active, spare, sequence } = this.#log.extent
     const salt = [active, spare].find((header) => header?.number === number)?.salt
     const { sequence: seen, step } = this.#lastSave
     const isIdle = sequence === seen && this.#steps >= step + writeSettleSteps
     const change = this.#changes.look(segmentName(number), number < active.number || isIdle, salt)
-    // Only the next segment shows that the last frames of this one are missing.
+    // Also read the next segment, since only it reveals that this one lacks its last frames.
     if (change === 'changed')
       this.#changedFiles.add(segmentName(number)).add(segmentName(number + 1))
     return change === 'detached' ? salt : undefined
@@ -225,7 +225,7 @@ export class FileCheck {
     }
   }
 
-  /** Reads a segment's frames up to the first broken one. The frame `until` is not read. */
+  /** Reads a segment's frames, and stops before the first broken one or before frame `until`. */
   *#readSegment(number: number, until: number): ReadSteps<FrameRange> {
     const { file, salt } = this.#open(number)
     const window = new ReadWindow(file)

@@ -28,9 +28,9 @@ export class FileRepair {
   readonly #check: FileCheck
   /** The problems that were found since the last step, one line each. */
   #problems: string[] = []
-  /** The segments up to this number have to be removed. */
+  /** Segments up to this number must be removed, because one of them is damaged. */
   #removedThrough = 0
-  /** The log has to continue in a segment after this one. */
+  /** The damaged segment that the log must leave for a later one; 0 if there is none. */
   #segmentToLeave = 0
   /** The small files that wait for space. */
   #pendingFiles: readonly string[] = []
@@ -60,7 +60,7 @@ export class FileRepair {
     return { problems: this.#problems.splice(0), needs: this.#continueRepair() }
   }
 
-  /** Checks that no segment is gone. The next step returns the problems. */
+  /** Checks the headers of all segments. The next call of `step` returns the problems. */
   checkAllHeaders(): void {
     this.#check.checkHeaders(1)
   }
@@ -119,7 +119,7 @@ export class FileRepair {
     const covered = snapshots.latest?.lastIndex ?? 0
     const save = this.#segmentToLeave > 0 && (kept.at(-1)?.number ?? 0) <= this.#segmentToLeave
     const doomed = kept.filter(({ number }) => number <= this.#removedThrough).length
-    // A log may begin after its first segment only if it has a snapshot.
+    // The first segment can be removed only if there is a snapshot, hence an index of at least 1.
     const starts = kept.slice(1, doomed + 1).map(({ startIndex }) => Math.max(1, startIndex))
     const needed = Math.max(0, ...starts)
     if (snapshots.isLatestDamaged) return { save, snapshotThrough: covered }

@@ -21,7 +21,7 @@ import {
  */
 export const sectorBytes = 512
 
-/** The size of a mark: the header in front of a frame's records. */
+/** The size of a mark, which is the header of a frame or of a seal. */
 export const markBytes = 32
 
 /**
@@ -84,9 +84,7 @@ export function encodeFrame(
   return [head, content]
 }
 
-/**
- * Encodes a seal. The frames below `sequence` are durable; if `continued`, also that frame itself.
- */
+/** Encodes a seal: frames below `sequence` are durable, and with `continued` that frame too. */
 export function encodeSeal(
   kind: 'seal' | 'continued',
   sequence: number,
@@ -142,7 +140,7 @@ export function readMark(
   }
 }
 
-/** Returns the salt of a mark, by computing its CRC-32 backwards; null if the bytes are no mark. */
+/** Recovers the salt of a frame header by reversing its CRC-32; null if it is no header. */
 export function saltOfMark(mark: Uint8Array): number | null {
   const view = viewOf(mark)
   if (view.getUint32(0, true) !== magic) return null
@@ -173,7 +171,7 @@ export function isFrameIntact(
  */
 
 export type LogRecord =
-  /** The first record of every segment, and only there: the log's last entry before the segment. */
+  /** Begins each segment, and occurs only there: the index and term of the preceding entry. */
   | { readonly kind: 'start'; readonly lastIndex: LogIndex; readonly lastTerm: Term }
   | { readonly kind: 'hardState'; readonly currentTerm: Term; readonly votedFor: ServerId | null }
   /** A snapshot has replaced the log, which now begins after this entry. */
@@ -191,7 +189,7 @@ const entryType = 3
 const startType = 4
 const replaceType = 5
 
-/** The longest server id, in bytes: the largest number of two bytes, far above any `host:port`. */
+/** The longest server id, in bytes. Its length must fit into 16 bits. */
 const serverIdBytesMax = 65_535
 
 /** A buffer up to this size is kept for the next save. A larger one is dropped. */

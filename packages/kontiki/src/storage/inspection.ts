@@ -143,8 +143,8 @@ function segmentPart(disk: ReadableDisk, number: number): SegmentPart {
 }
 
 /**
- * Throws if a used log has no `cluster.json`. A server that counts its starts writes that file
- * before it saves anything.
+ * Called if there is no `cluster.json`: throws unless the log is empty. Only servers that count
+ * their starts are checked, since they write that file before their first save.
  */
 function requireBlank(
   disk: ReadableDisk,

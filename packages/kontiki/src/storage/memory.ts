@@ -128,7 +128,7 @@ export class MemorySnapshots implements SnapshotStore {
     const held = this.#storedSnapshot
     assert(held !== null, 'there is a snapshot to read')
     const { content } = held
-    // The checksums up to the ends of earlier chunks. Otherwise a transfer takes quadratic time.
+    // Cache the checksum at each chunk's end. Otherwise a transfer takes quadratic time.
     const checksums = new Map<number, number>()
     return {
       snapshot: held.snapshot,

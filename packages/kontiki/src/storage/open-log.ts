@@ -66,7 +66,7 @@ export interface SegmentedLogOptions {
   /** Calls back later: `Clock.soon`. */
   readonly soon: (callback: () => void) => void
   /**
-   * Calls back after some 50 ms. A seal is written only if no save follows within this time.
+   * Calls back after a short delay. A seal is written only if no save follows within this time.
    * Default: `soon`.
    */
   readonly later?: (callback: () => void) => void
@@ -101,7 +101,7 @@ export interface SegmentedLogOptions {
    */
   readonly rebuild?: boolean
   readonly rebuilt?: (error: StorageError) => void
-  /** Receives the bound of `terms.json`, which the open log keeps up to date. */
+  /** Called with the log's term limit (`terms.json`), which the open log keeps up to date. */
   readonly bounded?: (limit: TermLimit) => void
 }
 
@@ -171,10 +171,7 @@ function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): S
   }
 }
 
-/**
- * Returns the log's id from `identity.json`, or null if a first start has not yet written that
- * file.
- */
+/** Returns the log's id from `identity.json`; null if that file does not exist yet. */
 export function knownLogId(
   disk: Disk,
   { identity, checksum }: Pick<SegmentedLogOptions, 'identity' | 'checksum'>,

@@ -36,7 +36,7 @@ export function isLogDamage(error: unknown): error is StorageError {
   return isMissing(error) || isDamage(error)
 }
 
-/** Like `isLogDamage`, for a start, at which an unreadable file counts as damaged too. */
+/** Like `isLogDamage`, but an unreadable file counts as damaged too. Used at the start. */
 export function isUnusableLog(error: unknown): error is StorageError {
   const isOfLogFile = error instanceof StorageError && isLogFileName(error.file ?? '')
   return (isOfLogFile && isUnreadable(error)) || isLogDamage(error)
@@ -53,13 +53,13 @@ export function removeQuarantined(disk: Disk): void {
 function quarantine(disk: Disk, names: readonly string[]): void {
   const existing = disk.list()
   for (const name of names) {
-    // If the file is already quarantined, this is the empty segment of an interrupted repair.
+    // The original is already quarantined, so this file is an interrupted repair's empty segment.
     if (existing.includes(quarantinePrefix + name)) disk.remove(name)
     else disk.rename(name, quarantinePrefix + name)
   }
 }
 
-/** Quarantines all snapshots. The oldest is first, so that a crash cannot make it the latest. */
+/** Quarantines all snapshots, oldest first, so that a crash cannot leave an old one as latest. */
 export function quarantineSnapshots(disk: Disk): void {
   quarantine(disk, snapshotIndexes(disk.list()).reverse().map(snapshotName))
 }
@@ -140,8 +140,8 @@ function firstBrokenSegment(
 }
 
 /**
- * Returns the bound for a log that is rebuilt in a new rebuild term. That term is above the old
- * bound, if the file with the bound is readable, and at least `termMin`.
+ * Returns the term bound for a rebuilt log. Its rebuild term is at least `termMin`, and above all
+ * terms that `before`, the old bound, allowed.
  */
 export function boundOfRebuild(before: TermBound | null, termMin: Term): TermBound {
   const rebuildTerm = Math.max(before?.below ?? 0, termMin)
@@ -198,8 +198,8 @@ export function replaceLog(
 }
 
 /**
- * Returns a frame with the rebuild term and the kept snapshot. Without it, the new log would not
- * show that `terms.json` or the snapshot was lost before the first save.
+ * Returns the first frame of a rebuilt log, with the rebuild term and the kept snapshot. It reveals
+ * a loss of `terms.json` or of the snapshot even before the first save.
  */
 function firstFrame(
   { salt }: SegmentHeader,

@@ -43,7 +43,7 @@ export interface RecoveredLog {
   /** Every segment that holds frames, oldest first. */
   readonly kept: readonly KeptSegment[]
   readonly state: ReplayState
-  /** Entries through this one may have been in removed segments: a snapshot has to cover them. */
+  /** The last index that may have been in a removed segment. The snapshot must cover it. */
   readonly removedThrough: LogIndex
   /** The sequence number of the next frame. */
   readonly sequence: number
@@ -151,7 +151,7 @@ class Replay {
     this.#checksum = checksum
   }
 
-  /** Begins with the first remaining segment, if those before it have been removed. */
+  /** Starts the replay at `segment`, the oldest one left after earlier segments were removed. */
   beginIn(segment: Segment): void {
     const { bytes, view, header } = segment
     const mark = readMark(bytes, view, sectorBytes, header.salt, this.#checksum)
@@ -238,8 +238,8 @@ class Replay {
   }
 
   /**
-   * Truncates the log. The removed suffix may have begun in a segment that is gone. The snapshot
-   * that made that segment unnecessary covers the entries that replaced the suffix.
+   * Replays a truncation. `from` may lie in a segment that was removed since. The snapshot that
+   * allowed the removal then covers the entries that replaced the truncated ones.
    */
   #truncate(from: LogIndex): string | null {
     const { state } = this
@@ -251,7 +251,7 @@ class Replay {
     return state.truncateFrom(from)
   }
 
-  /** Replaces the log by a snapshot. Earlier entries are void, even if the old log was longer. */
+  /** Replays the replacement of the log by a snapshot, which discards all earlier entries. */
   #replace({ lastIndex, lastTerm }: { lastIndex: LogIndex; lastTerm: Term }): string | null {
     const { state } = this
     this.entries.truncate(0)
@@ -261,7 +261,7 @@ class Replay {
     return state.replace(lastIndex, lastTerm)
   }
 
-  /** Begins after the last entry of the removed segments. */
+  /** Starts the replayed log after the last entry of the segments that were removed. */
   #begin({ lastIndex, lastTerm }: { lastIndex: LogIndex; lastTerm: Term }): null {
     this.removedThrough = lastIndex
     this.state.begin(lastIndex, lastTerm)
@@ -282,7 +282,7 @@ interface Tail {
   readonly sealed: boolean
   /** The end of the unfinished write to erase; the end of the last frame if there is none. */
   readonly cutTo: number
-  /** Like `cutTo`, for the next segment. */
+  /** The end of the unfinished write to erase in the next segment. */
   readonly nextCutTo: number
 }
 
@@ -355,7 +355,7 @@ function requireNoLaterMarks(end: FrameGap, segment: Segment, from: number, to: 
   }
 }
 
-/** Throws if anything follows an unfinished frame, which cannot reach beyond its own length. */
+/** Throws if data follows the end of an unfinished frame: no interrupted write explains that. */
 function requireZeros(path: string, segment: Segment, position: number, mark: Mark): void {
   const end = position + frameExtent(mark.length)
   const at = firstNonZero(segment.bytes, end)
@@ -496,8 +496,8 @@ export function reconcile(path: string, log: RecoveredLog, snapshot: Snapshot | 
     const recovered = { currentTerm, votedFor, entries: rest, snapshot }
     return { recovered, replacedBy: null }
   }
-  // The snapshot became durable before its term was saved. The server has not voted in that term
-  // yet.
+  // A crash may have come between saving the snapshot and saving its term. The server has not voted
+  // in that term yet.
   const isBehind = currentTerm < lastTerm
   const recovered = {
     currentTerm: isBehind ? lastTerm : currentTerm,

@@ -15,7 +15,7 @@ export class ReplayState {
   currentTerm: Term = 0
   votedFor: ServerId | null = null
   lastIndex: LogIndex = 0
-  /** The entry before the log's first one, if the log does not begin with entry 1. */
+  /** The index of the entry just before the log's first entry; 0 if the log begins at 1. */
   #baseIndex: LogIndex = 0
   #baseTerm: Term = 0
   /** The log as runs of entries with equal terms: the first index and the term of each run. */
@@ -43,7 +43,7 @@ export class ReplayState {
 
   /** Returns the terms of the entries after `after` and through `through`. */
   termsBetween(after: LogIndex, through: LogIndex): TermRun[] {
-    // Entries with the base's term are not in `#runStarts`, so add a run for them.
+    // `#runStarts` omits the first run, whose entries have the term `#baseTerm`, so add it.
     const starts = [this.#baseIndex + 1, ...this.#runStarts]
     return [this.#baseTerm, ...this.#runTerms].flatMap((term, run) => {
       const lastIndex = Math.min((starts[run + 1] ?? Infinity) - 1, through)
@@ -62,8 +62,8 @@ export class ReplayState {
   }
 
   /**
-   * Truncates the log to an entry before its base: the removed suffix began in a segment that is
-   * gone. The entries that replaced it follow. The term of the entry before them is lost.
+   * Truncates the log from an index at or below `baseIndex`, in a segment that was removed. The
+   * term of the entry before `from` is then unknown.
    */
   truncateBelowBase(from: LogIndex): void {
     this.begin(from - 1, 0)

@@ -22,7 +22,7 @@ import { intactHeader, type LogId, segmentName, segmentNumbers } from './segment
 
 export interface SalvagedEntry {
   readonly entry: Entry
-  /** The term of the entry before it in the same log; null if a frame between them is lost. */
+  /** The term of the preceding entry; null if a frame between the two entries is lost. */
   readonly previousTerm: Term | null
 }
 

@@ -225,8 +225,8 @@ export class SegmentedLog implements Storage {
   }
 
   /**
-   * Takes the next segment. If the current one is still empty, the new one replaces it, so that the
-   * log never contains an empty segment.
+   * Writes the save to a new segment. If the current segment is still empty, the new one replaces
+   * it, so that the log never contains an empty segment.
    */
   #switchSegment(
     save: EncodedSave,
@@ -251,8 +251,7 @@ export class SegmentedLog implements Storage {
   }
 
   /**
-   * Writes the frame to `segment`. `left` is the full segment before it, if this frame begins a new
-   * one.
+   * Writes the frame to `segment`. If the frame begins a new segment, `left` is the previous one.
    */
   #write(
     save: EncodedSave,
@@ -400,8 +399,8 @@ interface LogFiles {
 }
 
 /**
- * Describes a log of which only the tail was kept in `recovered`. `log` is null if the snapshot has
- * replaced all entries.
+ * Adds on-demand reading of older entries to `recovered`, which holds only the newest entries.
+ * `log` is null if the snapshot has replaced all entries.
  */
 function withStoredLog(
   recovered: Recovered,
@@ -437,9 +436,9 @@ function withStoredLog(
 
 /** One save. Its records stay in the encoder's body until the next save. */
 interface EncodedSave {
-  /** Returns the records that come first if the save begins a segment. */
+  /** Returns the records that precede the save in a new segment: log position, term and vote. */
   readonly first: () => RecordBuffer
-  /** The log's last entry before the save. */
+  /** The index of the log's last entry before this save. */
   readonly startIndex: LogIndex
   /** The snapshot in this save that replaces the log with all its entries; or null. */
   readonly replaces: Snapshot | null
@@ -512,9 +511,9 @@ function tooLargeError(path: string, batches: readonly SaveBatch[]): StorageErro
 }
 
 /*
- * Writes the marks that no save waits for. A seal is placed where the next frame will go, so a
- * crash or a frame may overwrite it. In a full segment, a `continued` mark records that the log
- * continues in the next one. Marks only help to detect damage, so a mark is skipped on a full disk.
+ * Writes seals and `continued` marks in the background. A seal is placed where the next frame will
+ * go, so that frame overwrites it. A `continued` mark ends a full segment, and records that the log
+ * continues in the next one. Both only help to detect damage, so they are skipped on a full disk.
  */
 
 interface MarkWriterParts {
@@ -522,7 +521,7 @@ interface MarkWriterParts {
   readonly checksum: Checksum
   /** Called if a mark could not be written. The content of the disk is then unknown. */
   readonly broke: (failure: StorageError) => void
-  /** Called if there was no room for a mark. */
+  /** Called if the disk was too full to write a seal or a `continued` mark. */
   readonly lacking: () => void
   /** Called when a write has ended. */
   readonly whenQuiet: () => void

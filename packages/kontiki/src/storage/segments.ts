@@ -56,8 +56,8 @@ export function segmentNumbers(names: readonly string[]): number[] {
 }
 
 /**
- * Returns the name of the first missing segment; null if none is missing. The oldest may have been
- * removed if there is a snapshot, and the others have no gap.
+ * Returns the name of the first missing segment; null if none is missing. The numbers must be
+ * consecutive, and must begin at 1 unless there is a snapshot.
  */
 export function missingSegment(numbers: readonly number[], hasSnapshot: boolean): string | null {
   const oldest = hasSnapshot ? (numbers[0] ?? 1) : 1
@@ -197,8 +197,8 @@ export interface SegmentSupplyOptions {
 }
 
 /**
- * The share of a segment that entries leave free on a full disk, for terms and votes. Each save
- * takes one sector of it.
+ * On a full disk, this fraction of a segment is kept free of entries, so that terms and votes can
+ * still be saved. Each such save takes one sector.
  */
 const termReserveShare = 1 / 4
 
@@ -272,7 +272,7 @@ export class SegmentSupply {
     this.#frameBytes += (frameBytes - this.#frameBytes) / 16
   }
 
-  /** Creates segment `number` in the background, unless it exists, is under way, or has failed. */
+  /** Creates segment `number` in the background, unless that is done, running, or has failed. */
   prepare(number: number, made: () => void): void {
     if (this.#spareSegment !== null || this.#isMaking || this.#hasFailed) return
     this.#createSegment(number, this.#options.segmentBytes, (error) => {
@@ -285,7 +285,7 @@ export class SegmentSupply {
   /** Creates the next segment, even after a failure. `made` receives whether it exists. */
   makeNext({ header, position }: OpenSegment, made: (isThere: boolean) => void): void {
     this.#hasFailed = false
-    // The next segment is created only when the current one holds a frame.
+    // While the current segment is still empty, no next segment is needed.
     if (position === sectorBytes || this.#spareSegment !== null) made(true)
     else if (this.#isMaking) made(false)
     else this.prepare(header.number + 1, () => made(this.#spareSegment !== null))
@@ -360,8 +360,8 @@ export class SegmentSupply {
 export interface KeptSegment {
   readonly number: number
   /**
-   * The index of the log's last entry before this segment; earlier segments hold no current entry
-   * above it. 0 if a snapshot has replaced the log since.
+   * The index of the log's last entry before this segment. Higher entries in earlier segments were
+   * truncated. 0 if a snapshot has since replaced the log.
    */
   startIndex: LogIndex
 }

@@ -59,7 +59,7 @@ export class SmallFiles implements Disk {
     this.#disk = disk
   }
 
-  /** Reads the files, and brings their copies up to date. Call it when they were found intact. */
+  /** Loads the small files into memory, and updates their copies. They must be intact. */
   remember(): void {
     const names = this.list().filter((name) => smallFileNames.includes(name))
     for (const name of names) {
@@ -154,7 +154,7 @@ export class SmallFiles implements Disk {
       this.create(copy, bytes, bytes.length)
     } catch (error) {
       if (!isFull(error)) throw error
-      // A server must be able to start on a full disk, but an outdated copy must not stay.
+      // Continue on a full disk, so that the server can start, but remove the outdated copy.
       if (before !== undefined) this.remove(copy)
     }
   }
@@ -196,7 +196,7 @@ export function repairSmallFiles(disk: Disk, checksum: Checksum): string[] {
     return `${disk.path}/${name} is ${names.includes(name) ? 'damaged' : 'missing'}`
   }
   const lines: string[] = []
-  // Without any segment and any other small file, the directory was emptied on purpose.
+  // With no segment and none of these files, the directory was emptied on purpose: restore nothing.
   const marks = [termBoundName, startCountName, startRecordName]
   const isUsed = segmentNumbers(names).length > 0 || marks.some((name) => names.includes(name))
   for (const name of isUsed ? [identityName, clusterRecordName] : []) {
@@ -204,9 +204,9 @@ export function repairSmallFiles(disk: Disk, checksum: Checksum): string[] {
     restoreFromCopy(disk, name)
     lines.push(`${problem(name)}; it was restored from its copy`)
   }
-  // The start fails without an identity, and then changes nothing.
+  // Without an intact `identity.json` the start will fail, so leave all files unchanged.
   if (lines.length === 0 && !isIntact(identityName)) return lines
-  // Remove a damaged start count; the other file has one too. Peers detect a count that went back.
+  // The start count is in two files, so remove a damaged one. Peers detect a count that is too low.
   for (const name of [startCountName, startRecordName]) {
     if (!names.includes(name) || isIntact(name)) continue
     disk.remove(name)

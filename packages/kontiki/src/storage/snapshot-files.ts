@@ -51,7 +51,7 @@ export class SnapshotFiles implements SnapshotStore {
   #latest: Snapshot | null
   #receivingWriter: SnapshotFileWriter | null = null
   #ownWriter: SnapshotFileWriter | null = null
-  /** Removes the segments that hold no entry after this index. Set by the log. */
+  /** Set by the log: removes the segments whose entries are all at or below `index`. */
   discard: (index: LogIndex) => void = () => {}
   /** Called when the disk has nothing more to do for snapshots. */
   whenQuiet: () => void = () => {}
@@ -136,7 +136,7 @@ export class SnapshotFiles implements SnapshotStore {
     this.discard(index)
   }
 
-  /** Makes the received snapshot durable. It has to be the one that the save names. */
+  /** Gives the snapshot received from the leader its final name. It must equal `snapshot`. */
   putInForce(snapshot: Snapshot, done: (error: Error | null) => void): void {
     const received = this.#receivingWriter
     assert(received !== null, 'only a received snapshot is activated')
@@ -178,7 +178,7 @@ export class SnapshotFiles implements SnapshotStore {
       checksum,
       soon,
       published: (snapshot) => this.#updateLatest(snapshot),
-      // Only a received snapshot marks the disk as full. The server's own one is retried later.
+      // Report a full disk only for the leader's snapshot. A local snapshot is retried later.
       lacking: () => {
         if (purpose === 'received') this.lacking()
       },
@@ -208,7 +208,7 @@ export class SnapshotFiles implements SnapshotStore {
     const old = isLater ? before : snapshot
     // A snapshot with the same index has replaced the file of the old one.
     if (old === null || before?.lastIndex === snapshot.lastIndex) return
-    // A file that cannot be removed now is removed at the next start.
+    // Errors are ignored: the next start removes an old snapshot that is left over.
     this.#onCallBegan()
     this.#disk.removeLater(snapshotName(old.lastIndex), () => this.#onCallEnded())
   }
@@ -257,7 +257,7 @@ function verifyFile(disk: ReadableDisk, name: string, options: SnapshotFilesOpti
 /** The bytes of content in a block, which is always read as a whole. */
 export const blockBytes: number = 64 * 1024
 
-/** The bytes of the checksum after each block. */
+/** The size of the checksum after each block, in bytes. */
 export const blockChecksumBytes = 4
 
 /** "KONTISNP". */

@@ -53,7 +53,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   checksum = 0
   /** The block that is being filled, with room for its checksum. */
   #block: Uint8Array = new Uint8Array(blockBytes + blockChecksumBytes)
-  /** Written blocks, for reuse. New buffers for a large snapshot would keep much memory in use. */
+  /** Block buffers that can be reused, so that writing a large snapshot needs little memory. */
   readonly #spareBlocks: Uint8Array[] = []
   #bytesInBlock = 0
   #blockCount = 0
@@ -138,8 +138,8 @@ export class SnapshotFileWriter implements SnapshotWriter {
   }
 
   /**
-   * Reads the content back and checks it, since it becomes this server's state. Reading that has
-   * begun can continue after `publish`.
+   * Reads the snapshot back and verifies its checksums, since it becomes this server's state. An
+   * iteration that has begun can continue after `publish`.
    */
   *read(): Generator<Uint8Array> {
     assert(this.#stage === 'finished', 'only a finished snapshot is read')

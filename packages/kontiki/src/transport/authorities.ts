@@ -33,7 +33,7 @@ export function trustedText(text: string, authorities: readonly X509Certificate[
       .replace(/.{1,64}/g, '$&\n')
     return `-----BEGIN TRUSTED CERTIFICATE-----\n${body}-----END TRUSTED CERTIFICATE-----\n`
   })
-  // The marked certificates come first, because OpenSSL ignores later duplicates.
+  // The TRUSTED CERTIFICATE blocks come first, because OpenSSL ignores later duplicates.
   return marked.join('') + text
 }
 

@@ -70,7 +70,7 @@ export function systemCode(error: unknown): string {
   return 'code' in error && typeof error.code === 'string' ? error.code : error.message
 }
 
-/** Describes why the server `id` could not bind `port` of `address`. */
+/** Returns the error for the server `id`, which could not listen on `address` and `port`. */
 export function bindError(error: Error, id: string, port: number, address: string): TransportError {
   switch (systemCode(error)) {
     case 'EADDRINUSE':

@@ -74,9 +74,9 @@ export class FramedSocket implements ServerConnection, Swept {
   #pingedAt: number | null = null
   #onPong: ((durationMs: number) => void) | null = null
   #bytesSincePing = 0
-  /** When a frame was last completed, or progress on an incomplete frame was last reported. */
+  /** When a frame was last completed, or the slow arrival of a frame was last reported. */
   #lastProgressAt = 0
-  /** Whether the other end supports pongs. A client of another implementation may not. */
+  /** Whether the other end has sent a ping, and so understands pongs. Not every client does. */
   #supportsPongs = false
   /** The other end has sent its last byte. Some of its frames may still be held back. */
   #isInputComplete = false
@@ -183,7 +183,7 @@ export class FramedSocket implements ServerConnection, Swept {
 
   measureRoundTrip(answered: (durationMs: number) => void): void {
     this.#onPong = answered
-    // A pong does not identify its ping, so measure a pending ping instead of sending another.
+    // Pongs carry no id, so if a ping is pending, time that one instead of sending another.
     if (this.#pingedAt === null) this.#sendPing()
   }
 
@@ -327,7 +327,7 @@ export class FramedSocket implements ServerConnection, Swept {
   #onPongFrame(): void {
     if (this.#pingedAt !== null) this.#onPong?.(performance.now() - this.#pingedAt)
     else if (this.#limits.pingAfterMs > 0) {
-      // An unsolicited pong confirms sent data. That is progress, even if the OS accepts no output.
+      // An unrequested pong means that our data is arriving, so the output has not stalled.
       this.#timeoutWatch.wrote()
       this.#owner.arriving?.('there')
     }
@@ -435,7 +435,7 @@ export type SweepFinding =
   | 'lingered'
   | 'pingDue'
 
-/** The timeout for receiving a frame restarts each time that this many bytes of it arrive. */
+/** The receive timeout of a frame restarts after each part of this size. */
 const framePartBytes = 512 * 1024
 
 /** Counts the sweeps in which a connection has made no progress. */

@@ -38,7 +38,7 @@ const lanes: readonly Lane[] = ['normal', 'bulk']
 /** A server's stages of membership. The index is the code on the wire. */
 const membershipStages: readonly Standing[] = ['member', 'founding', 'joining']
 
-/** The flag bits of an identity. Releases that cannot read a migrated log reject `migratedFlag`. */
+/** The flag bits of an identity. Releases too old for a migrated log reject `migratedFlag`. */
 const [memberFlag, migratedFlag] = [1, 2]
 
 /** The fields of a boot record, in their order on the wire. */

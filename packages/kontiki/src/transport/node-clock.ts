@@ -44,13 +44,13 @@ export const defaultNodeClockOptions: NodeClockOptions = {
  */
 const timeoutMaxMs = 2 ** 31 - 1
 
-/** Read once, because it is a getter, and each request reads the clock several times. */
+/** Cached, because `timeOrigin` is a getter, and each request reads the clock several times. */
 const { timeOrigin } = performance
 
-/** The real `Date`: a test's fake timers replace the global one, and would mimic a suspension. */
+/** The original `Date`. Fake timers in tests replace the global one, and would mimic a suspend. */
 const RealDate = Date
 
-/** The wall clock minus the monotonic clock at the last reading, as an upper bound. */
+/** An upper bound on the wall clock minus the monotonic clock, as of the last reading. */
 let clockOffsetMaxMs = Number.POSITIVE_INFINITY
 let totalSuspendedMs = 0
 
@@ -62,8 +62,8 @@ let totalSuspendedMs = 0
 export function suspendedMs(): number {
   const before = performance.now()
   const wallMs = RealDate.now()
-  // Count only what is certain: the process may be interrupted between the readings, and the wall
-  // clock has only whole milliseconds.
+  // Use a lower bound: the process may be interrupted between the readings, and the wall clock has
+  // only whole milliseconds.
   totalSuspendedMs += Math.max(0, wallMs - performance.now() - clockOffsetMaxMs)
   clockOffsetMaxMs = wallMs + 1 - before
   return totalSuspendedMs

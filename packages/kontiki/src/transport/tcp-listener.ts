@@ -33,7 +33,7 @@ export interface TcpListenerCounters {
   servers: number
   /** The number of long-silent clients that were disconnected to make room for a new client. */
   evicted: number
-  /** Responses that a connection could not accept. */
+  /** The number of frames that were dropped because `send` rejected them. */
   framesNotTaken: number
   /** Failed connections, by error code. */
   readonly failed: Record<string, number>
@@ -48,7 +48,7 @@ export interface SharedSlots {
   add(socket: Socket): void
   /**
    * Counts the connection as a client, or destroys it if there is no free slot. To free a slot, it
-   * can evict a silent client of the other ports, but no client of the listener itself.
+   * may evict a silent client of the other ports, but never a client of the main port.
    */
   admit(socket: Socket): void
 }
@@ -464,8 +464,8 @@ export class Places<Item extends { readonly address: string }> {
   }
 
   /**
-   * Returns the candidates for eviction if a new connection from `address` finds no free slot; null
-   * if it finds one. `share` scales the limits.
+   * Returns null if a new connection from `address` fits. Otherwise returns the connections of
+   * which one must be evicted. Only the fraction `share` of each limit may be used.
    */
   evictable(address: string, share = 1): Iterable<Item> | null {
     const neighbours = this.#byAddress.get(address)

@@ -1,7 +1,7 @@
 /**
  * The options of TCP connections, listeners and dialers, with the reasons for their defaults.
- * Timeouts are counted in sweeps, and can be two sweeps late. A blocked process has only one sweep,
- * so it does not close connections that it has not read yet.
+ * Timeouts are counted in sweeps (periodic checks), and can be two sweeps late. A blocked event
+ * loop counts as one sweep, so it does not time out connections that it could not read.
  */
 import { readFileSync } from 'node:fs'
 import { connect as netConnect, type Socket } from 'node:net'
@@ -28,9 +28,7 @@ export interface ConnectionLimits {
   readonly stallTimeoutMs: number
   /** How long the other end may send nothing before the connection is closed. */
   readonly silenceMaxMs: number
-  /**
-   * After this time without input a ping is sent. 0: never, because the other end sends the pings.
-   */
+  /** The time without input after which a ping is sent; 0 if only the other end sends pings. */
   readonly pingAfterMs: number
   /** How long a connection that this end closes may take to send its remaining output. */
   readonly lingerMs: number
@@ -66,7 +64,7 @@ const defaultClientLimits: ConnectionLimits = {
 /** The limits of the client's end of a connection. */
 const defaultDialerLimits: ConnectionLimits = {
   ...defaultClientLimits,
-  // Unlimited: otherwise both ends could wait for each other.
+  // A client never stops reading, or both ends could wait for each other to read.
   unreadBytesMax: noTimeout,
   connectTimeoutMs: 3000,
   firstFrameTimeoutMs: noTimeout,
@@ -80,7 +78,7 @@ export const defaultServerLimits: ConnectionLimits = {
   // Enough for an entry as large as a client's message, for several entries together, or for a
   // chunk of a snapshot.
   frameBytesMax: 16 * mebi,
-  // Raft repeats messages that were not sent, so a longer queue would only hold older ones.
+  // Raft resends dropped messages, so a longer queue would only hold outdated ones.
   sendBufferBytesMax: 32 * mebi,
   unreadBytesMax: noTimeout,
   connectTimeoutMs: 2000,

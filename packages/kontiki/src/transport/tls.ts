@@ -42,8 +42,8 @@ export interface TlsFiles {
 }
 
 /**
- * Rules for certificates that do not prove the name of a member. With them, a path may be ''.
- * Without `caFile`, a server accepts every connection, and dials with the system's authorities.
+ * Rules for certificates that do not contain a member's name. With rules, a path in `TlsFiles` may
+ * be ''. Without `caFile`, a server accepts every client, and dials with the system's authorities.
  */
 export interface TlsRules {
   /** Further options of `node:tls`: versions, ciphers, or a certificate that is in no file. */
@@ -51,8 +51,8 @@ export interface TlsRules {
   /** Whether an outgoing connection verifies the server's certificate and host name. */
   readonly checksServers: boolean
   /**
-   * The names of the authorities that are derived from secrets; the first has signed this process's
-   * certificate. Such certificates are valid for every host.
+   * The names of the certificate authorities derived from the shared secrets. The first has signed
+   * this process's certificate. Their certificates are valid for every host.
    */
   readonly ofSecrets?: readonly string[]
   /** Returns why a trusted certificate is refused; null if it is not. An exception refuses too. */
@@ -89,7 +89,7 @@ const wrongSecretText = 'it has another secret'
 
 interface LoadedFiles {
   readonly clusterId: string
-  /** This process's certificate and its authorities, with the paths of their files. */
+  /** The certificates to watch for expiry, each with its file's path: our own and its issuers. */
   readonly needed: readonly (readonly [string, X509Certificate])[]
   /** The contents of all files, to detect changes. */
   readonly content: string
@@ -336,7 +336,7 @@ function expiresSoon({ validFrom, validTo }: X509Certificate): boolean {
   return end - Date.now() < Math.min(expiryWarningMs, (end - Date.parse(validFrom)) / 4)
 }
 
-/** Returns the chain's issuer that expires last, if any. A file can have a renewed issuer too. */
+/** Returns the chain's issuer that expires last, if any: the CA file may also hold a renewal. */
 function latestIssuer(chain: X509Certificate[], authorities: X509Certificate[]): X509Certificate[] {
   return authorities
     .filter((issuer) => chain.some((one) => one.checkIssued(issuer)))

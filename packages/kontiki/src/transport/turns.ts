@@ -33,7 +33,7 @@ export class Turns {
     return performance.now() >= this.#sliceEndsAt
   }
 
-  /** Calls `goOn` in a later turn. */
+  /** Calls `goOn` in a later turn of the event loop. */
   wait(goOn: () => void): void {
     this.#waitingCallbacks.push(goOn)
     this.#immediate ??= setImmediate(this.#onTurn)
