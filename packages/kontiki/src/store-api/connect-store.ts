@@ -24,10 +24,10 @@ import {
   type StoreRuntime,
   unexpected,
 } from './connection/connection.ts'
-import { checkValues } from './keys/keyspace.ts'
+import { checkValueCodec } from './keys/keyspace.ts'
 import { checkMachines, type StoreMachines, type WithMachines, withMachines } from './machines.ts'
 import { Store } from './store.ts'
-import { reportStore } from './telemetry.ts'
+import { addStoreTelemetry } from './telemetry.ts'
 
 type ByteClientSettings = ClientSettings<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -62,11 +62,11 @@ export function connectStore<Value = unknown>(settings: ConnectedStoreSettings<V
 export function connectStore<Value = unknown>(given: ConnectedStoreSettings<Value>): Store<Value> {
   const settings = parseSettings('connectStore', given)
   const { values = jsonCodec<Value>(), telemetry, machines, ...others } = settings
-  checkValues(values)
+  checkValueCodec(values)
   checkMachines(machines)
   checkTelemetry(telemetry)
   const client = new StoreClient(others)
-  reportStore(client, telemetry)
+  addStoreTelemetry(client, telemetry)
   const { timeoutMs } = others
   if (timeoutMs !== undefined) client.timeoutMs = timeoutMs
   return withMachines(new Store(client, values), client.bytes, machines, timeoutMs)

@@ -39,7 +39,7 @@ import {
 import { asMember, needsSender } from './as-member.ts'
 import { StoreError } from './connection/errors.ts'
 import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
-import { nextCommit } from './next-commit.ts'
+import { waitForNextCommit } from './next-commit.ts'
 
 /** The access-control settings that only servers with etcd's API use. */
 export interface GuardSettings extends PasswordSettings {
@@ -52,7 +52,7 @@ export interface GuardSettings extends PasswordSettings {
 }
 
 /** How long a login waits for the latest user data. It must also work without a majority. */
-const refreshMs = 250
+const refreshTimeoutMs = 250
 
 export class StoreGuard implements ServerGuard {
   readonly access: AccessControl
@@ -91,7 +91,7 @@ export class StoreGuard implements ServerGuard {
     return this.#publicRequestFilters.some((isSelected) => isSelected(question))
   }
 
-  /** Resolves when this server has the latest users and roles, or after `refreshMs`. */
+  /** Resolves when this server has the latest users and roles, or after `refreshTimeoutMs`. */
   refresh(): Promise<void> {
     this.#pendingRefresh ??= this.#refreshUsers().finally(() => {
       this.#pendingRefresh = null
@@ -107,7 +107,7 @@ export class StoreGuard implements ServerGuard {
     while (this.access.revision < accessRevision) {
       const leftMs = deadline - this.#clock.now()
       if (leftMs <= 0) return false
-      await nextCommit(this.#server, { after }, leftMs)
+      await waitForNextCommit(this.#server, { after }, leftMs)
     }
     return true
   }
@@ -166,9 +166,9 @@ export class StoreGuard implements ServerGuard {
   async #refreshUsers(): Promise<void> {
     if (this.#server.status().leaderId === null) return
     const stats = await asMember(this.#server as ByteClient, this.access)
-      .query(encodeStoreRequest({ kind: 'stats' }), { timeoutMs: refreshMs })
+      .query(encodeStoreRequest({ kind: 'stats' }), { timeoutMs: refreshTimeoutMs })
       .then(decodeStoreResult, () => null)
-    if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshMs)
+    if (stats?.kind === 'stats') await this.hasUsersOf(stats.accessRevision ?? 0, refreshTimeoutMs)
   }
 }
 
@@ -214,7 +214,7 @@ class GuardedConnection implements ClientReplica {
       void this.#logIn(request).then(() => reply(responseTo(request, {})))
       return
     }
-    if (this.#memberCredential !== null) this.#checkProof(this.#memberCredential)
+    if (this.#memberCredential !== null) this.#checkMemberProof(this.#memberCredential)
     const question = request.kind === 'adminRequest' ? adminQuestionOf(request) : null
     const refusal = this.#refusalOf(request, question)
     if (refusal === null) {
@@ -236,7 +236,7 @@ class GuardedConnection implements ClientReplica {
     if (this.#hasSentPassword) return this.#connection.close()
     this.#principalPrefix = new PrincipalPrefix(anonymous)
     this.#checkedAtRevision = -1
-    this.#memberCredential = user === '' ? password.slice(0, proofLengthMax) : null
+    this.#memberCredential = user === '' ? password.slice(0, credentialLengthMax) : null
     if (user === '') return
     this.#hasSentPassword = true
     const { access, passwords } = this.#guard
@@ -253,7 +253,7 @@ class GuardedConnection implements ClientReplica {
     }
   }
 
-  #checkProof(proof: string): void {
+  #checkMemberProof(proof: string): void {
     const { access, tokens } = this.#guard
     if (this.#checkedAtRevision === access.revision) return
     this.#checkedAtRevision = access.revision
@@ -341,7 +341,7 @@ class GuardedConnection implements ClientReplica {
 }
 
 /** A member's credential is cut to this length, which no valid one reaches. */
-const proofLengthMax = 100
+const credentialLengthMax = 100
 
 /** The requests that any user may make. All others need the role root. */
 const requestsOfUsers: ReadonlySet<ClientRequestMessage['kind']> = new Set([

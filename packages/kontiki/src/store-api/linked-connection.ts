@@ -13,13 +13,13 @@ import { callsOf, type StoreCall } from './member-calls.ts'
 import type { RunningStore } from './open-store.ts'
 
 /** A member that this process has started. */
-export type OwnStore = RunningStore | { readonly server: MemberThread<StoreCall> }
+export type InProcessMember = RunningStore | { readonly server: MemberThread<StoreCall> }
 
 export class LinkedConnection extends RemoteConnection {
   readonly name: string
-  readonly server: RemoteServer<Uint8Array, OwnStore>
+  readonly server: RemoteServer<Uint8Array, InProcessMember>
 
-  constructor(server: RemoteServer<Uint8Array, OwnStore>, runtime?: StoreRuntime) {
+  constructor(server: RemoteServer<Uint8Array, InProcessMember>, runtime?: StoreRuntime) {
     super(withMemberRights(server), runtime)
     this.name = server.own === null ? `${server.id}:${process.pid}` : server.id
     this.server = server

@@ -22,7 +22,7 @@ import {
 import { asMember } from './as-member.ts'
 import { StoreConnection, type StoreRuntime } from './connection/connection.ts'
 import { StoreError } from './connection/errors.ts'
-import { nextCommit } from './next-commit.ts'
+import { waitForNextCommit } from './next-commit.ts'
 
 export type ByteServer = KontikiServer<Uint8Array, Uint8Array, Uint8Array, Uint8Array>
 
@@ -223,7 +223,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       if (this.machine.isExecuting) deadline = this.runtime.now() + largeResultTimeoutMs
       const leftMs = deadline - this.runtime.now()
       if (leftMs < 1) return super.largeResult(index)
-      await nextCommit(this.server, this.runtime, leftMs, this.closed)
+      await waitForNextCommit(this.server, this.runtime, leftMs, this.closed)
     }
   }
 }

@@ -102,19 +102,19 @@ export interface PasswordSettings {
 class RoundRobinQueue {
   /** The waiting tasks of each network. The first network in the Map is served next. */
   readonly #queues = new Map<string, (() => Promise<void>)[]>()
-  #unfinished = 0
+  #unfinishedTasks = 0
 
   /** Queues a task, and resolves with its result. Throws if too many tasks are waiting. */
   take<Result>(network: string, task: () => Promise<Result>): Promise<Result> {
     const queue = this.#queues.get(network) ?? []
-    if (queue.length >= waitingHashesOfAddressMax || this.#unfinished >= waitingHashesMax) {
+    if (queue.length >= waitingHashesOfAddressMax || this.#unfinishedTasks >= waitingHashesMax) {
       throw new StoreError('tooManyLogins')
     }
     return new Promise((resolve, reject) => {
       queue.push(() => Promise.resolve().then(task).then(resolve, reject))
       this.#queues.set(network, queue)
-      this.#unfinished += 1
-      if (this.#unfinished === 1) void this.#run()
+      this.#unfinishedTasks += 1
+      if (this.#unfinishedTasks === 1) void this.#run()
     })
   }
 
@@ -122,7 +122,7 @@ class RoundRobinQueue {
     // The loop also visits the networks that are added while it runs.
     for (const [network, queue] of this.#queues) {
       await queue.shift()?.()
-      this.#unfinished -= 1
+      this.#unfinishedTasks -= 1
       this.#queues.delete(network)
       if (queue.length > 0) this.#queues.set(network, queue)
     }

@@ -102,7 +102,7 @@ export function withMachines<Target extends object>(
   const calls = Object.entries(machines).map(([name, machine]) => {
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
     const own = member && diskMemberOf(member, name)
-    const made = machine.callsOf(targetOf(name, client, codecs), time, own)
+    const made = machine.callsOf(callTargetOf(name, client, codecs), time, own)
     const work = preparations.get(made as object)
     if (work) addPreparation(store, withNamePrefix(work, `machines.${name}`))
     return [name, made]
@@ -145,7 +145,7 @@ function diskMemberOf(member: Member, name: string): DiskMember {
   return { server, whenOpen }
 }
 
-function targetOf(
+function callTargetOf(
   name: string,
   client: ByteClient,
   codecs: MachineCodecs<unknown, unknown, unknown, unknown>,

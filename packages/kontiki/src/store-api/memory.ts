@@ -31,13 +31,13 @@ function availableBytes(): number {
 }
 
 /** Returns the default quota of release 0.2.0. A store that has it keeps it, so its data fits. */
-export function quarterOf(memoryBytes: number = reportedMemoryBytes()): number {
+export function legacyQuotaBytes(memoryBytes: number = reportedMemoryBytes()): number {
   return Math.min(firstQuotaBytes, Math.floor(memoryBytes / 4))
 }
 
 export function defaultQuotaBytes(memoryBytes: number = availableBytes()): number {
   const fitting = Math.max(quotaBytesMin, (memoryBytes - baselineMemoryBytes) / memoryPerQuotaByte)
-  return Math.floor(Math.min(quarterOf(memoryBytes), fitting))
+  return Math.floor(Math.min(legacyQuotaBytes(memoryBytes), fitting))
 }
 
 /** Returns a warning if a full store would not fit into the container; otherwise null. */

@@ -2,7 +2,7 @@
 import { type CallClock, type KontikiServer, onAbort, timerMsMax } from '../library/index.ts'
 
 /** Resolves when the server has applied an entry, the time is over, or the signal is aborted. */
-export function nextCommit(
+export function waitForNextCommit(
   server: Pick<KontikiServer, 'on' | 'off'>,
   runtime: Pick<CallClock, 'after'>,
   timeoutMs: number,

@@ -32,8 +32,8 @@ import {
   type StoreRuntime,
 } from './connection/connection.ts'
 import { type GuardSettings, StoreGuard } from './guard.ts'
-import { checkValues } from './keys/keyspace.ts'
-import { LinkedConnection, type OwnStore } from './linked-connection.ts'
+import { checkValueCodec } from './keys/keyspace.ts'
+import { type InProcessMember, LinkedConnection } from './linked-connection.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
 import {
   checkMachines,
@@ -42,10 +42,10 @@ import {
   type WithMachines,
   withMachines,
 } from './machines.ts'
-import { containerBytes, defaultQuotaBytes, memoryProblem, quarterOf } from './memory.ts'
+import { containerBytes, defaultQuotaBytes, legacyQuotaBytes, memoryProblem } from './memory.ts'
 import { Store } from './store.ts'
 import { StoreRouter } from './store-router.ts'
-import { reportQueues, reportStore } from './telemetry.ts'
+import { addQueueMetrics, addStoreTelemetry } from './telemetry.ts'
 
 export { hasStore, markStore } from '../library/index.ts'
 
@@ -111,15 +111,15 @@ export async function openStore<Value = unknown>(
 ): Promise<MemberStore<Value>> {
   const settings = parseSettings('openStore', given)
   const { values = jsonCodec<Value>(), thread, telemetry, signal, ...others } = settings
-  checkValues(values)
+  checkValueCodec(values)
   checkMachines(settings.machines, thread)
   checkTelemetry(telemetry)
   // Here the signal only aborts the start. Afterwards it closes the store, revoking leases first.
   const member = await withFirstOf([signal], (opening) => openOrShare(others, thread, opening))
   member.closeWith(signal)
   reportServer(member.server, telemetry)
-  reportStore(member, telemetry)
-  reportQueues(member, telemetry)
+  addStoreTelemetry(member, telemetry)
+  addQueueMetrics(member, telemetry)
   const { machines, timeoutMs } = others
   if (timeoutMs !== undefined) member.timeoutMs = timeoutMs
   return withMachines(new MemberStore(member, values), member.bytes, machines, timeoutMs, member)
@@ -138,7 +138,7 @@ async function openOrShare(
   const { requestBytesMax = 0, client } = settings
   const limits = { requestBytesMax: Math.max(requestBytesMax, defaultRequestBytesMax), ...client }
   const forClient = { ...settings, client: limits, codecs: bytesCodecs, signal: opening }
-  const open = (attempt: object, sharing: Sharing): Promise<OwnStore> => {
+  const open = (attempt: object, sharing: Sharing): Promise<InProcessMember> => {
     const all = { ...settings, signal: opening, ...attempt }
     if (thread !== true) return openStoreMember(all, {}, sharing)
     const file = packageFile(import.meta.url, './thread-main.js', 'thread: true')
@@ -232,7 +232,7 @@ export async function openStoreMember(
     return guard
   }
   const server = await openGuardedServer(serverSettings, guardOf, sharing)
-  const keptQuotaBytes = settings.quotaBytes ?? quarterOf()
+  const keptQuotaBytes = settings.quotaBytes ?? legacyQuotaBytes()
   const isKept = machine.describe().quotaBytes === keptQuotaBytes
   const problem = memoryProblem(isKept ? keptQuotaBytes : quotaBytes, containerBytes())
   // The caller can add listeners only after this function has returned.

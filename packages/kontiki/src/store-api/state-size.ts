@@ -10,7 +10,7 @@ const smallStateBytesMax = 256 * 1024
 const smallStateStepsMax = 4
 
 /** The cost added to each command's length. A state is remeasured when the sum reaches its size. */
-const bytesPerCommand = 1024
+const commandOverheadBytes = 1024
 
 /**
  * Returns the same state machine, whose `describe` also has `stateBytes` for a small state, or
@@ -21,7 +21,7 @@ export function withStateSize(machine: ByteMachine): ByteMachine {
   let size: { readonly stateBytes?: number; readonly snapshotBytes?: number } = { stateBytes: 0 }
   let paidBytes = 0
   const paying = (command: Uint8Array): Uint8Array => {
-    paidBytes += bytesPerCommand + command.length
+    paidBytes += commandOverheadBytes + command.length
     return command
   }
   const counted = (chunks: Iterable<Uint8Array>): Iterable<Uint8Array> => {

@@ -171,7 +171,7 @@ export class StoreRouter extends Runner {
     return routed.machine.diskCallOf(routed.request)
   }
 
-  /** Lets the command's state machine add its timestamp, even if that machine is not active yet. */
+  /** Lets the command's state machine add its time and seed, even before it is activated. */
   stamped(bytes: Uint8Array): Uint8Array {
     const [name, request] = splitMachineName(splitPrincipal(bytes)[1])
     const machine = this.#machines.get(name)

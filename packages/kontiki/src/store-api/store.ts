@@ -22,7 +22,7 @@ import type { Codec } from '../state-machine/index.ts'
 import { ClusterProbe } from './cluster-probe.ts'
 import type { StoreConnection } from './connection/connection.ts'
 import type { Lease } from './connection/lease.ts'
-import { patiently } from './connection/retry.ts'
+import { withRetry } from './connection/retry.ts'
 import { Keyspace, optional, transactionPartsOf } from './keys/keyspace.ts'
 import { Election, type LockHandle, type LockSettings, runLocked } from './locks/locks.ts'
 import { Queue, QueueContext } from './queues/queue.ts'
@@ -112,7 +112,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
   ): Promise<Result> {
     const { signal } = knownOptions('retry', settings, ['signal'])
     checkFunction('action', action ?? null)
-    return await patiently(this.#connection, signal, () => action())
+    return await withRetry(this.#connection, signal, () => action())
   }
 
   /**

@@ -5,13 +5,13 @@ import type { StoreReader } from './queues/requests.ts'
 import { type QueueSurvey, queueGauges, surveyQueues } from './queues/survey.ts'
 
 /** Adds telemetry to each call of a store, and not to each command, which batched calls share. */
-export function reportStore(store: StoreConnection, telemetry: Telemetry | undefined): void {
+export function addStoreTelemetry(store: StoreConnection, telemetry: Telemetry | undefined): void {
   if (telemetry === undefined) return
   const reporter = new OperationReporter('kontiki.store', telemetry)
   store.put = reporter.around(store.put.bind(store), ({ kind }) => kind)
   store.propose = reporter.around(store.propose.bind(store), ({ kind }) => kind)
   store.increment = reporter.around(store.increment.bind(store), ({ kind }) => kind)
-  store.reportShared = (kind, sent) => {
+  store.traceBatched = (kind, sent) => {
     const report = reporter.around(() => sent, String)
     report(kind).catch(() => {})
   }
@@ -19,7 +19,7 @@ export function reportStore(store: StoreConnection, telemetry: Telemetry | undef
 }
 
 /** Adds gauges for the queues. They read the local replica, and only when metrics are collected. */
-export function reportQueues(member: StoreConnection, { meter }: Telemetry = {}): void {
+export function addQueueMetrics(member: StoreConnection, { meter }: Telemetry = {}): void {
   if (meter === undefined) return
   const reader: StoreReader = {
     runtime: member.runtime,

@@ -87,7 +87,7 @@ type UserChange = Extract<AccessChange, { readonly user: string }>
 type RoleChange = Exclude<Extract<AccessChange, { readonly role: string }>, UserChange>
 
 /** Maximum number of users, of roles, and of the permissions of one role. */
-const itemsMax = 10_000
+const accessItemsMax = 10_000
 
 /** Maximum length of a name, and of the hash of a password. */
 const textBytesMax = 256
@@ -236,7 +236,7 @@ export class AccessControl implements AccessState {
     if (change.action === 'addUser') {
       if (change.user === '') return 'userEmpty'
       if (user !== undefined) return 'userExists'
-      if (this.#users.size >= itemsMax) return 'accessLimit'
+      if (this.#users.size >= accessItemsMax) return 'accessLimit'
       return set({ passwordHash: change.passwordHash, passwordRevision, roles: [] })
     }
     if (user === undefined) return 'userNotFound'
@@ -263,7 +263,7 @@ export class AccessControl implements AccessState {
     if (change.action === 'addRole') {
       if (role === '') return 'roleEmpty'
       if (permissions !== undefined) return 'roleExists'
-      if (this.#roles.size >= itemsMax) return 'accessLimit'
+      if (this.#roles.size >= accessItemsMax) return 'accessLimit'
       this.#roles.set(role, [])
       return null
     }
@@ -272,7 +272,7 @@ export class AccessControl implements AccessState {
     const kept = permissions.filter(({ keys }) => !isSameRange(keys, change.keys))
     if (change.action === 'grantPermission') {
       if (isEmpty(change.keys)) return 'invalidAccessChange'
-      if (kept.length >= itemsMax) return 'accessLimit'
+      if (kept.length >= accessItemsMax) return 'accessLimit'
       kept.push({ type: change.type, keys: change.keys })
       kept.sort((a, b) => compareBytes(firstKeyOf(a.keys), firstKeyOf(b.keys)))
     } else if (kept.length === permissions.length) return 'permissionNotGranted'
@@ -375,8 +375,8 @@ export class KeySet {
     const sorted = ranges.filter((keys) => !isEmpty(keys)).map(intervalOf)
     for (const next of sorted.sort((a, b) => compareBytes(a.first, b.first))) {
       const last = this.#intervals.at(-1)
-      if (last === undefined || !extendsTo(last, next.first)) this.#intervals.push(next)
-      else if (!extendsTo(last, next.end)) last.end = next.end
+      if (last === undefined || !reachesBound(last, next.first)) this.#intervals.push(next)
+      else if (!reachesBound(last, next.end)) last.end = next.end
     }
   }
 
@@ -397,7 +397,7 @@ export class KeySet {
     if (keys.kind === 'key') return this.has(keys.key)
     // No key is empty, so a permission from the lowest key on covers the whole store.
     const found = this.#intervalAtOrBefore(keys.first.length === 0 ? zeroByte : keys.first)
-    return found !== undefined && extendsTo(found, keys.end)
+    return found !== undefined && reachesBound(found, keys.end)
   }
 
   /** Returns the last interval that does not begin after a key. */
@@ -414,7 +414,7 @@ export class KeySet {
 
 const zeroByte = Uint8Array.of(0)
 
-function extendsTo({ end }: Interval, bound: Uint8Array | null): boolean {
+function reachesBound({ end }: Interval, bound: Uint8Array | null): boolean {
   return end === null || (bound !== null && compareBytes(bound, end) <= 0)
 }
 
@@ -435,5 +435,5 @@ function isEmpty(keys: KeyRange): boolean {
 function isSameRange(one: KeyRange, other: KeyRange): boolean {
   if (!bytesEqual(firstKeyOf(one), firstKeyOf(other))) return false
   const [a, b] = [intervalOf(one), intervalOf(other)]
-  return extendsTo(a, b.end) && extendsTo(b, a.end)
+  return reachesBound(a, b.end) && reachesBound(b, a.end)
 }

@@ -13,7 +13,7 @@ import {
   type KeyValue,
   type StoreResult,
 } from './requests.ts'
-import { examinedMax, type Watch, type Watches, wholeWatch } from './watch.ts'
+import { examinedChangesMax, type Watch, type Watches, wholeWatch } from './watch.ts'
 
 /** A result has at most this many bytes, or only one change. So it fits into a message. */
 const changesBytesMax = 256 * 1024
@@ -55,7 +55,7 @@ function bookmarkKeyOf(keys: KeyRange, { revision, skip }: HistoryPosition): str
 }
 
 /** What a query needs from its store. */
-export interface ChangesParts {
+export interface ChangesQueryContext {
   readonly watches: Watches
   /** Returns the bookmarks for the current records of `watches`. */
   readonly bookmarks: () => Bookmarks
@@ -64,7 +64,7 @@ export interface ChangesParts {
 }
 
 export class ChangesQuery {
-  readonly #parts: ChangesParts
+  readonly #parts: ChangesQueryContext
   readonly #keys: KeyRange
   readonly #from: HistoryPosition
   readonly #onReady: () => void
@@ -72,7 +72,7 @@ export class ChangesQuery {
   readonly #compactRevision: number
   #readSteps: Steps<StoreResult> | null = null
 
-  constructor(parts: ChangesParts, { keys, from }: ChangesRequest, ready: () => void) {
+  constructor(parts: ChangesQueryContext, { keys, from }: ChangesRequest, ready: () => void) {
     const { watches } = parts
     this.#parts = parts
     this.#keys = keys
@@ -125,7 +125,7 @@ export class ChangesQuery {
       if (records.modRevision(address) !== revision) {
         revision = records.modRevision(address)
         skip = 0
-        if (examined >= examinedMax) return this.#result(changes, { revision, skip })
+        if (examined >= examinedChangesMax) return this.#result(changes, { revision, skip })
       }
       const key = records.key(address)
       if (contains(keys, key)) {

@@ -21,7 +21,7 @@ export function describeCommand(bytes: Uint8Array): string | null {
   const [, rest] = splitPrincipal(bytes)
   const commands = (decodeTransactions(rest) ?? [rest]).map(decodeStoreCommand)
   if (commands.length === 0) return 'empty batch'
-  return commands.every((one) => one !== null) ? listOf(commands) : null
+  return commands.every((one) => one !== null) ? describeCommands(commands) : null
 }
 
 function textOf(command: StoreCommand): string {
@@ -39,10 +39,10 @@ function textOf(command: StoreCommand): string {
       return `${kind === 'range' ? 'get' : kind} ${which}`
     }
     case 'batch':
-      return listOf(command.puts)
+      return describeCommands(command.puts)
     case 'transaction': {
       const changes = command.success.filter(({ kind }) => kind !== 'range')
-      const list = listOf(changes.length > 0 ? changes : command.success)
+      const list = describeCommands(changes.length > 0 ? changes : command.success)
       return command.conditions.length > 0 || list === '' ? `transaction ${list}`.trimEnd() : list
     }
     case 'grantLease':
@@ -58,7 +58,7 @@ function textOf(command: StoreCommand): string {
   }
 }
 
-function listOf(commands: readonly StoreCommand[]): string {
+function describeCommands(commands: readonly StoreCommand[]): string {
   const others = commands.length - operationsMax
   const named = commands.slice(0, operationsMax).map(textOf).join(', ')
   return others > 0 ? `${named} and ${others} more` : named

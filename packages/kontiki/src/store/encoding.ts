@@ -91,7 +91,7 @@ type Request = StoreCommand | StoreQuery
 
 /** Encodes a command or a query that `problemOf` has accepted. */
 export function encodeStoreRequest(request: Request): Uint8Array {
-  const bytes = request.kind === 'put' ? roomFor(request) : 64
+  const bytes = request.kind === 'put' ? putSizeBound(request) : 64
   const writer = new ByteWriter(bytes)
   if (needsTimestamp(request)) writer.raw(timestampRequest)
   writeRequest(writer.byte(formatVersion), request)
@@ -107,7 +107,7 @@ export function isStoreRequest(bytes: Uint8Array): boolean {
   return bytes[0] === formatVersion
 }
 
-export function roomFor({ key, value }: PutRequest | KeyValue): number {
+export function putSizeBound({ key, value }: PutRequest | KeyValue): number {
   return key.length + (value?.length ?? 0) + putOverheadBytes
 }
 
@@ -123,7 +123,7 @@ export class BatchWriter {
   readonly #hasTimestamp: boolean
 
   constructor(first: PutRequest) {
-    this.#writer = new ByteWriter(roomFor(first))
+    this.#writer = new ByteWriter(putSizeBound(first))
     this.#hasTimestamp = first.ttlMs !== undefined
     if (this.#hasTimestamp) this.#writer.raw(timestampRequest)
     this.#writer.byte(formatVersion).byte(codes.batch)
@@ -133,7 +133,7 @@ export class BatchWriter {
   /** Whether a put may join. Puts with `ttlMs` are batched apart, as older releases reject them. */
   hasRoomFor(put: PutRequest): boolean {
     if (this.#hasTimestamp !== (put.ttlMs !== undefined)) return false
-    return this.#writer.length + roomFor(put) <= batchBytesMax
+    return this.#writer.length + putSizeBound(put) <= batchBytesMax
   }
 
   add(put: PutRequest): void {

@@ -22,7 +22,7 @@ const examinedKeysMax = 1024
  * Removed keys are deleted from the Map in batches of this size. V8 keeps deleted entries in their
  * buckets until a rehash, so a key that is deleted and set repeatedly would get ever slower.
  */
-const removedBytesMax = 512 * 1024
+const removedKeyBytesMax = 512 * 1024
 
 /** The expiry time of one key. */
 export interface Expiry {
@@ -168,7 +168,7 @@ export class Expiries {
     this.#byKey.set(key, null)
     this.#removedKeys.push(key)
     this.#removedBytes += expiryBytes + key.length
-    if (this.#removedBytes < removedBytesMax) return
+    if (this.#removedBytes < removedKeyBytesMax) return
     this.#removedBytes = 0
     for (const one of this.#removedKeys.splice(0)) {
       if (this.#byKey.get(one) === null) this.#byKey.delete(one)

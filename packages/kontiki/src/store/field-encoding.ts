@@ -26,23 +26,23 @@ export function readSigned(reader: ByteReader): number {
   return isNegative ? -size : size
 }
 
-const keyCodes = { key: 0, below: 1, toTheLast: 2 } as const
+const keyRangeCodes = { key: 0, below: 1, toTheLast: 2 } as const
 
 export function writeKeys(writer: ByteWriter, keys: KeyRange): void {
-  if (keys.kind === 'key') writer.byte(keyCodes.key).bytes(keys.key)
-  else if (keys.end === null) writer.byte(keyCodes.toTheLast).bytes(keys.first)
-  else writer.byte(keyCodes.below).bytes(keys.first).bytes(keys.end)
+  if (keys.kind === 'key') writer.byte(keyRangeCodes.key).bytes(keys.key)
+  else if (keys.end === null) writer.byte(keyRangeCodes.toTheLast).bytes(keys.first)
+  else writer.byte(keyRangeCodes.below).bytes(keys.first).bytes(keys.end)
 }
 
 export function readKeys(reader: ByteReader): KeyRange {
   const code = reader.byte()
   const first = reader.bytes()
   switch (code) {
-    case keyCodes.key:
+    case keyRangeCodes.key:
       return { kind: 'key', key: first }
-    case keyCodes.toTheLast:
+    case keyRangeCodes.toTheLast:
       return { kind: 'range', first, end: null }
-    case keyCodes.below:
+    case keyRangeCodes.below:
       return { kind: 'range', first, end: reader.bytes() }
     default:
       reader.fail()

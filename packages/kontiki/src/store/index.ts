@@ -57,7 +57,6 @@ export type {
 } from './requests.ts'
 export {
   contains,
-  datedRange,
   defaultOperationsMax,
   everyKey,
   firstQuotaBytes,
@@ -66,6 +65,7 @@ export {
   leasePageMax,
   needsEtcdRules,
   problemOf,
+  rangeWithExpiries,
   storeErrorCodes,
   transactionPartsMax,
   ttlSecondsMax,

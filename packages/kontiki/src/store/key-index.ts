@@ -15,7 +15,7 @@ export const leafKeysMax = 128
 export class Leaf {
   readonly addresses: Uint32Array
   /** For each key except the first: the number of bytes in common with the key before it. */
-  readonly commons: Uint32Array
+  readonly prefixLengths: Uint32Array
   /** For each key except the first: the byte after the common ones. */
   readonly branches: Uint8Array
   count = 0
@@ -26,7 +26,7 @@ export class Leaf {
 
   constructor(keysMax: number) {
     this.addresses = new Uint32Array(keysMax)
-    this.commons = new Uint32Array(keysMax)
+    this.prefixLengths = new Uint32Array(keysMax)
     this.branches = new Uint8Array(keysMax)
   }
 }
@@ -92,16 +92,17 @@ export class KeyIndex {
     if (!this.#isFound) return
     this.#searchedKey = null
     const leaf = this.#leaves[this.#leafIndex] as Leaf
-    const { addresses, commons, branches } = leaf
+    const { addresses, prefixLengths, branches } = leaf
     const at = this.#position
     leaf.existing -= this.#liveKeyCount(addresses[at] as number)
     // The next key gets a new predecessor, with which it may share a shorter prefix.
     const next = at + 1
-    if ((commons[next] as number) > (commons[at] as number)) {
-      commons[next] = commons[at] as number
+    if ((prefixLengths[next] as number) > (prefixLengths[at] as number)) {
+      prefixLengths[next] = prefixLengths[at] as number
       branches[next] = branches[at] as number
     }
-    for (const fields of [addresses, commons, branches]) fields.copyWithin(at, next, leaf.count)
+    for (const fields of [addresses, prefixLengths, branches])
+      fields.copyWithin(at, next, leaf.count)
     leaf.count -= 1
     this.#removeOrMergeLeaf(leaf)
   }
@@ -167,17 +168,17 @@ export class KeyIndex {
     this.#searchLeaf(this.#leaves[low - 1] as Leaf, key)
   }
 
-  #searchLeaf({ addresses, commons, branches, count }: Leaf, key: Uint8Array): void {
+  #searchLeaf({ addresses, prefixLengths, branches, count }: Leaf, key: Uint8Array): void {
     this.#position = 0
     this.#isFound = false
     if (count === 0) return
-    // Find a key with the longest common prefix, using only `commons` and `branches`. If the
+    // Find a key with the longest common prefix, using only `prefixLengths` and `branches`. If the
     // searched key sorts before a branch, it sorts before all keys under it, so skip those.
     let nearest = 0
     for (let at = 1; at < count; ) {
-      const common = commons[at] as number
+      const common = prefixLengths[at] as number
       if (byteAt(key, common) >= (branches[at] as number)) nearest = at++
-      else while (at < count && (commons[at] as number) >= common) at++
+      else while (at < count && (prefixLengths[at] as number) >= common) at++
     }
     const address = addresses[nearest] as number
     const common = this.#records.commonKeyLength(address, key)
@@ -189,9 +190,9 @@ export class KeyIndex {
     let position = nearest
     if (this.#isClosestKeyBefore) {
       position += 1
-      while (position < count && (commons[position] as number) > common) position++
+      while (position < count && (prefixLengths[position] as number) > common) position++
     } else if (!this.#isFound) {
-      while (position > 0 && (commons[position] as number) > common) position--
+      while (position > 0 && (prefixLengths[position] as number) > common) position--
     }
     this.#position = position
   }
@@ -203,21 +204,21 @@ export class KeyIndex {
       this.#search(key)
     }
     const leaf = this.#leaves[this.#leafIndex] as Leaf
-    const { addresses, commons, branches, count } = leaf
+    const { addresses, prefixLengths, branches, count } = leaf
     const at = this.#position
-    for (const fields of [addresses, commons, branches]) fields.copyWithin(at + 1, at, count)
+    for (const fields of [addresses, prefixLengths, branches]) fields.copyWithin(at + 1, at, count)
     addresses[at] = address
     if (this.#isClosestKeyBefore) {
-      commons[at] = this.#commonPrefixLength
+      prefixLengths[at] = this.#commonPrefixLength
     } else if (at < count) {
-      // The new key keeps `commons[at]`. The next key's fields now refer to the new key.
-      commons[at + 1] = this.#commonPrefixLength
+      // The new key keeps `prefixLengths[at]`. The next key's fields now refer to the new key.
+      prefixLengths[at + 1] = this.#commonPrefixLength
       branches[at + 1] = this.#records.keyByte(
         addresses[at + 1] as number,
         this.#commonPrefixLength,
       )
     }
-    if (at > 0) branches[at] = key[commons[at] as number] as number
+    if (at > 0) branches[at] = key[prefixLengths[at] as number] as number
     leaf.count += 1
     this.#searchedKey = null
     this.#addToLeafStats(leaf, address)
@@ -230,13 +231,13 @@ export class KeyIndex {
     const isLast = this.#position === leaf.count
     const middle = isLast ? leaf.count : leaf.count >>> 1
     const first = isLast ? key : this.#records.key(leaf.addresses[middle] as number)
-    const common = isLast ? this.#commonPrefixLength : (leaf.commons[middle] as number)
+    const common = isLast ? this.#commonPrefixLength : (leaf.prefixLengths[middle] as number)
     const upper = new Leaf(this.#leafKeysMax)
     this.#leaves.splice(this.#leafIndex + 1, 0, upper)
     // The bound is the shortest prefix of the key that is above the previous key.
     this.#lowerBounds.splice(this.#leafIndex + 1, 0, first.slice(0, common + 1))
     upper.addresses.set(leaf.addresses.subarray(middle))
-    upper.commons.set(leaf.commons.subarray(middle))
+    upper.prefixLengths.set(leaf.prefixLengths.subarray(middle))
     upper.branches.set(leaf.branches.subarray(middle))
     upper.count = leaf.count - middle
     leaf.count = middle
@@ -254,11 +255,11 @@ export class KeyIndex {
     } else if (following !== undefined && 2 * (leaf.count + following.count) < this.#leafKeysMax) {
       const { count } = leaf
       leaf.addresses.set(following.addresses.subarray(0, following.count), count)
-      leaf.commons.set(following.commons.subarray(0, following.count), count)
+      leaf.prefixLengths.set(following.prefixLengths.subarray(0, following.count), count)
       leaf.branches.set(following.branches.subarray(0, following.count), count)
       const key = this.#records.key(following.addresses[0] as number)
       const common = this.#records.commonKeyLength(leaf.addresses[count - 1] as number, key)
-      leaf.commons[count] = common
+      leaf.prefixLengths[count] = common
       leaf.branches[count] = key[common] as number
       leaf.count += following.count
       leaves.splice(this.#leafIndex + 1, 1)

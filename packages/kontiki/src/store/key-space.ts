@@ -22,7 +22,7 @@ interface Scan {
   visit: Visitor | null
   count: number
   /** Where the next step resumes in its first key's history; 0 for the key's latest record. */
-  resumed: Address
+  resumeAddress: Address
 }
 
 export class KeySpace {
@@ -56,7 +56,7 @@ export class KeySpace {
   published(key: Uint8Array, revision: number): Address {
     const latest = this.latest(key)
     const isPending = this.#isModifiedAfter(latest, revision)
-    return this.existing(isPending ? this.records.beforeRevisionOf(latest) : latest)
+    return this.existing(isPending ? this.records.previousInEarlierRevision(latest) : latest)
   }
 
   /** Records a change. `latest` is the key's latest record; 0 if there is none. */
@@ -67,7 +67,7 @@ export class KeySpace {
   }
 
   /** Runs a reader, and keeps the history from `compactRevision` in memory until it has ended. */
-  *keeping<Result>(compactRevision: number, reader: Steps<Result>): Steps<Result> {
+  *withHistoryKept<Result>(compactRevision: number, reader: Steps<Result>): Steps<Result> {
     const readers = this.#readersByRevision
     readers.set(compactRevision, (readers.get(compactRevision) ?? 0) + 1)
     try {
@@ -117,7 +117,7 @@ export class KeySpace {
       visit?.(address)
       return 1
     }
-    const scan: Scan = { revision, countsAll, pace, visit, count: 0, resumed: 0 }
+    const scan: Scan = { revision, countsAll, pace, visit, count: 0, resumeAddress: 0 }
     // The index can change between two steps, so each one searches for its first key.
     let rest = this.#scanFrom(keys.first, keys.end, scan)
     while (rest !== null) {
@@ -143,12 +143,12 @@ export class KeySpace {
       for (let at = start; at < end; at++) {
         const latest = leaf.addresses[at] as Address
         if (isOver) return records.key(latest)
-        const address = this.#recordAsOf(scan.resumed || latest, revision, pace)
+        const address = this.#recordAsOf(scan.resumeAddress || latest, revision, pace)
         if (this.#isModifiedAfter(address, revision)) {
-          scan.resumed = address
+          scan.resumeAddress = address
           return records.key(latest)
         }
-        scan.resumed = 0
+        scan.resumeAddress = 0
         if (this.existing(address) !== 0) {
           scan.count += 1
           if (scan.visit?.(address) === false) scan.visit = null

@@ -29,7 +29,7 @@ export class LeaderClocks {
   /** Whether the store is deleting expired keys. */
   isExpiring = false
   readonly #store: ClockedStore
-  #commandAtTick: object | null = null
+  #commandAtLastTick: object | null = null
 
   constructor(store: ClockedStore) {
     this.#store = store
@@ -46,9 +46,9 @@ export class LeaderClocks {
   tick(nowMs: Milliseconds, wanted: number): StoreCommand[] {
     const command = this.#store.commandInProgress()
     // Pause the lease timers during a long command or a restore, as renewals cannot be answered.
-    const isLong = command !== null && command === this.#commandAtTick
+    const isLong = command !== null && command === this.#commandAtLastTick
     if (isLong || this.isRestoring || this.isExpiring) this.leases.skip(nowMs)
-    this.#commandAtTick = command
+    this.#commandAtLastTick = command
     const { term } = this.leases
     const commands = this.leases
       .tick(nowMs, wanted)

@@ -87,7 +87,7 @@ export function* attachedKeys(lease: Lease, records: Records, pace: Pace): Steps
   const added = new Set<string>()
   let address = records.firstPending
   for (let left = records.pendingCount; left > 0; left--) {
-    const previous = records.beforeRevisionOf(address)
+    const previous = records.previousInEarlierRevision(address)
     const was = previous !== 0 && records.leaseId(previous) === leaseId
     const is = records.leaseId(address) === leaseId
     if (was && !is) texts.push(latin1Decode(records.key(address)))

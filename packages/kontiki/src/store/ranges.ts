@@ -93,7 +93,7 @@ export function* readPage(
 }
 
 /** Fast path for a condition on one key. Null for a range, or if the key is newer than the view. */
-export function holdsAtOnce({ space, revision, pace }: View, condition: Condition): boolean | null {
+export function tryEvaluate({ space, revision, pace }: View, condition: Condition): boolean | null {
   if (condition.keys.kind !== 'key') return null
   const latest = space.latest(condition.keys.key)
   if (latest !== 0 && space.records.modRevision(latest) > revision) return null

@@ -16,7 +16,7 @@ import { type Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { LocalFailure } from '../state-machine/index.ts'
 import type { KeyIndex } from './key-index.ts'
 import type { KeyValue } from './requests.ts'
-import { type Part, Slabs, slabUnits } from './slabs.ts'
+import { type SlabPart, Slabs, slabUnits } from './slabs.ts'
 
 /**
  * The location of a record: the id of its block, and its offset in the block in units of eight
@@ -67,7 +67,7 @@ const numberFields: Record<'modRevision' | 'createRevision' | 'version', number>
 export class Block {
   readonly id: number
   units: number
-  readonly part: Part
+  readonly part: SlabPart
   readonly bytes: Uint8Array
   readonly numbers: Float64Array
   readonly words: Uint32Array
@@ -79,7 +79,7 @@ export class Block {
   /** The compaction revision for which `isSparse` has last examined this block. */
   examinedFor = -1
   /** The id of the next newer block. Not valid for blocks from before the last compaction. */
-  followingId = 0
+  nextBlockId = 0
 
   constructor(id: number, units: number, slabs: Slabs) {
     this.id = id
@@ -324,7 +324,7 @@ export class Records {
   }
 
   /** Like `previous`, but skips the key's other changes in the same revision (see `isLax`). */
-  beforeRevisionOf(address: Address): Address {
+  previousInEarlierRevision(address: Address): Address {
     const revision = this.modRevision(address)
     let before = this.previous(address)
     while (before !== 0 && this.modRevision(before) === revision) before = this.previous(before)
@@ -377,7 +377,7 @@ export class Records {
     const place = address & blockOffsetMask
     const units = block.unitsAt(place)
     if (place + units < block.used) return address + units
-    return block.followingId * blockUnitsMax
+    return block.nextBlockId * blockUnitsMax
   }
 
   /**
@@ -460,7 +460,7 @@ export class Records {
       this.#shrinkBlock(this.#orderedBlocks.length - 1)
     this.#newestBlock = this.#newBlock(Math.max(units, this.#blockUnits))
     const before = this.#orderedBlocks.at(-1)
-    if (before !== undefined) before.followingId = this.#newestBlock.id
+    if (before !== undefined) before.nextBlockId = this.#newestBlock.id
     this.#orderedBlocks.push(this.#newestBlock)
     this.#hasGrown = true
     return this.#newestBlock
@@ -521,7 +521,6 @@ export class Records {
     this.#copyTarget = null
   }
 
-  /** Frees the unused memory of a block. */
   #shrinkBlock(position: number): void {
     const block = this.#orderedBlocks[position] as Block
     if (block.used === block.units) return
@@ -537,7 +536,7 @@ export class Records {
     fitted.used = block.used
     fitted.lastRevision = block.lastRevision
     fitted.superseded = block.superseded
-    fitted.followingId = block.followingId
+    fitted.nextBlockId = block.nextBlockId
     this.#blocks[block.id] = fitted
     this.#orderedBlocks[position] = fitted
     this.#slabs.release(block.part, block.units)

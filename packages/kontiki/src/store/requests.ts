@@ -74,7 +74,6 @@ export const sortTargets = ['key', 'version', 'createRevision', 'modRevision', '
 
 export type SortTarget = (typeof sortTargets)[number]
 
-/** All keys. */
 export const everyKey: KeyRange = { kind: 'range', first: noBytes, end: null }
 
 /**
@@ -104,7 +103,7 @@ export function plainRange(keys: KeyRange): RangeRequest {
 }
 
 /** Like {@link wholeRange}, for a query that also reads the expiries. */
-export const datedRange: RangeRequest = { ...wholeRange, withExpiries: true }
+export const rangeWithExpiries: RangeRequest = { ...wholeRange, withExpiries: true }
 
 /** Sets a key. */
 export interface PutRequest {
@@ -563,7 +562,7 @@ interface Writes {
  * and compares each put only with the changes before it.
  */
 function writesOf(operations: readonly Operation[], isLax: boolean): Writes | null {
-  const all = noWrites()
+  const all = emptyWrites()
   const [put, deleted] = [new Set<string>(), new Set<string>()]
   const ofKind = (kind: string) => operations.filter((one) => one.kind === kind)
   for (const operation of isLax ? laxCheckOrder.flatMap(ofKind) : operations) {
@@ -587,7 +586,7 @@ function writesOfOperation(operation: Operation, isLax = false): Writes | null {
     const failure = writesOf(operation.failure, isLax)
     return success && failure && addWrites(success, failure)
   }
-  const own = noWrites()
+  const own = emptyWrites()
   if (operation.kind === 'put') own.puts.push(latin1Decode(operation.key))
   if (operation.kind !== 'delete') return own
   const { keys } = operation
@@ -596,7 +595,7 @@ function writesOfOperation(operation: Operation, isLax = false): Writes | null {
   return own
 }
 
-function noWrites(): Writes {
+function emptyWrites(): Writes {
   return { puts: [], deletedKeys: [], deletedRanges: [] }
 }
 

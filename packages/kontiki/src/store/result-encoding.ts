@@ -40,7 +40,7 @@ import {
   transactionDepthMax,
 } from './requests.ts'
 
-const answerSlab = new Slab()
+const queryResultSlab = new Slab()
 
 export const resultCodes = {
   error: 0,
@@ -66,8 +66,8 @@ export function encodeStoreResult(result: ListedResult): Uint8Array {
 }
 
 /** Encodes the result of a query into a shared buffer, since the bytes are short-lived. */
-export function encodeStoreAnswer(result: ListedResult): Uint8Array {
-  return writeToNewWriter(result).finishIn(answerSlab)
+export function encodeQueryResult(result: ListedResult): Uint8Array {
+  return writeToNewWriter(result).finishIn(queryResultSlab)
 }
 
 /** Encodes a result that can have many keys. */

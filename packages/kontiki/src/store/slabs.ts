@@ -16,7 +16,7 @@ export interface Slab {
 }
 
 /** The part of a slab that holds one block. */
-export interface Part {
+export interface SlabPart {
   readonly slab: Slab
   /** The offset in the slab, in 8-byte units. */
   readonly start: number
@@ -45,7 +45,7 @@ export class Slabs {
   }
 
   /** Returns zeroed memory for a block. In a small store, each block has a buffer of its own. */
-  take(units: number): Part {
+  take(units: number): SlabPart {
     const isAlone = this.#heldUnits < this.#slabUnits || 8 * units > this.#slabUnits
     const hasRoom = this.#currentSlab !== null && this.#currentSlab.taken + units <= this.#slabUnits
     if (!isAlone && !hasRoom) this.#currentSlab = slabOf(this.#slabUnits)
@@ -58,21 +58,21 @@ export class Slabs {
   }
 
   /** Shrinks the slab's most recent allocation in place. Returns false for any other allocation. */
-  shorten({ slab, start }: Part, units: number, usedUnits: number): boolean {
+  shorten({ slab, start }: SlabPart, units: number, usedUnits: number): boolean {
     if (slab !== this.#currentSlab || start + units !== slab.taken) return false
     slab.taken -= units - usedUnits
     this.release({ slab, start }, units - usedUnits)
     return true
   }
 
-  release({ slab }: Part, units: number): void {
+  release({ slab }: SlabPart, units: number): void {
     slab.held -= units
     this.#heldUnits -= units
     if (slab.held === 0 && slab.memory.byteLength === 8 * slabUnits) this.#ticksSinceRelease = 0
   }
 
   /** Whether over an eighth of a block's slab is released, so that the block should move out. */
-  isSparse({ slab }: Part): boolean {
+  isSparse({ slab }: SlabPart): boolean {
     return slab !== this.#currentSlab && 8 * slab.held < 7 * slab.taken
   }
 

@@ -16,7 +16,7 @@ import {
 } from '../state-machine/index.ts'
 import { type AccessState, accessFeature } from './access.ts'
 import { readAccessState, writeAccessState } from './access-encoding.ts'
-import { roomFor } from './encoding.ts'
+import { putSizeBound } from './encoding.ts'
 import { type Expiry, expiryFeature } from './expiries.ts'
 import {
   readEntry,
@@ -100,7 +100,7 @@ export function* writeStoreSnapshot(
   if (features.names.includes(expiryFeature)) header.number(expiries.length)
   yield header.finish()
   yield* chunksOf(expiries, ({ key }) => key.length + 16, writeExpiry)
-  yield* chunksOf(entries, roomFor, writeEntry)
+  yield* chunksOf(entries, putSizeBound, writeEntry)
 }
 
 function* chunksOf<Item>(

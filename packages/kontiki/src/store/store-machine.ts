@@ -66,7 +66,7 @@ import {
 } from './requests.ts'
 import {
   encodeInSteps,
-  encodeStoreAnswer,
+  encodeQueryResult,
   encodeStoreResult,
   hasManyItems,
 } from './result-encoding.ts'
@@ -247,7 +247,7 @@ export class StoreMachine implements ByteMachine {
     const leastBytes = minimumSizeOf(result)
     if (leastBytes > bytesMax) throw new AnswerTooLarge(leastBytes, bytesMax)
     if (hasManyItems(result)) return yield* encodeInSteps(result, this.#createPace())
-    return encodeStoreAnswer(result)
+    return encodeQueryResult(result)
   }
 
   /** Executes a decoded command synchronously. The result's keys and values are not copies. */
@@ -306,7 +306,7 @@ export class StoreMachine implements ByteMachine {
     if (typeof needed === 'string') return refusal(needed)
     if (query.kind === 'lease' && query.withoutKeys !== true) {
       const reader = this.#leaseWithKeys(query.leaseId, needed, pace)
-      return yield* this.#keySpace.keeping(this.#compactRevision, reader)
+      return yield* this.#keySpace.withHistoryKept(this.#compactRevision, reader)
     }
     const denial = needed === null ? null : yield* this.access.checkLeases(needed, pace)
     if (denial !== null) return refusal(denial)
@@ -330,7 +330,7 @@ export class StoreMachine implements ByteMachine {
         if (problem !== null) return refusal(problem)
         const reader: Steps<ListedResult> =
           query.kind === 'page' ? readPage(view, query) : this.#executeOperation(query, view, false)
-        const result = yield* this.#keySpace.keeping(this.#compactRevision, reader)
+        const result = yield* this.#keySpace.withHistoryKept(this.#compactRevision, reader)
         const isDated = query.kind === 'page' && query.withExpiries && result.kind === 'range'
         return isDated ? this.expiryClock.withExpiries(result) : result
       }
@@ -387,7 +387,7 @@ export class StoreMachine implements ByteMachine {
       take: () => {
         const denial = this.access.refusalOf(by, query)
         const result = denial === null ? changes.take() : refusal(denial)
-        return result === null ? null : encodeStoreAnswer(result)
+        return result === null ? null : encodeQueryResult(result)
       },
       close: () => changes.close(),
     }

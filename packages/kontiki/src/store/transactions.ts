@@ -1,7 +1,7 @@
 /** Checks the limits of a transaction and decides its conditions, before anything is changed. */
 import { compareBytes } from '../base/bytes.ts'
 import { type Pace, type Steps, sorted } from '../base/steps.ts'
-import { conditionHolds, holdsAtOnce, keysWantedBy, type View } from './ranges.ts'
+import { conditionHolds, keysWantedBy, tryEvaluate, type View } from './ranges.ts'
 import {
   contains,
   type DeleteRequest,
@@ -24,8 +24,8 @@ export interface Branch {
   readonly parts: readonly (Action | Branch)[]
 }
 
-/** A transaction may read or delete at most `2 * keys in the store + repeatedKeysMax` keys. */
-const repeatedKeysMax = 100_000
+/** A transaction may read or delete at most `2 * keys in the store + extraReadKeysMax` keys. */
+const extraReadKeysMax = 100_000
 
 /** Maximum number of ranges in a transaction and its nested ones. Single keys do not count. */
 export const rangesMax = 1024
@@ -37,7 +37,7 @@ export function* decideTransaction(
   actions: Action[],
 ): Steps<Branch | StoreErrorCode> {
   if (hasTooManyParts(transaction)) return 'tooManyOperations'
-  if (hasRanges(transaction) && (yield* readsTooMuch(view, transaction))) return 'tooManyKeys'
+  if (hasRanges(transaction) && (yield* readsTooManyKeys(view, transaction))) return 'tooManyKeys'
   const branch = yield* branchOf(view, transaction, actions)
   const { isLax = false } = transaction
   const isRepeated = actions.length > 1 && (yield* repeatsKey(actions, isLax, view.pace))
@@ -56,10 +56,10 @@ function hasRanges(operation: Operation): boolean {
  * Whether the ranges of a transaction contain many more keys than the store. Without this check, a
  * short command could exhaust the memory of all servers, and again after each restart.
  */
-function* readsTooMuch(view: View, transaction: TransactionRequest): Steps<boolean> {
+function* readsTooManyKeys(view: View, transaction: TransactionRequest): Steps<boolean> {
   const counter = new KeyCounter(view)
   const keys = yield* counter.keysOf([transaction])
-  return keys > 2 * view.keys + repeatedKeysMax || counter.ranges > rangesMax
+  return keys > 2 * view.keys + extraReadKeysMax || counter.ranges > rangesMax
 }
 
 /**
@@ -104,7 +104,7 @@ class KeyCounter {
 function* branchOf(view: View, transaction: TransactionRequest, actions: Action[]): Steps<Branch> {
   let succeeded = true
   for (const condition of transaction.conditions) {
-    succeeded &&= holdsAtOnce(view, condition) ?? (yield* conditionHolds(view, condition))
+    succeeded &&= tryEvaluate(view, condition) ?? (yield* conditionHolds(view, condition))
     if (view.pace.spend(4)) yield
   }
   const parts: (Action | Branch)[] = []

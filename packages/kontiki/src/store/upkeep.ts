@@ -137,8 +137,8 @@ export class StoreUpkeep {
    * Returns the commands to propose now. If a command fails, it is returned again later, or another
    * one has the same effect.
    */
-  tick(nowMs: Milliseconds, isLeader: boolean, endingsWanted?: number): StoreCommand[] {
-    const commands = this.#machine.tick(nowMs, endingsWanted)
+  tick(nowMs: Milliseconds, isLeader: boolean, revocationsWanted?: number): StoreCommand[] {
+    const commands = this.#machine.tick(nowMs, revocationsWanted)
     const stats = this.#machine.describe()
     // The configured quota replaces any other, such as one from an import or a backup.
     const isReplaced = ![this.#quotaBytes, this.#keptQuotaBytes].includes(stats.quotaBytes)

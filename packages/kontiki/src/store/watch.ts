@@ -69,10 +69,10 @@ export type WatchMessage<Changes = readonly Change[]> =
   /** Many changes were examined, and no message is complete. Call `take` again in a later turn. */
   | { readonly kind: 'searching' }
 
-const stillSearching = { kind: 'searching' } as const
+const searchingMessage = { kind: 'searching' } as const
 
 /** How many changes one call of `take` examines: about a millisecond. */
-export const examinedMax = 10_000
+export const examinedChangesMax = 10_000
 
 /** The value of `#nextRevision` while a watch has nothing to report. */
 const upToDateRevision = Infinity
@@ -174,22 +174,22 @@ export class Watch {
     this.#partialChanges = null
     for (let examined = 0; this.#nextAddress !== 0; examined++) {
       const itsRevision = records.modRevision(this.#nextAddress)
-      const isEnough = changes.bytes > bytesWanted || examined >= examinedMax
+      const isEnough = changes.bytes > bytesWanted || examined >= examinedChangesMax
       if (itsRevision !== revision && isEnough) break
-      if (examined >= examinedMax) {
+      if (examined >= examinedChangesMax) {
         if (changes.length === 0) this.#nextRevision = revision
         this.#partialChanges = changes
-        return stillSearching
+        return searchingMessage
       }
       revision = itsRevision
-      if (this.#isWanted(this.#nextAddress))
+      if (this.#shouldReport(this.#nextAddress))
         changes.add(records, this.#nextAddress, this.#previous(this.#nextAddress))
       this.#nextAddress = records.published(records.after(this.#nextAddress))
     }
     this.#nextRevision =
       this.#nextAddress === 0 ? upToDateRevision : records.modRevision(this.#nextAddress)
     if (changes.length > 0) return { kind: 'changes', revision: changes.revision, changes }
-    return this.isUpToDate ? null : stillSearching
+    return this.isUpToDate ? null : searchingMessage
   }
 
   /**
@@ -199,8 +199,8 @@ export class Watch {
   seek(): boolean {
     const { records, compactRevision } = this.#watches
     if (this.#nextRevision < compactRevision) return true
-    for (let examined = 0; examined < examinedMax && !this.isUpToDate; examined++) {
-      if (this.#isWanted(this.#nextAddress)) break
+    for (let examined = 0; examined < examinedChangesMax && !this.isUpToDate; examined++) {
+      if (this.#shouldReport(this.#nextAddress)) break
       this.#nextAddress = records.published(records.after(this.#nextAddress))
       this.#nextRevision =
         this.#nextAddress === 0 ? upToDateRevision : records.modRevision(this.#nextAddress)
@@ -249,8 +249,7 @@ export class Watch {
     if (this.#nextAddress === 0) this.#nextRevision = upToDateRevision
   }
 
-  /** Whether a change is to be reported. */
-  #isWanted(address: Address): boolean {
+  #shouldReport(address: Address): boolean {
     const { keys, withoutPuts, withoutDeletions } = this.request
     const { records } = this.#watches
     if (records.createRevision(address) === 0 ? withoutDeletions : withoutPuts) return false
@@ -262,7 +261,7 @@ export class Watch {
     const { records, compactRevision } = this.#watches
     if (!this.request.withPrevious || records.modRevision(address) <= compactRevision) return 0
     if (records.createRevision(address) === records.modRevision(address)) return 0
-    const before = records.beforeRevisionOf(address)
+    const before = records.previousInEarlierRevision(address)
     return before !== 0 && records.createRevision(before) !== 0 ? before : 0
   }
 }
@@ -370,7 +369,6 @@ export class Watches {
     for (const [watches, address] of affected) notify(watches, address, revision)
   }
 
-  /** Visits the watches of a key. */
   #visitWatchesOf(key: Uint8Array, found: (watches: Set<Watch> | Watch) => void): void {
     const text = latin1Decode(key)
     this.#keyWatches.find(text, found)
@@ -380,7 +378,6 @@ export class Watches {
     for (const watch of this.#rangeWatches) if (contains(watch.request.keys, key)) found(watch)
   }
 
-  /** Called after a compaction. */
   compacted(compactRevision: number): void {
     for (const listener of this.onCompaction) listener()
     this.#compactRevision = compactRevision

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openStore } from '../../src/index.ts'
 import { StoreMachine, StoreUpkeep } from '../../src/store/index.ts'
-import { defaultQuotaBytes, memoryProblem, quarterOf } from '../../src/store-api/memory.ts'
+import { defaultQuotaBytes, legacyQuotaBytes, memoryProblem } from '../../src/store-api/memory.ts'
 
 const mebi = 2 ** 20
 
@@ -37,7 +37,7 @@ test('a container that is too small is reported at the start, and the store work
 
 test('a store keeps the larger default quota of an earlier release', () => {
   const machine = new StoreMachine()
-  const upkeep = new StoreUpkeep(machine, Infinity, 32 * mebi, 0, quarterOf(256 * mebi))
+  const upkeep = new StoreUpkeep(machine, Infinity, 32 * mebi, 0, legacyQuotaBytes(256 * mebi))
   expect(upkeep.tick(0, true)).toEqual([{ kind: 'setQuota', quotaBytes: 32 * mebi }])
   machine.execute({ kind: 'setQuota', quotaBytes: 64 * mebi }, 1)
   expect(upkeep.tick(250, true)).toEqual([])

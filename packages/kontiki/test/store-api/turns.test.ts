@@ -17,7 +17,7 @@ test('only frequent updates of a key look for a turn, and at most every 100 ms',
   const looks: boolean[] = []
   for (const ms of [0, 99, 1, 99, 1, 799, 1, 100, 2000]) {
     await runtime.pass(ms)
-    looks.push(turns.isTimeToLook('key'))
+    looks.push(turns.shouldCheckPriority('key'))
   }
   expect(looks).toEqual([false, false, true, false, true, true, false, true, false])
 })
@@ -60,7 +60,7 @@ async function delaysOfWorkers(claimsMs: readonly number[]): Promise<number[]> {
       changed: () => backlog.take(false) && delays.push(runtime.now() - startMs),
       ...{ workerEnded: nothing, cancelled: nothing, failed: nothing },
     })
-    for (const ms of claimsMs) backlog.noteClaim(ms)
+    for (const ms of claimsMs) backlog.recordClaimTime(ms)
     void backlog.follow()
   }
   await runtime.pass(1000)

@@ -31,7 +31,7 @@ export class Batches {
   }
 
   /** Returns the last batch, if a call with these settings may join it. */
-  lastWith({ timeoutMs, signal, session }: ProposeSettings): Batch | null {
+  joinableBatch({ timeoutMs, signal, session }: ProposeSettings): Batch | null {
     const last = this.#unsentBatches.at(-1)
     if (last === undefined || last.settings.timeoutMs !== timeoutMs) return null
     return last.settings.signal === signal && last.settings.session === session ? last : null

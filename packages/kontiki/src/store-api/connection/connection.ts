@@ -41,7 +41,7 @@ import { Batches } from './batches.ts'
 import { StoreError } from './errors.ts'
 import { IncrementBatch, type SendIncrement } from './increment-batches.ts'
 import { Leases } from './leases.ts'
-import { confirmationMsMax, LocalReads, type ReadingMember } from './local-reads.ts'
+import { LocalReads, type ReadingMember, readIndexTimeoutMs } from './local-reads.ts'
 import { OwnDeletions } from './own-deletions.ts'
 import { readEntries, readLeaseIds } from './pages.ts'
 import { PutBatch, type PutCaller, type PutSender } from './put-batches.ts'
@@ -91,7 +91,7 @@ export abstract class StoreConnection {
   readonly operationsMax: number
   #configuredTimeoutMs: number | null = null
   /** Adds a span for a batched request to one caller's trace. Null without telemetry. */
-  reportShared: ((kind: string, sent: Promise<unknown>) => void) | null = null
+  traceBatched: ((kind: string, sent: Promise<unknown>) => void) | null = null
   /** The time at which a leader last answered a call of this store. */
   confirmedAtMs: number = Number.NEGATIVE_INFINITY
   /** The TCP client, for health checks; null if the store is not a client over TCP. */
@@ -155,7 +155,7 @@ export abstract class StoreConnection {
   }
 
   /** The default time limit of an `update` that keeps conflicting with other writes. */
-  get conflictsMs(): number {
+  get conflictTimeoutMs(): number {
     return this.#configuredTimeoutMs ?? 3 * defaultClientOptions.timeoutMs
   }
 
@@ -315,7 +315,7 @@ export abstract class StoreConnection {
 
   #readLocally(query: StoreQuery, settings: QuerySettings = {}): ReturnType<LocalReads['read']> {
     const { timeoutMs = this.timeoutMs } = settings
-    const hasTime = typeof timeoutMs === 'number' && timeoutMs > confirmationMsMax
+    const hasTime = typeof timeoutMs === 'number' && timeoutMs > readIndexTimeoutMs
     return (hasTime && !this.closed.aborted && this.#localReads?.read(query, settings)) || null
   }
 
@@ -323,8 +323,8 @@ export abstract class StoreConnection {
     const { timeoutMs = this.timeoutMs } = settings
     const waitedMs = this.runtime.now() - startedAt
     // After a negligible wait, keep the caller's timeout, so that an error reports that value.
-    if (waitedMs < confirmationMsMax / 10) return settings
-    return { ...settings, timeoutMs: Math.max(confirmationMsMax, Math.ceil(timeoutMs - waitedMs)) }
+    if (waitedMs < readIndexTimeoutMs / 10) return settings
+    return { ...settings, timeoutMs: Math.max(readIndexTimeoutMs, Math.ceil(timeoutMs - waitedMs)) }
   }
 
   async range(query: RangeRequest | PageRequest, settings?: QuerySettings): Promise<RangeResult> {
@@ -350,7 +350,6 @@ export abstract class StoreConnection {
     return readEntries((page) => this.range(page, settings()), range)
   }
 
-  /** Returns the ids of all leases. */
   leaseIds(settings: QuerySettings): Promise<{ revision: number; leaseIds: bigint[] }> {
     return readLeaseIds(async (query) => {
       const page = await this.ask(query, settings)
@@ -369,7 +368,7 @@ export abstract class StoreConnection {
   /** Like `put`, but reports the outcome to `caller` instead of creating a promise. */
   beginPut(put: PutRequest, settings: ProposeSettings, caller: PutCaller): void {
     const problem = problemOf(put)
-    const last = this.#batches.lastWith(settings)
+    const last = this.#batches.joinableBatch(settings)
     if (problem !== null) caller.reject(new StoreError(problem))
     else if (!(last instanceof PutBatch && last.add(put, caller))) {
       this.#batches.add(new PutBatch(this.#putSender, settings, put, caller))
@@ -378,7 +377,7 @@ export abstract class StoreConnection {
 
   /** Resolves with the new count. Increments of one key at the same time share a command. */
   increment(command: IncrementRequest, settings: ProposeSettings = {}): Promise<number> {
-    const last = this.#batches.lastWith(settings)
+    const last = this.#batches.joinableBatch(settings)
     if (last instanceof IncrementBatch && last.accepts(command)) return last.add(command)
     const batch = new IncrementBatch(this.#sendIncrement, settings, command)
     this.#batches.add(batch)

@@ -4,7 +4,7 @@ import { parseDuration } from '../../base/quantities.ts'
 import { timerMsMax, warnOnce } from '../../library/index.ts'
 
 /** The limit, in days, of durations that need not fit into a Node.js timer. */
-export const longDaysMax = 36_500
+export const durationDaysMax = 36_500
 
 /** Returns the seconds of an option such as `10s`. */
 export function secondsOf(option: string, given: number | string, daysMax?: number): number {

@@ -16,7 +16,7 @@ export const queuesPrefix = '_kontiki/queues/'
 /** All keys with these prefixes are internal. */
 export const reservedPrefixes: readonly string[] = [tasksPrefix, queuesPrefix]
 
-const reservedBytes = reservedPrefixes.map(utf8Encode)
+const reservedPrefixBytes = reservedPrefixes.map(utf8Encode)
 
 /** The low bits of the lease ids of locks and elections. All other random lease ids are odd. */
 const lockTag = 0x10cn
@@ -34,7 +34,7 @@ export function candidateSuffix(leaseId: bigint): Uint8Array {
 
 /** Whether a key belongs to `store.every` or to `store.queue`. */
 export function isReserved(key: Uint8Array): boolean {
-  return reservedBytes.some((prefix) => commonLength(key, prefix) === prefix.length)
+  return reservedPrefixBytes.some((prefix) => commonLength(key, prefix) === prefix.length)
 }
 
 /**

@@ -14,7 +14,7 @@ interface LeaseActions {
 }
 
 /** The abort reason of closed leases. One shared error avoids capturing a stack for each lock. */
-const closedByOwner = new StoreError('leaseNotFound')
+const leaseClosedError = new StoreError('leaseNotFound')
 
 /**
  * A lease, returned by `store.lease`. It is renewed until it is closed. Keys that were put with it
@@ -72,7 +72,7 @@ export class Lease {
 
   /** Ends the lease and deletes its keys. If the cluster cannot be reached, it ends by itself. */
   async close(): Promise<void> {
-    this.#stop(closedByOwner)
+    this.#stop(leaseClosedError)
     this.#revocation ??= this.#actions
       .revoke()
       .catch(() => {})

@@ -10,16 +10,16 @@ import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
 import type { WatchBeginnings } from './watch-beginnings.ts'
 
 /** How long `close` waits for the holders of locks, whose signals it has aborted. */
-const holdersTimeoutMs = 5000
+const lockHoldersTimeoutMs = 5000
 
 /** How long `close` waits for the revocation of the leases. Otherwise they expire. */
 const revocationsTimeoutMs = 1000
 
 /** A failed lock call waits at most this long for the deletion of its keys. */
-export const leaveMs = 250
+export const keyCleanupTimeoutMs = 250
 
 /** The lock or election that a lease is for. */
-export interface LockOfLease {
+export interface LockLeaseHooks {
   /** Checks the lock's keys at each renewal. A rejection with `leaseNotFound` ends the lease. */
   confirm(timeoutMs: number): Promise<void>
   /**
@@ -68,7 +68,7 @@ export class Leases {
   async open(
     ttl: number | string,
     settings?: OperationSettings,
-    lock?: LockOfLease,
+    lock?: LockLeaseHooks,
   ): Promise<Lease> {
     const ttlSeconds = secondsOf('ttl', ttl)
     this.#connection.closed.throwIfAborted()
@@ -92,7 +92,7 @@ export class Leases {
 
   async #grant(
     ttlSeconds: number,
-    lock: LockOfLease | undefined,
+    lock: LockLeaseHooks | undefined,
     settings?: OperationSettings,
   ): Promise<Grant> {
     const id = lock
@@ -108,7 +108,7 @@ export class Leases {
   /** Lets the lock put its keys while `request` is pending. Revokes the lease if that fails. */
   async #awaitWhilePuttingKeys(
     grant: Grant,
-    lock: LockOfLease | undefined,
+    lock: LockLeaseHooks | undefined,
     request: Promise<unknown>,
   ): Promise<void> {
     if (lock?.requested === undefined) return void (await request)
@@ -119,7 +119,7 @@ export class Leases {
     } catch (error) {
       await waitAtMost(
         this.#clock,
-        leaveMs,
+        keyCleanupTimeoutMs,
         this.#revoke(grant).catch(() => {}),
       )
       throw error
@@ -136,7 +136,7 @@ export class Leases {
 
   async #takeSpare(
     ttlSeconds: number,
-    lock: LockOfLease,
+    lock: LockLeaseHooks,
     settings?: OperationSettings,
   ): Promise<Grant | null> {
     const grant = this.#spareLeases.take(ttlSeconds, this.#clock.now())
@@ -150,7 +150,7 @@ export class Leases {
     }
   }
 
-  async #endLease(grant: Grant, lock: LockOfLease | undefined): Promise<void> {
+  async #endLease(grant: Grant, lock: LockLeaseHooks | undefined): Promise<void> {
     if (lock?.release !== undefined && !this.#connection.closed.aborted) {
       const hasNoKeys = await lock.release().catch(() => null)
       // The release has failed. Revoke in the background, so the caller does not wait again.
@@ -196,7 +196,7 @@ export class Leases {
       await used
       revocations.push(lease.close())
     })
-    await waitAtMost(this.#clock, holdersTimeoutMs, Promise.all(released))
+    await waitAtMost(this.#clock, lockHoldersTimeoutMs, Promise.all(released))
     await waitAtMost(this.#clock, revocationsTimeoutMs, Promise.all(revocations))
   }
 }

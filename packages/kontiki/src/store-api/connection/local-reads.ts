@@ -22,7 +22,7 @@ import {
 import { clientQueryRequest } from '../../wire/index.ts'
 
 /** The timeout for a read index. A slower member is behind, or has lost its leader. */
-export const confirmationMsMax = 200
+export const readIndexTimeoutMs = 200
 
 /** How many of the newest unapplied log entries `guess` searches for a change of its key. */
 const searchedEntriesMax = 16
@@ -116,7 +116,7 @@ export class LocalReads {
   #askForIndex(done: (isCurrent: boolean) => void): void {
     let isLate = false
     let isAnswered = false
-    const cancel = this.#setTimer(confirmationMsMax, () => {
+    const cancel = this.#setTimer(readIndexTimeoutMs, () => {
       this.#isReadIndexSlow = isLate = true
       this.#pendingReadIndexes -= 1
       done(false)

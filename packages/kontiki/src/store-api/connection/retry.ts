@@ -23,7 +23,7 @@ export const retryMs = 100
  * Retries `attempt` after temporary errors: the cluster has no leader, or an outage has made a
  * lease expire or a needed revision get compacted. Throws the signal's reason if it aborts.
  */
-export async function patiently<Result>(
+export async function withRetry<Result>(
   connection: StoreConnection,
   signal: AbortSignal | undefined,
   attempt: (ended: AbortSignal) => Promise<Result>,
@@ -44,7 +44,7 @@ export async function patiently<Result>(
 }
 
 /** Resolves when `keys` may have changed after `revision`, which includes temporary errors. */
-export async function changedOrFailed(
+export async function waitForChange(
   connection: StoreConnection,
   keys: KeyRange,
   revision: number,
@@ -63,7 +63,7 @@ export async function changedOrFailed(
 const permanentLockLosses = new WeakSet<LockLostError>()
 
 /** Marks a lock loss as permanent, so that `isTemporary` is false and the call is not retried. */
-export function notTemporary(error: LockLostError): LockLostError {
+export function markPermanent(error: LockLostError): LockLostError {
   permanentLockLosses.add(error)
   return error
 }

@@ -14,7 +14,7 @@ export interface Grant {
 }
 
 /** The most spare leases. Others are revoked, so that a burst of locks leaves few behind. */
-const sparesMax = 256
+const spareLeasesMax = 256
 
 export class SpareLeases {
   /** The spare leases, in the order of their release. */
@@ -26,8 +26,8 @@ export class SpareLeases {
 
   /** Keeps a lease for the next lock. Returns false if the caller must revoke the lease. */
   add(grant: Grant, now: number): boolean {
-    if (this.#grants.length >= sparesMax) this.#grants = this.#usableGrants(now)
-    if (this.#grants.length >= sparesMax || !isUsable(grant, now)) return false
+    if (this.#grants.length >= spareLeasesMax) this.#grants = this.#usableGrants(now)
+    if (this.#grants.length >= spareLeasesMax || !isUsable(grant, now)) return false
     this.#grants.push(grant)
     return true
   }

@@ -76,7 +76,7 @@ export class TransactionBatches {
   }
 
   #add(call: Call, reads: ReadExtent, settings: ProposeSettings): void {
-    const last = this.#batches.lastWith(settings)
+    const last = this.#batches.joinableBatch(settings)
     if (last instanceof TransactionBatch && last.add(call, reads)) return
     this.#batches.add(new TransactionBatch(this.#send, settings, call, reads))
   }

@@ -5,13 +5,13 @@ import { type KeyRange, type KeyValue, wholeRange } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { isInternal, isReserved, mayBeCandidate } from '../connection/internal-keys.ts'
-import { patiently } from '../connection/retry.ts'
+import { withRetry } from '../connection/retry.ts'
 
 /** This many keys are read at a time, without their values. */
 const pageSize = 10_000
 
 /** The filter of one watch. It must see each change of the watch, in their order. */
-export class DataChanges {
+export class DataFilter {
   readonly #connection: StoreConnection
   readonly #keys: KeyRange
   readonly #valueCodec: Codec<unknown>
@@ -53,7 +53,7 @@ export class DataChanges {
   #loadLockKeys(revision: number): Promise<void> {
     const connection = this.#connection
     const range = { ...wholeRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }
-    return patiently(connection, this.#signal, async (signal) => {
+    return withRetry(connection, this.#signal, async (signal) => {
       try {
         for await (const { key, leaseId } of connection.entries(range, () => ({ signal }))) {
           if (isReserved(key) || !isInternal({ key, leaseId, value: noBytes }, this.#valueCodec))

@@ -23,9 +23,9 @@ import {
   type TransactionRequest,
 } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
-import { longDaysMax, warnOfMilliseconds } from '../connection/durations.ts'
+import { durationDaysMax, warnOfMilliseconds } from '../connection/durations.ts'
 import { StoreError } from '../connection/errors.ts'
-import type { EndOfPut } from './key-end.ts'
+import type { PutLifetime } from './key-end.ts'
 import type { Updates } from './updates.ts'
 
 /** How long calls wait for a feature to be activated after the first command was refused. */
@@ -42,7 +42,7 @@ export function parseTtl(given: number | string): number {
   const ms = isNumber
     ? Number((given * 1000).toPrecision(15))
     : parseDuration(plainText(given), 1000)
-  if (ms !== null && ms > 0 && ms <= longDaysMax * 86_400_000) {
+  if (ms !== null && ms > 0 && ms <= durationDaysMax * 86_400_000) {
     warnOfMilliseconds(given)
     return Math.ceil(ms)
   }
@@ -51,7 +51,7 @@ export function parseTtl(given: number | string): number {
 }
 
 /** Returns the expiry fields of a put for a `ttl`. Null removes the key's expiry and its lease. */
-export function endOfTtl(ttl: number | string | null): EndOfPut {
+export function endOfTtl(ttl: number | string | null): PutLifetime {
   return ttl === null ? { leaseId: 0n } : { leaseId: 0n, ttlMs: parseTtl(ttl) }
 }
 

@@ -4,10 +4,10 @@
  */
 import type { PutRequest, RangeResult } from '../../store/index.ts'
 
-export type EndOfPut = Pick<PutRequest, 'leaseId' | 'ttlMs'>
+export type PutLifetime = Pick<PutRequest, 'leaseId' | 'ttlMs'>
 
 /** The last known expiry or lease of a key. Its times are on the program's monotonic clock. */
-export class KeyEnd {
+export class LastKnownLifetime {
   #leaseId = 0n
   #expiresAtMs = Infinity
   #vanishedAtMs = Infinity
@@ -18,7 +18,7 @@ export class KeyEnd {
     this.stored({ leaseId: entry.leaseId, ttlMs: (entry.expiresAt ?? Infinity) - dateMs }, nowMs)
   }
 
-  stored({ leaseId, ttlMs = Infinity }: EndOfPut, nowMs: number): void {
+  stored({ leaseId, ttlMs = Infinity }: PutLifetime, nowMs: number): void {
     if (leaseId === null) return
     this.#leaseId = leaseId
     this.#expiresAtMs = nowMs + ttlMs
@@ -30,7 +30,7 @@ export class KeyEnd {
   }
 
   /** Returns the expiry or lease for a call that recreates the key; null if it has expired. */
-  ofNewKey(startedAtMs: number, nowMs: number): EndOfPut | null {
+  ofNewKey(startedAtMs: number, nowMs: number): PutLifetime | null {
     this.#vanishedAtMs = Math.min(this.#vanishedAtMs, this.#expiresAtMs, nowMs)
     if (startedAtMs > this.#vanishedAtMs) return { leaseId: 0n }
     const ttlMs = Math.floor(this.#expiresAtMs - nowMs)

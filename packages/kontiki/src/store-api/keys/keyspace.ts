@@ -18,12 +18,12 @@ import {
 import { type Codec, jsonCodec } from '../../state-machine/index.ts'
 import {
   type Condition,
-  datedRange,
   type KeyRange,
   type KeyValue,
   keysWithPrefix,
   type Operation,
   type PutRequest,
+  rangeWithExpiries,
   type StoreResult,
   type TransactionRequest,
   wholeRange,
@@ -38,8 +38,8 @@ import {
 import { StoreError } from '../connection/errors.ts'
 import { isInternal, reservedPrefixes } from '../connection/internal-keys.ts'
 import type { Lease } from '../connection/lease.ts'
-import { changedOrFailed, patiently } from '../connection/retry.ts'
-import { DataChanges } from './data-changes.ts'
+import { waitForChange, withRetry } from '../connection/retry.ts'
+import { DataFilter } from './data-changes.ts'
 import {
   type BadValueListener,
   decodeEntry,
@@ -167,7 +167,7 @@ export function optional<Settings extends object>(
 }
 
 /** Throws an {@link OptionError} for a value that is certainly no codec. */
-export function checkValues(values: unknown): void {
+export function checkValueCodec(values: unknown): void {
   const { encode, decode } = Object(values)
   if (values === null || [values, encode, decode].some((one) => typeof one === 'function')) return
   throw new OptionError('values', `must be a codec, such as textCodec; it is ${quoted(values)}`)
@@ -215,12 +215,12 @@ function firstKeysOf({ if: conditions, do: success }: StoreTransaction<unknown>)
 }
 
 /** The objects for updates and expiring writes, which all keyspaces of one store share. */
-interface Writers {
+interface SharedWriters {
   readonly updates: Updates
   readonly expiring: ExpiringWrites
 }
 
-function createWriters(connection: StoreConnection): Writers {
+function createSharedWriters(connection: StoreConnection): SharedWriters {
   const updates = new Updates(connection, (...given) => expiring.transaction(...given))
   const expiring: ExpiringWrites = new ExpiringWrites(connection, updates)
   return { updates, expiring }
@@ -240,7 +240,7 @@ export class Keyspace<Value = unknown> {
   readonly #connection: StoreConnection
   readonly #prefix: string
   readonly #valueCodec: Codec<Value>
-  readonly #writers: Writers
+  readonly #writers: SharedWriters
 
   static {
     paceMethods(Keyspace.prototype, (self) => self.#connection.runtime)
@@ -256,7 +256,7 @@ export class Keyspace<Value = unknown> {
     connection: StoreConnection,
     prefix: string,
     values: Codec<Value>,
-    writers: Writers = createWriters(connection),
+    writers: SharedWriters = createSharedWriters(connection),
   ) {
     this.#connection = connection
     this.#prefix = prefix
@@ -286,7 +286,7 @@ export class Keyspace<Value = unknown> {
       .#valueCodec as Codec<unknown> as Codec<Other>,
   ): Keyspace<Other> {
     bytesOf(prefix)
-    checkValues(values)
+    checkValueCodec(values)
     const codec = typeof values === 'function' ? codecWithCheck(values) : values
     return new Keyspace(this.#connection, this.#prefix + prefix, codec, this.#writers)
   }
@@ -300,7 +300,7 @@ export class Keyspace<Value = unknown> {
    * ```
    */
   async get(key: string, settings?: QuerySettings): Promise<StoreEntry<Value> | null> {
-    const query = { ...datedRange, keys: this.#rangeOf(key) }
+    const query = { ...rangeWithExpiries, keys: this.#rangeOf(key) }
     const known = optional('get', settings, queryOptions)
     let entry: KeyValue | undefined
     try {
@@ -329,7 +329,7 @@ export class Keyspace<Value = unknown> {
   async *entries(keys: Keys, settings: EntriesSettings = {}): AsyncGenerator<StoreEntry<Value>> {
     const known = knownOptions('entries', settings, ['pageSize', 'internal', ...queryOptions])
     const { pageSize: limit = defaultPageSize, internal, ...querySettings } = known
-    const range = { ...datedRange, keys: this.#rangeOf(keys), limit }
+    const range = { ...rangeWithExpiries, keys: this.#rangeOf(keys), limit }
     const isDataOnly = this.#isDataOnly(keys, internal)
     try {
       for await (const entry of this.#connection.entries(range, () => querySettings)) {
@@ -571,13 +571,13 @@ export class Keyspace<Value = unknown> {
     const { signal, fromRevision = connection.nextRevision(signal) } = known
     const changes = connection.changes(range, fromRevision, signal, (change) => change)
     const isDataOnly = this.#isDataOnly(keys, known.internal)
-    const filter = isDataOnly ? new DataChanges(connection, range, this.#valueCodec, signal) : null
+    const filter = isDataOnly ? new DataFilter(connection, range, this.#valueCodec, signal) : null
     return this.#decodeChanges(changes, filter, known.onError)
   }
 
   async *#decodeChanges(
     changes: AsyncIterable<KeyValue>,
-    filter: DataChanges | null,
+    filter: DataFilter | null,
     onError: BadValueListener | undefined,
   ): AsyncGenerator<StoreChange<Value>, void> {
     for await (const change of changes) {
@@ -613,7 +613,7 @@ export class Keyspace<Value = unknown> {
     const connection = this.#connection
     const { signal, onError, internal } = knownOptions('observe', settings, observeOptions)
     checkFunction('onError', onError)
-    const range = { ...datedRange, keys: this.#rangeOf(keys), limit: defaultPageSize }
+    const range = { ...rangeWithExpiries, keys: this.#rangeOf(keys), limit: defaultPageSize }
     const isDataOnly = this.#isDataOnly(keys, internal)
     const read = async (signal: AbortSignal) => {
       const { revision } = await connection.range({ ...range, countOnly: true }, { signal })
@@ -624,7 +624,7 @@ export class Keyspace<Value = unknown> {
       return { revision, found }
     }
     for (let last: { revision: number; state?: string } = { revision: 0 }; ; ) {
-      const { revision, found } = await patiently(connection, signal, read)
+      const { revision, found } = await withRetry(connection, signal, read)
       const isNew = ({ modRevision }: KeyValue): boolean => modRevision > last.revision
       // Compare the data keys by their revisions, so that changes of internal keys go unreported.
       const state = found.map(({ modRevision }) => modRevision).join()
@@ -636,7 +636,7 @@ export class Keyspace<Value = unknown> {
         })
       }
       last = { revision, state }
-      await changedOrFailed(connection, range.keys, revision, signal)
+      await waitForChange(connection, range.keys, revision, signal)
     }
   }
 

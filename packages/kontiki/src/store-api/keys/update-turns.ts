@@ -30,7 +30,7 @@ export class UpdateTurns {
   }
 
   /** Records an update of a key. Returns true if that update must call `yieldToOthers` first. */
-  isTimeToLook(name: string): boolean {
+  shouldCheckPriority(name: string): boolean {
     const now = this.#connection.runtime.now()
     if (now >= this.#forgetKeysAtMs) {
       this.#nextCheckAtMs.clear()

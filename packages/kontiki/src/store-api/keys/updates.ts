@@ -9,17 +9,17 @@ import { checkSwitch } from '../../base/options.ts'
 import { checkTime, KontikiError } from '../../client/index.ts'
 import { checkSignal, onAbort, type ProposeSettings } from '../../library/index.ts'
 import {
-  datedRange,
   type KeyValue,
   type RangeRequest,
   type RangeResult,
+  rangeWithExpiries,
   type StoreResult,
   type TransactionRequest,
   wholeRange,
 } from '../../store/index.ts'
 import { putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
-import { type EndOfPut, KeyEnd } from './key-end.ts'
+import { LastKnownLifetime, type PutLifetime } from './key-end.ts'
 import { UpdateTurns } from './update-turns.ts'
 
 /** One change of a key. Its functions are called again after each conflict. */
@@ -27,7 +27,7 @@ export interface Update {
   /** Returns the new value, or null for no change. It receives null if the key does not exist. */
   change(value: Uint8Array | null): Uint8Array | null
   /** Replaces the key's lease or expiry. Default: the key keeps it. */
-  readonly end?: EndOfPut | undefined
+  readonly end?: PutLifetime | undefined
   /** Returns the lease for the key, if this update creates the key. Default: none. */
   leaseOfNewKey?(settings: ProposeSettings): Promise<bigint>
 }
@@ -55,12 +55,12 @@ interface Call {
 interface Queue {
   readonly key: Uint8Array
   readonly name: string
-  end: KeyEnd
+  end: LastKnownLifetime
   readonly calls: Set<Call>
   /** When the cluster last answered a write of this key. */
   answeredAtMs: number
   /** When to stop yielding to other programs: the first time a call has used half its timeout. */
-  urgentAtMs: number
+  stopYieldingAtMs: number
 }
 
 /** A batch of updates of one key, which share one read and one write. */
@@ -85,7 +85,7 @@ type ErrorsByCall = ReadonlyMap<Call, { readonly error: unknown }>
 
 /** The result of one attempt of a round. `entry` is the base of the next attempt. */
 type Attempt =
-  | { readonly kind: 'stored'; readonly failures: ErrorsByCall; readonly end: EndOfPut }
+  | { readonly kind: 'stored'; readonly failures: ErrorsByCall; readonly end: PutLifetime }
   | { readonly kind: 'unchanged'; readonly failures: ErrorsByCall }
   | { readonly kind: 'conflict'; readonly entry: KeyValue | undefined }
   | { readonly kind: 'again'; readonly entry: KeyValue | undefined }
@@ -120,7 +120,7 @@ export class Updates {
 
   /**
    * Resolves when the update is stored. A `timeoutMs` of the call or of the store limits the whole
-   * call. Without one, each answered attempt renews the default timeout, up to `conflictsMs`.
+   * call. Without one, each answered attempt renews the default timeout, up to `conflictTimeoutMs`.
    */
   run(key: Uint8Array, update: Update, settings: ProposeSettings): Promise<void> {
     const { runtime } = this.#connection
@@ -130,10 +130,10 @@ export class Updates {
     checkSwitch('session', session)
     const [name, startedAtMs] = [latin1Decode(key), runtime.now()]
     const queue = this.#queues.get(name) ?? emptyQueue(key, name)
-    const totalMs = settings.timeoutMs ?? this.#connection.conflictsMs
+    const totalMs = settings.timeoutMs ?? this.#connection.conflictTimeoutMs
     const endMs = startedAtMs + totalMs
     const deadlineMs = () => Math.min(endMs, Math.max(startedAtMs, queue.answeredAtMs) + timeoutMs)
-    queue.urgentAtMs = Math.min(queue.urgentAtMs, startedAtMs + timeoutMs / 2)
+    queue.stopYieldingAtMs = Math.min(queue.stopYieldingAtMs, startedAtMs + timeoutMs / 2)
     return new Promise((resolve, reject) => {
       const cancellations: (() => void)[] = []
       const settle: Call['settle'] = (failure) => {
@@ -192,14 +192,14 @@ export class Updates {
     const round: UpdateRound = {
       queue,
       startedAtMs,
-      yieldsUntilMs: Math.min(startedAtMs + yieldMaxMs, queue.urgentAtMs),
+      yieldsUntilMs: Math.min(startedAtMs + yieldMaxMs, queue.stopYieldingAtMs),
       calls: new Set(calls),
       deadlineMs: 0,
       abandoned: new AbortController(),
       isWriting: false,
       turn: null,
     }
-    queue.urgentAtMs = Infinity
+    queue.stopYieldingAtMs = Infinity
     for (const call of calls) call.round = round
     try {
       await calls[0]?.context.runInAsyncScope(() => this.#write(queue.key, round))
@@ -216,7 +216,7 @@ export class Updates {
   /** Computes and writes a round's value. The first attempt may use the local replica's value. */
   async #write(key: Uint8Array, round: UpdateRound): Promise<void> {
     const connection = this.#connection
-    const query = { ...datedRange, keys: { kind: 'key', key } } as const
+    const query = { ...rangeWithExpiries, keys: { kind: 'key', key } } as const
     const reading = Promise.all([
       this.#send(round, 'range', (limits) => connection.range(query, limits)),
       this.#yieldToOthers(round),
@@ -225,7 +225,7 @@ export class Updates {
     const { end, calls: laterCalls } = round.queue
     if (attempt?.kind === 'stored') {
       // If no call is queued, forget the key's expiry, so that future calls do not inherit it.
-      if (laterCalls.size === 0) round.queue.end = new KeyEnd()
+      if (laterCalls.size === 0) round.queue.end = new LastKnownLifetime()
       settleCalls(round, attempt.failures)
     }
     const current = await reading
@@ -259,7 +259,7 @@ export class Updates {
     const [entry] = own.entries
     // If the key may expire during the call, wait for the read, so the new value keeps the expiry.
     const leftMs = (entry?.expiresAt ?? Infinity) - (own.dateMs ?? 0)
-    if ((entry?.leaseId ?? 0n) !== 0n || leftMs < this.#connection.conflictsMs) return null
+    if ((entry?.leaseId ?? 0n) !== 0n || leftMs < this.#connection.conflictTimeoutMs) return null
     const isCurrent = async () => (await reading).entries[0]?.modRevision === entry?.modRevision
     try {
       const attempt = await this.#attempt(round, entry)
@@ -299,11 +299,11 @@ export class Updates {
       return this.#transact(command, { ...limits, session })
     })
       .catch(changes[0]?.update.leaseOfNewKey === undefined ? nullIfLeaseEnded : null)
-      .catch(unlessResultTooLarge)
+      .catch(rethrowUnlessTooLarge)
     round.isWriting = false
     queue.answeredAtMs = this.#connection.runtime.now()
     if (result === 'tooLarge') {
-      const query = { ...datedRange, keys }
+      const query = { ...rangeWithExpiries, keys }
       const read = (limits: ProposeSettings) => this.#connection.range(query, limits)
       return { kind: 'conflict', entry: (await this.#send(round, 'range', read)).entries[0] }
     }
@@ -323,7 +323,7 @@ export class Updates {
     queue: Queue,
     changes: readonly Call[],
     entry: KeyValue | undefined,
-  ): EndOfPut | null {
+  ): PutLifetime | null {
     const given = changes.findLast(({ update }) => update.end !== undefined)?.update.end
     if (given !== undefined || entry !== undefined) return given ?? { leaseId: null }
     return queue.end.ofNewKey((changes.at(-1) as Call).startedAtMs, this.#connection.runtime.now())
@@ -336,11 +336,11 @@ export class Updates {
     send: (limits: ProposeSettings) => Promise<Result>,
   ): Promise<Result> {
     const limits = this.#requestSettingsOf(round)
-    const { reportShared } = this.#connection
-    if (reportShared === null) return send(limits)
+    const { traceBatched } = this.#connection
+    if (traceBatched === null) return send(limits)
     const [first, ...others] = round.calls
     const sent = (first as Call).context.runInAsyncScope(() => send(limits))
-    for (const { context } of others) context.runInAsyncScope(() => reportShared(kind, sent))
+    for (const { context } of others) context.runInAsyncScope(() => traceBatched(kind, sent))
     return sent
   }
 
@@ -354,8 +354,8 @@ export class Updates {
   }
 
   #yieldToOthers({ queue, turn, yieldsUntilMs, abandoned }: UpdateRound): Promise<void> | null {
-    if (turn !== null || !this.#turns.isTimeToLook(queue.name)) return null
-    const endMs = (): number => Math.min(yieldsUntilMs, queue.urgentAtMs)
+    if (turn !== null || !this.#turns.shouldCheckPriority(queue.name)) return null
+    const endMs = (): number => Math.min(yieldsUntilMs, queue.stopYieldingAtMs)
     return this.#turns.yieldToOthers(queue.name, endMs, abandoned.signal)
   }
 
@@ -380,7 +380,8 @@ function settleCalls({ calls }: UpdateRound, failures: ErrorsByCall): void {
 }
 
 function emptyQueue(key: Uint8Array, name: string): Queue {
-  return { key, name, end: new KeyEnd(), calls: new Set(), answeredAtMs: 0, urgentAtMs: Infinity }
+  const end = new LastKnownLifetime()
+  return { key, name, end, calls: new Set(), answeredAtMs: 0, stopYieldingAtMs: Infinity }
 }
 
 /**
@@ -431,7 +432,7 @@ function nullIfLeaseEnded(error: unknown): null {
 }
 
 /** Rethrows any error but an oversized result, which means a conflict: only those return data. */
-function unlessResultTooLarge(error: unknown): 'tooLarge' {
+function rethrowUnlessTooLarge(error: unknown): 'tooLarge' {
   const isLost = error instanceof KontikiError && error.code === 'ANSWER_LOST'
   if (isLost && error.outcome === 'applied') return 'tooLarge'
   throw error

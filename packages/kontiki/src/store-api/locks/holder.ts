@@ -14,14 +14,14 @@ export interface LockHolder {
 }
 
 /** The fields of a connection that identify its process. */
-interface Identity {
+interface ConnectionIdentity {
   /** The connection's name: `MEMBER`, `MEMBER:PID` (worker), `HOST:PID` (client), or simulated. */
   readonly name: string
   readonly runtime: { readonly instance?: LockHolder; now(): number }
 }
 
 /** Returns the process of a connection. A simulated program has its name as host, and the pid 0. */
-export function ownHolder({ name, runtime }: Identity): LockHolder {
+export function ownHolder({ name, runtime }: ConnectionIdentity): LockHolder {
   if (runtime.instance === undefined) return { host: name, pid: 0 }
   const { host, pid } = runtime.instance
   if (name === `${host}:${pid}`) return { host, pid }

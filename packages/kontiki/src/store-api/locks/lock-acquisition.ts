@@ -17,7 +17,7 @@ import {
 import { bytesOf, type StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import type { Lease } from '../connection/lease.ts'
-import { leaveMs } from '../connection/leases.ts'
+import { keyCleanupTimeoutMs } from '../connection/leases.ts'
 import { LockBusyError } from '../connection/lock-errors.ts'
 import type { HeldKeys } from '../connection/own-deletions.ts'
 import { isTemporary, retryMs } from '../connection/retry.ts'
@@ -57,7 +57,7 @@ export interface Holding extends Place, HeldKeys {
 const requestTimeoutMinMs = 1000
 
 /** The initial wait before a call for several locks requeues because it blocks other clients. */
-const firstRequeueMs = 1000
+const firstRequeueDelayMs = 1000
 
 /** A lock's key is watched only after this delay. Shorter locks check the key at their release. */
 const watchDelayMs = 10
@@ -76,7 +76,7 @@ interface OwnLocks {
 const ownLocks = new WeakMap<StoreConnection, OwnLocks>()
 
 /** Returns the queue of a lock or an election of the library. */
-export function queueNamed(connection: StoreConnection, name: string): LockQueue {
+export function lockQueueOf(connection: StoreConnection, name: string): LockQueue {
   return new LockQueue(connection, bytesOf(name), 'candidates')
 }
 
@@ -92,11 +92,11 @@ export async function acquire(
   sharesLease = false,
 ): Promise<Holding> {
   checkSignal(signal)
-  const queues = names.map((name) => queueNamed(connection, name))
+  const queues = names.map((name) => lockQueueOf(connection, name))
   const waitMs = waitMsOf(wait)
   const deadline = connection.runtime.now() + waitMs
   const request = { names, queues, value, ttl, signal, waitMs, deadline, sharesLease }
-  for (let patienceMs = firstRequeueMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
+  for (let patienceMs = firstRequeueDelayMs; ; patienceMs = Math.min(2 * patienceMs, timerMsMax)) {
     signal?.throwIfAborted()
     const held = await new LockAttempt(connection, request, patienceMs).run()
     if (held !== null) return held
@@ -163,7 +163,7 @@ class LockAttempt {
     } catch (error) {
       const isLost = isLeaseNotFound(error) || (lease.signal.aborted && !this.#hasTimedOut(error))
       // In an outage, the revocation continues in the background.
-      await waitAtMost(connection.runtime, leaveMs, lease.close())
+      await waitAtMost(connection.runtime, keyCleanupTimeoutMs, lease.close())
       if (!isLost || signal?.aborted === true) throw error
       return null
     }

@@ -46,7 +46,7 @@ export function exists({ key, revision: operand }: Place): Condition {
  * lock's candidates, without data keys and locks with longer names. Clients with different rules
  * still exclude each other, because both rules wait for all earlier candidates.
  */
-export type Blockers = 'allKeys' | 'candidates'
+export type BlockingRule = 'allKeys' | 'candidates'
 
 /** The number of keys that are read at a time in a search for candidates among other keys. */
 const searchPageKeys = 1000
@@ -60,9 +60,9 @@ export class LockQueue {
   readonly oldest: RangeRequest
   readonly #connection: StoreConnection
   readonly #name: Uint8Array
-  readonly #blockers: Blockers
+  readonly #blockers: BlockingRule
 
-  constructor(connection: StoreConnection, name: Uint8Array, blockers: Blockers = 'allKeys') {
+  constructor(connection: StoreConnection, name: Uint8Array, blockers: BlockingRule = 'allKeys') {
     this.#connection = connection
     this.#name = name
     this.#blockers = blockers

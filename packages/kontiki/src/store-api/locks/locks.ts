@@ -16,9 +16,9 @@ import {
 } from '../../library/index.ts'
 import { type StoreConnection, textOf } from '../connection/connection.ts'
 import { LockBusyError, LockLostError } from '../connection/lock-errors.ts'
-import { changedOrFailed, notTemporary, patiently } from '../connection/retry.ts'
+import { markPermanent, waitForChange, withRetry } from '../connection/retry.ts'
 import { encodeHolder, ownHolder } from './holder.ts'
-import { acquire, type Holding, type LockSettings, queueNamed } from './lock-acquisition.ts'
+import { acquire, type Holding, type LockSettings, lockQueueOf } from './lock-acquisition.ts'
 
 export type { Holding, LockSettings }
 export { LockBusyError, LockLostError }
@@ -76,7 +76,7 @@ const usageKey = Symbol('use')
 /** The lease of a lock handle, and whether the action has read `signal` or called `isHeld`. */
 interface HandleUsage {
   readonly lease: Holding['lease']
-  isWatchful: boolean
+  checksForLoss: boolean
 }
 
 /**
@@ -85,7 +85,7 @@ interface HandleUsage {
  */
 const lazySignalProperty: PropertyDescriptor = {
   get(this: { [usageKey]: HandleUsage }): AbortSignal {
-    this[usageKey].isWatchful = true
+    this[usageKey].checksForLoss = true
     return this[usageKey].lease.signal
   },
   set(value: unknown) {
@@ -97,10 +97,10 @@ const lazySignalProperty: PropertyDescriptor = {
 
 function handleFor(
   { revision, lease }: Holding,
-  use: HandleUsage = { lease, isWatchful: false },
+  use: HandleUsage = { lease, checksForLoss: false },
 ): LockHandle {
   const isHeld = (): boolean => {
-    use.isWatchful = true
+    use.checksForLoss = true
     return lease.isValid
   }
   const handle = Object.defineProperty({ fencingToken: revision, isHeld }, usageKey, { value: use })
@@ -124,11 +124,11 @@ export async function runLocked<Result>(
     if (error === settings.signal?.reason) throw error
     throw withSubject(error, `lock ${names.map(quoted).join(', ')}`)
   }
-  const use: HandleUsage = { lease: held.lease, isWatchful: false }
+  const use: HandleUsage = { lease: held.lease, checksForLoss: false }
   const { result, seemsKept } = await connection.leases.holding(held.lease, async () => {
     const result = await connection.ownDeletions.during(held, () => action(handleFor(held, use)))
     if (held.deletedAt !== null) {
-      const mayHaveStopped = use.isWatchful && !held.lease.isValid
+      const mayHaveStopped = use.checksForLoss && !held.lease.isValid
       return { result, seemsKept: !mayHaveStopped && (await held.areUnusedSince(held.deletedAt)) }
     }
     // While the lease is valid, no extra read is needed: the release checks that the keys exist.
@@ -138,7 +138,7 @@ export async function runLocked<Result>(
   if (held.deletedAt === null) throw new LockLostError(names, result)
   if (seemsKept) return result
   // Do not retry: the action has deleted its own lock's key, and would do so again.
-  throw notTemporary(new LockLostError(names, result))
+  throw markPermanent(new LockLostError(names, result))
 }
 
 /** Runs an action with a lock. The action receives its key and lease, and handles their loss. */
@@ -280,24 +280,24 @@ export class Election {
     let reported: number | null = null
     for (;;) {
       const read = (ended: AbortSignal) => this.#readLeader({ signal: ended })
-      const { leader, key, revision, modRevision } = await patiently(this.#connection, signal, read)
+      const { leader, key, revision, modRevision } = await withRetry(this.#connection, signal, read)
       if (modRevision !== reported) yield leader
       reported = modRevision
       // Another candidate can only be elected once the leader's key is deleted.
       const keys = key === null ? this.#queue.keys : ({ kind: 'key', key } as const)
-      await changedOrFailed(this.#connection, keys, revision, signal)
+      await waitForChange(this.#connection, keys, revision, signal)
     }
   }
 
   get #queue() {
-    return queueNamed(this.#connection, this.#name)
+    return lockQueueOf(this.#connection, this.#name)
   }
 
   async #waitUntilElected(settings: CampaignSettings): Promise<Holding> {
     const { candidate = this.#connection.name, signal } = settings
     const value = utf8Encode(checkedName('a candidate', candidate))
     try {
-      return await patiently(this.#connection, signal, () => {
+      return await withRetry(this.#connection, signal, () => {
         return acquire(this.#connection, [this.#name], value, settings)
       })
     } catch (error) {

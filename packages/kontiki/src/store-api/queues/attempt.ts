@@ -42,14 +42,14 @@ export class PermanentError extends KontikiError<'PERMANENT'> {
 }
 
 /** An unsuccessful attempt. `returned` requeues the job without counting the attempt. */
-export interface Setback {
+export interface UnsuccessfulOutcome {
   readonly kind: 'failed' | 'returned'
   readonly error: unknown
 }
 
 export type Outcome =
   | { readonly kind: 'done'; readonly result: unknown; readonly changes: unknown }
-  | Setback
+  | UnsuccessfulOutcome
 
 export class Attempt {
   readonly #lease: Lease
@@ -58,7 +58,7 @@ export class Attempt {
   #controller: AbortController | null = null
   /** Whether the handler has read `signal` or called `isHeld`, and so may have stopped early. */
   #handlerChecksAbort = false
-  #interruption: Setback | null = null
+  #interruption: UnsuccessfulOutcome | null = null
   #resolveOutcome: ((outcome: Outcome) => void) | null = null
 
   constructor(lease: Lease, stopped: AbortSignal) {
@@ -67,7 +67,7 @@ export class Attempt {
   }
 
   /** Aborts the handler's signal. The outcome is `setback`, unless the handler still succeeds. */
-  interrupt(setback: Setback): void {
+  interrupt(setback: UnsuccessfulOutcome): void {
     this.#interruption ??= setback
     this.#controller?.abort(setback.error)
   }

@@ -7,7 +7,7 @@ import { commonLength } from '../../base/bytes.ts'
 import { type KeyValue, keysWithPrefix } from '../../store/index.ts'
 import { textOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
-import { patiently } from '../connection/retry.ts'
+import { withRetry } from '../connection/retry.ts'
 import type { QueueAccess } from './jobs.ts'
 import { type Candidate, Lane, pageSize } from './lane.ts'
 import { lanes } from './layout.ts'
@@ -59,14 +59,14 @@ export class Backlog {
   /** Follows the queue until the signal aborts. It starts again after an outage or a compaction. */
   async follow(): Promise<void> {
     try {
-      await patiently(this.#queue.connection, this.#signal, (signal) => this.#readAndWatch(signal))
+      await withRetry(this.#queue.connection, this.#signal, (signal) => this.#readAndWatch(signal))
     } finally {
       this.#lanes = []
       this.#wakeTimer?.cancel()
     }
   }
 
-  noteClaim(ms: number): void {
+  recordClaimTime(ms: number): void {
     this.#averageClaimMs += (Math.min(ms, delayUnitRangeMs.max) - this.#averageClaimMs) / 8
   }
 
@@ -94,9 +94,9 @@ export class Backlog {
         }
         // A transaction cannot finish a job and claim another one with the same id.
         if (candidate.id === exceptId) return null
-        candidate.passedAtMs ??= now
+        candidate.skippedAtMs ??= now
         const delayMs = this.#claimDelayMs(candidate, rank)
-        const leftMs = candidate.passedAtMs + delayMs - now
+        const leftMs = candidate.skippedAtMs + delayMs - now
         if (delayMs === 0 || leftMs <= -reorderingMaxMs) return this.#takeAt(lane, at)
         const draw = Math.imul(candidate.hash, 2 * rank + 5)
         if (leftMs > 0) waitMs = Math.min(waitMs, leftMs)
@@ -104,7 +104,7 @@ export class Backlog {
         hasPassed = true
       }
       if (spareAt >= 0) return this.#takeAt(lane, spareAt)
-      if (lane.isUnknown || (hasPassed && isLastSlot)) break
+      if (lane.mayHaveUnreadJobs || (hasPassed && isLastSlot)) break
     }
     this.#wakeAt(now + waitMs)
     return null
@@ -181,7 +181,7 @@ export class Backlog {
     const { connection, keys } = this.#queue
     const prefix = keys.lane(this.#lanes.indexOf(lane))
     const read = (after: Uint8Array | null) => {
-      return patiently(connection, this.#signal, (signal) => {
+      return withRetry(connection, this.#signal, (signal) => {
         return readPage(connection, prefix, after, pageSize, { signal })
       })
     }

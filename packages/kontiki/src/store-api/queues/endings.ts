@@ -52,7 +52,7 @@ export function messageOf(error: unknown): string {
   }
 }
 
-export class Endings {
+export class JobEndings {
   readonly #worker: Worker
 
   constructor(worker: Worker) {

@@ -5,7 +5,7 @@
  */
 import type { Condition, Operation } from '../../store/index.ts'
 import { asTransaction, type TransactionResult, when } from './requests.ts'
-import { endless, sendPatiently } from './sending.ts'
+import { noTimeout, sendWithRetry } from './sending.ts'
 import type { Worker } from './worker.ts'
 
 /** The most transactions that are combined. The job records of this many fit into one answer. */
@@ -20,7 +20,7 @@ interface QueuedTransaction {
   readonly resolve: (result: TransactionResult | Promise<TransactionResult>) => void
 }
 
-export class Groups {
+export class TransactionGroups {
   readonly #worker: Worker
   readonly #conditions: readonly Condition[]
   readonly #signal: AbortSignal
@@ -62,7 +62,7 @@ export class Groups {
     this.#signal.throwIfAborted()
     const lists = parts.map(({ operationsOf }) => operationsOf(false))
     const command = when(this.#conditions, lists.flat())
-    const result = asTransaction(await this.#worker.connection.propose(command, endless))
+    const result = asTransaction(await this.#worker.connection.propose(command, noTimeout))
     const rest = [...result.results]
     for (const [at, { length }] of lists.entries()) {
       parts[at]?.resolve({ ...result, results: rest.splice(0, length) })
@@ -71,7 +71,7 @@ export class Groups {
 
   #sendAlone(parts: readonly QueuedTransaction[]): void {
     for (const { operationsOf, resolve } of parts) {
-      resolve(sendPatiently(this.#worker, when(this.#conditions, operationsOf(true)), this.#signal))
+      resolve(sendWithRetry(this.#worker, when(this.#conditions, operationsOf(true)), this.#signal))
     }
   }
 }

@@ -21,7 +21,7 @@ export interface Candidate {
   /** The hash that assigns the job to a worker. It has 30 bits, to keep V8's modulo in integers. */
   readonly hash: number
   /** When this worker first skipped the job as assigned to another worker; null if it has not. */
-  passedAtMs: number | null
+  skippedAtMs: number | null
 }
 
 export class Lane {
@@ -38,7 +38,7 @@ export class Lane {
   }
 
   /** Whether the cache is empty although the store may have more jobs in this lane. */
-  get isUnknown(): boolean {
+  get mayHaveUnreadJobs(): boolean {
     return this.#lastCoveredKey !== null && this.candidates.length === 0
   }
 
@@ -84,7 +84,7 @@ export class Lane {
     const { lane, time, id } = this.#keys.parseWaiting(key)
     const dueMs = isDelayedLane(lane) ? time / 1000 : -Infinity
     const hash = crc32(key, 0) >>> 2
-    return { key: latin1Decode(key), revision: modRevision, id, dueMs, hash, passedAtMs: null }
+    return { key: latin1Decode(key), revision: modRevision, id, dueMs, hash, skippedAtMs: null }
   }
 
   #positionOf(key: string): number {

@@ -22,7 +22,7 @@ import {
 } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
-import { changedOrFailed } from '../connection/retry.ts'
+import { waitForChange } from '../connection/retry.ts'
 import type { StoreOperation, TransactionParts } from '../keys/keyspace.ts'
 import type { JobRun } from './attempt.ts'
 import {
@@ -50,10 +50,10 @@ import {
   type Retention,
   retentionOf,
   type WorkSettings,
-  workRulesOf,
+  workerConfigOf,
 } from './settings.ts'
 import { StoreSpace } from './space.ts'
-import { reporterOf, work } from './worker.ts'
+import { createErrorReporter, work } from './worker.ts'
 
 const addOptions = ['id', 'delay', 'priority', 'if', 'do', ...proposeOptions]
 
@@ -153,10 +153,10 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       ...this.#access,
       space: this.#context.space,
       retention: this.#retention,
-      rules: workRulesOf(settings),
+      rules: workerConfigOf(settings),
       handle: handle as (input: unknown, run: JobRun) => unknown,
       encodeChanges: (changes: unknown) => this.#encodeChanges('changes', changes),
-      report: reporterOf(this.#access, settings.onError),
+      report: createErrorReporter(this.#access, settings.onError),
     }
     const signals = [this.#access.connection.closed, settings.signal]
     return withFirstOf(signals, (stopped) => work(worker, stopped))
@@ -191,7 +191,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
         const isOpen = job?.state === 'waiting' || job?.state === 'running'
         if (!isOpen || late.signal.aborted) return job as Job<Input, Result> | null
         await withFirstOf([signal, late.signal], (ended) => {
-          return changedOrFailed(connection, record, revision, ended).catch((error) => {
+          return waitForChange(connection, record, revision, ended).catch((error) => {
             // The next read returns the job, or reports the abort.
             if (!ended.aborted) throw error
           })

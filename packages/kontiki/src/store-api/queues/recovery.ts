@@ -3,11 +3,11 @@ import { noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import type { Condition, KeyValue } from '../../store/index.ts'
 import { textOf } from '../connection/connection.ts'
-import { patiently } from '../connection/retry.ts'
-import { Endings } from './endings.ts'
+import { withRetry } from '../connection/retry.ts'
+import { JobEndings } from './endings.ts'
 import { workerOfClaim } from './layout.ts'
 import { absent, get, hasValue, readPages, readsOf, when } from './requests.ts'
-import { sendPatiently } from './sending.ts'
+import { sendWithRetry } from './sending.ts'
 import type { Worker } from './worker.ts'
 
 /**
@@ -21,7 +21,7 @@ export function recoverJobs(
   stopped: AbortSignal,
 ): Promise<void> {
   const { connection, keys } = worker
-  return patiently(connection, stopped, async (signal) => {
+  return withRetry(connection, stopped, async (signal) => {
     for await (const claims of readPages(connection, keys.of('running'), { signal })) {
       const recoveries = claims.map((claim) => {
         const name = workerOfClaim(claim.value)
@@ -48,10 +48,10 @@ async function recoverIfOrphaned(
   if (read === undefined) return
   const problem = 'the worker of the job has crashed, or has lost its lease'
   const error = new KontikiError('WORKER_LOST', 'unknown', problem)
-  const ending = await new Endings(worker).orphaned(
+  const ending = await new JobEndings(worker).orphaned(
     { id, claim, stored: read.entries[0]?.value ?? noBytes },
     error,
   )
   // Only the worker whose transaction has succeeded reports the error.
-  if ((await sendPatiently(worker, ending, signal)).succeeded) worker.report(error, id)
+  if ((await sendWithRetry(worker, ending, signal)).succeeded) worker.report(error, id)
 }

@@ -11,14 +11,14 @@ import type { Worker } from './worker.ts'
 const pauseMs = { first: 10, longest: 1000 }
 
 /** With no timeout, the client session retries a command until the outage is over. */
-export const endless: ProposeSettings = { timeoutMs: Infinity }
+export const noTimeout: ProposeSettings = { timeoutMs: Infinity }
 
 /**
  * Sends a transaction, and retries it during an outage or while the store is full. An attempt whose
  * response was lost may have been applied, so the transaction must be idempotent. The signal stops
  * the retries, but does not abort a pending request.
  */
-export async function sendPatiently(
+export async function sendWithRetry(
   worker: Worker,
   command: TransactionRequest,
   signal: AbortSignal,
@@ -26,7 +26,7 @@ export async function sendPatiently(
   for (let ms = pauseMs.first; ; ms = Math.min(2 * ms, pauseMs.longest)) {
     signal.throwIfAborted()
     try {
-      return asTransaction(await worker.connection.propose(command, endless))
+      return asTransaction(await worker.connection.propose(command, noTimeout))
     } catch (error) {
       if (!isTransient(error)) throw error
       if (error instanceof StoreError && ms === pauseMs.longest) worker.report(error)

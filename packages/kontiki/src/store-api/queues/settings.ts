@@ -133,7 +133,7 @@ export function retentionOf(settings: QueueSettings): Retention {
 }
 
 /** The checked settings of `work`. */
-export interface WorkRules {
+export interface WorkerConfig {
   readonly concurrency: number
   readonly attempts: number
   readonly backoffMs: number
@@ -142,7 +142,7 @@ export interface WorkRules {
   readonly graceMs: number
 }
 
-export function workRulesOf(settings: WorkSettings): WorkRules {
+export function workerConfigOf(settings: WorkSettings): WorkerConfig {
   const times = ['backoff', 'ttl', 'timeLimit', 'grace']
   checkNames('work', settings, ['concurrency', 'attempts', ...times, 'signal', 'onError'])
   const { concurrency = 1, attempts = 5, backoff = 5, ttl = 10, timeLimit, grace = 0 } = settings

@@ -10,10 +10,10 @@ import type { Operation } from '../../store/index.ts'
 import { putOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import type { Lease } from '../connection/lease.ts'
-import { Attempt, type Setback } from './attempt.ts'
+import { Attempt, type UnsuccessfulOutcome } from './attempt.ts'
 import { Backlog } from './backlog.ts'
-import { type ClaimedJob, Endings } from './endings.ts'
-import { Groups } from './groups.ts'
+import { type ClaimedJob, JobEndings } from './endings.ts'
+import { TransactionGroups } from './groups.ts'
 import type { Candidate } from './lane.ts'
 import { decodeRecord, encodeClaim, workerOfClaim } from './layout.ts'
 import { recoverJobs } from './recovery.ts'
@@ -58,8 +58,8 @@ export class Shift {
   readonly #stopSignal: AbortSignal
   readonly #workerName: string
   readonly #workerKey: Uint8Array
-  readonly #endings: Endings
-  readonly #transactionGroups: Groups
+  readonly #endings: JobEndings
+  readonly #transactionGroups: TransactionGroups
   readonly #runningSlots = new Set<Promise<void>>()
   readonly #claims = new Set<Claim>()
   /** The claims that may be in the store. Each is removed once its job's outcome is stored. */
@@ -78,8 +78,8 @@ export class Shift {
     this.#stopSignal = stopped
     this.#workerName = lease.id.toString(36)
     this.#workerKey = worker.keys.of('workers', this.#workerName)
-    this.#endings = new Endings(worker)
-    this.#transactionGroups = new Groups(
+    this.#endings = new JobEndings(worker)
+    this.#transactionGroups = new TransactionGroups(
       worker,
       [present(this.#workerKey)],
       this.#endController.signal,
@@ -196,7 +196,7 @@ export class Shift {
       return this.#finishAndClaim({ ...ending, operation, isSuccess: false }, claim, true)
     }
     if (!result.succeeded) throw new StoreError('leaseNotFound')
-    this.#backlog?.noteClaim(runtime.now() - sentAtMs)
+    this.#backlog?.recordClaimTime(runtime.now() - sentAtMs)
     const [read] = readsOf(result)
     return read ? { stored: read.entries[0]?.value ?? noBytes, revision: result.revision } : null
   }
@@ -251,7 +251,7 @@ export class Shift {
     this.#interrupt(this.#worker.connection.closed.aborted ? 'returned' : 'failed', error)
   }
 
-  #interrupt(kind: Setback['kind'], error: unknown): void {
+  #interrupt(kind: UnsuccessfulOutcome['kind'], error: unknown): void {
     for (const { attempt } of this.#claims) attempt.interrupt({ kind, error })
   }
 

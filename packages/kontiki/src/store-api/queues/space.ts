@@ -12,7 +12,7 @@ import { adviceOnSpace } from './survey.ts'
 const quotaShareMax = 0.8
 
 /** How much of a job's outcome is kept once the store uses more than `share` of its quota. */
-export interface Allowance {
+export interface StorageAllowance {
   readonly share: number
   /** The longest time for which a done job is kept. A failed job is never deleted early. */
   readonly keepMs: number
@@ -20,9 +20,9 @@ export interface Allowance {
   readonly storesError: boolean
 }
 
-const fullAllowance: Allowance = { share: 0, keepMs: Infinity, storesError: true }
+const fullAllowance: StorageAllowance = { share: 0, keepMs: Infinity, storesError: true }
 
-const reducedAllowances: readonly Allowance[] = [
+const reducedAllowances: readonly StorageAllowance[] = [
   // Nearly full: keep very little, as the outcomes of a backlog can be larger than its inputs.
   { share: 0.85, keepMs: 1000, storesError: false },
   // Close to `quotaShareMax`: done jobs expire soon, to leave room for new jobs.
@@ -88,7 +88,7 @@ export class StoreSpace {
   }
 
   /** Counts an outcome's bytes as written, and returns how much may be stored. Never rejects. */
-  async allowanceFor(bytes: number): Promise<Allowance> {
+  async allowanceFor(bytes: number): Promise<StorageAllowance> {
     try {
       while (this.#isOutdated) await this.#refreshStats()
     } catch {

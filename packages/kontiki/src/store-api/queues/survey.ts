@@ -7,7 +7,7 @@ import { QueueKeys } from './layout.ts'
 import { readPage, type StoreReader } from './requests.ts'
 
 /** The most queues in a survey, which reads them in the order of their names. */
-const queuesMax = 100
+const surveyedQueuesMax = 100
 
 export interface QueueFigures extends Readonly<Record<JobState | 'workers', number>> {
   readonly name: string
@@ -23,9 +23,9 @@ export interface QueueSurvey {
 /** Reads the figures with at most eight queries for each queue, whatever its number of jobs. */
 export async function surveyQueues(connection: StoreReader): Promise<QueueSurvey> {
   const names: string[] = []
-  for await (const name of listQueues(connection)) if (names.push(name) > queuesMax) break
+  for await (const name of listQueues(connection)) if (names.push(name) > surveyedQueuesMax) break
   const rows: QueueFigures[] = []
-  for (const name of names.slice(0, queuesMax)) {
+  for (const name of names.slice(0, surveyedQueuesMax)) {
     const queue = { connection, keys: new QueueKeys(name) }
     const counts = await countKeys(queue, [...jobStates, 'workers'])
     const job = counts.waiting === 0 ? null : await oldestDueJob(queue)
@@ -33,7 +33,7 @@ export async function surveyQueues(connection: StoreReader): Promise<QueueSurvey
     const oldest = job && { id: job.id, dueForMs: Math.max(0, now - job.dueAt) }
     rows.push({ name, ...counts, oldest })
   }
-  return { rows, isComplete: names.length <= queuesMax }
+  return { rows, isComplete: names.length <= surveyedQueuesMax }
 }
 
 /** For each job state: the folder of its records, the overhead per job in bytes, and a remedy. */
@@ -82,7 +82,7 @@ export const queueGauges: Readonly<Record<string, QueueGauge>> = {
     samples: ({ rows }) => rows.map((row) => [labelOf(row), (row.oldest?.dueForMs ?? 0) / 1000]),
   },
   list_is_incomplete: {
-    description: `1 if only the first ${queuesMax} queues are reported`,
+    description: `1 if only the first ${surveyedQueuesMax} queues are reported`,
     samples: ({ isComplete }) => [[{}, Number(!isComplete)]],
   },
 }

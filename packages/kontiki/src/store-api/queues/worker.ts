@@ -3,12 +3,12 @@ import { withSubject } from '../../base/errors.ts'
 import { quoted, waitAtMost } from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
 import { StoreError } from '../connection/errors.ts'
-import { isTemporary, patiently, retryMs } from '../connection/retry.ts'
+import { isTemporary, retryMs, withRetry } from '../connection/retry.ts'
 import type { JobRun } from './attempt.ts'
 import { messageOf } from './endings.ts'
 import type { QueueAccess } from './jobs.ts'
 import { isClosed } from './sending.ts'
-import type { Retention, WorkRules, WorkSettings } from './settings.ts'
+import type { Retention, WorkerConfig, WorkSettings } from './settings.ts'
 import { Shift } from './shift.ts'
 import type { StoreSpace } from './space.ts'
 
@@ -25,7 +25,7 @@ const reportIntervalMs = 60_000
 export interface Worker extends QueueAccess {
   readonly space: StoreSpace
   readonly retention: Retention
-  readonly rules: WorkRules
+  readonly rules: WorkerConfig
   readonly handle: (input: unknown, run: JobRun) => unknown
   /** Throws if the changes are not valid. */
   readonly encodeChanges: (changes: unknown) => Operation[]
@@ -39,7 +39,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
   while (!stopped.aborted) {
     try {
       const ttl = `${rules.ttlSeconds}s`
-      const lease = await patiently(connection, stopped, (signal) => leases.open(ttl, { signal }))
+      const lease = await withRetry(connection, stopped, (signal) => leases.open(ttl, { signal }))
       const shift = new Shift(worker, lease, stopped).run()
       const revoked = leases.holding(lease, () => shift)
       await shift.finally(() => waitAtMost(connection.runtime, revocationTimeoutMs, revoked))
@@ -54,7 +54,7 @@ export async function work(worker: Worker, stopped: AbortSignal): Promise<void> 
 }
 
 /** Returns the function that passes a worker's errors to `onError`, or emits them as warnings. */
-export function reporterOf(
+export function createErrorReporter(
   { connection: { runtime }, keys }: QueueAccess,
   onError: WorkSettings['onError'],
 ): Worker['report'] {

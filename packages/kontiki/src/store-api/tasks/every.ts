@@ -13,11 +13,11 @@ import { bytesOf, putOf, type StoreConnection, unexpected } from '../connection/
 import { secondsOf } from '../connection/durations.ts'
 import { StoreError } from '../connection/errors.ts'
 import { tasksPrefix } from '../connection/internal-keys.ts'
-import { patiently } from '../connection/retry.ts'
+import { withRetry } from '../connection/retry.ts'
 import { exists } from '../locks/lock-queue.ts'
 import { type HeldLock, type Holding, holdLock } from '../locks/locks.ts'
 import type { Schedule } from './schedule.ts'
-import { type Attempt, ifWrittenAt, restoring, TaskAttempts } from './task-attempts.ts'
+import { type Attempt, ifWrittenAt, restoreOp, TaskAttempts } from './task-attempts.ts'
 import { type Slot, TaskRunner } from './task-runner.ts'
 import { readKey, taskKeys } from './task-status.ts'
 
@@ -156,7 +156,7 @@ export class PeriodicTask {
     while (!ended.aborted) {
       this.#lastTriedSlotMs = this.#schedule.slotAt(connection.runtime.wallClock())
       try {
-        await patiently(connection, ended, () => {
+        await withRetry(connection, ended, () => {
           return holdLock(connection, this.#key, runOnce, { signal: ended })
         })
       } catch (error) {
@@ -186,8 +186,8 @@ export class PeriodicTask {
     }
     while (!ended.aborted) {
       try {
-        await patiently(connection, ended, () => this.#runner.status.announce())
-        for (;;) await patiently(connection, ended, followOne)
+        await withRetry(connection, ended, () => this.#runner.status.announce())
+        for (;;) await withRetry(connection, ended, followOne)
       } catch (error) {
         if (!ended.aborted && !(error instanceof KontikiError)) throw error
         // The store is full or denies these keys. Retry later: scheduled runs do not need them.
@@ -244,7 +244,7 @@ export class PeriodicTask {
     else this.#attempts.forget()
     if (attempt === null) {
       this.#firstDueSlotMs = nextMs
-      void this.#runner.status.noteLock(held.revision)
+      void this.#runner.status.markOlderRunLost(held.revision)
       return
     }
     const operand = last?.modRevision ?? 0
@@ -320,7 +320,7 @@ export class PeriodicTask {
     attempt: Attempt,
   ): Promise<boolean> {
     const key = bytesOf(this.#key)
-    const undo = ifWrittenAt(key, claimedAt, [restoring(key, last), ...attempt.undo])
+    const undo = ifWrittenAt(key, claimedAt, [restoreOp(key, last), ...attempt.undo])
     const result = await this.#connection
       .propose(undo, { timeoutMs: stopTimeoutMs })
       .catch(() => null)

@@ -3,7 +3,7 @@ import { Cron } from 'croner'
 import { OptionError } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
 import { quoted, warnOfIgnored } from '../../library/index.ts'
-import { longDaysMax, secondsOf } from '../connection/durations.ts'
+import { durationDaysMax, secondsOf } from '../connection/durations.ts'
 
 /** All times are milliseconds since 1970. */
 export interface Schedule {
@@ -22,14 +22,14 @@ export interface Schedule {
 }
 
 /** The most cron times that are counted, because computing them blocks the event loop. */
-const countedTimesMax = 100
+const countedSlotsMax = 100
 
 /** Throws an {@link OptionError} if the schedule or the time zone is invalid. */
 export function scheduleOf(given: number | string, timeZone?: string): Schedule {
   const isCron = typeof given === 'string' && /^\s*@|\*|(\S+\s+){4}\S/.test(given.slice(0, 100))
   if (isCron && parseDuration(given, 1) === null) return cronScheduleOf(given, timeZone)
   if (timeZone !== undefined) warnOfIgnored('every ignores timeZone without a cron expression')
-  const intervalMs = secondsOf('interval', given, longDaysMax) * 1000
+  const intervalMs = secondsOf('interval', given, durationDaysMax) * 1000
   const slotAt = (ms: number): number => ms - (ms % intervalMs)
   return {
     text: typeof given === 'number' ? `${given}s` : String(given),
@@ -56,7 +56,7 @@ function cronScheduleOf(expression: string, timeZone = 'UTC'): Schedule {
     firstAt: after,
     count: (fromMs, toMs) => {
       let count = 0
-      for (let ms = fromMs; ms < toMs && count < countedTimesMax; ms = after(ms)) count += 1
+      for (let ms = fromMs; ms < toMs && count < countedSlotsMax; ms = after(ms)) count += 1
       return count
     },
   }

@@ -24,7 +24,7 @@ export interface Attempt {
 }
 
 /** Returns the operation that restores a key to `before`, or deletes it if it did not exist. */
-export function restoring(key: Uint8Array, before: KeyValue | undefined): Operation {
+export function restoreOp(key: Uint8Array, before: KeyValue | undefined): Operation {
   if (before !== undefined) return putOf(key, before.value, 0n)
   return { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false }
 }
@@ -95,12 +95,12 @@ export class TaskAttempts {
   /** Returns the command that ends the attempts after a successful run; null if none is needed. */
   succeeded(revision: number): StoreCommand | null {
     const key = bytesOf(this.#key)
-    return this.#attemptsMax === 1 ? null : ifWrittenAt(key, revision, [restoring(key, undefined)])
+    return this.#attemptsMax === 1 ? null : ifWrittenAt(key, revision, [restoreOp(key, undefined)])
   }
 
   #createAttempt(number: number, before: KeyValue | undefined): Attempt {
     if (this.#attemptsMax === 1) return { number, claim: [], undo: [] }
     const key = bytesOf(this.#key)
-    return { number, claim: [putOf(key, bytesOf(`${number}`), 0n)], undo: [restoring(key, before)] }
+    return { number, claim: [putOf(key, bytesOf(`${number}`), 0n)], undo: [restoreOp(key, before)] }
   }
 }

@@ -86,7 +86,7 @@ export class TaskRunner {
   #call(slot: Slot): unknown {
     const { task, timeLimitMs } = this.#definition
     if (timeLimitMs === null) return task(slot)
-    const title = this.#titleOf(+slot.time)
+    const title = this.#describeRun(+slot.time)
     const own = new AbortController()
     return withFirstOf([slot.signal, own.signal], async (signal) => {
       let cancel = (): void => {}
@@ -115,7 +115,7 @@ export class TaskRunner {
     // The delay is capped at a week, because a Node timer overflows after 24.8 days.
     const ms = Math.min(schedule.after(slotAt) - slotAt, 7 * 24 * hourMs)
     return runtime.after(ms, () => {
-      const problem = `${this.#titleOf(slotAt)} has not ended after ${ms / 1000} s`
+      const problem = `${this.#describeRun(slotAt)} has not ended after ${ms / 1000} s`
       const text = `${problem}, and later runs wait for it: set timeLimit, or a longer interval`
       const subject = `long run of ${name} in hour ${Math.floor(runtime.wallClock() / hourMs)}`
       runtime.warn?.('KONTIKI_TASK_OVERRUN', text, subject)
@@ -123,12 +123,12 @@ export class TaskRunner {
   }
 
   #warnOfInterruption(slotAt: number, lock: number, why: string): void {
-    const text = `${this.#titleOf(slotAt)} was interrupted: ${why}`
+    const text = `${this.#describeRun(slotAt)} was interrupted: ${why}`
     const advice = this.#definition.attempts > 1 ? '' : '; set attempts to repeat such a run'
     this.#connection.runtime.warn?.('KONTIKI_TASK_INTERRUPTED', text + advice, `${text} ${lock}`)
   }
 
-  #titleOf(slotAt: number): string {
+  #describeRun(slotAt: number): string {
     return `the run of the task ${quoted(this.#definition.name)} for ${new Date(slotAt).toJSON()}`
   }
 }

@@ -142,7 +142,7 @@ export class StatusWriter {
   }
 
   /** Marks the recorded run as lost if it began under a lock older than `lock`. Never rejects. */
-  async noteLock(lock: number): Promise<void> {
+  async markOlderRunLost(lock: number): Promise<void> {
     await this.#updateStatus((status) => {
       const { running } = status
       if (running === null || running.lock >= lock) return null
