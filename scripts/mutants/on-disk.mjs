@@ -111,7 +111,7 @@ export const mutantsOfTransactions = [
   {
     name: 'held-results-not-synced',
     file: `${sqlite}/member/database-file.ts`,
-    replace: 'this.#current.engine.storeHeld()',
+    replace: 'this.#current.engine.storeDeferredResults()',
     by: '',
     bug: 'a snapshot covers entries whose results the file lacks',
     tests: ['packages/sqlite/test/transactions/held-entries.test.ts'],

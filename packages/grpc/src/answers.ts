@@ -19,7 +19,7 @@ export interface MessageInParts {
 export type Answer = Uint8Array | MessageInParts
 
 /** The longest message: its length prefix has 32 bits. */
-const lengthMax = 0xffff_ffff
+const messageLengthMax = 0xffff_ffff
 
 /** The overhead that is counted for each waiting answer, since empty ones take memory too. */
 const overheadBytes = 100
@@ -29,7 +29,7 @@ const noBytes: Uint8Array = new Uint8Array(0)
 export function isAnswer(value: unknown): value is Answer {
   if (value instanceof Uint8Array) return true
   const { length = -1, parts } = (value ?? {}) as Partial<MessageInParts>
-  const hasLength = Number.isInteger(length) && length >= 0 && length <= lengthMax
+  const hasLength = Number.isInteger(length) && length >= 0 && length <= messageLengthMax
   return hasLength && typeof parts?.[Symbol.iterator] === 'function'
 }
 

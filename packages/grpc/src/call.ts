@@ -71,7 +71,7 @@ export type Method =
 /** The initial flow-control window of a stream (RFC 9113). */
 export const streamWindowBytes = 65_535
 /** If this many response bytes are queued, `write` returns false, so that the handler waits. */
-const outputBytesMax = 65_536
+const highWaterMarkBytes = 65_536
 /** With more queued response bytes than this, a call ends if its client stops reading. */
 const unreadBytesMax = 16 * 1024 * 1024
 
@@ -127,7 +127,7 @@ export class ServerCall implements BidirectionalCall {
   /** The memory that the connection has reserved for a request larger than the stream's window. */
   reservedBytes = 0
   /** Whether this is a plain HTTP request, such as a health check, and not a gRPC call. */
-  isPage = false
+  isPlainHttp = false
   readonly #connection: Connection
   #method: Method | null = null
   #counts: CallCounts | null = null
@@ -136,7 +136,7 @@ export class ServerCall implements BidirectionalCall {
   #receiveWindow = streamWindowBytes
   #requests: MessageReader | null = null
   /** The request bytes still expected according to `content-length`; null without that header. */
-  #missingBytes: number | null = null
+  #contentLengthLeft: number | null = null
   #clientIsDone = false
   #hasSentHeaders = false
   #isRunning = false
@@ -148,8 +148,8 @@ export class ServerCall implements BidirectionalCall {
   #status: GrpcError | null | undefined = undefined
   #addedHeaders: HeaderField[] | null = null
   #addedTrailers: HeaderField[] | null = null
-  #reader: Deferred<Uint8Array | null> | null = null
-  #writer: Deferred<void> | null = null
+  #pendingRead: Deferred<Uint8Array | null> | null = null
+  #pendingDrain: Deferred<void> | null = null
   #abort: AbortController | null = null
   #closeError: GrpcError | null = null
 
@@ -204,7 +204,7 @@ export class ServerCall implements BidirectionalCall {
     for (const { name, value } of this.headers) {
       if (name === ':path') this.path = value
       else if (name === ':method') httpMethod = value
-      else if (name === 'content-length') this.#missingBytes = Number(value)
+      else if (name === 'content-length') this.#contentLengthLeft = Number(value)
       else if (name === 'content-type') isGrpc = isGrpcContent(value)
       else if (name === 'grpc-timeout') this.deadline = performance.now() + timeoutMs(value)
     }
@@ -217,7 +217,7 @@ export class ServerCall implements BidirectionalCall {
     else if (!isGrpc) this.#answerPlainHttp(httpMethod)
     else if (httpMethod !== 'POST')
       this.stop(new GrpcError(Status.INTERNAL, 'a call must use POST'))
-    else if (this.#method === null) this.stop(unimplemented(this.path, service.methods))
+    else if (this.#method === null) this.stop(unimplementedError(this.path, service.methods))
     else if (Number.isNaN(this.deadline)) {
       this.stop(new GrpcError(Status.INTERNAL, 'malformed grpc-timeout'))
     } else if ('bidirectional' in this.#method) this.#run(null)
@@ -238,7 +238,7 @@ export class ServerCall implements BidirectionalCall {
     }
     this.#clientIsDone = isLast
     if (!this.#matchesContentLength(end - start)) this.#reset(ErrorCode.protocolError)
-    if (!this.isOpen || this.isPage) return
+    if (!this.isOpen || this.isPlainHttp) return
     if (this.#counts !== null) this.#counts.receivedBytes += end - start
     const method = this.#method as Method
     const hasOneRequest = !('bidirectional' in method)
@@ -254,13 +254,13 @@ export class ServerCall implements BidirectionalCall {
     }
     if (!hasOneRequest) this.#continueReading()
     else if (isLast) this.#startWithOneRequest()
-    else if (this.#isAcceptable()) this.extendWindow()
+    else if (this.#checkNextRequest()) this.extendWindow()
   }
 
   /** Sends a WINDOW_UPDATE if the window is half used, or too small for the next request. */
   extendWindow(): void {
     const held = this.#requests?.length ?? 0
-    const first = this.#requests?.firstBytes ?? 0
+    const first = this.#requests?.firstMessageBytes ?? 0
     const more = Math.max(streamWindowBytes, first) - held - this.#receiveWindow
     const isNeeded = first > held + this.#receiveWindow
     if (this.#clientIsDone || (more < streamWindowBytes / 2 && !isNeeded)) return
@@ -276,10 +276,10 @@ export class ServerCall implements BidirectionalCall {
       if (this.#requests === null || this.#requests.length === 0) return Promise.resolve(null)
       this.stop(new GrpcError(Status.INTERNAL, 'the last request is incomplete'))
     }
-    if (this.#reader !== null) throw new Error('the last read of this call still waits')
+    if (this.#pendingRead !== null) throw new Error('the last read of this call still waits')
     const reader = new Deferred<Uint8Array | null>()
-    if (this.isOpen) this.#reader = reader
-    else reader.reject(this.#closeError ?? callHasEnded())
+    if (this.isOpen) this.#pendingRead = reader
+    else reader.reject(this.#closeError ?? callEndedError())
     return reader.promise
   }
 
@@ -295,14 +295,14 @@ export class ServerCall implements BidirectionalCall {
     const isNext = this.#answers === null && message instanceof Uint8Array
     if (isNext && this.#connection.sendAnswer(this, message)) return true
     this.#queueAnswer(message)
-    return this.#waitingBytes < outputBytesMax
+    return this.#waitingBytes < highWaterMarkBytes
   }
 
   drained(): Promise<void> {
-    if (this.isOpen && this.#waitingBytes < outputBytesMax) return Promise.resolve()
-    const writer = this.#writer ?? new Deferred<void>()
-    if (this.isOpen) this.#writer = writer
-    else writer.reject(this.#closeError ?? callHasEnded())
+    if (this.isOpen && this.#waitingBytes < highWaterMarkBytes) return Promise.resolve()
+    const writer = this.#pendingDrain ?? new Deferred<void>()
+    if (this.isOpen) this.#pendingDrain = writer
+    else writer.reject(this.#closeError ?? callEndedError())
     return writer.promise
   }
 
@@ -341,9 +341,9 @@ export class ServerCall implements BidirectionalCall {
     this.#connection.hold(answers.heldBytes - heldBytes)
     if (answers.isEmpty) this.#answers = null
     if (answers.isEmpty && this.#status !== undefined) this.#endNow(this.#status)
-    if (this.#writer !== null && this.#waitingBytes < outputBytesMax / 2) {
-      this.#writer.resolve()
-      this.#writer = null
+    if (this.#pendingDrain !== null && this.#waitingBytes < highWaterMarkBytes / 2) {
+      this.#pendingDrain.resolve()
+      this.#pendingDrain = null
     }
   }
 
@@ -375,11 +375,11 @@ export class ServerCall implements BidirectionalCall {
     this.#answers = null
     this.#connection.forget(this, this.#isRunning)
     if (this.deadline !== Number.POSITIVE_INFINITY) this.#connection.service.forgetDeadline(this)
-    if (this.#reader !== null || this.#writer !== null) {
-      const error = reason ?? callHasEnded()
-      this.#reader?.reject(error)
-      this.#writer?.reject(error)
-      this.#reader = null
+    if (this.#pendingRead !== null || this.#pendingDrain !== null) {
+      const error = reason ?? callEndedError()
+      this.#pendingRead?.reject(error)
+      this.#pendingDrain?.reject(error)
+      this.#pendingRead = null
     }
     if (reason !== null) this.#abort?.abort(reason)
   }
@@ -389,7 +389,7 @@ export class ServerCall implements BidirectionalCall {
   }
 
   #queueAnswer(answer: Answer): void {
-    this.#answers ??= new AnswerQueue(!this.isPage)
+    this.#answers ??= new AnswerQueue(!this.isPlainHttp)
     const { heldBytes } = this.#answers
     this.#answers.add(answer)
     this.#connection.hold(this.#answers.heldBytes - heldBytes)
@@ -398,9 +398,9 @@ export class ServerCall implements BidirectionalCall {
 
   /** Counts received bytes. Returns false if they contradict the header `content-length`. */
   #matchesContentLength(bytes: number): boolean {
-    if (this.#missingBytes === null) return true
-    this.#missingBytes -= bytes
-    return this.#clientIsDone ? this.#missingBytes === 0 : this.#missingBytes >= 0
+    if (this.#contentLengthLeft === null) return true
+    this.#contentLengthLeft -= bytes
+    return this.#clientIsDone ? this.#contentLengthLeft === 0 : this.#contentLengthLeft >= 0
   }
 
   /** Whether these bytes are exactly one message that the server accepts. */
@@ -506,10 +506,10 @@ export class ServerCall implements BidirectionalCall {
 
   #sendStatus(error: GrpcError | null): void {
     const { writer } = this.#connection
-    if (!this.isPage) this.#sendTrailers(error)
+    if (!this.isPlainHttp) this.#sendTrailers(error)
     else if (error === null) writer.begin(0, FrameType.data, Flag.endStream, this.id)
     // Plain HTTP has no trailers, so an error resets the stream. A reset also stops the request.
-    const code = this.isPage && error !== null ? ErrorCode.cancel : ErrorCode.noError
+    const code = this.isPlainHttp && error !== null ? ErrorCode.cancel : ErrorCode.noError
     if (!this.#clientIsDone || code !== ErrorCode.noError)
       this.#connection.resetStream(this.id, code)
   }
@@ -540,10 +540,10 @@ export class ServerCall implements BidirectionalCall {
   }
 
   #answerPlainHttp(httpMethod: string): void {
-    this.isPage = true
+    this.isPlainHttp = true
     if (httpMethod !== 'GET' && httpMethod !== 'HEAD') this.#sendPage(unsupportedContent)
     else {
-      const page = this.#connection.pageFor(this)
+      const page = this.#connection.answerPlainHttp(this)
       if (page === null) this.#reset(ErrorCode.refusedStream)
       else this.#whenReady(page, (whole) => this.#sendPage(whole))
     }
@@ -558,14 +558,14 @@ export class ServerCall implements BidirectionalCall {
 
   /** Passes the next request, or the end of the stream, to a pending `read` of the handler. */
   #continueReading(): void {
-    const reader = this.#reader
+    const reader = this.#pendingRead
     if (reader === null) {
-      if (this.#isAcceptable()) this.extendWindow()
+      if (this.#checkNextRequest()) this.extendWindow()
       return
     }
     const request = this.#takeRequest()
     if (!this.isOpen || (request === null && !this.#clientIsDone)) return
-    this.#reader = null
+    this.#pendingRead = null
     if (request !== null) reader.resolve(request)
     // Delay the end of the stream by a turn: Node's clients end it just before they cancel.
     else setImmediate(() => this.read().then(reader.resolve, reader.reject))
@@ -574,7 +574,7 @@ export class ServerCall implements BidirectionalCall {
   /** Takes the next complete request, or null. A compressed request is returned as a promise. */
   #takeRequest(): Uint8Array | Promise<Uint8Array> | null {
     const requests = this.#requests
-    if (requests === null || !this.#isAcceptable()) return null
+    if (requests === null || !this.#checkNextRequest()) return null
     const { length: before, isCompressed } = requests
     const request = requests.take()
     if (request !== null) {
@@ -589,11 +589,11 @@ export class ServerCall implements BidirectionalCall {
   }
 
   /** Checks the size and compression of the next request, and ends the call if it is refused. */
-  #isAcceptable(): boolean {
+  #checkNextRequest(): boolean {
     const requests = this.#requests
     if (requests === null) return true
     const { messageBytesMax } = this.#connection.service.limits
-    const length = requests.firstBytes - prefixBytes
+    const length = requests.firstMessageBytes - prefixBytes
     if (requests.isCompressed && this.header('grpc-encoding') !== 'gzip') {
       this.stop(this.#compressionError())
     } else if (length > messageBytesMax) {
@@ -613,11 +613,11 @@ export class ServerCall implements BidirectionalCall {
   }
 }
 
-function callHasEnded(): GrpcError {
+function callEndedError(): GrpcError {
   return new GrpcError(Status.CANCELLED, 'the call has ended')
 }
 
-function unimplemented(path: string, methods: ReadonlyMap<string, Method>): GrpcError {
+function unimplementedError(path: string, methods: ReadonlyMap<string, Method>): GrpcError {
   const [, service = '', method = ''] = path.split('/')
   const isKnown = [...methods.keys()].some((other) => other.startsWith(`/${service}/`))
   const text = isKnown

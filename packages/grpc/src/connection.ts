@@ -74,14 +74,14 @@ const windowMax = 0x7fffffff
 const connectionWindowBytes = 16 * 1024 * 1024
 /** With more unsent bytes than this in the socket, the connection stops sending and reading. */
 const socketBytesMax = 256 * 1024
-const cancelledCallFrames = 5
+const idleFramesPerCancelledCall = 5
 /** Each DATA frame of a response allows the client this many control frames, such as pings. */
-const framesPerAnswer = 4
+const controlFramesPerDataFrame = 4
 /** Smaller DATA frames (except the last) allow no extra pings, since a tiny window causes many. */
 const usefulDataBytesMin = 1024
 /** The limit on concurrent plain HTTP requests per connection. */
-const pagesMax = 4
-const idleFramesPerPage = 50
+const plainRequestsMax = 4
+const idleFramesPerPlainRequest = 50
 const pingTimeoutMs = 20_000
 /** How long a closing connection waits for the client to read its last bytes. */
 const closeGraceMs = 1000
@@ -136,11 +136,11 @@ export class Connection implements FrameReceiver {
   /** Calls whose large requests wait until other calls release their reserved memory. */
   readonly #waitingUploads: Set<ServerCall> = new Set()
   #reservedBytes = 0
-  readonly #pageCalls: Set<ServerCall> = new Set()
+  readonly #plainHttpCalls: Set<ServerCall> = new Set()
   /** The last validated headers. The decoder returns the same array for a repeated block. */
   #lastValidHeaders: readonly HeaderField[] | null = null
   /** Handlers that still run although their calls have ended. */
-  #lateHandlers = 0
+  #handlersOfEndedCalls = 0
   #idleFrames = 0
   /** The graceful shutdown: `announced` after the first GOAWAY, `final` after the second. */
   #drainPhase: 'no' | 'announced' | 'final' = 'no'
@@ -193,7 +193,7 @@ export class Connection implements FrameReceiver {
     else if (type === FrameType.headers) this.#onHeaders(flags, id, bytes, start, end)
     else {
       this.#countIdleFrames(1)
-      this.#controlFrame(type, flags, id, bytes.subarray(start, end))
+      this.#onControlFrame(type, flags, id, bytes.subarray(start, end))
     }
   }
 
@@ -215,17 +215,17 @@ export class Connection implements FrameReceiver {
     call.sendWindow -= length
     this.#sendWindow -= length
     if (isLast || length >= usefulDataBytesMin) {
-      this.#idleFrames = Math.max(0, this.#idleFrames - framesPerAnswer)
+      this.#idleFrames = Math.max(0, this.#idleFrames - controlFramesPerDataFrame)
     }
   }
 
   /** Answers a plain HTTP request. Returns null if the client has too many such requests. */
-  pageFor(call: ServerCall): Promise<Page> | null {
+  answerPlainHttp(call: ServerCall): Promise<Page> | null {
     // A plain HTTP request costs more than a call, so it counts as several idle frames.
-    this.#countIdleFrames(idleFramesPerPage)
+    this.#countIdleFrames(idleFramesPerPlainRequest)
     const { pages } = this.service
-    if (pages === undefined || this.#pageCalls.size >= pagesMax) return null
-    this.#pageCalls.add(call)
+    if (pages === undefined || this.#plainHttpCalls.size >= plainRequestsMax) return null
+    this.#plainHttpCalls.add(call)
     return pages.get(call.headers, this.#socket, call.signal)
   }
 
@@ -292,15 +292,15 @@ export class Connection implements FrameReceiver {
     this.calls.delete(call.id)
     this.#sendingCalls.delete(call)
     this.#waitingUploads.delete(call)
-    this.#pageCalls.delete(call)
+    this.#plainHttpCalls.delete(call)
     this.release(call)
-    if (isRunning) this.#lateHandlers += 1
+    if (isRunning) this.#handlersOfEndedCalls += 1
     this.#closeIfDrained()
   }
 
   /** Counts a handler that has settled after the end of its call. */
   handlerSettled(): void {
-    this.#lateHandlers -= 1
+    this.#handlersOfEndedCalls -= 1
   }
 
   /** Shuts down gracefully: accepts no new calls, and closes once the open calls have ended. */
@@ -347,7 +347,7 @@ export class Connection implements FrameReceiver {
     this.#stalledMs = isStalled ? this.#stalledMs + tickMs : 0
     if (!this.#socket.isPaused()) this.#silentMs += tickMs
     const pastMs = this.#silentMs - limits.silentMs
-    if (this.#stalledMs >= limits.stalledMs || pastMs >= pingTimeoutMs) this.#abandon()
+    if (this.#stalledMs >= limits.stalledMs || pastMs >= pingTimeoutMs) this.#closeUnresponsive()
     else if (pastMs >= 0 && pastMs < tickMs) this.#sendPing(1)
   }
 
@@ -440,7 +440,7 @@ export class Connection implements FrameReceiver {
       this.calls.get(id)?.receive(bytes, 0, 0, 0, isLast)
     } else if (this.#drainPhase !== 'final') {
       this.#lastStreamId = id
-      if (this.calls.size + this.#lateHandlers < this.service.limits.callsMax) {
+      if (this.calls.size + this.#handlersOfEndedCalls < this.service.limits.callsMax) {
         this.#openStream(id, fields, isLast)
       } else {
         this.#countIdleFrames(1)
@@ -465,7 +465,7 @@ export class Connection implements FrameReceiver {
     }
   }
 
-  #controlFrame(type: number, flags: number, id: number, payload: Buffer): void {
+  #onControlFrame(type: number, flags: number, id: number, payload: Buffer): void {
     if (id !== 0 && connectionFrames.has(type)) throw protocolError(`a frame ${type} on a stream`)
     switch (type) {
       case FrameType.continuation:
@@ -473,7 +473,7 @@ export class Connection implements FrameReceiver {
         break
       case FrameType.windowUpdate:
         requireLength(payload, 4)
-        this.#windowUpdate(id, payload.readUInt32BE(0) & windowMax)
+        this.#onWindowUpdate(id, payload.readUInt32BE(0) & windowMax)
         break
       case FrameType.ping:
         requireLength(payload, 8)
@@ -484,7 +484,7 @@ export class Connection implements FrameReceiver {
         break
       case FrameType.resetStream:
         requireLength(payload, 4)
-        this.#reset(id)
+        this.#onResetStream(id)
         break
       case FrameType.priority:
         requireLength(payload, 5)
@@ -501,15 +501,15 @@ export class Connection implements FrameReceiver {
     }
   }
 
-  #windowUpdate(id: number, bytes: number): void {
+  #onWindowUpdate(id: number, bytes: number): void {
     if (id === 0) {
       this.#sendWindow += bytes
-      if (bytes === 0 || this.#sendWindow > windowMax) throw windowError()
+      if (bytes === 0 || this.#sendWindow > windowMax) throw windowOverflowError()
     } else {
       const call = this.#knownCall(id)
       if (call === undefined) return
       call.sendWindow += bytes
-      if (bytes === 0 || call.sendWindow > windowMax) throw windowError()
+      if (bytes === 0 || call.sendWindow > windowMax) throw windowOverflowError()
       if (call.hasAnswers) this.#sendingCalls.add(call)
     }
     this.#sendQueuedAnswers()
@@ -529,7 +529,7 @@ export class Connection implements FrameReceiver {
       const value = payload.readUInt32BE(at + 2)
       if (id === Setting.headerTableSize) this.encoder.limitTable(value)
       else if (id === Setting.initialWindowSize) window = value
-      if (window > windowMax) throw windowError()
+      if (window > windowMax) throw windowOverflowError()
       if (!isValidSetting(id, value)) throw protocolError(`the setting ${id} is ${value}`)
     }
     this.writer.begin(0, FrameType.settings, Flag.ack, 0)
@@ -540,7 +540,7 @@ export class Connection implements FrameReceiver {
     this.#countIdleFrames(this.calls.size >>> 4)
     for (const call of this.calls.values()) {
       call.sendWindow += more
-      if (call.sendWindow > windowMax) throw windowError()
+      if (call.sendWindow > windowMax) throw windowOverflowError()
       if (call.hasAnswers) this.#sendingCalls.add(call)
     }
     this.#sendQueuedAnswers()
@@ -557,10 +557,10 @@ export class Connection implements FrameReceiver {
     }
   }
 
-  #reset(id: number): void {
+  #onResetStream(id: number): void {
     const call = this.#knownCall(id)
     if (call === undefined) return
-    this.#countIdleFrames(cancelledCallFrames - 1)
+    this.#countIdleFrames(idleFramesPerCancelledCall - 1)
     call.close(new GrpcError(Status.CANCELLED, 'the client has cancelled the call'))
   }
 
@@ -631,7 +631,7 @@ export class Connection implements FrameReceiver {
   }
 
   /** Closes the connection of a client that does not respond. */
-  #abandon(): void {
+  #closeUnresponsive(): void {
     this.close()
     this.#socket.destroy()
   }
@@ -642,7 +642,7 @@ function requireLength(payload: Buffer, length: number): void {
   throw new ConnectionError(ErrorCode.frameSizeError, `a frame with ${payload.length} bytes`)
 }
 
-function windowError(): ConnectionError {
+function windowOverflowError(): ConnectionError {
   return new ConnectionError(ErrorCode.flowControlError, 'an impossible window')
 }
 

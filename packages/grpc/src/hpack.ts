@@ -146,10 +146,10 @@ export class HeaderDecoder {
       const first = bytes[this.#offset] as number
       if ((first & 0xe0) === 0x20) {
         if (fields.length > 0) throw compressionError('a table size after the first field')
-        this.#resize(this.#integer(0x1f))
+        this.#resize(this.#readInteger(0x1f))
         continue
       }
-      const field = first & 0x80 ? this.#field(this.#integer(0x7f)) : this.#literal(first)
+      const field = first & 0x80 ? this.#fieldAt(this.#readInteger(0x7f)) : this.#readLiteral(first)
       left -= fieldSize(field)
       if (left >= 0) fields.push(field)
     }
@@ -157,16 +157,16 @@ export class HeaderDecoder {
     return left >= 0 ? fields : null
   }
 
-  #literal(first: number): HeaderField {
+  #readLiteral(first: number): HeaderField {
     const isAdded = (first & 0x40) !== 0
-    const index = this.#integer(isAdded ? 0x3f : 0x0f)
-    const name = index === 0 ? this.#string() : this.#field(index).name
-    const field = { name, value: this.#string() }
+    const index = this.#readInteger(isAdded ? 0x3f : 0x0f)
+    const name = index === 0 ? this.#readString() : this.#fieldAt(index).name
+    const field = { name, value: this.#readString() }
     if (isAdded) this.#add(field)
     return field
   }
 
-  #field(index: number): HeaderField {
+  #fieldAt(index: number): HeaderField {
     if (index > 0 && index <= staticTable.length) return staticTable[index - 1] as HeaderField
     const age = index - staticTable.length
     if (age <= 0 || age > this.#entryCount) throw compressionError(`there is no field ${index}`)
@@ -201,7 +201,7 @@ export class HeaderDecoder {
   }
 
   /** Reads an HPACK integer whose prefix bits are `mask`. It may read past the end of the block. */
-  #integer(mask: number): number {
+  #readInteger(mask: number): number {
     let value = (this.#bytes[this.#offset++] as number) & mask
     if (value < mask) return value
     for (let shift = 0; shift <= 21; shift += 7) {
@@ -212,9 +212,9 @@ export class HeaderDecoder {
     throw compressionError('an integer is too large')
   }
 
-  #string(): string {
+  #readString(): string {
     const isCoded = ((this.#bytes[this.#offset] as number) & 0x80) !== 0
-    const length = this.#integer(0x7f)
+    const length = this.#readInteger(0x7f)
     const start = this.#offset
     const end = start + length
     if (end > this.#end) throw compressionError('a text is longer than its block')
@@ -248,15 +248,15 @@ export const codeLengths: readonly number[] = [
 
 const endOfText = 256
 /** Flags an entry of `huffmanSteps` that completes a symbol. The symbol is in bits 8 to 15. */
-const hasSymbol = 1 << 16
-const isEndOfText = 1 << 17
+const hasSymbolFlag = 1 << 16
+const endOfTextFlag = 1 << 17
 /** The Huffman decoding table: the next node and any symbol, for each node and four input bits. */
 const huffmanSteps = new Int32Array(256 * 16)
 /** Flags the Huffman tree nodes at which a string may end: after up to 7 one-bits of padding. */
 const isValidEndNode = new Uint8Array(256)
 
 /** Builds the Huffman tree. Each node has two children: a node's index, or `~symbol` for a leaf. */
-function codeTree(): Int16Array {
+function buildHuffmanTree(): Int16Array {
   const nodes = new Int16Array(256 * 2)
   const symbols = codeLengths.map((_, symbol) => symbol)
   symbols.sort((a, b) => (codeLengths[a] as number) - (codeLengths[b] as number) || a - b)
@@ -279,15 +279,15 @@ function codeTree(): Int16Array {
   return nodes
 }
 
-function fillTables(): void {
-  const nodes = codeTree()
+function fillHuffmanTables(): void {
+  const nodes = buildHuffmanTree()
   for (let index = 0; index < huffmanSteps.length; index++) {
     let node = index >>> 4
     let symbol = 0
     for (let bit = 3; bit >= 0; bit--) {
       const next = nodes[node * 2 + ((index >>> bit) & 1)] as number
       node = Math.max(next, 0)
-      if (next < 0) symbol = ~next === endOfText ? isEndOfText : hasSymbol | (~next << 8)
+      if (next < 0) symbol = ~next === endOfText ? endOfTextFlag : hasSymbolFlag | (~next << 8)
     }
     huffmanSteps[index] = node | symbol
   }
@@ -296,7 +296,7 @@ function fillTables(): void {
     node = nodes[node * 2 + 1] as number
   }
 }
-fillTables()
+fillHuffmanTables()
 
 let huffmanOutput = Buffer.allocUnsafeSlow(1024)
 
@@ -309,10 +309,10 @@ function decodeHuffman(bytes: Buffer, start: number, end: number): string {
   for (let at = start; at < end; at++) {
     const byte = bytes[at] as number
     const high = huffmanSteps[(node << 4) | (byte >>> 4)] as number
-    if (high & hasSymbol) huffmanOutput[length++] = high >>> 8
+    if (high & hasSymbolFlag) huffmanOutput[length++] = high >>> 8
     const low = huffmanSteps[((high & 0xff) << 4) | (byte & 0x0f)] as number
-    if (low & hasSymbol) huffmanOutput[length++] = low >>> 8
-    if ((high | low) & isEndOfText) throw compressionError('a text contains its own end')
+    if (low & hasSymbolFlag) huffmanOutput[length++] = low >>> 8
+    if ((high | low) & endOfTextFlag) throw compressionError('a text contains its own end')
     node = low & 0xff
   }
   if (isValidEndNode[node] === 0) throw compressionError('the padding of a text')
@@ -343,12 +343,12 @@ const newestIndex = staticTable.length + 1
 const contentType = literalField('content-type', 'application/grpc')
 const statusOk = literalField('grpc-status', '0')
 const addedContentType = Buffer.from([status200, addToTableFlag, ...contentType.subarray(1)])
-const addedStatusOk = Buffer.from([addToTableFlag, ...statusOk.subarray(1)])
-const plainOpening = Buffer.from([status200, ...contentType])
-const openingAtNewest = Buffer.from([status200, indexedFlag | newestIndex])
-const openingAtSecond = Buffer.from([status200, indexedFlag | (newestIndex + 1)])
+const trailersAddingStatusOk = Buffer.from([addToTableFlag, ...statusOk.subarray(1)])
+const literalResponseHeaders = Buffer.from([status200, ...contentType])
+const responseHeadersAtNewest = Buffer.from([status200, indexedFlag | newestIndex])
+const responseHeadersAtSecond = Buffer.from([status200, indexedFlag | (newestIndex + 1)])
 const statusOkAtNewest = Buffer.from([indexedFlag | newestIndex])
-const emptyTable = Buffer.from([0x20])
+const emptyTableInstruction = Buffer.from([0x20])
 
 /**
  * Encodes response headers and trailers. Only `content-type` and `grpc-status: 0` enter the
@@ -369,9 +369,9 @@ export class HeaderEncoder {
 
   /** Returns the encoded header block that begins a response. */
   opening(): Buffer {
-    if (!this.#usesTable) return this.#withoutTable(plainOpening)
-    if (this.#fieldsAdded === 2) return openingAtSecond
-    if (this.#fieldsAdded === 1) return openingAtNewest
+    if (!this.#usesTable) return this.#withoutTable(literalResponseHeaders)
+    if (this.#fieldsAdded === 2) return responseHeadersAtSecond
+    if (this.#fieldsAdded === 1) return responseHeadersAtNewest
     this.#fieldsAdded = 1
     return addedContentType
   }
@@ -381,7 +381,7 @@ export class HeaderEncoder {
     if (!this.#usesTable) return this.#withoutTable(statusOk)
     if (this.#fieldsAdded === 2) return statusOkAtNewest
     this.#fieldsAdded = 2
-    return addedStatusOk
+    return trailersAddingStatusOk
   }
 
   /** Encodes arbitrary fields as literals, without the dynamic table. */
@@ -393,6 +393,6 @@ export class HeaderEncoder {
   #withoutTable(block: Buffer): Buffer {
     if (!this.#mustEmptyTable) return block
     this.#mustEmptyTable = false
-    return Buffer.concat([emptyTable, block])
+    return Buffer.concat([emptyTableInstruction, block])
   }
 }

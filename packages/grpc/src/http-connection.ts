@@ -4,7 +4,7 @@ import type { Socket } from 'node:net'
 import { type Limits, tickMs } from './connection.ts'
 
 /** The most requests that a client may send without reading their responses. */
-const pipelinedMax = 4
+const pipelinedRequestsMax = 4
 
 /** Limits the work and the memory for the responses to a client of HTTP/1.1. */
 export class HttpConnection {
@@ -25,7 +25,7 @@ export class HttpConnection {
 
   /** Counts a request until its response is sent. Returns false if it must not be answered. */
   accepts(response: ServerResponse): boolean {
-    if (++this.#openRequests > pipelinedMax) this.#socket.destroy()
+    if (++this.#openRequests > pipelinedRequestsMax) this.#socket.destroy()
     this.#lastResponse = response
     if (this.#isDraining) this.drain()
     response.on('finish', () => {

@@ -22,7 +22,7 @@ export class MessageReader {
   }
 
   /** The size of the first message with its prefix, or 0 if the prefix is incomplete. */
-  get firstBytes(): number {
+  get firstMessageBytes(): number {
     return this.length < prefixBytes ? 0 : prefixBytes + messageLength(this.#bytes, this.#start)
   }
 
@@ -40,7 +40,7 @@ export class MessageReader {
 
   /** Returns the first message without its prefix, or null if it is incomplete. */
   take(): Buffer | null {
-    const bytes = this.firstBytes
+    const bytes = this.firstMessageBytes
     if (bytes === 0 || bytes > this.length) return null
     const start = this.#start
     this.#start += bytes
@@ -52,7 +52,7 @@ export class MessageReader {
    * an incomplete first message. So a length prefix alone cannot allocate much memory.
    */
   #grow(neededBytes: number): void {
-    const first = this.firstBytes
+    const first = this.firstMessageBytes
     let size = neededBytes
     if (this.length > 0) size = Math.min(neededBytes * 2, first < neededBytes ? Infinity : first)
     const bytes = Buffer.allocUnsafe(size)

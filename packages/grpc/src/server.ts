@@ -83,10 +83,10 @@ const defaultLimits: Limits = {
 }
 
 /** The time in which a client must send its first bytes. */
-const firstBytesMs = 10_000
+const firstBytesTimeoutMs = 10_000
 const deadlineTickMs = 20
 /** The start of the HTTP/2 connection preface. No HTTP/1.1 request begins with it. */
-const http2Start = 'PRI'
+const http2PrefaceStart = 'PRI'
 
 /**
  * Starts a server. Rejects if it cannot listen.
@@ -119,11 +119,11 @@ class NodeGrpcServer implements GrpcServer, Service {
   /** New sockets whose protocol, HTTP/1.1 or HTTP/2, is not known yet. */
   readonly #newSockets: Set<Socket> = new Set()
   readonly #tickTimer: NodeJS.Timeout
-  readonly #timedCalls: Set<ServerCall> = new Set()
+  readonly #callsWithDeadline: Set<ServerCall> = new Set()
   /** The timer that checks deadlines. It runs only while some call has a deadline. */
   #deadlineTimer: NodeJS.Timeout | null = null
   /** HTTP/2 sockets that wait for `ready`, with their first bytes; null once it has resolved. */
-  #awaitingReady: Map<Socket, Buffer> | null = null
+  #socketsAwaitingReady: Map<Socket, Buffer> | null = null
   #heldBytes = 0
   #isReleasingMemory = false
 
@@ -187,7 +187,7 @@ class NodeGrpcServer implements GrpcServer, Service {
   async close(graceMs = 5000): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     for (const socket of this.#newSockets) socket.destroy()
-    for (const socket of this.#awaitingReady?.keys() ?? []) socket.destroy()
+    for (const socket of this.#socketsAwaitingReady?.keys() ?? []) socket.destroy()
     for (const connection of this.#connections) connection.drain()
     for (const connection of this.#httpConnections.values()) connection.drain()
     const timer = setTimeout(() => {
@@ -213,12 +213,12 @@ class NodeGrpcServer implements GrpcServer, Service {
 
   /** Enforces a call's deadline. All calls share one timer, which is cheaper than one each. */
   watchDeadline(call: ServerCall): void {
-    this.#timedCalls.add(call)
+    this.#callsWithDeadline.add(call)
     this.#deadlineTimer ??= setInterval(() => this.#checkDeadlines(), deadlineTickMs).unref()
   }
 
   forgetDeadline(call: ServerCall): void {
-    this.#timedCalls.delete(call)
+    this.#callsWithDeadline.delete(call)
   }
 
   report(error: unknown, path: string | null): void {
@@ -250,14 +250,14 @@ class NodeGrpcServer implements GrpcServer, Service {
     }
     const read = (chunk: Buffer): void => {
       first = Buffer.concat([first, chunk])
-      const start = first.toString('latin1', 0, http2Start.length)
-      if (start.length < http2Start.length && http2Start.startsWith(start)) return
+      const start = first.toString('latin1', 0, http2PrefaceStart.length)
+      if (start.length < http2PrefaceStart.length && http2PrefaceStart.startsWith(start)) return
       forget()
       socket.setTimeout(0)
       const plain = plainSocketOf(socket)
       this.#places?.admit?.(plain)
       if (plain.destroyed) return
-      if (start === http2Start) this.#connect(socket, first)
+      if (start === http2PrefaceStart) this.#connect(socket, first)
       else {
         this.#httpConnections.set(socket, new HttpConnection(socket, this.limits))
         socket.on('close', () => this.#httpConnections.delete(socket))
@@ -271,14 +271,14 @@ class NodeGrpcServer implements GrpcServer, Service {
     // Ignore errors: a broken socket also emits `close`.
     socket.on('error', () => undefined)
     socket.on('data', read).on('end', destroy).on('timeout', destroy).on('close', forget)
-    socket.setTimeout(firstBytesMs)
+    socket.setTimeout(firstBytesTimeoutMs)
   }
 
   #connectWhenReady(ready: Promise<void>): void {
     const early = new Map<Socket, Buffer>()
-    this.#awaitingReady = early
+    this.#socketsAwaitingReady = early
     const connect = (): void => {
-      this.#awaitingReady = null
+      this.#socketsAwaitingReady = null
       for (const [socket, first] of early) {
         if (!socket.destroyed) this.#connect(socket.setTimeout(0).resume(), first)
       }
@@ -287,9 +287,9 @@ class NodeGrpcServer implements GrpcServer, Service {
   }
 
   #connect(socket: Socket, first: Buffer): void {
-    const early = this.#awaitingReady?.set(socket, first)
+    const early = this.#socketsAwaitingReady?.set(socket, first)
     if (early !== undefined) {
-      socket.pause().setTimeout(firstBytesMs, () => socket.destroy())
+      socket.pause().setTimeout(firstBytesTimeoutMs, () => socket.destroy())
       socket.on('close', () => early.delete(socket))
       return
     }
@@ -312,12 +312,12 @@ class NodeGrpcServer implements GrpcServer, Service {
 
   #checkDeadlines(): void {
     const now = performance.now()
-    for (const call of this.#timedCalls) {
+    for (const call of this.#callsWithDeadline) {
       if (call.deadline <= now) {
         call.stop(new GrpcError(Status.DEADLINE_EXCEEDED, 'the deadline has passed'))
       }
     }
-    if (this.#timedCalls.size > 0 || this.#deadlineTimer === null) return
+    if (this.#callsWithDeadline.size > 0 || this.#deadlineTimer === null) return
     clearInterval(this.#deadlineTimer)
     this.#deadlineTimer = null
   }
@@ -331,7 +331,7 @@ function plainSocketOf(socket: Socket): Socket {
 function encryptedServer(tls: TlsOptions | (() => TlsOptions), answer: RequestListener): Server {
   const current = typeof tls === 'function' ? tls : () => tls
   let options = current()
-  const alpn = { ALPNProtocols: ['http/1.1', 'h2'], handshakeTimeout: firstBytesMs }
+  const alpn = { ALPNProtocols: ['http/1.1', 'h2'], handshakeTimeout: firstBytesTimeoutMs }
   const server = createTlsServer({ ...alpn, ...options }, answer)
   return server.prependListener('connection', () => {
     const before = options

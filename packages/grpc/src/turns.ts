@@ -7,10 +7,10 @@
 export type Step = () => boolean
 
 /** The time budget per turn of the event loop, shared by all connections of the process. */
-const turnMs = 3
+const turnBudgetMs = 3
 
 const steps = new Set<Step>()
-let turnLeftMs = turnMs
+let turnLeftMs = turnBudgetMs
 let isRunning = false
 let isScheduled = false
 
@@ -36,6 +36,6 @@ function runSteps(): void {
 
 function nextTurn(): void {
   isScheduled = false
-  turnLeftMs = turnMs
+  turnLeftMs = turnBudgetMs
   if (steps.size > 0) runSteps()
 }

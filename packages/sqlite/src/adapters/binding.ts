@@ -25,7 +25,7 @@ export function adapterSettings<Settings extends AdapterSettings>(
   return settings
 }
 
-const realParameter = /\(\+CAST\((\?\d*) AS REAL\)\)/g
+const realCastPattern = /\(\+CAST\((\?\d*) AS REAL\)\)/g
 
 /**
  * Wraps number parameters in `+CAST(? AS REAL)`: all, or those that `asReal` selects. Other
@@ -54,7 +54,7 @@ export function bind(
 
 /** Returns the column names of a result, without the casts that `bind` has added. */
 export function columnNames({ columns }: Pick<Table, 'columns'>): string[] {
-  return columns.map((name) => name.replace(realParameter, '$1'))
+  return columns.map((name) => name.replace(realCastPattern, '$1'))
 }
 
 export function rowObjects(table: Pick<Table, 'columns' | 'rows'>): object[] {

@@ -22,9 +22,9 @@ export class DrizzleTransaction {
   #nestedEnded: Promise<unknown> = Promise.resolve()
   #savepointCount = 0
   /** The result of a raw COMMIT statement, kept so that Drizzle's later commit returns it too. */
-  #commit: Promise<void> | null = null
+  #rawCommit: Promise<void> | null = null
   /** A `PRAGMA foreign_keys` received after a raw COMMIT, kept for the next BEGIN. */
-  #pragma: string | null = null
+  #pendingPragma: string | null = null
 
   constructor(begin: () => Promise<TransactionHandle>, outermost?: DrizzleTransaction) {
     this.#begin = begin
@@ -37,7 +37,7 @@ export class DrizzleTransaction {
     if (control === 'begin') {
       if (this.#handle !== null) throw alreadyOpenError()
       this.#handle = await this.#begin()
-      return this.#pragma === null ? noResult : this.#handle.table(this.#pragma)
+      return this.#pendingPragma === null ? noResult : this.#handle.table(this.#pendingPragma)
     }
     // Wait for nested transactions, so that the commit does not store half of one.
     for (let awaited: unknown; control === 'commit' && awaited !== this.#nestedEnded; ) {
@@ -49,7 +49,7 @@ export class DrizzleTransaction {
     if (control === null) return held.table(sql, params)
     this.#handle = null
     const end = held[control]()
-    this.#commit = control === 'commit' && this === this.#outermost ? end : null
+    this.#rawCommit = control === 'commit' && this === this.#outermost ? end : null
     await end
     return noResult
   }
@@ -58,9 +58,9 @@ export class DrizzleTransaction {
     const control = transactionControl(sql)
     // Drizzle also rolls back after a failed commit.
     if (control === 'rollback') return
-    if (control === 'commit' && this.#commit !== null) return this.#commit
+    if (control === 'commit' && this.#rawCommit !== null) return this.#rawCommit
     if (parseForeignKeys(sql) === null) throw refusal('this call', 'its transaction has ended')
-    this.#pragma = sql
+    this.#pendingPragma = sql
   }
 
   /** Passes a nested transaction to `run`, when the earlier nested transactions have ended. */

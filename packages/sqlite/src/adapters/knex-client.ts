@@ -182,7 +182,7 @@ const rebuildsTable = /^(CREATE TABLE|INSERT INTO) [`"]?_knex_temp_alter\d+/
  * Idempotent replacements for the statements that the migrator runs before it has its lock.
  * Instances that start together would fail, or insert several lock rows, which blocks migrations.
  */
-const racingStatements: readonly (readonly [RegExp, string])[] = [
+const idempotentRewrites: readonly (readonly [RegExp, string])[] = [
   [
     /^create table (.* `batch` integer, `migration_time` datetime\))$/,
     'create table if not exists $1',
@@ -203,7 +203,7 @@ class Connection extends HookConnection {
   /** `announced`: BEGIN is delayed until the first statement shows whether this is a migration. */
   #state: 'idle' | 'announced' | Promise<OpenTransaction> = 'idle'
   /** Set by a raw COMMIT or ROLLBACK, which Knex does not notice. True means committed. */
-  #rawOutcome: Promise<boolean> | null = null
+  #rawEndCommitted: Promise<boolean> | null = null
   #isMigration = false
 
   /** Runs a statement. `limits` apply only outside of a transaction. */
@@ -217,11 +217,11 @@ class Connection extends HookConnection {
     const isKnexs = this.__knexTxId !== undefined || this.#state !== 'idle'
     const control = isKnexs ? transactionControl(given) : null
     if (control !== null) return this.control(control, method === 'raw')
-    const sql = racingStatements.reduce((text, [old, safe]) => text.replace(old, safe), given)
+    const sql = idempotentRewrites.reduce((text, [old, safe]) => text.replace(old, safe), given)
     // After a raw COMMIT, allow the foreign key pragmas that programs and Knex still send.
-    if (this.#rawOutcome !== null && !/^\s*pragma\s+foreign_key/i.test(sql)) {
+    if (this.#rawEndCommitted !== null && !/^\s*pragma\s+foreign_key/i.test(sql)) {
       // The migrator must still record a migration that has committed, and release its lock.
-      const mayContinue = this.#isMigration && (await this.#rawOutcome)
+      const mayContinue = this.#isMigration && (await this.#rawEndCommitted)
       if (!mayContinue) throw refusal('this call', 'its transaction has ended')
     }
     if (this.#state === 'idle') return (await this.ready()).table(sql, params, limits)
@@ -245,12 +245,12 @@ class Connection extends HookConnection {
       if (this.#state !== 'idle')
         throw refusal('BEGIN in a transaction', 'nest one with transaction()')
       this.#state = 'announced'
-      this.#rawOutcome = null
+      this.#rawEndCommitted = null
       return noResult
     }
-    const earlier = this.#rawOutcome
+    const earlier = this.#rawEndCommitted
     const hasCommitted = earlier ?? this.#end(control)
-    this.#rawOutcome = isRaw ? hasCommitted : null
+    this.#rawEndCommitted = isRaw ? hasCommitted : null
     if (control === 'commit' && !(await hasCommitted)) throw rolledBackError()
     if (earlier === null) await hasCommitted
     return noResult

@@ -26,8 +26,8 @@ export function precedesLock(sql: string, [first]: readonly unknown[]): boolean 
 export class MigrationRecord {
   readonly #transaction: OpenTransaction
   /** The Migrator's query of its table of migrations: the first statement under its lock. */
-  #query: { sql: string; params: Params; table: object | undefined } | undefined
-  #hasUnrecorded = false
+  #historyQuery: { sql: string; params: Params; table: object | undefined } | undefined
+  #hasUnrecordedStatements = false
 
   constructor(transaction: OpenTransaction) {
     this.#transaction = transaction
@@ -36,23 +36,23 @@ export class MigrationRecord {
   async run(sql: string, params: Params, node?: KyselyNode): Promise<Table> {
     // A schema or a plugin changes the text of a name, so the syntax trees are compared.
     const table = node?.into ?? node?.from?.froms[0]
-    const isFirst = this.#query === undefined
+    const isFirst = this.#historyQuery === undefined
     if (isFirst && node?.kind !== 'SelectQueryNode') throw unrecognizedStatementError()
-    this.#query ??= { sql, params, table }
-    this.#hasUnrecorded = !isFirst
+    this.#historyQuery ??= { sql, params, table }
+    this.#hasUnrecordedStatements = !isFirst
     const result = await this.#transaction.table(sql, params)
     const isWrite = node?.kind === 'InsertQueryNode' || node?.kind === 'DeleteQueryNode'
-    if (isFirst || (isWrite && isDeepStrictEqual(table, this.#query.table))) {
+    if (isFirst || (isWrite && isDeepStrictEqual(table, this.#historyQuery.table))) {
       await this.#transaction.exec('SAVEPOINT kontiki_recorded')
-      this.#hasUnrecorded = false
+      this.#hasUnrecordedStatements = false
     }
     return result
   }
 
   /** Rolls back to the last recorded migration. Throws if that changes the migrations table. */
   async undoUnrecorded(): Promise<void> {
-    if (this.#query === undefined || !this.#hasUnrecorded) return
-    const { sql, params } = this.#query
+    if (this.#historyQuery === undefined || !this.#hasUnrecordedStatements) return
+    const { sql, params } = this.#historyQuery
     const before = await this.#transaction.table(sql, params)
     await this.#transaction.exec('ROLLBACK TO kontiki_recorded')
     const after = await this.#transaction.table(sql, params)

@@ -24,10 +24,10 @@ import {
   type Query,
   type Step,
 } from '../engine/commands.ts'
-import { changedMigration } from '../engine/engine.ts'
+import { changedMigrationError } from '../engine/engine.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
 import { migrationsCollideWith, tryMigrationsInMemory } from '../engine/rehearsal.ts'
-import { isRead, memoized, temporaryRefused } from '../engine/sql-text.ts'
+import { isRead, memoized, temporaryObjectError } from '../engine/sql-text.ts'
 import {
   decodeResponse,
   encode,
@@ -68,7 +68,7 @@ const transientCodes =
   /^(TRIAL_FAILED|TIMEOUT|CLOSED|SQLITE_(BUSY|FULL|IOERR|CANTOPEN|CORRUPT|NOTADB|NOMEM))$/
 
 /** How long `ready` waits for a new database to become active, which can need a whole deploy. */
-const activationMs = 3000
+const activationWaitMs = 3000
 
 /** Interval at which a call is repeated while its procedure is not active. */
 export const activationPauseMs = 100
@@ -90,7 +90,7 @@ export class Database extends Statements {
   readonly #isQueryBySql = new Map<string, boolean>()
   #isMigrated: boolean
   /** The error message of the last failed migration; null if none has failed. */
-  #failure: string | null = null
+  #migrationFailure: string | null = null
   #migrating: Promise<void> | null = null
 
   static {
@@ -108,7 +108,7 @@ export class Database extends Statements {
       this.#countAppliedMigrations(route.copy?.migrated ?? []) === migrations.length
     preparations.set(this, {
       finish: (deadline) => this.#runOrTryMigrations(deadline),
-      problem: () => (this.#migrating === null ? null : this.#failure),
+      problem: () => (this.#migrating === null ? null : this.#migrationFailure),
     })
   }
 
@@ -305,7 +305,7 @@ export class Database extends Statements {
     if (command[0] !== 'call') return await this.#outerWrites.once(bytes, send)
     // The leader cannot see that a procedure needs `revision3`, so activate it and retry.
     const afterActivation = async (error: SqlError): Promise<unknown> => {
-      const isEarly = error.code === 'REFUSED' && error.message === temporaryRefused().message
+      const isEarly = error.code === 'REFUSED' && error.message === temporaryObjectError().message
       if (isEarly && (await activateRevision3(this.#route, settings))) return send()
       throw error
     }
@@ -316,14 +316,14 @@ export class Database extends Statements {
   #countAppliedMigrations(hashes: readonly unknown[]): number {
     const run = this.#migrations.slice(0, hashes.length)
     const changed = run.findIndex((script, i) => hashOfMigration(script) !== hashes[i])
-    if (changed !== -1) throw changedMigration(changed + 1)
+    if (changed !== -1) throw changedMigrationError(changed + 1)
     return run.length
   }
 
   /** Runs the migrations, or only tests them in memory while the database is not active yet. */
   async #runOrTryMigrations(deadline: Deadline): Promise<void> {
     while (!this.#isMigrated) {
-      const timeoutMs = Math.min(activationMs, Math.ceil(deadline.settings.timeoutMs / 2))
+      const timeoutMs = Math.min(activationWaitMs, Math.ceil(deadline.settings.timeoutMs / 2))
       try {
         await catchUp(this.#route, { timeoutMs, signal: deadline.signal })
         await this.#awaitMigrations(deadline.settings)
@@ -351,7 +351,7 @@ export class Database extends Statements {
     const sql = 'SELECT hash FROM _kontiki_migrations ORDER BY number'
     let done = 0
     let [hasRead, hasBegun] = [false, false]
-    this.#failure = null
+    this.#migrationFailure = null
     try {
       const [, rows] = await this.#query(encode([sql, [], false, 2 ** 31]), noTimeout)
       hasRead = true
@@ -366,7 +366,7 @@ export class Database extends Statements {
       await catchUp(this.#route, noTimeout)
       this.#isMigrated = true
     } catch (error) {
-      this.#failure = `a migration has failed: ${(error as Error).message}`
+      this.#migrationFailure = `a migration has failed: ${(error as Error).message}`
       // A migration that has failed would fail again. Other errors may be temporary.
       const isOfMigration = hasRead && error instanceof SqlError
       if (!isOfMigration || transientCodes.test(error.code)) this.#migrating = null
@@ -389,7 +389,7 @@ export async function propose(
 }
 
 /** Makes the servers compare the checksum of one range of rows. Returns the next position. */
-export async function comparePart(
+export async function compareRange(
   calls: DiskCalls,
   from: Position,
   run: string,
@@ -406,7 +406,7 @@ export async function runChecksums(
 ): Promise<string> {
   const run = randomUUID()
   for (let at: Position | null = from; at !== null; )
-    at = await comparePart(calls, at, run, settings)
+    at = await compareRange(calls, at, run, settings)
   return run
 }
 

@@ -19,7 +19,7 @@ export interface Estimate {
 }
 
 /** How long estimates are cached. They expire, since another client can change the schema. */
-export const cacheMs = 1000
+export const estimateCacheMs = 1000
 const cachedEstimatesMax = 1000
 /** In a batch with more statements than this, any table scan makes a trial run necessary. */
 const shortBatchMax = 100
@@ -65,7 +65,7 @@ export class Estimator {
   #expireCache(): void {
     const now = this.#route.runtime.now()
     if (now < this.#cacheExpiresAt && this.#estimates.size < cachedEstimatesMax) return
-    this.#cacheExpiresAt = now + cacheMs
+    this.#cacheExpiresAt = now + estimateCacheMs
     this.#estimates.clear()
     this.#fastProcedures.clear()
   }

@@ -44,10 +44,10 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
     void faults.push({ definition, what, reason, failsIn })
   if (type === 'view') {
     for (const { what, reason } of refusedInWrites(tokens)) add(what, reason, 'writes')
-    for (const { text } of quotedStrings(definition, schema))
+    for (const { text } of findMisquotedStrings(definition, schema))
       add(text, noColumnReason, 'all its uses')
     const call = tokens.find(
-      ({ text }, i) => lastWriteFunctions.test(text) && tokens[i + 1]?.text === '(',
+      ({ text }, i) => counterFunctions.test(text) && tokens[i + 1]?.text === '(',
     )
     if (call !== undefined) add(`${call.text}()`, 'a query follows no write', 'queries')
     return faults
@@ -75,18 +75,18 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
   for (const one of refusedIn(evaluated)) add(one.what, one.reason, uses ?? one.branch)
   if (type !== 'trigger') return faults
   for (const view of viewsOf(definition, schema)) {
-    for (const { text } of quotedStrings(view, schema))
+    for (const { text } of findMisquotedStrings(view, schema))
       add(`${text} of the view ${view.name}`, noColumnReason)
     for (const { what, reason, alias, branch } of refusedIn(view.tokens)) {
       const isRead = alias === undefined || readsColumn(tokens, alias)
       add(`${what} of the view ${view.name}`, reason, isRead ? branch : `reads of ${alias}`)
     }
   }
-  for (const { text } of quotedStrings(definition, schema)) add(text, noColumnReason)
+  for (const { text } of findMisquotedStrings(definition, schema)) add(text, noColumnReason)
   return faults
 }
 
-const lastWriteFunctions = /^(changes|last_insert_rowid)$/
+const counterFunctions = /^(changes|last_insert_rowid)$/
 
 type RefusedExpression = Pick<Fault, 'what' | 'reason'> & Partial<TimeCall>
 
@@ -111,7 +111,7 @@ const tokenBeforeValuePattern = /^([(,=<>|+]|select|when|then|else|like|glob|is|
  * Returns the double-quoted values of a trigger or view that name no column. SQLite cannot prepare
  * a statement that uses such a definition. Returns none if the columns of a table are unknown.
  */
-function quotedStrings({ type, tokens: all }: Definition, schema: Schema): Token[] {
+function findMisquotedStrings({ type, tokens: all }: Definition, schema: Schema): Token[] {
   const tokens = all.slice(all.findIndex(({ text }) => text === (type === 'view' ? 'as' : 'on')))
   const names = new Set(rowidNames)
   for (const table of tablesIn(tokens).filter((name) => name !== 'or')) {

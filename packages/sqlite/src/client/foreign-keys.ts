@@ -11,7 +11,7 @@ import { allRows, type Run } from './all-rows.ts'
 export const readsForeignKeys: RegExp = /^\s*pragma\s+(main\.)?foreign_keys[\s;]*$/i
 export const mayCascade: RegExp = /\b(delete\s+from|replace)\b/i
 
-export const cascadingTables = `SELECT name FROM sqlite_schema
+export const cascadingTablesQuery = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND instr(lower(sql), 'cascade') ORDER BY name`
 
 /** For each table: the text of its triggers, and the tables into which its deletions cascade. */
@@ -22,7 +22,7 @@ const dependentsQuery = `SELECT tbl_name, sql, NULL FROM sqlite_schema WHERE typ
   ORDER BY 1, 2, 3`
 
 /** Returns the child tables into which the statements, or their triggers, could cascade. */
-export async function findChildren(statements: readonly string[], run: Run): Promise<string[]> {
+export async function findChildTables(statements: readonly string[], run: Run): Promise<string[]> {
   const rows = await allRows(dependentsQuery, run)
   const reached = new Set(statements.flatMap((sql) => tablesIn(tokensOf(sql))))
   const children = new Set<string>()
@@ -37,7 +37,7 @@ export async function findChildren(statements: readonly string[], run: Run): Pro
 }
 
 /** Counts the orphaned rows that an ON DELETE action would have deleted or changed. */
-export async function countMissedActions(tables: readonly string[], run: Run): Promise<number> {
+export async function countMissedCascades(tables: readonly string[], run: Run): Promise<number> {
   let count = 0
   for (const table of tables) {
     const [, orphans] = await run(`PRAGMA foreign_key_check(${quotedName(table)})`)
@@ -55,7 +55,7 @@ export async function countMissedActions(tables: readonly string[], run: Run): P
 const lostCascadeAdvice =
   'nothing was changed, so turn foreign keys off in a transaction of its own'
 
-export function lostCascade(code: string, problem: string): SqlError {
+export function lostCascadeError(code: string, problem: string): SqlError {
   return new SqlError(code, `${problem}; ${lostCascadeAdvice}`)
 }
 

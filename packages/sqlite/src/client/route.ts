@@ -4,12 +4,12 @@ import { Deadline } from 'kontiki/internal/library'
 import type { Query } from '../engine/commands.ts'
 import { SqlError } from '../engine/errors.ts'
 import {
-  earlierFormOf,
   encodeRequest,
   type Place,
   type Request,
   type TrialAnswer,
   type TrialRequest,
+  toLegacyFormat,
 } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { decode, decodeResponse, encode, malformed, type PackedTable } from '../engine/values.ts'
@@ -66,7 +66,7 @@ export function ask(route: Route, request: Request, limits?: OperationSettings):
   const send = async (form: Request): Promise<unknown> =>
     decodeResponse(await route.query(encodeRequest(form), limits))
   return send(request).catch((error) => {
-    const earlier = needsEarlierForm(error) ? earlierFormOf(request) : null
+    const earlier = needsLegacyFormat(error) ? toLegacyFormat(request) : null
     return earlier === null ? Promise.reject(error) : send(earlier)
   })
 }
@@ -92,7 +92,7 @@ export async function activateRevision3(route: Route, limits: OperationSettings)
 }
 
 /** Whether to retry in the format of earlier releases: the request was unknown or too large. */
-export function needsEarlierForm(error: KontikiError): boolean {
+export function needsLegacyFormat(error: KontikiError): boolean {
   return (
     isUnknownToServer(error) ||
     (error.code === 'TOO_LARGE' && error.name !== 'SqlError' && error.outcome === 'notApplied')

@@ -122,19 +122,19 @@ export abstract class Statements {
     statements: readonly BatchStatement[],
     given: OperationSettings = {},
   ): Promise<PackedTable[]> {
-    if (!Array.isArray(statements)) throw badBatch()
+    if (!Array.isArray(statements)) throw badBatchError()
     const steps = statements.map((statement): Step => {
       const { sql, params = noParams, expectRows = null, ...others } = statement ?? {}
       const isCount = expectRows === null || (Number.isSafeInteger(expectRows) && expectRows >= 0)
       // Reject misspelt `params` and `expectRows`. Allow other fields, which query builders add.
       const isMisspelt = Object.keys(others).some((name) => /^(expect|param)/.test(name))
-      if (typeof sql !== 'string' || !isCount || isMisspelt) throw badBatch()
+      if (typeof sql !== 'string' || !isCount || isMisspelt) throw badBatchError()
       return [sql, params, expectRows]
     })
     return this.executeBatch(steps, knownOptions('batch', given, operationOptions))
   }
 }
 
-function badBatch(): SqlError {
+function badBatchError(): SqlError {
   return new SqlError('BAD_INPUT', 'a batch must be an array of { sql, params?, expectRows? }')
 }

@@ -33,10 +33,10 @@ import { isRead, isTemporaryDefinition } from '../engine/sql-text.ts'
 import { conflict, parseSavepoint } from '../engine/transaction-commands.ts'
 import { decode, decodeResponse, encode, type PackedTable, type Params } from '../engine/values.ts'
 import {
-  cascadingTables,
-  countMissedActions,
-  findChildren,
-  lostCascade,
+  cascadingTablesQuery,
+  countMissedCascades,
+  findChildTables,
+  lostCascadeError,
   mayCascade,
   parseForeignKeys,
   readsForeignKeys,
@@ -46,7 +46,7 @@ import { RecordedStatement } from './recorded-statement.ts'
 import {
   activateRevision3,
   catchUp,
-  needsEarlierForm,
+  needsLegacyFormat,
   type Route,
   runTrial,
   startDeadline,
@@ -81,7 +81,7 @@ export const transactionOptions = ['timeoutMs', 'signal', 'holdMs', 'exclusive']
 
 const defaultHoldMs = 2000
 const exclusiveHoldMs = 600_000
-const digestAndFrameBytes = 20
+const statementOverheadBytes = 20
 
 /**
  * Checks the settings that concern the write lock of a transaction, and fills in their defaults.
@@ -261,12 +261,12 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       } catch (error) {
         if (!(error instanceof SqlError) || error.code !== 'CONFLICT') throw error
         const [call, , unseen] = statements[error.statement ?? -1] ?? []
-        await this.#checkActive(call?.[0] ?? '', error.statement)
+        await this.#requireRevision3(call?.[0] ?? '', error.statement)
         if (unseen === undefined) throw error
         await this.#rerunTrial()
         if (attempt === 1) continue
         return await this.#send(this.#statements.map((one) => one.toRecorded())).catch((last) => {
-          throw needsEarlierForm(last) ? error : last
+          throw needsLegacyFormat(last) ? error : last
         })
       }
     }
@@ -302,7 +302,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
   }
 
   /** Activates `revision3` if the SQL needs it, or throws. Trials assume that it is active. */
-  async #checkActive(sql: string, position: number | null): Promise<void> {
+  async #requireRevision3(sql: string, position: number | null): Promise<void> {
     if (!dependsOnRevision3(sql) || (await activateRevision3(this.#route, this.#settings))) return
     const what = isTemporaryDefinition(sql) ? 'temporary objects' : "Prisma's nativeValues"
     const remedy = 'all members must be up, and run a release of Kontiki that has them'
@@ -345,9 +345,9 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       return this.#record(copied, settings)
     // Check for missed cascades now: by the commit, a reused parent rowid could hide the orphans.
     const query = (check: string) => this.#record(copyCall(check, [], 'all'), settings)
-    const children = await findChildren([sql, ...this.#temporaryDefinitions], query)
+    const children = await findChildTables([sql, ...this.#temporaryDefinitions], query)
     const missed = (): Promise<number> =>
-      countMissedActions(children, query).catch(
+      countMissedCascades(children, query).catch(
         // Assume Infinity if counting fails: too many orphans, or a parent key without an index.
         (error) => (this.#endReason === null ? Infinity : Promise.reject(error)),
       )
@@ -355,7 +355,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     const table = await this.#record(copied, settings)
     if ((await missed()) <= before) return table
     const problem = 'the statement needs a cascade, but foreign keys stay off until the commit'
-    this.#finish(lostCascade('SQLITE_CONSTRAINT_FOREIGNKEY', problem))
+    this.#finish(lostCascadeError('SQLITE_CONSTRAINT_FOREIGNKEY', problem))
     throw this.#endReason
   }
 
@@ -368,7 +368,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     if (this.#lock.hasLapsed) await this.#lock.regain(deadline)
     this.#checkOpen()
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
-    this.#recordedBytes += bytes + digestAndFrameBytes
+    this.#recordedBytes += bytes + statementOverheadBytes
     const answer = await this.#runTrial(call, deadline).catch((error) => {
       this.#finish(error)
       throw error
@@ -391,7 +391,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     const run = (sql: string) => this.#run(copyCall(sql, [], 'all'), settings)
     const recordedBefore = this.#statements.length
     const hasDeleted = this.#statements.some(({ call: [sql] }) => mayCascade.test(sql))
-    const [, children] = hasDeleted ? await run(cascadingTables) : [[], []]
+    const [, children] = hasDeleted ? await run(cascadingTablesQuery) : [[], []]
     for (const [name] of children) await run(`SELECT count(*) FROM ${quotedName(String(name))}`)
     this.#start = [this.#start[0], this.#start[1], false]
     this.#isTrialCurrent = false
@@ -401,7 +401,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
       if (!this.hasConflict) throw error
       const problem =
         'an earlier statement has another effect without foreign keys, or its data has changed'
-      this.#endReason = lostCascade('CONFLICT', problem)
+      this.#endReason = lostCascadeError('CONFLICT', problem)
       throw this.#endReason
     }
     // Drop the recorded row counts, which would make the commit conflict with other writes.

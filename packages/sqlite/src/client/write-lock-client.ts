@@ -26,14 +26,14 @@ export class WriteLockClient {
   /** The last write sent without the lock. Later writes queue behind it, in case it is rejected. */
   lastAttempt: Promise<unknown> | null = null
   readonly #route: Route
-  readonly #name: string
+  readonly #clientName: string
   #ticketCount = 0
   #earlyHold: Promise<EarlyHold | null> | null = null
   #writes: WaitingWrites | null = null
 
   constructor(route: Route) {
     this.#route = route
-    this.#name = route.runtime.newId()
+    this.#clientName = route.runtime.newId()
   }
 
   get hasWaitingWrites(): boolean {
@@ -61,7 +61,7 @@ export class WriteLockClient {
   }
 
   newTicket(): Ticket {
-    return `${this.#name}/${++this.#ticketCount}`
+    return `${this.#clientName}/${++this.#ticketCount}`
   }
 
   /** Like `take`, but retries briefly while the cluster has not activated transactions yet. */
@@ -93,7 +93,7 @@ export class WriteLockClient {
     }
     const own = route.copy?.requests
     if (own && this.areWritesHeld === false) {
-      this.#earlyHold ??= holdEarly(route, own, deadline).finally(() => {
+      this.#earlyHold ??= setHoldFlagEarly(route, own, deadline).finally(() => {
         this.#earlyHold = null
       })
     }
@@ -223,7 +223,7 @@ class WaitingWrites {
 type EarlyHold = (grantIndex: number) => boolean
 
 /** Sets the hold flag while the write lock is being requested, which saves two round trips. */
-async function holdEarly(
+async function setHoldFlagEarly(
   route: Route,
   own: OwnRequests,
   deadline: Deadline,

@@ -15,7 +15,7 @@ import {
   catchUp,
   isUnknownToServer,
   latestIndex,
-  needsEarlierForm,
+  needsLegacyFormat,
   type OwnRequests,
   type Route,
   runTrial,
@@ -87,7 +87,7 @@ export class WriteTrial {
     try {
       if (end === 'passed') return await sendEarly(triedAt)
     } catch (error) {
-      const isRefused = needsEarlierForm(error as KontikiError)
+      const isRefused = needsLegacyFormat(error as KontikiError)
       // Trust `isBrief` only after an SQL error, which shows that the leader accepted the trial.
       if (isRefused || !(error instanceof SqlError)) this.isBrief = false
       if (!isRefused) throw error

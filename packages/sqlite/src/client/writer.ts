@@ -11,7 +11,7 @@ import { uncertainMs } from '../engine/needs-trial.ts'
 import { checkWriteSize, pieceBytes } from '../engine/pieces.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
 import { schemaAfter } from './definitions.ts'
-import { cacheMs, type Estimate, Estimator, type WriteCommand } from './estimator.ts'
+import { type Estimate, Estimator, estimateCacheMs, type WriteCommand } from './estimator.ts'
 import { isUnknownToServer, type Route, startDeadline } from './route.ts'
 import { checkSchema, currentSchema, needsSchemaCheck } from './schema-check.ts'
 import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
@@ -19,7 +19,7 @@ import { WriteOrder } from './write-order.ts'
 import { type ResultIfApplied, WriteTrial } from './write-trial.ts'
 
 /** A write with a lower estimated duration needs no trial run, however short its timeout is. */
-const noTrialEstimateMs = 5000
+const trialThresholdMs = 5000
 /** A migration that is estimated at up to this time needs no exclusive write lock. */
 const shortMigrationMsMax = 250
 
@@ -76,7 +76,7 @@ export class Writer {
     }
     if (isChecked) await this.#checkSchema(command, deadline)
     const result = decodeResponse(await this.#route.propose(bytes, settings))
-    if (!isKnownInactive) this.#oldFormatUntil = deadline.clock.now() + cacheMs
+    if (!isKnownInactive) this.#oldFormatUntil = deadline.clock.now() + estimateCacheMs
     return result
   }
 
@@ -101,7 +101,7 @@ export class Writer {
       if (isChecked) await this.#checkSchema(command, deadline)
       write.patienceMs = deadline.leftMs / 2
       if (ms === Infinity) place.mark('mayBeOvertaken')
-      const isLong = ms >= Math.min(Math.max(deadline.timeoutMs, noTrialEstimateMs), uncertainMs)
+      const isLong = ms >= Math.min(Math.max(deadline.timeoutMs, trialThresholdMs), uncertainMs)
       const needsTrial = isLong && !this.#estimator.isFastProcedure(command)
       const early = needsTrial ? await this.#runTrial(write, settings) : null
       if (early !== null) return early
@@ -144,7 +144,7 @@ export class Writer {
     }
     const applied = await trial.run(mayBeEarly ? sendEarly : null).finally(() => {
       if (trial.isBrief) this.#estimator.markProcedureFast(command)
-      if (trial.wasStale) this.#noEarlyWritesUntil = route.runtime.now() + cacheMs
+      if (trial.wasStale) this.#noEarlyWritesUntil = route.runtime.now() + estimateCacheMs
     })
     write.deadline = startDeadline(route, settings)
     return applied

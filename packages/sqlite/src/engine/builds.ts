@@ -163,13 +163,13 @@ function tablesOf(sql: string): string[] {
 }
 
 /** Matches the error messages that are the same in all supported versions of SQLite. */
-const stableTexts = /^(no such (table|column): |table \S+ (already exists|has no column named))/
+const stableErrors = /^(no such (table|column): |table \S+ (already exists|has no column named))/
 
 /** Replaces an error message that can differ between versions, since servers compare results. */
-export function withPortableText(error: SqlError, differences: string): SqlError {
+export function withPortableMessage(error: SqlError, differences: string): SqlError {
   const { code, message, statement } = error
   const mayDiffer = code === 'SQLITE_ERROR' && /^version /m.test(differences)
-  if (!mayDiffer || stableTexts.test(message)) return error
+  if (!mayDiffer || stableErrors.test(message)) return error
   const reason = 'its reason is left out while the members have different versions of SQLite'
   return new SqlError(code, `SQLite has rejected the statement; ${reason}`, statement)
 }

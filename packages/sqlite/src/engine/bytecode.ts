@@ -85,9 +85,9 @@ export function readEffects(programs: readonly Instruction[][]): Effects {
     return opcode === 'Rewind' && steps[i + 1]?.opcode === 'NullRow' && dequeuesRow(steps, i + 2)
   }).length
   const written = only('OpenWrite').map(({ table }) => table as string)
-  const nests = programs.flatMap(nestsOf)
+  const nests = programs.flatMap(findNestedLoops)
   const calls = [...only('Function'), ...only('PureFunc')]
-  const runs = countRuns(programs)
+  const runs = countTriggeredWrites(programs)
   const isShort = recursions + nests.length === 0 && steps.length < 20_000 && runs <= 1000
   const isCostly = calls.some(({ p4 }) => costlyFunctions.test(p4))
   return {
@@ -104,7 +104,7 @@ export function readEffects(programs: readonly Instruction[][]): Effects {
 }
 
 /** Estimates how many writes one row can cause, when triggers each fire several others. */
-function countRuns(programs: readonly Instruction[][]): number {
+function countTriggeredWrites(programs: readonly Instruction[][]): number {
   const calls = programs.map((steps) => steps.filter(({ opcode }) => opcode === 'Program').length)
   return calls.reduce((product, count) => product * Math.max(1, count), 1)
 }
@@ -158,7 +158,7 @@ function costOf(programs: readonly Instruction[][], runs: number): Cost | null {
   return { scans: true, runs, isUncertain: mayRepeat || mayGrow }
 }
 
-function nestsOf(program: readonly Instruction[]): NestedLoops[] {
+function findNestedLoops(program: readonly Instruction[]): NestedLoops[] {
   // Find the loop heads, whose `p2` is the loop's end. Loops that begin with a seek do not count.
   const loops = program.filter(({ opcode, at, p2 }) => {
     return /^(Rewind|Last|Yield)$/.test(opcode) && p2 > at && jumpsBack(program, at, p2)

@@ -18,11 +18,11 @@ export type Checksum = [sum: string, next: Position | null]
 /** A value that sorts after the name of every table. */
 export const noTable = '\u{10ffff}'
 
-const partRowsMax = 2000
-const partBytesMax = 4 * 1024 * 1024
+const rangeRowsMax = 2000
+const rangeBytesMax = 4 * 1024 * 1024
 
 /** Finds the next table to checksum. Full-text index data is not portable, so it is skipped. */
-const nextTable = `SELECT name, wr FROM pragma_table_list
+const nextTableQuery = `SELECT name, wr FROM pragma_table_list
   WHERE schema = 'main' AND name >= ? AND name NOT IN ('_kontiki_results', '_kontiki_start')
     AND (type = 'table' OR (type = 'shadow' AND name GLOB '*_content')) ORDER BY name`
 
@@ -33,9 +33,9 @@ interface KeyColumn {
   readonly isDescending: boolean
 }
 
-export function checksumPart(connection: Connection, from: Position): Checksum {
+export function checksumRange(connection: Connection, from: Position): Checksum {
   const [start, ...after] = from
-  const [name, withoutRowid] = connection.own(nextTable).get(start) ?? []
+  const [name, withoutRowid] = connection.own(nextTableQuery).get(start) ?? []
   if (typeof name !== 'string') return ['', null]
   const info = connection
     .own('SELECT name, pk FROM pragma_table_info(?) ORDER BY pk, cid')
@@ -55,7 +55,7 @@ export function checksumPart(connection: Connection, from: Position): Checksum {
     const encoded = encode(row)
     hash.update(encoded)
     bytes += encoded.length
-    if (++rows === partRowsMax || bytes >= partBytesMax) {
+    if (++rows === rangeRowsMax || bytes >= rangeBytesMax) {
       return [hash.digest('hex'), [name, ...row.slice(0, keys.length)]]
     }
   }
@@ -105,7 +105,7 @@ function isSqlValue(value: unknown): boolean {
 export function checksumOf(connection: Connection): Buffer {
   const hash = createHash('sha256')
   for (let at: Position | null = ['']; at !== null; ) {
-    const [part, next] = checksumPart(connection, at)
+    const [part, next] = checksumRange(connection, at)
     hash.update(part)
     at = next
   }

@@ -81,7 +81,7 @@ const isCountOrNull: Check = (value) => value === null || isCount(value)
 const isAny: Check = () => true
 export const isSwitch: Check = (value) => typeof value === 'boolean'
 export const isBytes: Check = (value) => value instanceof Uint8Array
-export const isStart: Check = (value) => matchesShape(value, [isText, isCount, isSwitch])
+export const isTransactionStart: Check = (value) => matchesShape(value, [isText, isCount, isSwitch])
 export const isCall: Check = (value) => matchesShape(value, [isText, isAny, isText])
 const isCounter: Check = (value) => value === null || /^(number|bigint)$/.test(typeof value)
 const isUnreadCounters: Check = (value) => matchesShape(value, [isCounter, isCounter])
@@ -101,7 +101,7 @@ const commandShapes = new Map<unknown, readonly Check[]>([
   ['join', [isText, isCount]],
   ['hold', []],
   ['write', [isBytes, isSwitch, isSwitch]],
-  ['commit', [isStart, areRecorded]],
+  ['commit', [isTransactionStart, areRecorded]],
 ])
 
 export function matchesShape(values: unknown, checks: readonly Check[] | undefined): boolean {

@@ -17,7 +17,7 @@ import { readMetadata } from './notes.ts'
 import {
   findRowidTriggerTables,
   largestRowid,
-  largestRowidRefused,
+  largestRowidError,
   nearLargestRowid,
   rowidOf,
   withRowidTriggers,
@@ -42,7 +42,7 @@ export interface Statement extends Parsed, Effects {
 const recursionRowsMax = 1_000_000
 const nestedRowsMax = 100_000_000
 
-const statisticsTables = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'sqlite_stat[1-4]'"
+const statisticsTablesQuery = "SELECT 1 FROM sqlite_schema WHERE name GLOB 'sqlite_stat[1-4]'"
 const definitionsQuery = `SELECT type, lower(name), lower(tbl_name), sql FROM sqlite_schema
   WHERE sql NOT NULL`
 const temporaryDefinitionsQuery = definitionsQuery.replace('sqlite_schema', 'sqlite_temp_schema')
@@ -52,12 +52,12 @@ const allRootPages = `${rootPages} UNION ALL SELECT -rootpage, tbl_name FROM sql
 const rowChangingVerbs = ['insert', 'replace', 'update', 'delete']
 
 /** The reason given when a query calls a function such as `last_insert_rowid()`. */
-const noLastWriteReason =
+const counterInQueryReason =
   'a query follows no write; use the result of `run`, RETURNING or a transaction'
 const functionsRefusedInQueries = new Map([
-  ['last_insert_rowid', noLastWriteReason],
-  ['changes', noLastWriteReason],
-  ['total_changes', noLastWriteReason],
+  ['last_insert_rowid', counterInQueryReason],
+  ['changes', counterInQueryReason],
+  ['total_changes', counterInQueryReason],
   ['optimize', "it writes to one copy; use INSERT INTO t (t) VALUES ('optimize')"],
 ])
 
@@ -87,17 +87,17 @@ export class Connection {
   /** Enables the slower checks that distinguish an exhausted AUTOINCREMENT from a full disk. */
   watchesRowids = false
   /** False if the hold flag is known to be clear, so that a write need not read the flag. */
-  mayBeHeld = true
+  mayHaveHoldFlag = true
   /** Whether this connection has changed the schema since it last reloaded it. */
   hasChangedSchema = false
   /** Whether the open SQLite transaction has created a temporary object. */
-  hasTemporary = false
+  hasTemporaryObjects = false
   readonly path: string
   readonly #internalStatements = new Map<string, Prepared>()
   readonly #queries = new Map<string, Statement>()
   readonly #writes = new Map<string, Statement>()
   /** The table for each root page of a table or an index; null until it is needed. */
-  #tables: Map<number, string> | null = null
+  #tablesByRootPage: Map<number, string> | null = null
   #hasStatistics: boolean | null = null
   #schemaVersion: SqlValue = null
 
@@ -137,7 +137,7 @@ export class Connection {
 
   /** Whether the database has ANALYZE statistics, left by an import under an earlier release. */
   get hasStatistics(): boolean {
-    this.#hasStatistics ??= this.own(statisticsTables).get() !== undefined
+    this.#hasStatistics ??= this.own(statisticsTablesQuery).get() !== undefined
     return this.#hasStatistics
   }
 
@@ -149,10 +149,10 @@ export class Connection {
   /** Forgets the prepared statements if the schema has changed. */
   refresh(): void {
     const version = this.own('PRAGMA schema_version').get()?.[0] ?? null
-    if (version === this.#schemaVersion && !this.hasTemporary) return
-    this.hasTemporary &&= this.driver.inTransaction()
+    if (version === this.#schemaVersion && !this.hasTemporaryObjects) return
+    this.hasTemporaryObjects &&= this.driver.inTransaction()
     this.#schemaVersion = version
-    this.#tables = null
+    this.#tablesByRootPage = null
     this.#hasStatistics = null
     this.#queries.clear()
     this.#writes.clear()
@@ -162,10 +162,10 @@ export class Connection {
 
   /** Drops the temporary objects. Call it at the end of each entry. */
   dropTemporary(): void {
-    if (!this.hasTemporary) return
+    if (!this.hasTemporaryObjects) return
     dropTemporaryObjects(this.driver)
     this.refresh()
-    this.hasTemporary = false
+    this.hasTemporaryObjects = false
   }
 
   /** Prepares a read-only query. Unlike a write, it may use features specific to this server. */
@@ -185,7 +185,7 @@ export class Connection {
     if (parsed.nonDeterministicError !== null) throw parsed.nonDeterministicError
     if (this.differences !== '') {
       const all = this.own(definitionsQuery).all()
-      if (this.hasTemporary) all.push(...this.own(temporaryDefinitionsQuery).all())
+      if (this.hasTemporaryObjects) all.push(...this.own(temporaryDefinitionsQuery).all())
       checkWrite(sql, all as unknown as Definition[], this.differences)
     }
     const statement = this.#prepare(parsed, true)
@@ -214,9 +214,9 @@ export class Connection {
     if (!rowChangingVerbs.includes(verb)) {
       prepared.run(...values)
       this.hasChangedSchema ||= verb !== 'pragma'
-      this.hasTemporary ||= statement.createsTemporary === true
+      this.hasTemporaryObjects ||= statement.createsTemporary === true
       this.refresh()
-      if (this.hasTemporary) checkTemporaryObjects(this.driver)
+      if (this.hasTemporaryObjects) checkTemporaryObjects(this.driver)
       return [[], [], 0, 0]
     }
     const change = (): PackedTable => this.#runChange(statement, values, bytesMax, rowsMax)
@@ -224,7 +224,7 @@ export class Connection {
       ? this.#runWithRowidCheck(statement, change)
       : withRowidTriggers(this.driver, statement.rowidTriggerTables, change)
     if (statement.rowidChecks.every((check) => check.get() === undefined)) return table
-    throw largestRowidRefused()
+    throw largestRowidError()
   }
 
   /** Throws if a statement of a write needs too much work, and limits its recursions. */
@@ -242,7 +242,7 @@ export class Connection {
       const work = (): bigint => BigInt(rows) * BigInt(steps) ** BigInt(others)
       while (others > 0 && steps > 1 && work() > nestedRowsMax) steps = Math.ceil(steps / 2)
     }
-    this.functions.stepsLeft = steps
+    this.functions.recursionRowsLeft = steps
   }
 
   close(): void {
@@ -271,18 +271,18 @@ export class Connection {
     if (verb === 'explain' || verb === 'pragma') {
       return { ...statement, prepared: this.driver.prepare(parsed.sql) }
     }
-    this.#tables ??= new Map(
-      this.own(this.hasTemporary ? allRootPages : rootPages)
+    this.#tablesByRootPage ??= new Map(
+      this.own(this.hasTemporaryObjects ? allRootPages : rootPages)
         .all()
         .map(([a, b]) => [Number(a), String(b)]),
     )
     let { sql } = parsed
-    let programs = programsOf(this.driver, sql, slots.length, this.#tables)
+    let programs = programsOf(this.driver, sql, slots.length, this.#tablesByRootPage)
     check?.(programs.flat())
     let effects = readEffects(programs)
     if (isBounded && effects.recursions > 0) {
       sql = withCountedRecursion(sql)
-      programs = programsOf(this.driver, sql, slots.length, this.#tables)
+      programs = programsOf(this.driver, sql, slots.length, this.#tablesByRootPage)
       effects = readEffects(programs)
     }
     const changes = rowChangingVerbs.includes(verb)
@@ -344,7 +344,7 @@ export class Connection {
     try {
       return withRowidTriggers(this.driver, written(tables), change, nearLargestRowid)
     } catch (error) {
-      throw codeOf(error) === 'SQLITE_FULL' && exhausted.length > 0 ? largestRowidRefused() : error
+      throw codeOf(error) === 'SQLITE_FULL' && exhausted.length > 0 ? largestRowidError() : error
     }
   }
 }

@@ -5,19 +5,19 @@
  */
 import { randomUUID } from 'node:crypto'
 import { comparedSeedBytes, LocalFailure } from 'kontiki/internal/state-machine'
-import { withPortableText } from './builds.ts'
-import { checksumPart } from './checksum.ts'
+import { withPortableMessage } from './builds.ts'
+import { checksumRange } from './checksum.ts'
 import { type Command, decodeCommand, hashOfMigration, type Step } from './commands.ts'
 import { Connection } from './connection.ts'
 import { type DriverName, quotedName } from './driver.ts'
 import { codeOf, deterministicError, refusal, SqlError } from './errors.ts'
 import { revision2, revision3 } from './features.ts'
 import { checkNoNewOrphans, countOrphans } from './foreign-keys.ts'
-import { findSegmentLimit } from './full-text.ts'
+import { segmentLimitError } from './full-text.ts'
 import type { Entry } from './functions.ts'
-import { answerHeld } from './held-entries.ts'
+import { resultsOfNoOps } from './held-entries.ts'
 import { dropStatistics } from './imported-file.ts'
-import { buildRun, readMetadata, recordBuild, writeMetadata } from './notes.ts'
+import { buildReportId, readMetadata, recordBuild, writeMetadata } from './notes.ts'
 import { executePieceCommand } from './pieces.ts'
 import { activeProcedure, callProcedure, type Procedures } from './procedures.ts'
 import type { Runtime } from './runtime.ts'
@@ -66,7 +66,7 @@ export const ownTables = `
   CREATE TABLE IF NOT EXISTS _kontiki_migrations (number INTEGER PRIMARY KEY, hash TEXT)`
 
 /** After this time, the remaining commands wait for the next transaction. */
-const transactionMs = 10
+const transactionBudgetMs = 10
 
 /** The number of checksum reports that the database keeps. */
 const reportsMax = 1000
@@ -105,10 +105,10 @@ export class Engine {
   /** Whether the running command has run a statement that writes, other than in a migration. */
   #hasWritten = false
   /** Caches the stored value `onlySeeded`: all user rows so far were written by migrations. */
-  #isOnlySeeded = false
-  /** The applied index at which the cached metadata and `mayBeHeld` are valid; null if stale. */
+  #hasOnlyMigrationRows = false
+  /** The log index at which the cached metadata and hold flag are valid; null if they are stale. */
   #metadataValidAt: number | null = null
-  /** The results of `applyHeld` that are not stored in the file yet. */
+  /** The results of `applyDuringTrial` that are not stored in the file yet. */
   #unstoredResults: StoredResult[] = []
 
   constructor(path: string, settings: EngineSettings) {
@@ -129,20 +129,20 @@ export class Engine {
   }
 
   /** Whether the hold flag is set. `index` is the last command in the file. */
-  isHeldAt(index: number): boolean {
-    const isKnownFree = index === this.#metadataValidAt && !this.connection.mayBeHeld
+  hasHoldFlagAt(index: number): boolean {
+    const isKnownFree = index === this.#metadataValidAt && !this.connection.mayHaveHoldFlag
     return !isKnownFree && isHeld(this.connection)
   }
 
   /** Applies the leading commands that change nothing, while a trial holds SQLite's write lock. */
-  applyHeld({ commands }: Work): Uint8Array[] {
-    const results = answerHeld(this.connection, commands, this.#settings.skipEntry)
+  applyDuringTrial({ commands }: Work): Uint8Array[] {
+    const results = resultsOfNoOps(this.connection, commands, this.#settings.skipEntry)
     this.#unstoredResults.push(...storedResults(commands, results))
     return results
   }
 
-  /** Stores the results of `applyHeld`. Call it before any other entry, sync or snapshot. */
-  storeHeld(): void {
+  /** Stores the results of `applyDuringTrial`. Call it before any other entry, sync or snapshot. */
+  storeDeferredResults(): void {
     if (this.#unstoredResults.length === 0) return
     this.#storeResults(this.#unstoredResults)
     this.#unstoredResults = []
@@ -150,20 +150,20 @@ export class Engine {
 
   /** Applies the leading commands and returns their results; none if they need the other role. */
   apply({ commands, features }: Work): Uint8Array[] {
-    this.storeHeld()
+    this.storeDeferredResults()
     const results: Uint8Array[] = []
     this.#isFirstCommand = true
     this.#isLastCommand = false
-    this.#transactionEndsAt = this.runtime.now() + transactionMs
+    this.#transactionEndsAt = this.runtime.now() + transactionBudgetMs
     try {
       this.#begin(commands[0]?.index ?? 0, features)
       for (const entry of commands) {
         this.#isFirstCommand = results.length === 0
         const result = encode([this.#executeEntry(entry, features)])
         if (result.length > resultBytesMax) throw tooLarge(resultBytesMax)
-        if (this.#isOnlySeeded && this.#hasWritten) {
+        if (this.#hasOnlyMigrationRows && this.#hasWritten) {
           writeMetadata(this.connection, 'onlySeeded', '')
-          this.#isOnlySeeded = false
+          this.#hasOnlyMigrationRows = false
         }
         results.push(result)
         if (this.#isLastCommand || this.connection.hasChangedSchema) break
@@ -186,10 +186,10 @@ export class Engine {
       if (error === needsOtherContext) return []
       const shared = failure ?? this.#findExhaustedRowids({ commands, features })
       if (shared === needsOtherContext) return []
-      const result = shared ?? findSegmentLimit(this.connection)
+      const result = shared ?? segmentLimitError(this.connection)
       if (result === null) throw error
       const { differences } = this.connection
-      return this.commit(commands, [encodeError(withPortableText(result, differences))])
+      return this.commit(commands, [encodeError(withPortableMessage(result, differences))])
     } finally {
       if (this.#isLastCommand) this.connection.driver.exec('PRAGMA foreign_keys = ON')
     }
@@ -205,7 +205,7 @@ export class Engine {
     this.connection.setRevision2(true)
     this.#dropStatistics()
     this.#isFirstCommand = true
-    this.#transactionEndsAt = this.runtime.now() + transactionMs
+    this.#transactionEndsAt = this.runtime.now() + transactionBudgetMs
     try {
       return work(this.#executor([revision2, revision3]))
     } catch (error) {
@@ -252,9 +252,9 @@ export class Engine {
     connection.isRevision3 = features.includes(revision3)
     const isRevision2 = features.includes(revision2)
     if (Number(last) === this.#metadataValidAt && isRevision2 === connection.isRevision2) return
-    connection.mayBeHeld = true
+    connection.mayHaveHoldFlag = true
     connection.setRevision2(isRevision2)
-    this.#isOnlySeeded = readMetadata(connection, 'onlySeeded') !== ''
+    this.#hasOnlyMigrationRows = readMetadata(connection, 'onlySeeded') !== ''
     if (!isRevision2) connection.hasChangedSchema = false
   }
 
@@ -265,7 +265,7 @@ export class Engine {
   #findExhaustedRowids({ commands, features }: Work): SqlError | null | typeof needsOtherContext {
     const [entry] = commands as [Work['commands'][number]]
     this.connection.watchesRowids = true
-    this.#transactionEndsAt = this.runtime.now() + transactionMs
+    this.#transactionEndsAt = this.runtime.now() + transactionBudgetMs
     try {
       this.#begin(entry.index, features)
       this.#executeEntry(entry, features)
@@ -352,7 +352,7 @@ export class Engine {
     switch (command[0]) {
       case 'batch': {
         const tables = this.#batch(command.slice(1) as Step[])
-        if (tables.length > 1 || !connection.hasTemporary) return tables
+        if (tables.length > 1 || !connection.hasTemporaryObjects) return tables
         throw refusal(
           'a temporary object',
           'it would end with this call; create it in a transaction',
@@ -369,14 +369,14 @@ export class Engine {
         return this.#migrate(entry, command[1], command[2])
       case 'checksum':
         this.#deferIfRole('server')
-        return checksumPart(connection, command[1])
+        return checksumRange(connection, command[1])
       case 'report':
         return this.#storeReport(command[1], command[2], command[3], command[4])
       case 'version':
         return this.#compareVersion(command[1])
       case 'part':
         this.#deferIfRole('server')
-        return this.#storePart(command[1], BigInt(command[2]), command[3])
+        return this.#storeImportChunk(command[1], BigInt(command[2]), command[3])
       case 'piece':
       case 'join':
         if (command[0] === 'join') this.#deferIfRole('server')
@@ -395,7 +395,7 @@ export class Engine {
     const statement = this.connection.write(sql)
     if (
       !mayBeLong &&
-      (!statement.isQuick || this.runtime.now() > this.#transactionEndsAt + transactionMs)
+      (!statement.isQuick || this.runtime.now() > this.#transactionEndsAt + transactionBudgetMs)
     ) {
       this.#deferIfRole('server')
     }
@@ -432,9 +432,9 @@ export class Engine {
     const hashes = connection.own('SELECT hash FROM _kontiki_migrations ORDER BY number').all()
     const hash = hashOfMigration(script)
     if (hashes[number - 1]?.[0] === hash) return null
-    if (number !== hashes.length + 1) throw changedMigration(number)
+    if (number !== hashes.length + 1) throw changedMigrationError(number)
     const statements = statementsOf(script)
-    const hasKeysOff = statements.some((sql) => turnsKeysOff.test(firstWordsOf(sql)))
+    const hasKeysOff = statements.some((sql) => foreignKeysOffPattern.test(firstWordsOf(sql)))
     // Turning foreign keys off is SQLite's documented way to rebuild a table.
     const checkKeys = hasKeysOff ? this.#turnForeignKeysOff(`migration ${number}`) : () => {}
     const isOnlySeeded = connection.isRevision2 && findUserRows(connection) === undefined
@@ -456,7 +456,7 @@ export class Engine {
 
   #storeReport(run: string, member: string, sum: string, members: string): null {
     const { connection } = this
-    if (run === buildRun && connection.isRevision2) {
+    if (run === buildReportId && connection.isRevision2) {
       // End this transaction, so that the next one reads the new differences between the builds.
       this.#isLastCommand = true
       recordBuild(connection, member, sum, members)
@@ -479,7 +479,7 @@ export class Engine {
     return null
   }
 
-  #storePart(id: string, offset: bigint, bytes: Uint8Array): null {
+  #storeImportChunk(id: string, offset: bigint, bytes: Uint8Array): null {
     const { connection } = this
     checkEmpty(connection)
     if (offset === 0n) connection.own('DELETE FROM _kontiki_import').run()
@@ -488,7 +488,7 @@ export class Engine {
   }
 }
 
-export function changedMigration(number: number): SqlError {
+export function changedMigrationError(number: number): SqlError {
   const problem = `migration ${number} is not the one that the database has run`
   return new SqlError('MIGRATION_CHANGED', `${problem}: restore its text, and add a new one`)
 }
@@ -512,7 +512,7 @@ function findUserRows(connection: Connection): unknown {
 
 /** Statements that a migration skips: it is one transaction, and checks foreign keys at its end. */
 const skippedInMigrations = /^(begin|commit|end|pragma foreign_keys|pragma foreign_key_check)( |$)/
-const turnsKeysOff = /^pragma foreign_keys [=(] (off|0|false|no)( |$)/
+const foreignKeysOffPattern = /^pragma foreign_keys [=(] (off|0|false|no)( |$)/
 
 /** Returns the first words of a statement, in lower case and without quotes. */
 function firstWordsOf(sql: string): string {

@@ -55,7 +55,7 @@ const deterministicCodes = new Map([
 ])
 
 /** The codes that describe one server's disk, files or locks. They are never a result. */
-const localCodes = new Map([
+const localFailureCodes = new Map([
   [3, 'SQLITE_PERM'],
   [5, 'SQLITE_BUSY'],
   [10, 'SQLITE_IOERR'],
@@ -68,7 +68,7 @@ const localCodes = new Map([
 
 const codeNames = new Map([
   ...deterministicCodes,
-  ...localCodes,
+  ...localFailureCodes,
   [7, 'SQLITE_NOMEM'],
   [8, 'SQLITE_READONLY'],
   [11, 'SQLITE_CORRUPT'],
@@ -115,7 +115,7 @@ export function deterministicError(error: unknown): SqlError | null {
   if (!isError(error) || isLocalFailure(error) || 'syscall' in error) return null
   const code = codeOf(error) ?? ''
   if ([...deterministicCodes.values()].includes(code)) return new SqlError(code, error.message)
-  if ([...localCodes.values()].includes(code)) return null
+  if ([...localFailureCodes.values()].includes(code)) return null
   if ('errcode' in error || error.name === 'SqliteError') {
     return possiblyLocalError(mayBeLocalFailure(code) ? code : 'SQLITE_INTERNAL')
   }

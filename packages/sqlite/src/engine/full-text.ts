@@ -6,20 +6,20 @@ import { quotedName } from './driver.ts'
 import { SqlError } from './errors.ts'
 
 /** With `crisismerge` up to this value, FTS5 stays far below its limit of 2,000 segments. */
-const safeSegments = 500
+const safeCrisisMergeMax = 500
 
 /** With less free space than this, SQLITE_FULL is attributed to the disk. */
-const spareBytes = 64 * 1024 * 1024
+const freeDiskBytesMin = 64 * 1024 * 1024
 
 /** Returns an error if SQLITE_FULL probably came from a full-text index, and not from the disk. */
-export function findSegmentLimit(connection: Connection): SqlError | null {
+export function segmentLimitError(connection: Connection): SqlError | null {
   const sql = `SELECT name FROM pragma_table_list
     WHERE type = 'shadow' AND name GLOB '*_config' ORDER BY name`
   for (const name of connection.own(sql).all().flat().map(String)) {
     const setting = `SELECT 1 FROM ${quotedName(name)} WHERE k = 'crisismerge' AND v > ?`
-    if (connection.own(setting).get(safeSegments) === undefined) continue
+    if (connection.own(setting).get(safeCrisisMergeMax) === undefined) continue
     const disk = connection.path === ':memory:' ? null : statfsSync(dirname(connection.path))
-    if (disk !== null && disk.bavail * disk.bsize < spareBytes) return null
+    if (disk !== null && disk.bavail * disk.bsize < freeDiskBytesMin) return null
     const problem = `the full-text index ${name.slice(0, -'_config'.length)} has too many segments`
     return new SqlError(
       'TOO_MUCH_WORK',

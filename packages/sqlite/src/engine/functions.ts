@@ -33,7 +33,7 @@ export const timePositions: Readonly<Record<string, readonly number[]>> = {
 export class Functions {
   readonly version: string
   /** The rows that the recursions of the running statement may still produce. */
-  stepsLeft = 0
+  recursionRowsLeft = 0
   /** The functions that the running statement calls for an index, a CHECK or a generated column. */
   stored: readonly string[] = []
   /** A connection that still has the built-in functions. */
@@ -63,10 +63,10 @@ export class Functions {
     driver.define('current_date', false, () => this.#now().slice(0, 10))
     driver.define('current_time', false, () => this.#now().slice(11, 19))
     for (const name of Object.keys(timePositions)) {
-      driver.define(name, true, (...values) => this.#time(name, values))
+      driver.define(name, true, (...values) => this.#callDateFunction(name, values))
     }
     driver.define('kontiki_step', false, () => {
-      if (--this.stepsLeft >= 0) return 0
+      if (--this.recursionRowsLeft >= 0) return 0
       throw new SqlError('TOO_MUCH_WORK', 'a recursive WITH produces too many rows for a write')
     })
   }
@@ -97,7 +97,7 @@ export class Functions {
     return new Date(this.#dateMs).toISOString().replace('T', ' ').slice(0, 23)
   }
 
-  #time(name: string, values: SqlValue[]): SqlValue {
+  #callDateFunction(name: string, values: SqlValue[]): SqlValue {
     const positions = timePositions[name] as number[]
     if (name !== 'timediff' && values.length === positions[0]) values.push('now')
     for (const [i, value] of [...values.entries()]) {

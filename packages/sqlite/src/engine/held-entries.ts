@@ -15,21 +15,21 @@ interface Entry {
 }
 
 /** Returns the results of the leading entries that change nothing. */
-export function answerHeld(
+export function resultsOfNoOps(
   connection: Connection,
   entries: readonly Entry[],
   skipEntry: number | undefined,
 ): Uint8Array[] {
   const results: Uint8Array[] = []
   for (const entry of isHeld(connection) ? entries : []) {
-    const result = entry.index === skipEntry ? null : resultWhileHeld(entry)
+    const result = entry.index === skipEntry ? null : resultIfNoOp(entry)
     if (result === null) break
     results.push(result)
   }
   return results
 }
 
-function resultWhileHeld(entry: Entry): Uint8Array | null {
+function resultIfNoOp(entry: Entry): Uint8Array | null {
   if (decodeEarly(entry.command) !== null) return encodeError(malformed())
   try {
     const command = decodeCommand(entry.command)

@@ -4,7 +4,7 @@ import type { Connection } from './connection.ts'
 import { type Driver, quotedName } from './driver.ts'
 import { codeOf, refusal, SqlError } from './errors.ts'
 import { timePositions } from './functions.ts'
-import { largestRowid, largestRowidRefused, rowidOf } from './rowids.ts'
+import { largestRowid, largestRowidError, rowidOf } from './rowids.ts'
 import { parse, tokensOf } from './sql-text.ts'
 
 const isUserObject = "NOT GLOB 'sqlite_*' AND one.name NOT GLOB '_kontiki_*'"
@@ -70,7 +70,7 @@ export function prepareFile(file: Driver): void {
     WHERE type IN ('table', 'shadow') AND NOT wr AND name ${isUserObject} ORDER BY name`
   for (const name of file.prepare(tables).all().flat().map(String)) {
     const sql = `SELECT 1 FROM ${quotedName(name)} WHERE ${rowidOf(file, name)} = ${largestRowid}`
-    if (file.prepare(sql).get() !== undefined) throw largestRowidRefused()
+    if (file.prepare(sql).get() !== undefined) throw largestRowidError()
   }
 }
 
@@ -90,7 +90,7 @@ function checkIntegrity(file: Driver): void {
  * Copies the record of applied migrations into an imported file that has some of their tables, but
  * no record. The migrations cannot run again there, so the file must have all that they created.
  */
-export function keepMigrations(old: Driver, file: Driver): void {
+export function copyMigrationHistory(old: Driver, file: Driver): void {
   const record = 'SELECT number, hash FROM _kontiki_migrations'
   const migrations = old.prepare(record).all()
   if (migrations.length === 0 || file.prepare(record).get() !== undefined) return

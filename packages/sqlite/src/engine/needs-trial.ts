@@ -16,8 +16,8 @@ export type Estimates = readonly number[] | true
 export const uncertainMs: number = 2 ** 40
 
 /** Longer SQL is not analyzed for an estimate, because that runs on the event loop. */
-const estimatedLengthMax = 4096
-const estimatingMsMax = 5
+const analyzedSqlLengthMax = 4096
+const analysisMsMax = 5
 
 /** The speed at which a slow host reads and rewrites a table. */
 const scannedBytesPerMs = 25_000
@@ -36,9 +36,9 @@ export function estimateByText(statements: readonly string[]): number | null {
   if (statements.some(isSchemaStatement)) {
     // The work of other statements is unknown until the schema has changed.
     if (!statements.every(isSchemaStatement)) return Infinity
-    return uncertainUnless(statements.filter(computesRows), (sql) => selectPattern.test(sql))
+    return uncertainUnless(statements.filter(hasCostlyRows), (sql) => selectPattern.test(sql))
   }
-  const long = statements.filter((sql) => sql.length > estimatedLengthMax)
+  const long = statements.filter((sql) => sql.length > analyzedSqlLengthMax)
   return uncertainUnless(
     long,
     (sql) => !/^\s*(insert|replace)\b/i.test(sql) || selectPattern.test(sql),
@@ -61,7 +61,7 @@ export function estimate(
   limitMs: number = Infinity,
 ): Estimates {
   if (estimateByText(statements) !== null) return true
-  const endsAt = runtime.now() + estimatingMsMax
+  const endsAt = runtime.now() + analysisMsMax
   connection.refresh()
   const read = (pragma: string): number => Number(connection.own(`PRAGMA ${pragma}`).get()?.[0])
   const bytes = (read('page_count') - read('freelist_count')) * read('page_size')
@@ -98,7 +98,7 @@ export function isSchemaStatement(sql: string): boolean {
 }
 
 function wordsOf(sql: string): string[] {
-  const words = tokensOf(sql.slice(0, estimatedLengthMax)).map(({ text }) => text)
+  const words = tokensOf(sql.slice(0, analyzedSqlLengthMax)).map(({ text }) => text)
   return words.filter((word) => !/^(;|unique|temp|temporary)$/.test(word))
 }
 
@@ -106,14 +106,14 @@ function wordsOf(sql: string): string[] {
  * Whether a change of the schema can do any amount of work for each row: it evaluates a query or an
  * expression, or it drops a table, which runs the actions of foreign keys.
  */
-function computesRows(sql: string): boolean {
+function hasCostlyRows(sql: string): boolean {
   const words = wordsOf(sql)
   const [verb, object = ''] = words
   if (verb === 'create' && /^(view|trigger|virtual)$/.test(object)) return false
   if (verb === 'create' && object === 'table') {
     return words.find((word) => word === '(' || word === 'as') !== '('
   }
-  if (sql.length > estimatedLengthMax) return true
+  if (sql.length > analyzedSqlLengthMax) return true
   if (verb === 'drop') return object === 'table'
   if (verb === 'alter') return words.includes('check') || words.includes('as')
   if (verb !== 'create') return verb === 'reindex'

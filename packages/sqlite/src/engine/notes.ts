@@ -7,7 +7,7 @@ import type { Prepared } from './driver.ts'
 import { malformed } from './values.ts'
 
 /** The `run` value that marks a `report` command as a member's announcement of its SQLite build. */
-export const buildRun = 'build'
+export const buildReportId = 'build'
 
 const metadataIds = {
   /** The build of each member, as pairs in JSON. */

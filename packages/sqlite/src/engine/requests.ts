@@ -10,9 +10,9 @@ import {
   isBytes,
   isCall,
   isCount,
-  isStart,
   isSwitch,
   isText,
+  isTransactionStart,
   type Recorded,
   type TransactionStart,
   withAllSeen,
@@ -143,7 +143,7 @@ const requestShapes: {
   call: { ...trialShape, command: isBytes, passed: areTexts },
   step: {
     ...trialShape,
-    start: isStart,
+    start: isTransactionStart,
     from: isCount,
     replayed: areRecorded,
     next: isCall,
@@ -180,7 +180,7 @@ export function decodeRequest(bytes: Uint8Array): Request {
 }
 
 /** Returns a request as servers of earlier releases accept it; null if it has no other form. */
-export function earlierFormOf(request: Request): Request | null {
+export function toLegacyFormat(request: Request): Request | null {
   if (request.kind === 'step') return { ...request, replayed: withAllSeen(request.replayed) }
   return 'claim' in request ? { ...request, claim: undefined } : null
 }

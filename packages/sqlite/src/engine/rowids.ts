@@ -12,12 +12,12 @@ export const largestRowid: bigint = 2n ** 63n - 1n
 export const nearLargestRowid: bigint = largestRowid - 2n ** 32n
 
 export const rowidNames: readonly string[] = ['_rowid_', 'rowid', 'oid']
-const marker = '_kontiki_rowid'
+const rowidTriggerMarker = '_kontiki_rowid'
 
 /** Marks a Delete opcode that deletes nothing, and only calls a hook that some builds have. */
 const noOpDeleteFlag = 0x40
 
-export function largestRowidRefused(): SqlError {
+export function largestRowidError(): SqlError {
   return refusal(`the rowid ${largestRowid}`, 'SQLite would choose the next one at random')
 }
 
@@ -74,17 +74,17 @@ export function withRowidTriggers<Result>(
     for (const table of tables) {
       const [name, rowid] = [quotedName(table), rowidOf(driver, table)]
       const largest = `SELECT 1 FROM ${name} WHERE ${rowid} >= ${least}`
-      if (driver.prepare(largest).get() !== undefined) throw largestRowidRefused()
+      if (driver.prepare(largest).get() !== undefined) throw largestRowidError()
       for (const event of events) {
-        const trigger = `${marker}_${triggers.length}`
+        const trigger = `${rowidTriggerMarker}_${triggers.length}`
         triggers.push(trigger)
         driver.exec(`CREATE TEMP TRIGGER ${trigger} ${event} ON ${name}
-          WHEN new.${rowid} >= ${least} BEGIN SELECT RAISE(ABORT, '${marker}'); END`)
+          WHEN new.${rowid} >= ${least} BEGIN SELECT RAISE(ABORT, '${rowidTriggerMarker}'); END`)
       }
     }
     return run()
   } catch (error) {
-    throw (error as Error).message === marker ? largestRowidRefused() : error
+    throw (error as Error).message === rowidTriggerMarker ? largestRowidError() : error
   } finally {
     for (const trigger of triggers) driver.exec(`DROP TRIGGER IF EXISTS temp.${trigger}`)
   }

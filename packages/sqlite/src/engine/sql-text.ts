@@ -106,7 +106,7 @@ const writablePragmas = ['user_version', 'application_id', 'defer_foreign_keys']
 
 /** Programs send these two pragmas at startup, but both settings are always on anyway. */
 const foreignKeysOn = /^foreign_keys [=(] (on|1|true|yes)( \))?$/
-const walOn = /^journal_mode [=(] wal( \))?$/
+const walModePattern = /^journal_mode [=(] wal( \))?$/
 
 /** Pragmas whose results are equal on all servers. */
 const schemaPragmas =
@@ -117,20 +117,20 @@ const transactionReason =
   'each call is one transaction; use db.transaction(async (tx) => …), ' +
   'or db.begin() and its commit()'
 const oldTransactionReason = 'each call is one transaction; use a batch or a procedure'
-const outsideReason = 'it reaches outside the replicated database'
+const externalAccessReason = 'it reaches outside the replicated database'
 const refusedVerbs = new Map([
   ...['begin', 'commit', 'end', 'rollback', 'savepoint', 'release'].map(
     (verb): [string, string] => [verb, transactionReason],
   ),
-  ['attach', outsideReason],
-  ['detach', outsideReason],
+  ['attach', externalAccessReason],
+  ['detach', externalAccessReason],
   ['vacuum', 'it can change rowids, or write a file; `backup` writes a compact copy'],
   ['analyze', 'its statistics, and so the order of rows, can differ between servers'],
 ])
 const refusedNames = /^(load_extension|fts3_tokenizer|pragma_optimize|sqlite_dbpage|kontiki_step)$/
 /** Tables that describe one server's file, connection or build. */
-const localTables = /^(dbstat|pragma_\w+|_kontiki_\w+|sqlite_(schema|master|stmt))$/
-const localFunctions =
+const serverSpecificTables = /^(dbstat|pragma_\w+|_kontiki_\w+|sqlite_(schema|master|stmt))$/
+const serverSpecificFunctions =
   /^(total_changes|fts5_source_id|sqlite_(offset|version|source_id|compileoption_\w+))$/
 const schemaTable = /^sqlite_(schema|master)$/
 
@@ -174,9 +174,9 @@ export function parse(
   const refused = names.find(({ name }) => {
     return refusedNames.test(name) || (name === 'icu_load_collation' && use !== 'oldEntry')
   })
-  if (refused !== undefined) throw refusal(refused.name, outsideReason)
+  if (refused !== undefined) throw refusal(refused.name, externalAccessReason)
   const createsTemporary = verb === 'create' && isTemporary(tokens)
-  if (createsTemporary && !allowsTemporary) throw temporaryRefused()
+  if (createsTemporary && !allowsTemporary) throw temporaryObjectError()
   const replacement = verb === 'pragma' && !explains ? replacePragma(tokens, use) : null
   if (replacement !== null) {
     return {
@@ -191,8 +191,8 @@ export function parse(
   if (explains && verb === 'pragma') throw refusal('EXPLAIN PRAGMA', 'it would run the pragma')
   const maySeeSchema = use === 'entry' && isRead
   const isLocal = (one: Name): boolean =>
-    isLocalName(one, use) && !(maySeeSchema && readsSchema(one))
-  const pragma = isRead && verb === 'pragma' ? localPragma(tokens, use) : undefined
+    isServerSpecificName(one, use) && !(maySeeSchema && readsSchema(one))
+  const pragma = isRead && verb === 'pragma' ? serverSpecificPragma(tokens, use) : undefined
   const local = explains ? 'EXPLAIN' : (pragma ?? names.find(isLocal)?.name)
   const plain = withPlainParameters(sql, all)
   const hidesPages = maySeeSchema && verb !== 'pragma' && names.some(readsSchema)
@@ -224,11 +224,11 @@ function namesInUse(tokens: readonly Token[], use: StatementContext): Name[] {
   })
 }
 
-function isLocalName({ name, isCalled }: Name, use: StatementContext): boolean {
-  if (isCalled && localFunctions.test(name)) return true
-  if (use === 'oldEntry') return localTables.test(name)
+function isServerSpecificName({ name, isCalled }: Name, use: StatementContext): boolean {
+  if (isCalled && serverSpecificFunctions.test(name)) return true
+  if (use === 'oldEntry') return serverSpecificTables.test(name)
   if (name.startsWith('pragma_')) return pragmaTables.test(name)
-  return localTables.test(name) || name.startsWith('sqlite_temp_')
+  return serverSpecificTables.test(name) || name.startsWith('sqlite_temp_')
 }
 
 function readsSchema({ name, isQualified }: Name): boolean {
@@ -256,7 +256,7 @@ export function isTemporaryDefinition(sql: string): boolean {
 }
 
 /** Returns the error that refuses a temporary object while `revision3` is not active. */
-export function temporaryRefused(): SqlError {
+export function temporaryObjectError(): SqlError {
   return refusal('a temporary object', 'it would exist only in one connection of each server')
 }
 
@@ -275,14 +275,14 @@ function pragmaWords(tokens: readonly Token[]): string[] {
 function replacePragma(tokens: readonly Token[], use: StatementContext): string | null {
   const words = use === 'oldEntry' ? '' : pragmaWords(tokens).join(' ')
   if (foreignKeysOn.test(words)) return 'SELECT 1 AS foreign_keys WHERE 0'
-  if (walOn.test(words)) return "SELECT 'wal' AS journal_mode"
+  if (walModePattern.test(words)) return "SELECT 'wal' AS journal_mode"
   if (words !== 'foreign_key_check' || use === 'query') return null
   // Sort, because SQLite's own order follows a hash table whose size depends on the platform.
   return 'SELECT * FROM pragma_foreign_key_check ORDER BY 1, 2, 4'
 }
 
 /** Returns the pragma's name for an error message if its result can differ between servers. */
-function localPragma(tokens: readonly Token[], use: StatementContext): string | undefined {
+function serverSpecificPragma(tokens: readonly Token[], use: StatementContext): string | undefined {
   if (use === 'oldEntry') return `PRAGMA ${tokens[1]?.name}`
   const [name = ''] = pragmaWords(tokens)
   return schemaPragmas.test(name) || foreignKeyPragmas.test(name) ? undefined : `PRAGMA ${name}`

@@ -35,7 +35,7 @@ export interface Executor {
 /** The result of a statement, or the error that has undone the statement. */
 export type Outcome = PackedTable | SqlError
 
-const noTable: PackedTable = [[], [], 0, 0]
+const emptyResult: PackedTable = [[], [], 0, 0]
 const digestBytes = 16
 const wrappedKinds = ['batch', 'call', 'migrate']
 
@@ -49,7 +49,7 @@ export function executeTransactionCommand(
   if (!connection.isRevision2) throw malformed()
   if (command[0] === 'hold') {
     connection.own('REPLACE INTO _kontiki_start VALUES (1, 0)').run()
-    connection.mayBeHeld = true
+    connection.mayHaveHoldFlag = true
     return entry.index
   }
   if (command[0] === 'commit') {
@@ -62,8 +62,8 @@ export function executeTransactionCommand(
   }
   const [, bytes, isTried, hasWaited] = command
   const wrapped = decodeWrapped(bytes)
-  const mustWait = connection.mayBeHeld && isHeld(connection)
-  connection.mayBeHeld = mustWait
+  const mustWait = connection.mayHaveHoldFlag && isHeld(connection)
+  connection.mayHaveHoldFlag = mustWait
   if (mustWait && !hasWaited) return null
   const result = executor.execute(entry, wrapped, isTried)
   if (mustWait) connection.own('DELETE FROM _kontiki_start WHERE id = 1').run()
@@ -137,11 +137,11 @@ export function runStatement(
     if (savepoint !== null) {
       connection.driver.exec(savepoint)
       connection.refresh()
-      return noTable
+      return emptyResult
     }
     const table = executor.run(sql, params, rows === 'first' ? 1 : rows === 'none' ? 0 : Infinity)
     connection.own('RELEASE statement').run()
-    return rows === 'none' ? noTable : table
+    return rows === 'none' ? emptyResult : table
   } catch (error) {
     const failure = deterministicError(error)
     if (failure === null || mayBeLocalFailure(failure.code)) throw error

@@ -36,7 +36,7 @@ export class Trial {
   run(request: TrialRequest): TrialEnd {
     let end: TrialEnd
     try {
-      end = this.#attemptTwice(request)
+      end = this.#attemptWithRowidRetry(request)
     } catch (error) {
       // Nothing has entered the log, so even a failure of this server's disk fails only the trial.
       const { code, message, statement } =
@@ -59,7 +59,7 @@ export class Trial {
   }
 
   /** Runs a request. After SQLITE_FULL, runs it again to detect an exhausted AUTOINCREMENT. */
-  #attemptTwice(request: TrialRequest): TrialEnd {
+  #attemptWithRowidRetry(request: TrialRequest): TrialEnd {
     const { connection } = this.#engine
     try {
       return this.#attempt(request)

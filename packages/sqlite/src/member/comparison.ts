@@ -6,11 +6,11 @@
 import { createHash } from 'node:crypto'
 import { type DiskCalls, type DiskMember, KontikiError, type OperationSettings } from 'kontiki'
 import { type CallClock, sleep } from 'kontiki/internal/library'
-import { comparePart, propose, runChecksums } from '../client/database.ts'
+import { compareRange, propose, runChecksums } from '../client/database.ts'
 import { type Checksum, noTable, type Position } from '../engine/checksum.ts'
 import { SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
-import { buildRun } from '../engine/notes.ts'
+import { buildReportId } from '../engine/notes.ts'
 import { repeat } from '../engine/runtime.ts'
 import { memoized } from '../engine/sql-text.ts'
 import { decode, decodeResponse, encode, type PackedTable } from '../engine/values.ts'
@@ -86,21 +86,21 @@ export function keepComparing(
     if (file.isClosed) return stop()
     // Pause during a migration, whose trial run a checksum entry would restart.
     if (server.status().role !== 'leader' || file.requests.hasExclusiveLock) return
-    position = (await comparePart(calls, position, '').catch(() => position)) ?? ['']
+    position = (await compareRange(calls, position, '').catch(() => position)) ?? ['']
   })
   server.on('closed', stop)
-  return keepAnnouncing(calls, server, file)
+  return keepAnnouncingBuild(calls, server, file)
 }
 
 /** Keeps this member's SQLite build recorded in the database. The leader drops former members. */
-function keepAnnouncing(
+function keepAnnouncingBuild(
   calls: DiskCalls,
   server: DiskMember['server'],
   file: DatabaseFile,
 ): Promise<void> {
   const build = file.describeBuild()
   const announce = async (members: readonly string[]): Promise<void> => {
-    const report = ['report', buildRun, server.id, build, JSON.stringify(members)] as const
+    const report = ['report', buildReportId, server.id, build, JSON.stringify(members)] as const
     await propose(calls, report, noTimeout).catch(() => {})
   }
   const check = async (): Promise<void> => {

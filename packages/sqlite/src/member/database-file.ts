@@ -41,7 +41,7 @@ import {
 import { FileHealth } from './file-health.ts'
 import { type Helper, HelperPool, helperProcesses } from './helper-pool.ts'
 import { JobQueue, withSystemCode } from './job-queue.ts'
-import { fileSettings, walBytesMax } from './jobs.ts'
+import { filePragmas, walBytesMax } from './jobs.ts'
 import { QueryGate } from './query-gate.ts'
 import { RequestServer } from './request-server.ts'
 
@@ -96,12 +96,12 @@ export class DatabaseFile implements DiskState {
   readonly #writeJobs = new JobQueue()
   readonly #syncJobs = new JobQueue()
   /** Waits for other members to confirm failures. Queries wait too: this copy may lack a write. */
-  readonly #confirmations = new JobQueue()
+  readonly #failureConfirmations = new JobQueue()
   /** The indexes of the failures that are not confirmed yet, in log order. */
   readonly #unconfirmedIndexes = new Set<number>()
   readonly #queryGate: QueryGate
   /** True while a snapshot reads the file, so that no checkpoint may change it. */
-  #isPinned = false
+  #isPinnedBySnapshot = false
   #checkpointAtBytes = walBytesMax
   #diskFailure: unknown = null
   #batchCount = 0
@@ -183,7 +183,7 @@ export class DatabaseFile implements DiskState {
   /** Waits until `index` is applied and all failures are confirmed; null if no wait is needed. */
   reaching(index: number): Promise<void> | null {
     this.#checkOpen()
-    const doubts = this.#confirmations.end
+    const doubts = this.#failureConfirmations.end
     if (doubts !== null) return doubts.then(() => this.reaching(index) ?? undefined)
     if (index <= this.#appliedIndex) return null
     const changed = new Promise<void>((resolve) => this.#indexWaiters.push(resolve))
@@ -197,7 +197,7 @@ export class DatabaseFile implements DiskState {
       assert(firstIndex > this.#appliedIndex, 'a copy of the database executes each command once')
       const unlocked = this.#writeJobs.end
       const results = unlocked
-        ? this.#current.engine.applyHeld(batch)
+        ? this.#current.engine.applyDuringTrial(batch)
         : this.#applyOnEventLoop(batch)
       if (unlocked !== null && results.length === 0) {
         this.#writeJobs.onWait()
@@ -226,7 +226,7 @@ export class DatabaseFile implements DiskState {
     if (bytes.length === 0) return encode(this.#appliedIndex)
     if (isRequest(bytes)) {
       const answer = (): Promise<Uint8Array> => this.requests.answerBytes(bytes)
-      return this.#confirmations.end?.then(answer) ?? answer()
+      return this.#failureConfirmations.end?.then(answer) ?? answer()
     }
     const failed = (error: unknown): Uint8Array => {
       if (error instanceof SqlError) return encodeError(error)
@@ -261,7 +261,7 @@ export class DatabaseFile implements DiskState {
     this.#checkOpen()
     const { engine } = this.#current
     if (this.#writeJobs.end !== null) engine.connection.refresh()
-    const isInDoubt = this.#confirmations.end !== null
+    const isInDoubt = this.#failureConfirmations.end !== null
     const [sql, params, isFirstOnly] = query
     const table = isInDoubt ? null : engine.read(sql, params, isFirstOnly, bytesMax)
     // Copy the query, so that it has only sendable values, which the caller cannot change.
@@ -277,7 +277,7 @@ export class DatabaseFile implements DiskState {
         if (helpers === this.#current.helpers) throw error
       })
       await this.#writeJobs.add(() => {
-        this.#current.engine.storeHeld()
+        this.#current.engine.storeDeferredResults()
         return this.#current.helpers.run(['sync', forgetThrough])
       })
       const left = sizeOf(`${path}-wal`)
@@ -291,7 +291,7 @@ export class DatabaseFile implements DiskState {
     await this.#syncJobs.end
     const current = this.#current
     const checkpoint = async (): Promise<void> => {
-      current.engine.storeHeld()
+      current.engine.storeDeferredResults()
       if (await current.helpers.run(['checkpoint', 'FULL'])) return
       current.helpers.restartQueries()
       if (await current.helpers.run(['checkpoint', 'FULL'])) return
@@ -303,7 +303,7 @@ export class DatabaseFile implements DiskState {
     current.handle ??= withDescriptors(() => open(current.path))
     const handle = await current.handle
     const bytes = sizeOf(current.path)
-    this.#isPinned = true
+    this.#isPinnedBySnapshot = true
     const chunks = current.health.checkedCopy(this.#chunks(current, handle, bytes))
     return { chunks: isForMember ? this.confirmed(chunks) : chunks, bytes }
   }
@@ -405,7 +405,7 @@ export class DatabaseFile implements DiskState {
     this.#unconfirmedIndexes.add(index)
     const confirmed = this.confirmFailure(index, code).catch(() => {})
     void confirmed.then(() => this.#unconfirmedIndexes.delete(index))
-    void this.#confirmations.add(() => confirmed)
+    void this.#failureConfirmations.add(() => confirmed)
   }
 
   #checkOpen(): void {
@@ -418,7 +418,7 @@ export class DatabaseFile implements DiskState {
     let engine: Engine | undefined
     try {
       engine = new Engine(path, { ...this.#settings, role: 'server', warn })
-      engine.connection.driver.exec(`PRAGMA journal_mode = WAL; ${fileSettings}; ${ownTables}`)
+      engine.connection.driver.exec(`PRAGMA journal_mode = WAL; ${filePragmas}; ${ownTables}`)
       engine.connection.refresh()
       this.#countMigrations(engine)
     } catch (error) {
@@ -510,8 +510,8 @@ export class DatabaseFile implements DiskState {
       stop.abort(new KontikiError('ABORTED', 'notApplied', 'the query was aborted', signal?.reason))
     const stopListening = onAbort(signal, aborted)
     try {
-      if (this.#confirmations.end !== null) {
-        await Promise.race([this.#confirmations.end, once(stop.signal, 'abort')])
+      if (this.#failureConfirmations.end !== null) {
+        await Promise.race([this.#failureConfirmations.end, once(stop.signal, 'abort')])
       }
       const read = (): Promise<PackedTable> => current.helpers.read([query, bytesMax], stop.signal)
       return await this.#queryGate.pass(read, timeoutMs / 2)
@@ -526,11 +526,11 @@ export class DatabaseFile implements DiskState {
   }
 
   #limitWal(): void {
-    if (this.#isPinned || this.#isClosed || this.#syncJobs.end !== null) return
+    if (this.#isPinnedBySnapshot || this.#isClosed || this.#syncJobs.end !== null) return
     if (this.#queryGate.isClosed) return
     if (sizeOf(`${this.#current.path}-wal`) <= this.#checkpointAtBytes) return
     const sync = async (): Promise<void> => {
-      if (!this.#isPinned && !this.#isClosed) await this.sync(0)
+      if (!this.#isPinnedBySnapshot && !this.#isClosed) await this.sync(0)
     }
     const wasPrevented = this.#checkpointAtBytes > walBytesMax
     void (wasPrevented ? this.#queryGate.inGap(sync) : sync()).catch((error) =>
@@ -559,7 +559,7 @@ export class DatabaseFile implements DiskState {
         yield chunk
       }
     } finally {
-      this.#isPinned = false
+      this.#isPinnedBySnapshot = false
     }
   }
 }

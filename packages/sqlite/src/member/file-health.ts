@@ -9,7 +9,7 @@ import { decode, encode, errorCodeOf } from '../engine/values.ts'
 import type { HelperPool } from './helper-pool.ts'
 
 /** The minimum time between page checks, or a corrupt SQL index could start one for each query. */
-const checkPauseMs = 60_000
+const pageCheckPauseMs = 60_000
 
 export class FileHealth {
   /** The damage that a check of the pages has found; null if there is none. */
@@ -33,7 +33,7 @@ export class FileHealth {
     if (!isSuspect || this.#now() < this.#nextCheckAt) return
     this.#nextCheckAt = Number.POSITIVE_INFINITY
     const pause = (): void => {
-      this.#nextCheckAt = this.#now() + checkPauseMs
+      this.#nextCheckAt = this.#now() + pageCheckPauseMs
     }
     this.checkPages().then(pause, pause)
   }

@@ -12,7 +12,7 @@ import type { Jobs } from './jobs.ts'
 import type { TrialJobs } from './trial-jobs.ts'
 
 /** A helper that only one trial uses, until the trial gives it back or kills it. */
-export interface LentProcess {
+export interface LentHelper {
   readonly isBusy: boolean
   run<Name extends keyof TrialJobs>(
     job: [Name, ...Parameters<TrialJobs[Name]>],
@@ -24,7 +24,7 @@ export interface LentProcess {
 
 /** The maximum number of concurrent queries in helpers. Further queries wait. */
 const queriesMax = 4
-const idleMs = 60_000
+const idleTimeoutMs = 60_000
 
 export type Helper = Pick<HelperProcess, keyof HelperProcess>
 
@@ -64,8 +64,8 @@ export class HelperPool {
     return valueOrThrow(reply) as ReturnType<Jobs[Name]>
   }
 
-  lend(): LentProcess {
-    const child = this.#takeAny()
+  lend(): LentHelper {
+    const child = this.#takeOrStartHelper()
     const helper = {
       isBusy: false,
       run: async (job: unknown[]): Promise<never> => {
@@ -110,7 +110,7 @@ export class HelperPool {
 
   async #attempt(job: unknown[], signal?: AbortSignal): Promise<Reply> {
     signal?.throwIfAborted()
-    const child = this.#takeAny(job[0] === 'read' ? this.#applier : null)
+    const child = this.#takeOrStartHelper(job[0] === 'read' ? this.#applier : null)
     if (job[0] === 'apply') this.#applier = child
     if (job[0] === 'read') this.#readingHelpers.add(child)
     const reply = await child.run(job, signal).catch((error) => {
@@ -130,11 +130,11 @@ export class HelperPool {
     if (!child.isUsable) return
     this.#idleHelpers.set(
       child,
-      this.#clock.after(idleMs, () => this.#take(child).kill(), true),
+      this.#clock.after(idleTimeoutMs, () => this.#take(child).kill(), true),
     )
   }
 
-  #takeAny(except: Helper | null = null): Helper {
+  #takeOrStartHelper(except: Helper | null = null): Helper {
     if (this.#isClosed) throw new Error('the database is closed')
     const idle = [...this.#idleHelpers.keys()].filter((one) => one !== except)
     return this.#take(idle.find((one) => one === this.#applier) ?? idle.at(-1) ?? this.#start())

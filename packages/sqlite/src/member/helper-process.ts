@@ -12,9 +12,9 @@ import type { HelperMessage, JobMessage } from './helper-main.ts'
 const shortageCodes = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM']
 /** Node ends with these signals if it cannot get its threads or its memory. */
 const shortageSignals = ['SIGABRT', 'SIGTRAP', 'SIGKILL']
-const pauseMsMax = 1000
+const retryPauseMsMax = 1000
 /** The time limit for a helper's start, since Node can hang if it cannot get its threads. */
-const startMsMax = 30_000
+const startTimeoutMs = 30_000
 
 export class HelperProcess {
   /** Resolves when no process runs any more, and none will be started. */
@@ -66,10 +66,10 @@ export class HelperProcess {
   async #startWithRetries(program: string, args: readonly string[]): Promise<void> {
     const { signal } = this.#killed
     let failure = helperEndedError(null, 'SIGKILL')
-    for (let pauseMs = 50; !signal.aborted; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+    for (let pauseMs = 50; !signal.aborted; pauseMs = Math.min(2 * pauseMs, retryPauseMsMax)) {
       failure = await this.#spawn(program, args).catch((error: Error) => error)
       if (this.#isReady || !hasCode(failure, ...shortageCodes, ...shortageSignals)) break
-      if (pauseMs === pauseMsMax) {
+      if (pauseMs === retryPauseMsMax) {
         const text = 'the database waits, because the system cannot start a helper process'
         warnOnce('KONTIKI_HELPER_DELAYED', `${text}: ${failure.message}`)
       }
@@ -96,7 +96,7 @@ export class HelperProcess {
       if (child.pid === undefined) return void child.on('error', ended)
       this.#child = child
       const kill = (): void => void child.kill('SIGKILL')
-      const timer = setTimeout(kill, startMsMax).unref()
+      const timer = setTimeout(kill, startTimeoutMs).unref()
       child.on('error', kill).on('exit', (status, signal) => {
         clearTimeout(timer)
         ended(helperEndedError(status, signal))

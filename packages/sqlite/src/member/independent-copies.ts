@@ -5,7 +5,7 @@
  */
 import { type DiskCalls, type DiskMember, KontikiError } from 'kontiki'
 import { sleep } from 'kontiki/internal/library'
-import { comparePart } from '../client/database.ts'
+import { compareRange } from '../client/database.ts'
 import { noTable, type Position } from '../engine/checksum.ts'
 import { SqlError } from '../engine/errors.ts'
 import type { DatabaseFile } from './database-file.ts'
@@ -91,7 +91,7 @@ export class IndependentCopies {
 
   /** Proposes one checksum. A SQLite error is hashed, and ends the run; other errors give false. */
   #propose(at: Position, run: string): Promise<Position | null | false> {
-    return comparePart(this.#calls, at, run, { timeoutMs: stepMsMax }).catch(
+    return compareRange(this.#calls, at, run, { timeoutMs: stepMsMax }).catch(
       (error) => error instanceof SqlError && at[0] !== noTable && ([noTable] as const),
     )
   }

@@ -9,8 +9,8 @@ import { decodeCommand } from '../engine/commands.ts'
 import { encode } from '../engine/values.ts'
 import type { DatabaseFile } from './database-file.ts'
 
-const pageCheckRun = 'pages'
-const reportPrefix = encode(['report', pageCheckRun, null, null, null]).subarray(0, -3)
+const pageCheckReportId = 'pages'
+const reportPrefix = encode(['report', pageCheckReportId, null, null, null]).subarray(0, -3)
 const askEveryMs = 5000
 
 export function findIntactCopies(
@@ -19,7 +19,7 @@ export function findIntactCopies(
   file: DatabaseFile,
 ): void {
   const report = (sum: string): Promise<unknown> =>
-    propose(calls, ['report', pageCheckRun, server.id, sum, '[]'], { timeoutMs: askEveryMs })
+    propose(calls, ['report', pageCheckReportId, server.id, sum, '[]'], { timeoutMs: askEveryMs })
   let askAt = Number.NEGATIVE_INFINITY
   /** The log index of the first request since the damage was found. Older answers do not count. */
   let askedIndex = Number.POSITIVE_INFINITY
@@ -38,7 +38,7 @@ export function findIntactCopies(
     return false
   }
   file.onApplied = ({ index, command }, health) => {
-    const found = reportIn(command)
+    const found = decodeReport(command)
     if (found?.[0] !== 'report') return
     const [, , member, sum] = found
     if (health.damage !== null) {
@@ -54,7 +54,7 @@ export function findIntactCopies(
   }
 }
 
-function reportIn(command: Uint8Array): ReturnType<typeof decodeCommand> | null {
+function decodeReport(command: Uint8Array): ReturnType<typeof decodeCommand> | null {
   try {
     return reportPrefix.every((byte, i) => command[i] === byte) ? decodeCommand(command) : null
   } catch {

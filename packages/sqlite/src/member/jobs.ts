@@ -16,7 +16,7 @@ import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
 import { checkEmpty, type Engine, ownTables, storedResults, type Work } from '../engine/engine.ts'
 import { codeOf, deterministicError, possiblyLocalError, SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
-import { checkFile, keepMigrations, prepareFile } from '../engine/imported-file.ts'
+import { checkFile, copyMigrationHistory, prepareFile } from '../engine/imported-file.ts'
 import { copyBuilds, readBuilds } from '../engine/notes.ts'
 import { encode, encodeError, type PackedTable } from '../engine/values.ts'
 
@@ -24,11 +24,11 @@ import { encode, encodeError, type PackedTable } from '../engine/values.ts'
 export const walBytesMax: number = 16 * 1024 * 1024
 
 /** The pragmas of a member's file. Commits need no sync, since the Raft log makes them durable. */
-export const fileSettings: string = `PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0;
+export const filePragmas: string = `PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0;
   PRAGMA journal_size_limit = ${walBytesMax}; PRAGMA fullfsync = ON`
 
 /** How long a full checkpoint waits for queries. Writes wait meanwhile. */
-const queriesWaitMs = 250
+const checkpointBusyTimeoutMs = 250
 
 const dropInternalTables = ['start', 'results', 'import', 'reports']
   .map((name) => `DROP TABLE IF EXISTS _kontiki_${name};`)
@@ -54,7 +54,7 @@ export class Jobs {
   constructor(engine: Engine) {
     this.#engine = engine
     // Each write of another process empties the cache, so a small one is enough.
-    engine.connection.driver.exec(`${fileSettings}; PRAGMA cache_size = -4000`)
+    engine.connection.driver.exec(`${filePragmas}; PRAGMA cache_size = -4000`)
   }
 
   apply(entry: Entry, features: Work['features']): Uint8Array {
@@ -92,7 +92,7 @@ export class Jobs {
   /** Copies the write-ahead log into the database. Returns false if a query has prevented that. */
   checkpoint(mode: 'PASSIVE' | 'FULL'): boolean {
     const { driver } = this.#engine.connection
-    driver.exec(`PRAGMA busy_timeout = ${queriesWaitMs}`)
+    driver.exec(`PRAGMA busy_timeout = ${checkpointBusyTimeoutMs}`)
     try {
       const [isBusy, frames, copied] = driver.prepare(`PRAGMA wal_checkpoint(${mode})`).get() ?? []
       return isBusy === 0n && frames === copied
@@ -116,7 +116,7 @@ export class Jobs {
         COMMIT`)
     } finally {
       if (driver.inTransaction()) driver.exec('ROLLBACK')
-      driver.exec(fileSettings)
+      driver.exec(filePragmas)
     }
   }
 
@@ -169,7 +169,7 @@ export class Jobs {
         next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropInternalTables} ${ownTables}`)
         if (connection.isRevision2) prepareFile(next)
         copyBuilds(connection, { own: (sql) => next.prepare(sql) })
-        keepMigrations(connection.driver, next)
+        copyMigrationHistory(connection.driver, next)
         const results = encode([
           ...this.#engine.stored().results,
           ...storedResults([entry], [result]),

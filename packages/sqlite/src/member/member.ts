@@ -121,8 +121,8 @@ function withOwnCopy(route: Route, member: DiskMember): Route {
     file.requests.status = () => server.status()
     admissions.set(file, (command) => file.requests.admit(command))
     server.on('role', () => {
-      file.requests.isKnownToLead = false
-      if (!file.isClosed && server.status().voters.length > 1) file.requests.changeRole()
+      file.requests.isKnownLeader = false
+      if (!file.isClosed && server.status().voters.length > 1) file.requests.onRoleChange()
     })
     const announced = keepComparing(route, member, file)
     route.copy = {

@@ -4,7 +4,7 @@ import type { OwnCopy } from '../client/route.ts'
 import type { DatabaseFile } from './database-file.ts'
 
 /** The size limit of a result that a member reads from its own copy. */
-const ownResultBytesMax = 32 * 1024 * 1024
+const localResultBytesMax = 32 * 1024 * 1024
 
 export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
   #file: DatabaseFile
@@ -49,7 +49,7 @@ export class RepairableReads implements Pick<OwnCopy, 'read' | 'reaching'> {
       return this.read(query, signal)
     }
     if (this.#isReplaced(file)) return again()
-    const table = file.read(query, ownResultBytesMax, signal)
+    const table = file.read(query, localResultBytesMax, signal)
     if (!(table instanceof Promise)) return table
     return table.catch((error) => (this.#isReplaced(file) ? again() : Promise.reject(error)))
   }

@@ -29,7 +29,7 @@ export class RequestServer {
   readonly trials: Trials
   status: () => Status = () => ({ role: 'leader', term: 0, lastApplied: 0, lastLogIndex: 0 })
   /** Caches that this server leads, to save calls of `status`. Cleared when its role changes. */
-  isKnownToLead = false
+  isKnownLeader = false
   readonly #host: RequestHost
   readonly #callTrials: CallTrials
   readonly #pieces = new RequestPieces()
@@ -105,7 +105,7 @@ export class RequestServer {
   isHeld(): boolean {
     const index = this.#host.index()
     if (index !== this.#cachedHoldFlag.index) {
-      this.#cachedHoldFlag = { index, isHeld: this.#host.current().engine.isHeldAt(index) }
+      this.#cachedHoldFlag = { index, isHeld: this.#host.current().engine.hasHoldFlagAt(index) }
     }
     return this.#cachedHoldFlag.isHeld
   }
@@ -115,7 +115,7 @@ export class RequestServer {
   }
 
   /** Must be called when the role of this server changes, unless it is the only voter. */
-  changeRole(): void {
+  onRoleChange(): void {
     this.#lockQueue.reserve(this.#now())
     for (const wake of this.#lockWaiters.values()) wake()
   }
@@ -128,8 +128,8 @@ export class RequestServer {
 
   /** Whether this server leads. Followers answer queries too, but may not grant the write lock. */
   #isLeader(): boolean {
-    this.isKnownToLead ||= this.status().role === 'leader'
-    return this.isKnownToLead
+    this.isKnownLeader ||= this.status().role === 'leader'
+    return this.isKnownLeader
   }
 
   #now(): number {

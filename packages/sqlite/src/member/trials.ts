@@ -17,7 +17,7 @@ import type { Procedures } from '../engine/procedures.ts'
 import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { Trial, type TrialEnd } from '../engine/trial.ts'
-import type { HelperPool, LentProcess } from './helper-pool.ts'
+import type { HelperPool, LentHelper } from './helper-pool.ts'
 import { requireFile } from './jobs.ts'
 
 /** What trials use of a server's copy of the database. */
@@ -39,9 +39,9 @@ const graceMsMin = 250
 const graceMsMax = 2000
 const copiedBytesPerMs = 50_000
 /** A trial is rolled back if its client sends no statement for this long. */
-const idleMs = 10_000
+const idleTimeoutMs = 10_000
 const copiesMax = 2
-const copyPrefix = 'trial-'
+const copyFilePrefix = 'trial-'
 
 /** The open trial run of one transaction or write. */
 class Session {
@@ -94,7 +94,7 @@ export class Trials {
   constructor(host: TrialHost) {
     this.#host = host
     for (const name of readdirSync(host.directory)) {
-      if (name.startsWith(copyPrefix)) removeFileSync(join(host.directory, name))
+      if (name.startsWith(copyFilePrefix)) removeFileSync(join(host.directory, name))
     }
   }
 
@@ -120,7 +120,7 @@ export class Trials {
     const session = this.#lockHolder
     if (session === null || session.isBlockingOthers || session.isClosed) return
     session.isBlockingOthers = true
-    if (session.isRunning) this.#startGrace(session)
+    if (session.isRunning) this.#startGracePeriod(session)
     else if (session.request === null) this.#close(session)
   }
 
@@ -163,7 +163,7 @@ export class Trials {
     session.request = null
     const goesOn = (end[0] === 'result' || end[0] === 'failed') && !session.isBlockingOthers
     if (!goesOn) this.#close(session)
-    else session.cancelTimer = runtime.after(idleMs, () => this.#close(session), true)
+    else session.cancelTimer = runtime.after(idleTimeoutMs, () => this.#close(session), true)
     return end
   }
 
@@ -180,7 +180,7 @@ export class Trials {
       : runtime.after(Math.max(1, leftMs), tooLong)
     const startedAt = runtime.now()
     session.isRunning = true
-    if (session.isBlockingOthers) this.#startGrace(session)
+    if (session.isBlockingOthers) this.#startGracePeriod(session)
     try {
       return await session.run(request)
     } finally {
@@ -190,7 +190,7 @@ export class Trials {
     }
   }
 
-  #startGrace(session: Session): void {
+  #startGracePeriod(session: Session): void {
     const bytes = statSync(this.#host.current().path, { throwIfNoEntry: false })?.size ?? 0
     const graceMs = Math.min(Math.max(bytes / copiedBytesPerMs, graceMsMin), graceMsMax)
     session.cancelTimer = this.#host.runtime.after(graceMs, () =>
@@ -226,7 +226,7 @@ export class Trials {
     const { runtime } = this.#host
     while (this.#copyCount >= copiesMax && !session.isClosed) await sleep(runtime, graceMsMin)
     if (session.isClosed) return
-    const path = join(this.#host.directory, `${copyPrefix}${runtime.newId()}`)
+    const path = join(this.#host.directory, `${copyFilePrefix}${runtime.newId()}`)
     this.#copyCount += 1
     session.cleanUps.push(async () => {
       this.#copyCount -= 1
@@ -248,7 +248,7 @@ export class Trials {
     session.cleanUps.push(() => trial.end())
   }
 
-  #lendHelper(session: Session): LentProcess {
+  #lendHelper(session: Session): LentHelper {
     const helper = this.#host.current().helpers.lend()
     session.run = (request) => helper.run(['runTrial', request])
     session.cleanUps.push(async () => {

@@ -78,7 +78,7 @@ test('an exclusive write lock from an earlier leader holds a write back', async 
   const copy = await open()
   const { requests } = copy.file
   await copy.propose(['hold'])
-  requests.changeRole()
+  requests.onRoleChange()
   const early = requests.answer({ kind: 'take', ticket: 'b/1', isWrite: true })
   await requests.answer({ kind: 'keep', ticket: 'a/1', claim: 'the import' })
   expect(await early).toBe('wait')

@@ -34,11 +34,11 @@ test.each(['server', 'helper'] as const)('a flag that the %s sets holds writes b
   const { server } = engines
   expect(apply(server, 1, write)).not.toBeNull()
   const statements = vi.spyOn(server.connection, 'own')
-  expect(server.isHeldAt(1)).toBe(false)
+  expect(server.hasHoldFlagAt(1)).toBe(false)
   expect(statements).not.toHaveBeenCalled()
 
   apply(engines[role], 2, encode(['hold']))
-  expect(server.isHeldAt(2)).toBe(true)
+  expect(server.hasHoldFlagAt(2)).toBe(true)
   expect(apply(server, 3, write)).toBeNull()
 })
 
