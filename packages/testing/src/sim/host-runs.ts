@@ -6,12 +6,12 @@ import type { GivenServiceOptions } from 'kontiki/internal/replica'
 import { storeServerSettings } from 'kontiki/internal/store-api'
 import { Platform } from './discovery/platform.ts'
 import { CopiedDirectories } from './discovery/platform-copies.ts'
-import { NamesAndAddresses } from './discovery/platform-names.ts'
-import { Resize } from './discovery/platform-resize.ts'
+import { DnsAndAddressFaults } from './discovery/platform-names.ts'
+import { ClusterResize } from './discovery/platform-resize.ts'
 import { Damage } from './faults/damage.ts'
 import { SelfRepair } from './faults/damage-repair.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
-import { LastCopies } from './faults/last-copies.ts'
+import { LastIntactCopies } from './faults/last-copies.ts'
 import { SlowLinks } from './faults/links.ts'
 import type { HostOptions } from './hosts/options.ts'
 import type { Deployment, Workload } from './hosts/workload.ts'
@@ -45,13 +45,13 @@ function createWorkloads(world: HostWorld): [Deployment, ...Workload[]] {
     [kind !== 'onDisk', Damage],
     [true, SelfRepair],
     [kind === 'discovery', DiscoveryChecks],
-    [kind === 'discovery', NamesAndAddresses],
+    [kind === 'discovery', DnsAndAddressFaults],
     [kind === 'discovery', CopiedDirectories],
     [hasStore, StoreClients],
     [hasUpgrade, Upgrade],
     [hasLedger, Ledger],
-    [kind !== 'discovery', LastCopies],
-    [kind === 'discovery', Resize],
+    [kind !== 'discovery', LastIntactCopies],
+    [kind === 'discovery', ClusterResize],
     [kind === 'discovery', RollingDeploy],
     [kind !== 'onDisk', SlowLinks],
   ]

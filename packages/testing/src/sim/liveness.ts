@@ -68,7 +68,7 @@ const permanentFaults: Readonly<
 }
 
 /** The faults that prevent a server from disturbing the healed servers with a higher term. */
-const silentFaults: readonly string[] = ['down', 'cut off', 'mute', 'paused']
+const faultsThatSilenceServer: readonly string[] = ['down', 'cut off', 'mute', 'paused']
 
 /** Runs the phase and returns how long the recovery took; null if it failed. */
 export function runLiveness(world: World): Milliseconds | null {
@@ -81,7 +81,7 @@ export function runLiveness(world: World): Milliseconds | null {
   healServers(world, healed)
   world.director = restartingDirector(world, healed)
   const healedMs = awaitRecovery(world, random, healed)
-  const isQuiet = ways.every((way) => silentFaults.includes(way))
+  const isQuiet = ways.every((way) => faultsThatSilenceServer.includes(way))
   if (healedMs !== null && isQuiet && allAreMembers(world, healed)) {
     requireStableLeader(world, random.pick(healed))
     requireEndOfLeases(world)

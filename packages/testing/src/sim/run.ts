@@ -86,7 +86,7 @@ export function runSeed(
   const nemesis = new RaftNemesis(world, faultNamed)
   const healedMs = skipsCoreSimulation(overrides) ? null : runPhases(world, nemesis)
   const [members, discovery, onDisk] = hostRunKinds.map((kind) => {
-    if (world.failure !== null || !includesRun(kind, seed, overrides)) return null
+    if (world.failure !== null || !includesHostRun(kind, seed, overrides)) return null
     const hosts = createHostWorld(kind, seed, overrides, world.marks)
     hosts.play()
     return hosts
@@ -149,7 +149,7 @@ function skipsCoreSimulation({ members, discovery, onDisk, programs }: Overrides
   return [members, discovery, onDisk, programs].includes(true)
 }
 
-function includesRun(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
+function includesHostRun(kind: HostRunKind, seed: number, overrides: Overrides): boolean {
   const { foreign, faults, workload, members } = overrides
   const isPlain = [foreign, faults, workload].every((given) => given == null)
   // `members: false` also leaves out the simulation of an on-disk state machine.

@@ -22,13 +22,13 @@ import {
   checkMatchIndex,
   checkOffer,
   checkOwnDurableIndex,
-  DurableData,
+  DurabilityTracker,
 } from './durability.ts'
 import {
   CommittedLedger,
   checkLeaderAppendOnly,
   checkLogMatching,
-  checkNeverBackwards,
+  checkMonotonicState,
   ElectionSafety,
   entryLabel,
   KnownEntries,
@@ -43,7 +43,7 @@ import {
   VoteLedger,
 } from './figure-3-2.ts'
 import { InvariantError } from './invariant-error.ts'
-import { AppendedConfigurations, Configurations, isQuorum } from './membership.ts'
+import { AppendedConfigurations, ConfigurationTracker, isQuorum } from './membership.ts'
 
 /** The checkers' view of a server. */
 export interface CheckedServer {
@@ -65,10 +65,10 @@ interface TrackedServer {
   readonly view: CheckedServer
   seen: Seen
   /** The configurations in the log of the running process. */
-  configurations: Configurations
-  disk: DurableData
+  configurations: ConfigurationTracker
+  disk: DurabilityTracker
   /** The durability records of data directories that the server has lost, by incarnation. */
-  readonly pastDisks: Map<number, DurableData>
+  readonly pastDisks: Map<number, DurabilityTracker>
 }
 
 export class Checkers {
@@ -81,7 +81,7 @@ export class Checkers {
   readonly appended: AppendedConfigurations = new AppendedConfigurations()
   readonly elections: ElectionSafety = new ElectionSafety()
   readonly #completeness = new LeaderCompleteness(this.#knownEntries, this.ledger, this.elections)
-  readonly #diskOf = (id: ServerId, incarnation: number | null): DurableData => {
+  readonly #diskOf = (id: ServerId, incarnation: number | null): DurabilityTracker => {
     const { disk, pastDisks } = this.#trackedServer(id)
     return pastDisks.get(incarnation ?? 0) ?? disk
   }
@@ -100,12 +100,12 @@ export class Checkers {
       options.initialConfiguration ?? configurationOf(views.map(({ id }) => id))
     for (const view of views) {
       const { id } = view
-      const configurations = new Configurations(id, this.#initialConfiguration)
+      const configurations = new ConfigurationTracker(id, this.#initialConfiguration)
       this.#servers.set(id, {
         view,
         seen: new Seen(id),
         configurations,
-        disk: new DurableData(id, this.ledger),
+        disk: new DurabilityTracker(id, this.ledger),
         pastDisks: new Map(),
       })
     }
@@ -184,7 +184,7 @@ export class Checkers {
     const { state } = seen
     if (state === null) return
     const { disk } = this.#trackedServer(id)
-    checkNeverBackwards(seen, state)
+    checkMonotonicState(seen, state)
     const leader = state.role.kind === 'leader' ? state.role : null
     const log = new LogWithDroppedEntries(id, state.log, this.ledger, this.#knownEntries)
     checkSnapshot(seen, state, this.ledger)
@@ -193,14 +193,14 @@ export class Checkers {
     if (leader !== null && seen.role !== leader) this.#checkElection(seen, state, log, leader)
     seen.role = state.role
     if (state.commitIndex > seen.commitIndex) this.#checkNewCommits(seen, state, log)
-    for (const entry of added) this.#newConfiguration(id, entry, state, leader)
+    for (const entry of added) this.#checkConfigEntry(id, entry, state, leader)
     checkOwnDurableIndex(seen, state, log, disk)
     if (leader !== null) checkMatchIndex(seen, state, leader, log, this.#diskOf)
     checkOffer(state, log)
     disk.settle()
   }
 
-  #newConfiguration(id: ServerId, entry: Entry, state: RaftState, leader: Leader | null): void {
+  #checkConfigEntry(id: ServerId, entry: Entry, state: RaftState, leader: Leader | null): void {
     // Record entries of followers too: the leader that appended it may have just stepped down.
     this.appended.add(entry)
     const isOwn = leader !== null && entry.term === state.currentTerm
@@ -224,7 +224,7 @@ export class Checkers {
     const { state } = tracked.view
     if (tracked.seen.state !== state) {
       tracked.seen = new Seen(id, state)
-      tracked.configurations = new Configurations(id, this.#initialConfiguration)
+      tracked.configurations = new ConfigurationTracker(id, this.#initialConfiguration)
     }
     return tracked.seen
   }
@@ -271,7 +271,7 @@ export class Checkers {
     seen.commitIndex = state.commitIndex
     if (last === null) return
     this.#completeness.committed(state.currentTerm)
-    this.#requireMajority(seen.id, last)
+    this.#requireDurableOnQuorum(seen.id, last)
   }
 
   /**
@@ -281,7 +281,7 @@ export class Checkers {
    * The entry was committed under the newest configuration that its leader had at that time, which
    * may come before or after the entry in the log.
    */
-  #requireMajority(id: ServerId, entry: Entry): void {
+  #requireDurableOnQuorum(id: ServerId, entry: Entry): void {
     const { configurations } = this.#trackedServer(id)
     const before = configurations.asOf(entry.index)
     if (isQuorum(before, this.#serversHolding(entry, before))) return

@@ -18,7 +18,7 @@ import {
 import { CommittedLedger, type LogView, requireCommitted, type Seen } from './figure-3-2.ts'
 import { InvariantError } from './invariant-error.ts'
 
-export class DurableData {
+export class DurabilityTracker {
   readonly id: ServerId
   currentTerm: Term = 0
   votedFor: ServerId | null = null
@@ -33,14 +33,14 @@ export class DurableData {
   readonly #discardedEntries = new Set<string>()
   #rebuildTerm: Term = 0
   #termBeforeRebuild: Term = 0
-  #previousDirectory: DurableData | null = null
+  #previousDirectory: DurabilityTracker | null = null
   /** Batches passed to the storage but not acknowledged. A crash keeps any prefix of them. */
   #pendingBatches: readonly SaveBatch[] = []
   /**
    * Entries that were made durable and truncated again within this event. They still count as
    * acknowledged.
    */
-  #justTruncated: Entry[] = []
+  #truncatedInThisEvent: Entry[] = []
 
   constructor(id: ServerId, ledger: CommittedLedger = new CommittedLedger()) {
     this.id = id
@@ -48,16 +48,16 @@ export class DurableData {
   }
 
   /** Returns a new tracker for the empty data directory that replaces this one. */
-  emptied(): DurableData {
-    const disk = new DurableData(this.id, this.#committedLedger)
+  emptied(): DurabilityTracker {
+    const disk = new DurabilityTracker(this.id, this.#committedLedger)
     disk.#previousDirectory = this
     return disk
   }
 
   /** Whether an earlier directory of the server held this entry when it was emptied. */
-  formerlyHeld(index: LogIndex, term: Term): boolean {
+  heldBeforeDataLoss(index: LogIndex, term: Term): boolean {
     const former = this.#previousDirectory
-    return former !== null && (former.holds(index, term) || former.formerlyHeld(index, term))
+    return former !== null && (former.holds(index, term) || former.heldBeforeDataLoss(index, term))
   }
 
   /** Records what the storage is asked to save. */
@@ -75,7 +75,7 @@ export class DurableData {
   holds(index: LogIndex, term: Term): boolean {
     if (index === 0) return true
     if (this.#entries[index - 1]?.term === term) return true
-    return this.#justTruncated.some((entry) => entry.index === index && entry.term === term)
+    return this.#truncatedInThisEvent.some((entry) => entry.index === index && entry.term === term)
   }
 
   /**
@@ -132,7 +132,7 @@ export class DurableData {
 
   /** Called at the end of an event. Entries truncated during the event stop counting as durable. */
   settle(): void {
-    if (this.#justTruncated.length > 0) this.#justTruncated = []
+    if (this.#truncatedInThisEvent.length > 0) this.#truncatedInThisEvent = []
   }
 
   /**
@@ -188,7 +188,7 @@ export class DurableData {
     if (batch.snapshot != null) this.#replaceLogBySnapshot(batch.snapshot)
     if (batch.truncateFrom !== null) {
       for (const entry of this.#entries.splice(batch.truncateFrom - 1))
-        this.#justTruncated.push(entry)
+        this.#truncatedInThisEvent.push(entry)
     }
     for (const entry of batch.entries) {
       if (entry.index !== this.#entries.length + 1) {
@@ -203,7 +203,7 @@ export class DurableData {
 
   /** Replaces the recorded log by the committed entries that the snapshot covers. */
   #replaceLogBySnapshot({ lastIndex }: Snapshot): void {
-    for (const entry of this.#entries.splice(0)) this.#justTruncated.push(entry)
+    for (const entry of this.#entries.splice(0)) this.#truncatedInThisEvent.push(entry)
     this.#appendSnapshotEntries(lastIndex)
   }
 
@@ -237,7 +237,7 @@ export class DurableData {
     }
     // If the snapshot is later than the log, or conflicts with it, it replaces the whole log.
     const isLater = snapshot !== null && this.#entries[covered - 1]?.term !== snapshot.lastTerm
-    const wrong = this.#hardStateDiffers(recovered, isLater ? snapshot.lastTerm : 0)
+    const wrong = this.#describeTermOrVoteMismatch(recovered, isLater ? snapshot.lastTerm : 0)
     if (wrong !== null) return wrong
     const rest = isLater ? [] : this.#entries.slice(covered)
     if (entries.length !== rest.length) {
@@ -251,7 +251,7 @@ export class DurableData {
   }
 
   /** Describes a wrong term or vote, if any. A snapshot may have raised the term to `raisedTo`. */
-  #hardStateDiffers({ currentTerm, votedFor }: Recovered, raisedTo: Term): string | null {
+  #describeTermOrVoteMismatch({ currentTerm, votedFor }: Recovered, raisedTo: Term): string | null {
     if (currentTerm === this.currentTerm && votedFor === this.votedFor) return null
     if (currentTerm === raisedTo && raisedTo > this.currentTerm && votedFor === null) return null
     return (
@@ -270,7 +270,7 @@ export class DurableData {
  */
 export function checkDurableBeforeSent(
   message: Message,
-  disk: DurableData,
+  disk: DurabilityTracker,
   leaderLogOf: (leaderId: ServerId, term: number) => LogView | null,
 ): void {
   const { from, to, term } = message
@@ -329,7 +329,7 @@ export function checkOwnDurableIndex(
   seen: Seen,
   { durableIndex }: RaftState,
   log: LogView,
-  disk: DurableData,
+  disk: DurabilityTracker,
 ): void {
   if (durableIndex === seen.durableIndex) return
   seen.durableIndex = durableIndex
@@ -359,7 +359,7 @@ export function checkMatchIndex(
   state: RaftState,
   leader: Leader,
   log: LogView,
-  diskOf: (id: ServerId, incarnation: number | null) => DurableData,
+  diskOf: (id: ServerId, incarnation: number | null) => DurabilityTracker,
 ): void {
   for (const peer of leader.peers.values()) {
     const { id, matchIndex } = peer
@@ -382,7 +382,7 @@ export function checkMatchIndex(
     const term = log.termAt(matchIndex)
     if (disk.holds(matchIndex, term)) continue
     // Without incarnations, a leader cannot detect an answer sent before the peer lost its data.
-    if (peer.incarnation === null && disk.formerlyHeld(matchIndex, term)) continue
+    if (peer.incarnation === null && disk.heldBeforeDataLoss(matchIndex, term)) continue
     throw new InvariantError(
       'true durable match',
       `${seen.id}, leader of term ${state.currentTerm}, has matchIndex ${matchIndex} for ${id}, ` +

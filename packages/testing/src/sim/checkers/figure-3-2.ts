@@ -126,18 +126,18 @@ export class LeaderCompleteness {
 
   /** Checks a new leader's log. By log matching, checking the last committed entry suffices. */
   elected(election: WonElection): void {
-    this.#check(election, this.#committedLedger.lastIndexCommittedBefore(election.term))
+    this.#requireEntry(election, this.#committedLedger.lastIndexCommittedBefore(election.term))
   }
 
   /** Checks the leaders of later terms after entries were committed in `commitTerm`. */
   committed(commitTerm: Term): void {
     if (this.#elections.maxTerm <= commitTerm) return
     for (const election of this.#elections.all) {
-      if (election.term > commitTerm) this.#check(election, this.#committedLedger.lastIndex)
+      if (election.term > commitTerm) this.#requireEntry(election, this.#committedLedger.lastIndex)
     }
   }
 
-  #check(election: WonElection, index: number): void {
+  #requireEntry(election: WonElection, index: number): void {
     if (index === 0) return
     const { entry, commitTerm } = this.#committedLedger.at(index)
     const { term, leaderId, lastIndex, lastTerm } = election
@@ -255,7 +255,7 @@ function mixHash(hash: number, value: number): number {
 // term back to the durable one, but no further; see durability.ts.
 
 /** Checks that term and indexes have not decreased. Stores the term and lastApplied in `seen`. */
-export function checkNeverBackwards(seen: Seen, state: RaftState): void {
+export function checkMonotonicState(seen: Seen, state: RaftState): void {
   if (state.currentTerm < seen.currentTerm) {
     throw regressionError(seen, 'currentTerm', seen.currentTerm, state.currentTerm)
   }

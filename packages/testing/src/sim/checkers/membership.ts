@@ -60,7 +60,7 @@ interface LoggedConfiguration {
   readonly configuration: Configuration
 }
 
-export class Configurations {
+export class ConfigurationTracker {
   readonly #id: ServerId
   /** The configurations in log order. The first is the cluster's initial configuration. */
   readonly #loggedConfigurations: LoggedConfiguration[]

@@ -11,7 +11,7 @@ export class CopiedDirectories implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** Instances of a second service, whose container image includes a developer's data directory. */
-  #imagePods: Outsider[] = []
+  #imageClones: Outsider[] = []
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -27,18 +27,18 @@ export class CopiedDirectories implements Workload {
   }
 
   pending(): string | null {
-    const leaders = this.#imagePods.filter(({ hasLed }) => hasLed)
+    const leaders = this.#imageClones.filter(({ hasLed }) => hasLed)
     const names = leaders.map(({ name }) => name).join(' and ')
     if (leaders.length > 1)
       this.#world.fail('one cluster', `${names} serve copies of one directory`)
-    const undecided = this.#imagePods.find(({ hasLed, hasWithdrawn }) => !hasLed && !hasWithdrawn)
+    const undecided = this.#imageClones.find(({ hasLed, hasWithdrawn }) => !hasLed && !hasWithdrawn)
     if (undecided !== undefined) return `${undecided.name} neither serves nor withdraws`
-    return this.#imagePods.length > 0 && leaders.length === 0 ? 'all clones have withdrawn' : null
+    return this.#imageClones.length > 0 && leaders.length === 0 ? 'all clones have withdrawn' : null
   }
 
   *afterRecovery(): Script {
     const platform = this.#world.workload(Platform) as Platform
-    for (const pod of this.#imagePods.splice(0)) pod.crash('kill')
+    for (const pod of this.#imageClones.splice(0)) pod.crash('kill')
     if (this.#random.chance(0.3)) yield* this.#cloneVolume(platform)
     if (this.#random.chance(0.3) && !this.#world.isOver) yield* this.#restoreOldVolume(platform)
   }
@@ -115,7 +115,7 @@ export class CopiedDirectories implements Workload {
         for (const [from, to] of links) world.connections.unblock(from, to)
       })
     }
-    this.#imagePods = pods
+    this.#imageClones = pods
     world.marks.hit('image with a data directory deployed')
   }
 }

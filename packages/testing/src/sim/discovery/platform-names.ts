@@ -19,13 +19,13 @@ export const nameFaults: readonly Fault[] = [
     description:
       'instances restart together, and a platform gives them the addresses of each other',
     everyMsOnHosts: { discovery: 9000 },
-    strikeHost: ({ world }) => world.workload(NamesAndAddresses)?.rotate(),
+    strikeHost: ({ world }) => world.workload(DnsAndAddressFaults)?.rotate(),
   },
   {
     name: 'staleNames',
     description: 'the name of a cluster lists an instance of another environment',
     everyMsOnHosts: { discovery: 9000 },
-    strikeHost: ({ world }, _, forMs) => world.workload(NamesAndAddresses)?.listNeighbor(forMs),
+    strikeHost: ({ world }, _, forMs) => world.workload(DnsAndAddressFaults)?.listNeighbor(forMs),
   },
   {
     name: 'lateNames',
@@ -41,7 +41,7 @@ export const nameFaults: readonly Fault[] = [
 /** Like a Docker bridge address, this address exists on each host, and reaches no other host. */
 const localAddress = '172.17.0.1:1'
 
-export class NamesAndAddresses implements Workload {
+export class DnsAndAddressFaults implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** The cluster name and DNS name of the instances that start from now on. */

@@ -5,7 +5,7 @@ import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Platform } from './platform.ts'
 
-export class Resize implements Workload {
+export class ClusterResize implements Workload {
   readonly #world: HostWorld
 
   constructor(world: HostWorld) {

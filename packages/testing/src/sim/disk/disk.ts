@@ -5,7 +5,7 @@
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds } from 'kontiki/internal/raft'
-import { type Loss, SectorFile } from './files.ts'
+import { SectorFile, type SectorLossChances } from './files.ts'
 
 /** How a process ends: it is killed, or the host loses power. See {@link SimDisk.crash}. */
 export type CrashKind = 'kill' | 'power'
@@ -17,7 +17,7 @@ export interface DiskOptions {
   readonly syncMeanMs: Milliseconds
   /** Duration of a write to the operating system's memory. */
   readonly writeMs: Milliseconds
-  readonly loss: Loss
+  readonly loss: SectorLossChances
 }
 
 /** An error that the disk or the operating system reports. */

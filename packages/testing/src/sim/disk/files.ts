@@ -12,7 +12,7 @@ import type { Schedule, SimDisk } from './disk.ts'
 export const sectorBytes = 512
 
 /** The effects of a power failure on unsynced sectors. */
-export interface Loss {
+export interface SectorLossChances {
   /** Chance that an unsynced sector keeps the content that was written last. */
   readonly keepChance: number
   /** Chance that a lost sector is torn: it begins with newer content and ends with older. */
@@ -112,7 +112,7 @@ export class SectorFile {
    * Simulates a power failure: each unsynced sector gets one of its possible contents. Returns the
    * number of lost and torn sectors.
    */
-  losePower(random: Random, loss: Loss): { lost: number; torn: number } {
+  losePower(random: Random, loss: SectorLossChances): { lost: number; torn: number } {
     let lost = 0
     let torn = 0
     for (const [sector, older] of this.#olderVersions) {

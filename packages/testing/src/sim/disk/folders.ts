@@ -4,7 +4,7 @@ import type { DiskPort, Runner } from 'kontiki/internal/state-machine'
 import type { Schedule, SimDisk } from './disk.ts'
 
 /** The callbacks through which one process opens and closes the files of a folder. */
-export interface FolderUser<Files> {
+export interface FolderCallbacks<Files> {
   readonly machine: Runner
   readonly data: MemberData
   readonly schedule: Schedule
@@ -43,7 +43,7 @@ export class SimFolders<Files> {
   }
 
   /** Opens the files at once. Later operations take time, so a crash can occur between them. */
-  open(user: FolderUser<Files>): MachineFolders {
+  open(user: FolderCallbacks<Files>): MachineFolders {
     let isRunning = false
     let opened: { readonly folder: string; readonly files: Files } | null = null
     const perform = (done: (error: Error | null) => void, action: () => void): void => {

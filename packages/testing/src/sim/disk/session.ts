@@ -42,7 +42,7 @@ export class DiskSession implements Disk {
   create(name: string, head: Uint8Array, size: number): void {
     const disk = this.#disk
     if (this.#lacksSpaceFor(name, size)) throw disk.error('ENOSPC', `making ${name}`)
-    this.#countOrCrash(() => leavePartlyCreated(disk, name, head, size))
+    this.#crashIfDue(() => leavePartlyCreated(disk, name, head, size))
     disk.files.set(name, new SectorFile(padWithZeros(head, size)))
   }
 
@@ -72,7 +72,7 @@ export class DiskSession implements Disk {
   overwrite(name: string, bytes: Uint8Array, position: number): void {
     const file = this.#file(name)
     if (this.#disk.takeFailure()) throw this.#disk.error('EIO', `writing ${name}`)
-    this.#countOrCrash(() =>
+    this.#crashIfDue(() =>
       writeSomeSectors(this.#disk, file, [bytes], position, this.#disk.random.float()),
     )
     if (this.#disk.isLying) file.write(bytes, position)
@@ -82,7 +82,7 @@ export class DiskSession implements Disk {
   remove(name: string): void {
     const { files, random } = this.#disk
     this.#file(name)
-    this.#countOrCrash(() => {
+    this.#crashIfDue(() => {
       if (random.chance(0.5)) files.delete(name)
     })
     files.delete(name)
@@ -95,7 +95,7 @@ export class DiskSession implements Disk {
       files.delete(from)
       files.set(to, file)
     }
-    this.#countOrCrash(() => {
+    this.#crashIfDue(() => {
       if (random.chance(0.5)) rename()
     })
     rename()
@@ -137,7 +137,7 @@ export class DiskSession implements Disk {
   }
 
   /** Counts a synchronous call. If a crash is due in it, runs `partly`, and throws. */
-  #countOrCrash(partly: () => void): void {
+  #crashIfDue(partly: () => void): void {
     this.#disk.operationsUntilCrash -= 1
     if (this.#disk.operationsUntilCrash > 0) return
     partly()

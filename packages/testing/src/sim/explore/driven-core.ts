@@ -1,7 +1,7 @@
 /** The core of one server in an exploration, with the disk that performs its saves. */
 import { type Input, type Message, type Raft, type Save, saved } from 'kontiki/internal/raft'
 
-export class DrivenCore {
+export class CoreWithDisk {
   readonly raft: Raft
   /** The saves since the server's start that are durable. */
   readonly durable: Save[] = []

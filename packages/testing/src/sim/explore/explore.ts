@@ -6,7 +6,7 @@
  * explore the states in which server 1 is the first to start an election.
  */
 import type { Breach } from '../checkers/index.ts'
-import { breachIn } from './guarantees.ts'
+import { findViolation } from './guarantees.ts'
 import {
   type ClusterState,
   commandOf,
@@ -116,7 +116,7 @@ class Search {
         if (number === null) return
         frontier.numbers.push(number)
         frontier.worlds.push(next)
-        const breach = this.#breach ?? breachIn(this.#stateSpace, world, next)
+        const breach = this.#breach ?? findViolation(this.#stateSpace, world, next)
         if (breach === null || this.#breach !== null) return
         this.#breach = { ...breach, way: this.#describePath(this.#visited.pathTo(number)) }
       })

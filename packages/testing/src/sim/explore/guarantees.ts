@@ -6,14 +6,14 @@ import type { Entry, Message } from 'kontiki/internal/raft'
 import type { Breach } from '../checkers/index.ts'
 import {
   type ClusterState,
-  heldByMajority,
-  isSame,
+  existAndAreEqual,
+  isSavedOnMajority,
   type LocalState,
   type StateSpace,
 } from './world.ts'
 
 /** Returns the first guarantee that `world` violates, or null. `before` is the previous state. */
-export function breachIn(
+export function findViolation(
   worlds: StateSpace,
   before: ClusterState | null,
   world: ClusterState,
@@ -90,7 +90,7 @@ function checkLogMatching({ servers }: ClusterState): Breach | null {
 function mismatchIndex(a: LocalState, b: LocalState): number | null {
   let last = Math.min(a.log.length, b.log.length)
   while (last > 0 && a.log[last - 1]?.term !== b.log[last - 1]?.term) last -= 1
-  for (let i = 0; i < last; i++) if (!isSame(a.log[i], b.log[i])) return i + 1
+  for (let i = 0; i < last; i++) if (!existAndAreEqual(a.log[i], b.log[i])) return i + 1
   return null
 }
 
@@ -100,7 +100,7 @@ function checkLeaderAppendOnly(before: ClusterState | null, world: ClusterState)
     const old = before.servers[i] as LocalState
     if (old === server || old.role !== 'leader' || server.role !== 'leader') continue
     if (old.currentTerm !== server.currentTerm) continue
-    if (old.log.every((entry, at) => isSame(entry, server.log[at]))) continue
+    if (old.log.every((entry, at) => existAndAreEqual(entry, server.log[at]))) continue
     return { invariant: 'Leader Append-Only', detail: `leader ${server.server} changed its log` }
   }
   return null
@@ -109,7 +109,7 @@ function checkLeaderAppendOnly(before: ClusterState | null, world: ClusterState)
 function checkStateMachineSafety({ servers, committed }: ClusterState): Breach | null {
   for (const server of servers) {
     for (let i = 0; i < server.commitIndex; i++) {
-      if (isSame(server.log[i], committed[i])) continue
+      if (existAndAreEqual(server.log[i], committed[i])) continue
       const detail = `server ${server.server} has committed another entry at index ${i + 1}`
       return { invariant: 'State Machine Safety', detail }
     }
@@ -123,7 +123,7 @@ function checkLeaderCompleteness({ servers, committed, leaders }: ClusterState):
     // A leader of an old term may lack entries that a later one has committed.
     if (server.role !== 'leader' || server.currentTerm !== latest?.term) continue
     for (const entry of committed) {
-      if (isSame(server.log[entry.index - 1], entry)) continue
+      if (existAndAreEqual(server.log[entry.index - 1], entry)) continue
       const detail = `leader ${server.server} lacks committed entry ${entry.index}@${entry.term}`
       return { invariant: 'Leader Completeness', detail }
     }
@@ -135,7 +135,7 @@ function checkLeaderCompleteness({ servers, committed, leaders }: ClusterState):
 function checkCommittedOnMajority(before: ClusterState | null, world: ClusterState): Breach | null {
   const known = before?.committed.length ?? 0
   const fresh = world.committed.slice(known)
-  const missing = fresh.find((entry: Entry) => !heldByMajority(world, entry))
+  const missing = fresh.find((entry: Entry) => !isSavedOnMajority(world, entry))
   if (missing === undefined) return null
   const detail = `entry ${missing.index}@${missing.term} is committed, but no majority has it`
   return { invariant: 'Committed entries are on a majority', detail }

@@ -23,7 +23,7 @@ import {
   type ServerId,
   type Term,
 } from 'kontiki/internal/raft'
-import { DrivenCore } from './driven-core.ts'
+import { CoreWithDisk } from './driven-core.ts'
 import type { Scope } from './explore.ts'
 
 export interface ClusterState {
@@ -112,12 +112,12 @@ export class StateSpace {
     this.transitions += 1
     const before = world.servers[at] as LocalState
     const { next, sent } = this.#localStates.transition(before, what)
-    if (next === before && what >= 0 && this.#addsNoMessage(world, sent)) return
+    if (next === before && what >= 0 && this.#areAllKnownOrObsolete(world, sent)) return
     visit(at, what, this.#nextState(world, at, what, next, sent))
   }
 
   /** Whether each of these messages is already in the state, or is obsolete. */
-  #addsNoMessage(world: ClusterState, sent: readonly number[]): boolean {
+  #areAllKnownOrObsolete(world: ClusterState, sent: readonly number[]): boolean {
     for (const id of sent) {
       if (!world.messages.includes(id) && this.#isRelevant(id, world.servers)) return false
     }
@@ -237,15 +237,15 @@ function withCommitted(committed: readonly Entry[], server: LocalState): readonl
 }
 
 /** Whether a majority of the servers has saved the entry. */
-export function heldByMajority(world: ClusterState, entry: Entry): boolean {
+export function isSavedOnMajority(world: ClusterState, entry: Entry): boolean {
   const holders = world.servers.filter(({ log, durableIndex }) => {
-    return entry.index <= durableIndex && isSame(log[entry.index - 1], entry)
+    return entry.index <= durableIndex && existAndAreEqual(log[entry.index - 1], entry)
   })
   return holders.length >= majorityOf(world.servers.length)
 }
 
 /** Whether both entries exist and are equal. */
-export function isSame(a: Entry | undefined, b: Entry | undefined): boolean {
+export function existAndAreEqual(a: Entry | undefined, b: Entry | undefined): boolean {
   return a !== undefined && b !== undefined && isSameEntry(a, b)
 }
 
@@ -329,7 +329,7 @@ class LocalStates {
   }
 
   #crash(state: LocalState): Transition {
-    const recovered = this.#replay(state).durable.reduce(withSaved, state.recovered)
+    const recovered = this.#replay(state).durable.reduce(diskAfterSave, state.recovered)
     const next = this.#intern(state.server, this.#boot(state.server, recovered), recovered, [])
     return { next, sent: [] }
   }
@@ -341,14 +341,14 @@ class LocalStates {
     return { next: this.#intern(state.server, core, state.recovered, history), sent }
   }
 
-  #replay(state: LocalState): DrivenCore {
+  #replay(state: LocalState): CoreWithDisk {
     const core = this.#boot(state.server, state.recovered)
     for (const action of state.history) this.#performAction(core, action)
     return core
   }
 
   /** Performs an action and everything that follows immediately. Returns the messages sent. */
-  #performAction(core: DrivenCore, action: LocalAction): Message[] {
+  #performAction(core: CoreWithDisk, action: LocalAction): Message[] {
     const { id, role, electionDeadline } = core.raft.state
     if (action === saveAction) return core.save()
     if (action === timeoutAction) return core.step({ kind: 'tick' }, electionDeadline)
@@ -367,7 +367,7 @@ class LocalStates {
     return core.step({ kind: 'receive', message: this.#messages.get(action) })
   }
 
-  #boot(server: ServerId, recovered: Recovered): DrivenCore {
+  #boot(server: ServerId, recovered: Recovered): CoreWithDisk {
     const raft = new Raft({
       id: server,
       voters: this.#votersStartingAt(server),
@@ -383,7 +383,7 @@ class LocalStates {
       now: 0,
       recovered,
     })
-    return new DrivenCore(raft, this.#scope.offers === 1)
+    return new CoreWithDisk(raft, this.#scope.offers === 1)
   }
 
   /** Lists the voters in cyclic order from `server`, which makes all servers interchangeable. */
@@ -394,7 +394,7 @@ class LocalStates {
 
   #intern(
     server: ServerId,
-    { raft, pending }: DrivenCore,
+    { raft, pending }: CoreWithDisk,
     recovered: Recovered,
     history: readonly LocalAction[],
   ): LocalState {
@@ -422,7 +422,7 @@ class LocalStates {
 }
 
 /** Applies a save to the content of the disk. */
-function withSaved(before: Recovered, save: Save): Recovered {
+function diskAfterSave(before: Recovered, save: Save): Recovered {
   const { currentTerm, votedFor, truncateFrom, entries } = save
   const kept = truncateFrom === null ? before.entries : before.entries.slice(0, truncateFrom - 1)
   return { currentTerm, votedFor, entries: [...kept, ...entries] }

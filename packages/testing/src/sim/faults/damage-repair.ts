@@ -13,8 +13,8 @@ import {
   type FileDamage,
   inspectDisk,
   logFiles,
+  metadataFiles,
   pendingRepairOf,
-  smallFiles,
 } from '../hosts/damage-files.ts'
 import type { Fault } from '../hosts/nemesis.ts'
 import { WorldServer } from '../hosts/server.ts'
@@ -46,7 +46,7 @@ export const repairFaults: readonly Fault[] = [
 ]
 
 /** How long a majority stays damaged: enough for probes to start and the leader to step down. */
-const majorityDownMs = 4000
+const majorityDamagedMs = 4000
 
 /** The time that a restarted server needs to contact all members. */
 const reconnectingMs = 1500
@@ -85,7 +85,7 @@ export class SelfRepair implements Workload {
       ledger.loseFiles(server)
       this.#world.nemesis.note(fault, server.place, 'the files of its ledger are lost')
     } else {
-      const names = this.#random.pick([logFiles, logFiles, smallFiles])
+      const names = this.#random.pick([logFiles, logFiles, metadataFiles])
       this.#world.nemesis.note(fault, server.place, this.#damageFileOf(server, names, how))
     }
     this.#restartsLeft = this.#random.integer(0, 3)
@@ -94,7 +94,7 @@ export class SelfRepair implements Workload {
   }
 
   afterTurn(server: WorldServer): void {
-    if (server.isOutdated || this.#hasRejoined(server)) this.#watchStaleDirectory(server)
+    if (server.isOutdated || this.#beganRebuild(server)) this.#resumeChecks(server)
     const { state, incarnation } = server
     if (state === null) return
     this.#seenRebuildTerms.set(state, state.rebuildTerm)
@@ -200,12 +200,12 @@ export class SelfRepair implements Workload {
   }
 
   /** Whether a running server has just begun a rebuild that keeps its current log. */
-  #hasRejoined({ state }: WorldServer): boolean {
+  #beganRebuild({ state }: WorldServer): boolean {
     return state !== null && state.rebuildTerm > (this.#seenRebuildTerms.get(state) ?? Infinity)
   }
 
   /** Resumes the checks of a server once it has detected that its directory is stale. */
-  #watchStaleDirectory(server: WorldServer): void {
+  #resumeChecks(server: WorldServer): void {
     const replica = server.running?.host.member.replica ?? null
     const { checkers } = this.#world
     if (replica === null || checkers === null || !isRebuilding(replica.state)) return
@@ -237,7 +237,7 @@ export class SelfRepair implements Workload {
     for (const server of majority) this.#damageAllSegments(server)
     const broken = majority.map(({ disk }) => disk.copy())
     for (const server of majority) server.start()
-    yield* world.wait(majorityDownMs)
+    yield* world.wait(majorityDamagedMs)
     for (const [at, server] of majority.entries()) {
       const waiting = server.running?.host.member.status().cluster?.waiting ?? ''
       const isKept = [...(broken[at] ?? [])].every(([name, bytes]) => {

@@ -10,7 +10,7 @@ import { platformFaults } from '../discovery/platform.ts'
 import { nameFaults } from '../discovery/platform-names.ts'
 import type { SimDisk } from '../disk/disk.ts'
 import type { Fault } from '../hosts/nemesis.ts'
-import { bothWays, bridge, fewLinks, oneWay, places } from '../network/topology.ts'
+import { bothWays, bridge, oneWay, places, randomPairLinks } from '../network/topology.ts'
 import { Operator } from '../workloads/operator.ts'
 import type { SimServer } from '../world/machine.ts'
 import type { FaultTarget, Nemesis, RaftNemesis } from '../world/nemesis.ts'
@@ -71,7 +71,7 @@ const faults: readonly Fault[] = [
     description: 'two servers cannot reach each other',
     strikeServer: (nemesis, server, forMs) => {
       nemesis.cut(server, forMs, 'linkCuts', (random, some, others) => {
-        return fewLinks(random, some.length + others.length)
+        return randomPairLinks(random, some.length + others.length)
       })
     },
   },

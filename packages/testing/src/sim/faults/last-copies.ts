@@ -10,7 +10,7 @@ import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Ledger } from '../workloads/ledger.ts'
 
-export class LastCopies implements Workload {
+export class LastIntactCopies implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
 

@@ -12,7 +12,7 @@ export type FileDamage = 'flipped' | 'cut' | 'lost' | 'zeroed' | 'garbled'
 export const logFiles: RegExp = /^(segment-\d+\.log|snapshot-\d+\.snap)$/
 
 /** The metadata files to damage. Their backups are spared, as losing both needs an operator. */
-export const smallFiles: RegExp = /^(identity\.json|cluster\.json|terms\.json|starts|committed)$/
+export const metadataFiles: RegExp = /^(identity\.json|cluster\.json|terms\.json|starts|committed)$/
 
 /** Damages a random file that matches `names`. Returns a description, or null if none fits. */
 export function damageFile(

@@ -4,10 +4,10 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import type { GivenServiceOptions, SnapshotOptions } from 'kontiki/internal/replica'
 import type { HostRunKind, RunOptions } from '../world/options.ts'
 
-type Shared = 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft' | 'disk' | 'safetyMs'
+type SharedKeys = 'faults' | 'strikes' | 'downMs' | 'ambushChance' | 'raft' | 'disk' | 'safetyMs'
 
 export interface HostOptions
-  extends Pick<RunOptions, Shared | 'segmentBytes' | 'reserveBytes' | 'tailBytes'> {
+  extends Pick<RunOptions, SharedKeys | 'segmentBytes' | 'reserveBytes' | 'tailBytes'> {
   readonly kind: HostRunKind
   /** The number of initial members, which is also the setting `size` of discovery. */
   readonly size: number

@@ -322,7 +322,7 @@ class ConnectionEnd implements Connection {
   /** The arrival time of the last data sent. Later data never arrives before it. */
   #lastArrival: Milliseconds = 0
   /** Whether a frame was dropped while partly sent. All later frames are then dropped too. */
-  #isCutOff = false
+  #hasLostFrame = false
   #progressReportedAt: Milliseconds = 0
   #unconfirmedBytes = 0
 
@@ -403,7 +403,7 @@ class ConnectionEnd implements Connection {
 
   #closeWith(error: Error | null): void {
     this.#whenOpen(() =>
-      this.#passUplink(0, () => this.#transmit(() => this.other.handleRemoteClose())),
+      this.#sendThroughUplink(0, () => this.#transmit(() => this.other.handleRemoteClose())),
     )
     this.notifyClosed(error, 0)
     this.#markClosed()
@@ -418,8 +418,8 @@ class ConnectionEnd implements Connection {
     const { line } = this
     // The sender is not notified that the frame is lost.
     if (line.isBroken || this.#network.breaks(line)) return
-    this.#passUplink(overheadBytes + frame.length, () => {
-      if (this.#isCutOff) return
+    this.#sendThroughUplink(overheadBytes + frame.length, () => {
+      if (this.#hasLostFrame) return
       this.#transmit(() => {
         this.#bytesInFlight -= frame.length
         if (!this.other.isOver) this.other.handlers?.frame(frame)
@@ -428,7 +428,7 @@ class ConnectionEnd implements Connection {
   }
 
   /** Calls `left` when this many bytes have passed the uplink of this host. */
-  #passUplink(bytes: number, left: () => void): void {
+  #sendThroughUplink(bytes: number, left: () => void): void {
     const uplink = this.#network.uplinkOf(this.process.host)
     if (uplink === null) {
       left()
@@ -449,8 +449,8 @@ class ConnectionEnd implements Connection {
   /** Reports a large frame's progress to both ends, as often as the real transport does. */
   #reportProgress(): boolean {
     const { now } = this.#network.world
-    this.#isCutOff ||= this.isOver || this.other.isOver || this.line.isBroken
-    if (this.#isCutOff || now < this.#progressReportedAt + receiptMs) return !this.#isCutOff
+    this.#hasLostFrame ||= this.isOver || this.other.isOver || this.line.isBroken
+    if (this.#hasLostFrame || now < this.#progressReportedAt + receiptMs) return !this.#hasLostFrame
     this.#progressReportedAt = now
     this.#transmit(() => {
       if (!this.other.isOver) this.other.handlers?.arriving?.('here')

@@ -26,7 +26,7 @@ export interface NetworkOptions {
    */
   readonly detourChance: number
   readonly detourMaxMs: Milliseconds
-  /** Chance that the network drops entries from an AppendEntries request; see `ShortRequests`. */
+  /** Chance that entries are dropped from an AppendEntries request; see `RequestShortener`. */
   readonly shortChance: number
 }
 
@@ -202,7 +202,7 @@ export class SimNetwork<M = Message> {
  * real leader does not know that its request was shortened, so it must not receive the success
  * response.
  */
-export class ShortRequests {
+export class RequestShortener {
   readonly #shortenChance: number
   readonly #random: Random
   /** Shortened requests, by leader, peer, term and request id. */

@@ -39,7 +39,7 @@ export function bridge(random: Random, servers: number): Link[] {
 }
 
 /** The links between one to three random pairs of servers. */
-export function fewLinks(random: Random, servers: number): Link[] {
+export function randomPairLinks(random: Random, servers: number): Link[] {
   const pairs = places(servers).flatMap((a) => places(a).map((b) => ({ a, b })))
   const count = random.integer(1, Math.min(3, pairs.length))
   return random

@@ -18,7 +18,7 @@ import { type Actions, ManualCluster } from './manual-cluster.ts'
 import type { ClusterSetup } from './run.ts'
 import { impossible, Problem } from './scenario.ts'
 import { ScenarioServer } from './server.ts'
-import { describeForPlay, type ScenarioObserver, unobserved } from './transcript.ts'
+import { describeForTranscript, type ScenarioObserver, unobserved } from './transcript.ts'
 
 const emptyDurableState: Recovered = { currentTerm: 0, votedFor: null, entries: [] }
 
@@ -58,10 +58,10 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
   /**
    * False once a message was forged or a disk was wiped. Servers may then report contradictions.
    */
-  #hasNoForgeries = true
+  #isFreeOfTampering = true
 
   constructor(setup: ClusterSetup) {
-    super(setup, isOfSort, describeForPlay)
+    super(setup, isOfSort, describeForTranscript)
     const { ids } = setup
     const initialVoters = ids.filter((id) => !setup.joining.has(id))
     for (const id of ids) {
@@ -75,7 +75,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
         send: (to, bytes, afterSave) => this.network.send(messageIn(bytes, id, to), afterSave),
         broken: (error) => this.#recordViolation(error.message, error),
         contradicted: (notice) => {
-          if (this.#hasNoForgeries)
+          if (this.#isFreeOfTampering)
             this.#recordViolation(`${notice}, but no message was forged`, null)
         },
       })
@@ -103,7 +103,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
 
   /** Sends a message that no server has created. */
   forge(message: Message): void {
-    this.#hasNoForgeries = false
+    this.#isFreeOfTampering = false
     const { from, to } = message
     this.network.send(messageIn(encodeMessage(message), from, to), false)
   }
@@ -113,7 +113,7 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
     if (!server.isDown) throw impossible(`${id} is running`)
     server.disk.wipe()
     // Raft guarantees nothing to a cluster whose servers lose saved data (§3.8).
-    this.#hasNoForgeries = false
+    this.#isFreeOfTampering = false
     this.#observer = unobserved
   }
 

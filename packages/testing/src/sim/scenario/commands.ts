@@ -112,7 +112,7 @@ export type ExpectedField =
   | 'savedSnapshot'
 
 /** A requested configuration: a change to the current one, or a complete one. */
-export type WantedChange =
+export type RequestedChange =
   | { readonly kind: 'add' | 'promote' | 'remove'; readonly servers: readonly ServerId[] }
   | {
       readonly kind: 'whole'
@@ -159,7 +159,7 @@ export type Command =
   | {
       readonly kind: 'change'
       readonly at: ServerId
-      readonly wanted: WantedChange
+      readonly wanted: RequestedChange
       readonly force: boolean
     }
   | { readonly kind: 'transfer'; readonly at: ServerId; readonly to: ServerId | null }
@@ -414,7 +414,7 @@ export function parseTerms(words: Words): readonly Term[] {
   if (words.take('empty')) return []
   const terms: Term[] = []
   do {
-    terms.push(...parseRun(words.word('the term of an entry')))
+    terms.push(...parseTermRun(words.word('the term of an entry')))
     if (terms.length > entriesMax) {
       throw new Problem('SYNTAX', `a log in a scenario has at most ${entriesMax} entries`)
     }
@@ -428,7 +428,7 @@ export function parseTerms(words: Words): readonly Term[] {
   return terms
 }
 
-function parseRun(text: string): Term[] {
+function parseTermRun(text: string): Term[] {
   const [, first, sign, second] = /^(\d+)(?:(x|\.\.)(\d+))?$/.exec(text) ?? []
   if (first === undefined) throw new Problem('SYNTAX', `"${text}" is not a term`)
   const term = Number(first)
@@ -482,7 +482,7 @@ interface Membership {
 
 /** Converts a requested change into the complete new configuration. */
 export function membershipOf(
-  wanted: WantedChange,
+  wanted: RequestedChange,
   { voters, learners }: Configuration,
 ): Membership {
   if (wanted.kind === 'whole') return wanted

@@ -20,15 +20,15 @@ export function whatIsWrong<M extends Carried>(
     case 'leader':
       return mismatch('the leader', latestLeader(running.map(server)), expectation.id ?? 'none')
     case 'role':
-      return firstWrong(expectation.at, (id) => mismatch(id, server(id).roleName, expectation.role))
+      return firstError(expectation.at, (id) => mismatch(id, server(id).roleName, expectation.role))
     case 'field': {
       const { field, value, at } = expectation
-      return firstWrong(at ?? running, (id) =>
+      return firstError(at ?? running, (id) =>
         mismatch(`${field} of ${id}`, server(id).field(field) ?? 'none', value),
       )
     }
     case 'log':
-      return firstWrong(expectation.at ?? running, (id) => {
+      return firstError(expectation.at ?? running, (id) => {
         const found = formatLog(server(id).outline(expectation.isSaved))
         return mismatch(`the log of ${id}`, found, formatLog(expectation))
       })
@@ -74,11 +74,11 @@ export function whatIsWrongInRaft(
       return mismatch(`${field} of ${of} at ${at}`, found ?? 'none', value)
     }
     case 'voters':
-      return firstWrong(expectation.at ?? cluster.running, (id) =>
+      return firstError(expectation.at ?? cluster.running, (id) =>
         mismatch(`the voters of ${id}`, votersText(configurationOf(id)), votersText(expectation)),
       )
     case 'learners':
-      return firstWrong(expectation.at ?? cluster.running, (id) => {
+      return firstError(expectation.at ?? cluster.running, (id) => {
         const found = formatIds(configurationOf(id).learners)
         return mismatch(`the learners of ${id}`, found, formatIds(expectation.learners))
       })
@@ -95,7 +95,7 @@ function formatIds(ids: readonly ServerId[]): string {
   return [...ids].sort().join(' ') || 'none'
 }
 
-function firstWrong(
+function firstError(
   ids: readonly ServerId[],
   wrong: (id: ServerId) => string | null,
 ): string | null {

@@ -326,7 +326,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
 // save that the disk does not hold back. Tasks run in the order in which they were added.
 
 /** Number of tasks after which a turn is considered endless. */
-const tasksMax = 1_000_000
+const tasksPerTurnMax = 1_000_000
 
 export class Tasks {
   #pendingTasks: (() => void)[] = []
@@ -338,7 +338,7 @@ export class Tasks {
   /** Runs all tasks, including those added meanwhile, and calls `after` after each one. */
   run(after: () => void): void {
     for (let done = 0; this.#pendingTasks.length > 0; done++) {
-      assert(done < tasksMax, `a turn ends within ${tasksMax} tasks`)
+      assert(done < tasksPerTurnMax, `a turn ends within ${tasksPerTurnMax} tasks`)
       const task = this.#pendingTasks.shift() as () => void
       task()
       after()

@@ -28,10 +28,10 @@ import {
   type MessageSort,
   parseTerms,
   placeholderEntry,
+  type RequestedChange,
   type Selector,
   type Sight,
   untilQuiet,
-  type WantedChange,
   Words,
 } from './commands.ts'
 import { Problem } from './scenario.ts'
@@ -76,9 +76,9 @@ const parsersByVerb: ReadonlyMap<string, CommandParser> = new Map<string, Comman
 
   ['propose', parsePropose],
   ['read', parseRead],
-  ['add', (words) => parseStep('add', words)],
-  ['promote', (words) => parseStep('promote', words)],
-  ['remove', (words) => parseStep('remove', words)],
+  ['add', (words) => parseMembershipStep('add', words)],
+  ['promote', (words) => parseMembershipStep('promote', words)],
+  ['remove', (words) => parseMembershipStep('remove', words)],
   ['change', parseChange],
 
   ['transfer', parseTransfer],
@@ -87,7 +87,7 @@ const parsersByVerb: ReadonlyMap<string, CommandParser> = new Map<string, Comman
   ['drop', (words) => ({ kind: 'drop', which: parseSelector(words) })],
   [
     'repeat',
-    (words) => ({ kind: 'repeat', which: parseSelector(words), name: nameAfterAs(words) }),
+    (words) => ({ kind: 'repeat', which: parseSelector(words), name: parseOptionalName(words) }),
   ],
   ['hold', parseHold],
   ['release', parseRelease],
@@ -231,7 +231,7 @@ function parseRounds(words: Words): number {
  */
 function parseHold(words: Words): Command {
   const which = parseSelector(words)
-  const name = nameAfterAs(words)
+  const name = parseOptionalName(words)
   const isLink = which.place === null && which.sort === 'message' && name === null
   return isLink && which.name === null
     ? { kind: 'holdLinks', links: which.links }
@@ -246,7 +246,7 @@ function parseRelease(words: Words): Command {
   return { kind: 'release', which }
 }
 
-function nameAfterAs(words: Words): string | null {
+function parseOptionalName(words: Words): string | null {
   return words.take('as') ? parseName(words) : null
 }
 
@@ -423,7 +423,7 @@ function fieldExpectation(name: ExpectedField, value: number | string, words: Wo
  * Parses `add 4 at 1`, `promote 4 5 at 1`, `remove 3 at 1`: changes to the configuration of server
  * 1.
  */
-function parseStep(kind: 'add' | 'promote' | 'remove', words: Words): Command {
+function parseMembershipStep(kind: 'add' | 'promote' | 'remove', words: Words): Command {
   const servers = words.servers()
   words.require('at')
   return { kind: 'change', at: words.server(), wanted: { kind, servers }, force: isForced(words) }
@@ -434,7 +434,7 @@ function parseChange(words: Words): Command {
   words.require('voters')
   const voters = words.isAtServer ? words.servers() : []
   const learners = words.take('learners') ? words.servers() : []
-  const wanted: WantedChange = { kind: 'whole', voters, learners }
+  const wanted: RequestedChange = { kind: 'whole', voters, learners }
   words.require('at')
   return { kind: 'change', at: words.server(), wanted, force: isForced(words) }
 }
@@ -468,7 +468,7 @@ function parseLearners(words: Words, learners: readonly ServerId[]): Expectation
 // would never send, or not in this state.
 
 /** The default request id of a forged message. Not 0, which only other implementations send. */
-const requestIdByDefault = 1
+const defaultRequestId = 1
 
 /**
  * Parses messages such as `AppendEntriesRequest term=1 prev=1@1 entries=[2@1 "x"] leaderCommit=0`.
@@ -483,7 +483,7 @@ function parseMessage(from: ServerId, to: ServerId, text: string): Message {
 
 function buildMessage(kind: string, from: ServerId, to: ServerId, fields: MessageFields): Message {
   const term = fields.number('term')
-  const requestId = fields.numberOr('requestId', requestIdByDefault)
+  const requestId = fields.numberOr('requestId', defaultRequestId)
   // Response constructors take the request that they answer, so swap sender and receiver.
   const answered = { from: to, to: from, requestId }
   switch (kind) {

@@ -27,7 +27,7 @@ import {
 import { RaftDriver, type SnapshotParts, snapshotOptions } from 'kontiki/internal/replica'
 import { encodeMessage } from 'kontiki/internal/wire'
 import { asCourseMessage } from '../network/wire-format.ts'
-import { type ExpectedField, membershipOf, type Sight, type WantedChange } from './commands.ts'
+import { type ExpectedField, membershipOf, type RequestedChange, type Sight } from './commands.ts'
 import { DiskFailure, ManualDisk } from './disk.ts'
 import type { LogOutline, PlayServer, Tasks } from './manual-cluster.ts'
 import { impossible } from './scenario.ts'
@@ -70,7 +70,7 @@ export class ScenarioServer implements PlayServer {
   /** Whether the server imitates another implementation, whose messages lack optional fields. */
   readonly isForeign: boolean
   readonly #environment: ServerEnvironment
-  #server: RaftDriver | null = null
+  #driver: RaftDriver | null = null
   readonly #proposals: string[] = []
   readonly #readNames: string[] = []
   #nextChangeId = 0
@@ -103,16 +103,16 @@ export class ScenarioServer implements PlayServer {
   }
 
   get state(): RaftState | null {
-    return this.isDown ? null : (this.#server?.state ?? null)
+    return this.isDown ? null : (this.#driver?.state ?? null)
   }
 
   /** Whether the server has crashed or stopped. */
   get isDown(): boolean {
-    return this.#server === null || this.#server.isStopped
+    return this.#driver === null || this.#driver.isStopped
   }
 
   get isSuspended(): boolean {
-    return this.#server?.isSuspended === true
+    return this.#driver?.isSuspended === true
   }
 
   get roleName(): string {
@@ -174,8 +174,8 @@ export class ScenarioServer implements PlayServer {
 
   /** The running server. Throws if it is down. */
   get running(): RaftDriver {
-    if (this.#server === null || this.isDown) throw impossible(`${this.id} is down`)
-    return this.#server
+    if (this.#driver === null || this.isDown) throw impossible(`${this.id} is down`)
+    return this.#driver
   }
 
   /** Starts the server with the data on its disk. `random` is used until the next crash. */
@@ -193,22 +193,22 @@ export class ScenarioServer implements PlayServer {
       recovered: this.disk.recover(),
     })
     this.#machine = new ScenarioMachine()
-    this.#server = this.#createDriver(raft)
+    this.#driver = this.#createDriver(raft)
     this.#observer.restarted(this.id, this.disk.recover())
-    this.#server.start()
-    this.#snapshotReporter.begin(this.#server.state)
+    this.#driver.start()
+    this.#snapshotReporter.begin(this.#driver.state)
   }
 
   /** Simulates a loss of power. The first `keeping` batches of the save in progress are durable. */
   crash(keeping: number): void {
-    const server = this.#server
+    const server = this.#driver
     if (server === null) throw impossible(`${this.id} is down`)
     if (keeping > this.disk.pending) {
       throw impossible(`${this.id} has ${this.disk.pending} saves in progress, not ${keeping}`)
     }
     const known = describeDurable(stateToPersist(server.state))
     server.close()
-    this.#server = null
+    this.#driver = null
     this.disk.crash(keeping)
     const kept = describeDurable(this.disk.recover())
     if (kept !== known) this.#writeLine(`crashes; saved: ${kept}`)
@@ -228,7 +228,7 @@ export class ScenarioServer implements PlayServer {
     this.running.transfer(this.#nextTransferId++, to)
   }
 
-  change(wanted: WantedChange, force: boolean): void {
+  change(wanted: RequestedChange, force: boolean): void {
     const { configuration } = this.running.state
     const { voters, learners } = membershipOf(wanted, configuration)
     const members = [...voters, ...learners]

@@ -73,7 +73,7 @@ export class Transcript<M extends Carried = Message> {
   }
 }
 
-export function describeForPlay(message: Message): string {
+export function describeForTranscript(message: Message): string {
   if (message.kind !== 'appendEntriesRequest') return describeMessage(message)
   // Format the entries separately, because `describeMessage` would list each one in full.
   const bare = describeMessage({ ...message, entries: [] })
@@ -215,7 +215,7 @@ export class SnapshotReporter {
   begin(state: RaftState): void {
     this.#state = state
     this.#restoredSnapshot = null
-    this.#rememberIndexes(state)
+    this.#rememberSnapshotIndexes(state)
   }
 
   /** Records that the state machine has loaded a snapshot, before it applies anything else. */
@@ -228,7 +228,7 @@ export class SnapshotReporter {
     const restored = this.#restoredSnapshot
     this.#restoredSnapshot = null
     if (restored === null || this.#state === null) return null
-    this.#rememberIndexes(this.#state)
+    this.#rememberSnapshotIndexes(this.#state)
     return `restores the state after ${formatLastEntry(restored)}`
   }
 
@@ -245,11 +245,11 @@ export class SnapshotReporter {
       )
     }
     if (log.baseIndex > this.#baseIndex) told.push(`drops its log through ${log.baseIndex}`)
-    this.#rememberIndexes(state)
+    this.#rememberSnapshotIndexes(state)
     return told
   }
 
-  #rememberIndexes({ snapshot, log }: RaftState): void {
+  #rememberSnapshotIndexes({ snapshot, log }: RaftState): void {
     this.#snapshotIndex = snapshot?.lastIndex ?? 0
     this.#baseIndex = log.baseIndex
   }

@@ -7,7 +7,7 @@ import { Random } from 'kontiki/internal/base/random.js'
 import type { ServerId } from 'kontiki/internal/raft'
 import type { Protocol } from '../scenario/scenario.ts'
 import type { Observe } from '../scenario/transcript.ts'
-import { type BrokenScenario, Player, shrink } from './shrink.ts'
+import { type BrokenScenario, LineRunner, shrink } from './shrink.ts'
 
 export interface HuntOptions {
   readonly servers: number
@@ -86,8 +86,8 @@ function drawScenario(
   random: Random,
   ids: readonly ServerId[],
   options: HuntOptions,
-): Player['performed'] {
-  const player = new Player(ids, options.observe, options)
+): LineRunner['performed'] {
+  const player = new LineRunner(ids, options.observe, options)
   if (options.foreign > 0) player.line(`foreign ${ids.slice(-options.foreign).join(' ')}`)
   // Small messages, sent one at a time, reveal bugs that larger batches hide.
   if (random.chance(0.5)) player.line('options appendEntriesBytesMax=1')
@@ -117,7 +117,7 @@ function pickWeighted(random: Random, weights: readonly number[]): number {
 class RandomArguments {
   readonly #random: Random
   readonly #ids: readonly ServerId[]
-  #commands = 0
+  #commandCount = 0
 
   constructor(random: Random, ids: readonly ServerId[]) {
     this.#random = random
@@ -134,7 +134,7 @@ class RandomArguments {
   }
 
   command(): string {
-    this.#commands += 1
-    return `c${this.#commands}`
+    this.#commandCount += 1
+    return `c${this.#commandCount}`
   }
 }

@@ -10,7 +10,7 @@ import { Problem, type Protocol } from '../scenario/scenario.ts'
 import { type Observe, underAllInvariants } from '../scenario/transcript.ts'
 
 /** Runs these lines with these servers, and with the options of the original run. */
-type Replay = (ids: readonly ServerId[], lines: readonly string[]) => PerformedLines
+type RerunScenario = (ids: readonly ServerId[], lines: readonly string[]) => PerformedLines
 
 /** A scenario that ends in a violation. */
 export interface BrokenScenario {
@@ -20,10 +20,10 @@ export interface BrokenScenario {
 
 /** Returns the shortest scenario found that violates the same guarantee. */
 export function shrink(broken: BrokenScenario, observe?: Observe, sought?: Target): BrokenScenario {
-  const again: Replay = (ids, lines) => play(ids, lines, observe, sought)
+  const again: RerunScenario = (ids, lines) => play(ids, lines, observe, sought)
   let best = broken
   for (;;) {
-    const shorter = withoutServers(withoutLines(best, again), again)
+    const shorter = removeUnneededServers(removeUnneededLines(best, again), again)
     if (scenarioSize(shorter) >= scenarioSize(best)) return shorter
     best = shorter
   }
@@ -33,7 +33,7 @@ function scenarioSize({ ids, performed }: BrokenScenario): number {
   return performed.lines.length + ids.length
 }
 
-function withoutLines(broken: BrokenScenario, again: Replay): BrokenScenario {
+function removeUnneededLines(broken: BrokenScenario, again: RerunScenario): BrokenScenario {
   let best = broken
   let stretch = Math.ceil(commandLinesOf(best).length / 2)
   while (stretch >= 1) {
@@ -48,7 +48,7 @@ function withoutLines(broken: BrokenScenario, again: Replay): BrokenScenario {
 }
 
 /** Removes servers that are not needed, but keeps at least three. */
-function withoutServers(broken: BrokenScenario, again: Replay): BrokenScenario {
+function removeUnneededServers(broken: BrokenScenario, again: RerunScenario): BrokenScenario {
   let best = broken
   for (const id of broken.ids) {
     if (best.ids.length <= 3) return best
@@ -74,7 +74,7 @@ function tryCandidate(
   best: BrokenScenario,
   ids: readonly ServerId[],
   lines: readonly string[],
-  again: Replay,
+  again: RerunScenario,
 ): BrokenScenario {
   const performed = again(ids, lines)
   if (performed.breach?.invariant !== best.performed.breach?.invariant) return best
@@ -101,7 +101,7 @@ export interface PerformedLines {
 }
 
 /** Runs commands line by line, and stops at the first violation. */
-export class Player {
+export class LineRunner {
   readonly #ids: Set<ServerId>
   readonly #runner: CommandRunner
   readonly #lines: string[] = []
@@ -157,7 +157,7 @@ export function play(
   observe?: Observe,
   sought?: Target,
 ): PerformedLines {
-  const player = new Player(ids, observe, sought)
+  const player = new LineRunner(ids, observe, sought)
   for (const line of lines) player.line(line)
   return player.performed
 }

@@ -27,7 +27,7 @@ interface ExaminerOptions {
   readonly machine: Runner
   /** The name of an additional state machine. */
   readonly name?: string
-  readonly agreement: Agreement
+  readonly agreement: ReplicaComparison
   /** Creates a new state machine of the same kind. */
   readonly createMachine: () => Runner
   /** An unused state machine into which the whole log is replayed for comparison; or null. */
@@ -49,7 +49,7 @@ export class Examiner {
   readonly #options: ExaminerOptions
   readonly #additionalExaminers: readonly Examiner[]
   #unreadSnapshot: UnreadSnapshot | null = null
-  #snapshotChecks = 0
+  #snapshotCheckCount = 0
   #replayApplier: Applier | null = null
 
   constructor(parts: ExaminerOptions) {
@@ -92,7 +92,7 @@ export class Examiner {
       this.#replayApplier.apply(entry)
     }
     if (replayMachine === null || this.#replayApplier?.lastApplied !== index) return
-    const both = new Agreement(problem)
+    const both = new ReplicaComparison(problem)
     const report = (by: string, runner: Runner): void => {
       const additional = runner.additionalMachines()
       for (const [name, one] of additional.size > 0 ? additional : [[undefined, runner] as const]) {
@@ -107,7 +107,7 @@ export class Examiner {
 
   /** Checks the snapshot of a state machine that has applied the entries through `index`. */
   look(index: LogIndex): void {
-    this.#finishReading()
+    this.#finishReadingSnapshot()
     const { id, machine, agreement, name } = this.#options
     // Skip on-disk state machines: equal states can have different files. Checksums compare them.
     if (machine instanceof DiskRunner) return
@@ -116,16 +116,16 @@ export class Examiner {
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())
     const whole = comparableBytes(chunks)
     agreement.snapshot(id, index, whole, machine.compared?.digestState?.(true)?.digest, name)
-    this.#restore(index, chunks, whole)
+    this.#checkRestore(index, chunks, whole)
     const rest = machine.snapshot()[Symbol.iterator]()
     const taken: Uint8Array[] = []
     // Every second check reads one chunk now, and the rest after more commands are applied.
-    this.#snapshotChecks += 1
-    if (this.#snapshotChecks % 2 === 0) takeNextChunk(rest, taken)
+    this.#snapshotCheckCount += 1
+    if (this.#snapshotCheckCount % 2 === 0) takeNextChunk(rest, taken)
     this.#unreadSnapshot = { index, expected: whole, taken, rest }
   }
 
-  #restore(index: LogIndex, chunks: readonly Uint8Array[], whole: Uint8Array): void {
+  #checkRestore(index: LogIndex, chunks: readonly Uint8Array[], whole: Uint8Array): void {
     const { id, createMachine, problem } = this.#options
     let again: Uint8Array
     try {
@@ -146,7 +146,7 @@ export class Examiner {
   }
 
   /** Reads the rest of the snapshot taken at the last check, and compares it. */
-  #finishReading(): void {
+  #finishReadingSnapshot(): void {
     if (this.#unreadSnapshot === null) return
     const { index, expected, taken, rest } = this.#unreadSnapshot
     this.#unreadSnapshot = null
@@ -190,7 +190,7 @@ interface ReportedValue {
   readonly digest?: number | undefined
 }
 
-export class Agreement {
+export class ReplicaComparison {
   readonly entries: Map<LogIndex, Entry> = new Map()
   readonly #results = new Map<LogIndex, ReportedValue>()
   readonly #snapshots = new Map<string, ReportedValue>()

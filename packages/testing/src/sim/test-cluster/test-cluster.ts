@@ -19,7 +19,7 @@ import type { HostSimulation } from '../hosts/sim-host.ts'
 import { ServerLines } from '../network/server-lines.ts'
 import { ClusterProcess } from '../time/process.ts'
 import { Simulation } from '../time/simulation.ts'
-import { Agreement, Examiner } from './examiner.ts'
+import { Examiner, ReplicaComparison } from './examiner.ts'
 import { TestConnections } from './test-network.ts'
 import { TestServer } from './test-server.ts'
 
@@ -75,7 +75,7 @@ export class TestCluster extends Simulation implements HostSimulation {
   readonly clientHosts: string[] = [clientHost]
   /** Called after each start of a server. */
   onStart: (server: TestServer) => void = () => {}
-  #agreement: Agreement
+  #replicaComparison: ReplicaComparison
   #blockedLinks: [string, string][] = []
 
   constructor(options: TestClusterOptions) {
@@ -88,7 +88,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     this.configuration = makeConfiguration(ids, null, [], addresses)
     this.connections = this.#makeConnections(isLossy)
     this.lines = new ServerLines(this.connections, () => {})
-    this.#agreement = new Agreement((problem) => this.problem(problem))
+    this.#replicaComparison = new ReplicaComparison((problem) => this.problem(problem))
     this.servers = ids.map((id) => new TestServer(this, id, this.random.fork(id)))
     this.client = this.makeClient(this.makeProcess(clientHost))
     // Write the bootstrap to disk now, since a test may stop a server before the members connect.
@@ -145,7 +145,7 @@ export class TestCluster extends Simulation implements HostSimulation {
 
   /** Forgets the recorded results and snapshots. Call it when the servers form a new cluster. */
   forgetCluster(): void {
-    this.#agreement = new Agreement((problem) => this.problem(problem))
+    this.#replicaComparison = new ReplicaComparison((problem) => this.problem(problem))
   }
 
   /** Creates the process of a client. */
@@ -169,7 +169,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     return new Examiner({
       id,
       machine: runnerOf(machine),
-      agreement: this.#agreement,
+      agreement: this.#replicaComparison,
       createMachine: () => runnerOf(this.options.anotherMachine()),
       replayMachine: replays ? runnerOf(this.options.anotherMachine(id)) : null,
       snapshotEveryEntries: this.options.snapshotEveryEntries,

@@ -8,7 +8,7 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import type { Simulation } from './simulation.ts'
 
 /** The minimum delay of every alarm, so that rounding never makes one ring early. */
-const latenessMs = 0.001
+const alarmDelayMinMs = 0.001
 
 export class SimClock {
   readonly #world: Simulation
@@ -95,7 +95,7 @@ export class SimClock {
   #scheduleRing(): void {
     if (this.#deadline === Number.POSITIVE_INFINITY) return
     const wait = Math.max(0, this.#deadline - this.now()) / this.#rate
-    const at = this.#world.now + wait + latenessMs
+    const at = this.#world.now + wait + alarmDelayMinMs
     if (at >= this.#nextEventAt) return
     this.#nextEventAt = at
     this.#scheduleEvent(at)

@@ -34,7 +34,7 @@ export class LedgerFiles {
   /** Undetectable damage, which spreads with snapshots. While `showing`, all results are wrong. */
   silentDamage: 'hidden' | 'showing' | null = null
   /** The lengths that the list may have after a power failure, starting with the durable one. */
-  #possibleLengths = [0]
+  #lengthsAfterPowerLoss = [0]
   #resultsDroppedThrough: LogIndex = 0
   readonly #disk: SimDisk
 
@@ -50,8 +50,8 @@ export class LedgerFiles {
 
   /** Drops a random number of unsynced batches. Returns the number of lost lines. */
   losePower(): number {
-    const length = this.#disk.random.pick(this.#possibleLengths)
-    this.#possibleLengths = [length]
+    const length = this.#disk.random.pick(this.#lengthsAfterPowerLoss)
+    this.#lengthsAfterPowerLoss = [length]
     return this.lines.splice(length).length
   }
 
@@ -85,7 +85,7 @@ export class LedgerFiles {
             added(numberIn(command), version)
             return bytesOfNumber(this.silentDamage === 'showing' ? 0 : this.lines.length)
           })
-          this.#possibleLengths.push(this.lines.length)
+          this.#lengthsAfterPowerLoss.push(this.lines.length)
           return results
         })
       },
@@ -94,7 +94,7 @@ export class LedgerFiles {
         const { length } = this.lines
         this.#resultsDroppedThrough = forgetThrough
         call(disk.syncMs(), done, 512, () => {
-          this.#possibleLengths = this.#possibleLengths.filter((end) => end >= length)
+          this.#lengthsAfterPowerLoss = this.#lengthsAfterPowerLoss.filter((end) => end >= length)
         })
       },
       snapshot: (done) => {
@@ -122,7 +122,7 @@ export class LedgerFiles {
     this.lines = [...chunks].flatMap((chunk): LedgerLine[] => JSON.parse(utf8Decode(chunk) ?? ''))
     this.silentDamage = this.lines.at(-1)?.[0] === hiddenDamageMarker[0] ? 'hidden' : null
     if (this.silentDamage !== null) this.lines.pop()
-    this.#possibleLengths = [this.lines.length]
+    this.#lengthsAfterPowerLoss = [this.lines.length]
     this.#resultsDroppedThrough = this.stored.index
     restored()
     return this.stored

@@ -49,7 +49,7 @@ export class Ledger implements Workload {
   readonly #random: Random
   readonly #folders: readonly SimFolders<LedgerFiles>[]
   /** For each server, its number of starts (`lives`) when a repair last replaced its files. */
-  readonly #livesAtLastRepair = new Map<WorldServer, number>()
+  readonly #startCountAtLastRepair = new Map<WorldServer, number>()
   /** The prefix that routes a request to the ledger; empty if the servers have no store. */
   readonly #prefix: Uint8Array
   /** For each executed serial number: its position from 1, and the version that executed it. */
@@ -98,11 +98,11 @@ export class Ledger implements Workload {
         if (isDeleted) throw lostFiles('were deleted')
       },
       suspended: () => {
-        this.#livesAtLastRepair.set(server, server.lives)
+        this.#startCountAtLastRepair.set(server, server.lives)
         marks.hit('files on disk replaced after damage')
       },
       quarantining: () => {
-        this.#requireOtherCopy(server)
+        this.#requireOtherIntactCopy(server)
         server.isDamaged = true
       },
     })
@@ -117,7 +117,7 @@ export class Ledger implements Workload {
 
   /** Accepts a stop caused by damage if the process has used up its one repair. */
   excuses(server: WorldServer, error: Error): boolean {
-    return isDamage(error) && this.#livesAtLastRepair.get(server) === server.lives
+    return isDamage(error) && this.#startCountAtLastRepair.get(server) === server.lives
   }
 
   ended(server: WorldServer, kind: CrashKind): void {
@@ -200,7 +200,7 @@ export class Ledger implements Workload {
   }
 
   /** Fails the run if the server is about to discard the only files without damage. */
-  #requireOtherCopy(server: WorldServer): void {
+  #requireOtherIntactCopy(server: WorldServer): void {
     // Count only voters: a former member lacks later entries, so no repair can use its files.
     const voters = this.#world.checkers?.committedConfiguration().voters ?? []
     const intact = this.#world.servers

@@ -238,7 +238,7 @@ export class Operator implements Deployment {
     const [id, address] = this.#world.random.pick(invalidMembers)
     this.#callAdmin({ kind: 'members' }, (view) => {
       if (view?.kind !== 'members' || !view.isSettled) return
-      this.#callAdmin(changeRequestWith(view, id, address), (answer) => {
+      this.#callAdmin(addLearnerRequest(view, id, address), (answer) => {
         if (answer?.kind === 'refused') this.#world.marks.hit('impossible member refused')
         if (answer?.kind !== 'changed') return
         const what = `${JSON.stringify(id).slice(0, 20)} at ${JSON.stringify(address).slice(0, 20)}`
@@ -284,7 +284,7 @@ export class Operator implements Deployment {
   }
 }
 
-function changeRequestWith(view: MembersAnswer, id: ServerId, address: string): AdminQuestion {
+function addLearnerRequest(view: MembersAnswer, id: ServerId, address: string): AdminQuestion {
   const { index, members } = view
   const idsOf = (part: string): ServerId[] => {
     return members.filter((member) => member.part === part).map((member) => member.id)

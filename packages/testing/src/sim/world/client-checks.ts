@@ -79,12 +79,12 @@ export class SerialOracle {
   readonly history: StoreHistory = new StoreHistory()
   readonly #writes: Write[] = []
   readonly #states: StateAtIndex[] = [{ index: 0, state: emptyStore }]
-  readonly #leases: LeaseTimes
+  readonly #leases: LeaseExpiryCheck
   readonly #reportViolation: ReportViolation
   /** The highest index reported to any client by a write or an up-to-date read. */
   highestAcknowledgedIndex: LogIndex = 0
 
-  constructor(leases: LeaseTimes, complain: ReportViolation) {
+  constructor(leases: LeaseExpiryCheck, complain: ReportViolation) {
     this.#leases = leases
     this.#reportViolation = complain
   }
@@ -220,7 +220,7 @@ export class SerialOracle {
  * Checks that no lease expires early. The TTL starts again when the lease is granted, when a client
  * requests a renewal that is then confirmed, and when the revoking leader is elected.
  */
-export class LeaseTimes {
+export class LeaseExpiryCheck {
   readonly #now: () => Milliseconds
   /** How much faster than the world's time a server's clock may run; null if clocks jump. */
   readonly #clockRateMax: number | null
@@ -289,7 +289,7 @@ export class LeaseTimes {
  * Checks that each entry has the same outcome on every server, for example "repeated request" or
  * "session expired". The first server that applies an entry sets the expected outcome.
  */
-export class OutcomeLedger {
+export class OutcomeComparison {
   readonly #outcomes: { readonly outcome: Outcome; readonly by: string }[] = []
 
   /** Whether no server has applied this entry before. */
@@ -348,7 +348,7 @@ type ApplyObserver = (serial: number, context: ApplyContext, response: Uint8Arra
 /** The bit of a serial number that makes the state machine throw after applying the command. */
 const throwsBit = 0x8000_0000
 
-export class NumberedMachine extends StoreMachine {
+export class NumberedStoreMachine extends StoreMachine {
   /** The number of queries that have begun, and need further steps. */
   queriesInProgress = 0
   readonly #observer: ApplyObserver

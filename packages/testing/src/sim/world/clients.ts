@@ -31,15 +31,15 @@ import { SimConnections, type SimProcess } from '../network/connections.ts'
 import { ClusterProcess } from '../time/process.ts'
 import {
   type ClientRead,
-  LeaseTimes,
-  NumberedMachine,
-  OutcomeLedger,
+  LeaseExpiryCheck,
+  NumberedStoreMachine,
+  OutcomeComparison,
   SerialOracle,
 } from './client-checks.ts'
 import { HistoryRecorder, type ObservedServer, ServiceObserver } from './client-observers.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
-import { PromptReads } from './prompt-reads.ts'
+import { ReadsAfterApply } from './prompt-reads.ts'
 import { addressOf, SimClient } from './sim-client.ts'
 import { RemoteWatcher, SimWatcher, type StoreHost } from './watchers.ts'
 import type { ProposalStatus } from './workload.ts'
@@ -56,17 +56,17 @@ const upkeepIntervalMs: Milliseconds = 500
 
 export class Clients {
   readonly oracle: SerialOracle
-  readonly leases: LeaseTimes
+  readonly leases: LeaseExpiryCheck
   readonly #world: World
   readonly #options: ClientsOptions
   readonly #random: Random
   readonly #clients: SimClient[] = []
-  readonly #outcomes = new OutcomeLedger()
+  readonly #outcomes = new OutcomeComparison()
   readonly #history = new HistoryRecorder()
   readonly observer: ServiceObserver
   /** The running servers, by their ids. */
   readonly #hosts = new Map<string, StoreHost & ObservedServer>()
-  readonly #promptReads: PromptReads | null
+  readonly #readsAfterApply: ReadsAfterApply | null
   #probeClient: ClientCore | null = null
   #probeCount = 0
 
@@ -78,10 +78,10 @@ export class Clients {
     const now = (): Milliseconds => world.now
     const { faults, clocks } = world.options
     const rateMax = faults.includes('clockJumps') ? null : 1 + clocks.driftMax
-    this.leases = new LeaseTimes(now, rateMax, (what) => world.fail('leases last', what))
+    this.leases = new LeaseExpiryCheck(now, rateMax, (what) => world.fail('leases last', what))
     this.oracle = new SerialOracle(this.leases, complain)
     this.observer = new ServiceObserver(world)
-    // Only some runs use `PromptReads`: their heartbeats replace lost messages and can hide bugs.
+    // Only some runs have these reads: their heartbeats replace lost messages and can hide bugs.
     const hasPromptReads = faults.includes('lags') || world.options.raft.leaseClockDriftMax != null
     const ask = ({ id }: SimServer, request: ClientRequestMessage): void => {
       const host = this.#hosts.get(id) as StoreHost & ObservedServer
@@ -90,7 +90,7 @@ export class Clients {
         this.observer.asked(host, request, () => {}),
       )
     }
-    this.#promptReads = hasPromptReads ? new PromptReads(world, ask) : null
+    this.#readsAfterApply = hasPromptReads ? new ReadsAfterApply(world, ask) : null
   }
 
   /** The number of operations that clients have started so far. */
@@ -101,11 +101,11 @@ export class Clients {
   // Servers.
 
   /** Creates the state machine of a server that starts. */
-  machine({ id }: SimServer): NumberedMachine {
+  machine({ id }: SimServer): NumberedStoreMachine {
     const { sizes } = this.#options
     // Vary the work per step, so that the servers split one request into different steps.
     const stepWork = this.#random.pick([1, 8, 40])
-    return new NumberedMachine(
+    return new NumberedStoreMachine(
       (serial, context, response) => this.oracle.execute(id, serial, context, response),
       { ...sizes, stepWork },
     )
@@ -125,7 +125,7 @@ export class Clients {
   serve(
     owner: SimServer,
     life: ServerProcess,
-    machine: NumberedMachine,
+    machine: NumberedStoreMachine,
     process: SimProcess,
   ): void {
     const { id } = owner
@@ -162,7 +162,7 @@ export class Clients {
   applied(owner: SimServer, entry: Entry, outcome: Outcome): void {
     if (this.#outcomes.isFirst(entry)) {
       this.observer.applied(entry, outcome)
-      this.#promptReads?.applied(owner, entry)
+      this.#readsAfterApply?.applied(owner, entry)
     }
     const wrong = this.#outcomes.applied(owner.id, entry, outcome)
     if (wrong !== null) this.#world.fail('one outcome on all servers', wrong)
@@ -510,7 +510,7 @@ export function patientClient(world: World, name: string, random: Random): Clien
       backoffFirstMs: timeoutMs / 10,
       backoffMostMs: timeoutMs,
       // No keep-alives: the liveness check would count their entries as progress.
-      keepAliveIntervalMs: longestIntervalMs,
+      keepAliveIntervalMs: noKeepAliveIntervalMs,
     }),
   })
 }
@@ -524,4 +524,4 @@ export interface Probe {
 }
 
 /** Long enough that no keep-alive is ever sent. */
-const longestIntervalMs = 1e9
+const noKeepAliveIntervalMs = 1e9

@@ -255,7 +255,7 @@ export class SimServer implements CheckedServer {
 // down or is rebuilt from the other servers.
 
 /** The file that exists on a disk once a server has started on it. */
-const identityName = 'identity.json'
+const identityFileName = 'identity.json'
 
 /**
  * Opens the log, and handles a damaged one as an operator would. Unless the disk has acknowledged
@@ -294,7 +294,7 @@ export function bootFailed(world: World, owner: SimServer, error: unknown): Star
   if (!(error instanceof StorageError)) throw error
   trace.add('fault', owner.place, error.message)
   // A full disk may prevent only the first start of a server, or a start after damage.
-  const mustStart = owner.disk.files.has(identityName) && !damagePolicy.isDamaged(owner.place)
+  const mustStart = owner.disk.files.has(identityFileName) && !damagePolicy.isDamaged(owner.place)
   if (error.code === 'FULL' && mustStart) {
     world.fail('a full disk stops no server', `${owner.id} does not start: ${error.message}`)
     return 'refused'
@@ -339,7 +339,7 @@ export function mayStartWith(
 // Tests for whether an injected fault explains a server's loss of acknowledged data.
 
 /** Whether the error reports a corrupt snapshot, and the simulator has damaged that disk. */
-export function hasLostItsSnapshot(world: World, owner: SimServer, error: Error): boolean {
+export function isInjectedCorruption(world: World, owner: SimServer, error: Error): boolean {
   if (!(error instanceof StorageError) || error.code !== 'CORRUPT') return false
   return world.damagePolicy.isDamaged(owner.place)
 }
@@ -348,7 +348,7 @@ export function hasLostItsSnapshot(world: World, owner: SimServer, error: Error)
  * Whether `peer` was emptied and is not a voter in the server's configuration, so its answers do
  * not count.
  */
-export function mayHaveForgotten(world: World, { state }: SimServer, peer: ServerId): boolean {
+export function isEmptiedNonVoter(world: World, { state }: SimServer, peer: ServerId): boolean {
   const isVoting = state !== null && isVoter(state.configuration, peer)
   return world.serverNamed(peer).isEmptied && !isVoting
 }

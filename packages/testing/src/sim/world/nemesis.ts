@@ -17,7 +17,7 @@ export interface CoreFault {
   readonly name: FaultKind
   readonly description: string
   /** Whether the fault can happen in this kind of run. By default it always can. */
-  readonly mayHappen?: (run: RunKind) => boolean
+  readonly mayHappen?: (run: RunProperties) => boolean
   /**
    * Injects the fault once. Called at random times, with a random duration. Faults of disks,
    * clients and membership need a {@link RaftNemesis}, so they occur only in runs of Raft.
@@ -36,7 +36,7 @@ export interface CoreFault {
 }
 
 /** The properties of a run that decide which faults are possible. */
-interface RunKind {
+interface RunProperties {
   /** Number of servers of another implementation. They lack membership changes and transfers. */
   readonly foreign: number
   readonly workload: WorkloadKind
@@ -245,15 +245,15 @@ export class RaftNemesis extends Nemesis<SimServer> {
   declare readonly world: World
 
   override becameLeader(server: SimServer): void {
-    this.ambush(() => this.#pickVictimNear(server))
+    this.ambush(() => this.#pickAmbushVictim(server))
   }
 
   override accepted(server: SimServer): void {
-    this.ambush(() => this.#pickVictimNear(server))
+    this.ambush(() => this.#pickAmbushVictim(server))
   }
 
   /** Picks the victim of a fault that follows an event on `server`: usually that server itself. */
-  #pickVictimNear(server: SimServer): SimServer {
+  #pickAmbushVictim(server: SimServer): SimServer {
     return this.random.chance(0.8) ? server : this.victim()
   }
 

@@ -54,17 +54,17 @@ export class TrafficObserver {
     if (state === null) return
     switch (message.kind) {
       case 'requestVoteResponse':
-        this.#markVote(message.voteGranted, message)
+        this.#recordVoteCoverage(message.voteGranted, message)
         break
       case 'appendEntriesRequest':
         if (message.entries.length > 1) this.#marks.hit('several entries in one message')
-        if (message.entries.length > 0) this.#markInflightWindow(state, message.to)
+        if (message.entries.length > 0) this.#recordInflightCoverage(state, message.to)
         break
       case 'installSnapshotRequest':
         this.#chunkSent(message)
         break
       case 'appendEntriesResponse':
-        if (!message.success) this.#markRejection(state, message.hintIndex)
+        if (!message.success) this.#recordRejectionCoverage(state, message.hintIndex)
         break
       default:
         break
@@ -73,8 +73,8 @@ export class TrafficObserver {
 
   noticed(owner: SimServer, notice: Notice): void {
     this.#trace.add('notice', owner.place, notice)
-    this.#markMembershipNotice(owner, notice)
-    if (notice.kind === 'diskSpace') this.#markDiskSpace(notice.isFull)
+    this.#recordMembershipCoverage(owner, notice)
+    if (notice.kind === 'diskSpace') this.#recordDiskSpaceCoverage(notice.isFull)
     if (notice.kind !== 'roleChanged') return
     const wasLeader = this.#leaders.delete(owner)
     const { role, cause } = notice
@@ -127,11 +127,11 @@ export class TrafficObserver {
     }
   }
 
-  #markDiskSpace(isFull: boolean): void {
+  #recordDiskSpaceCoverage(isFull: boolean): void {
     this.#marks.hit(isFull ? 'disk found full' : 'space found on a disk that was full')
   }
 
-  #markVote(voteGranted: boolean, { from, to, term }: Message): void {
+  #recordVoteCoverage(voteGranted: boolean, { from, to, term }: Message): void {
     if (!voteGranted) {
       this.#marks.hit('vote refused')
       return
@@ -141,14 +141,14 @@ export class TrafficObserver {
     this.#grantedVotes.add(vote)
   }
 
-  #markInflightWindow({ role, options }: RaftState, to: string): void {
+  #recordInflightCoverage({ role, options }: RaftState, to: string): void {
     if (role.kind !== 'leader') return
     const inflight = role.peers.get(to)?.inflightMessages ?? 0
     if (inflight > 1) this.#marks.hit('several messages on their way to one peer')
     if (inflight >= options.inflightMessagesMax && inflight > 1) this.#marks.hit('window full')
   }
 
-  #markRejection({ log }: RaftState, hintIndex: number): void {
+  #recordRejectionCoverage({ log }: RaftState, hintIndex: number): void {
     this.#marks.hit('append refused')
     if (hintIndex === 0 || hintIndex + 2 > log.lastIndex) return
     if (!log.knowsTerm(hintIndex + 1)) return
@@ -174,10 +174,10 @@ export class TrafficObserver {
     if (mark !== undefined) this.#marks.hit(mark)
   }
 
-  #markMembershipNotice(owner: SimServer, notice: Notice): void {
+  #recordMembershipCoverage(owner: SimServer, notice: Notice): void {
     switch (notice.kind) {
       case 'configurationAdopted':
-        this.#markAdoption(owner, notice)
+        this.#recordConfigurationCoverage(owner, notice)
         break
       case 'configurationCommitted':
         if (isJoint(notice.configuration)) this.#marks.hit('joint configuration committed')
@@ -196,7 +196,7 @@ export class TrafficObserver {
     }
   }
 
-  #markAdoption(
+  #recordConfigurationCoverage(
     owner: SimServer,
     { index, configuration }: Extract<Notice, { kind: 'configurationAdopted' }>,
   ): void {

@@ -16,7 +16,7 @@ import { ObservedStorage } from '../disk/observed-storage.ts'
 import { DiskSession } from '../disk/session.ts'
 import type { SimProcess } from '../network/connections.ts'
 import { asCourseMessage, messageIn } from '../network/wire-format.ts'
-import type { NumberedMachine } from './client-checks.ts'
+import type { NumberedStoreMachine } from './client-checks.ts'
 import { bootFailed, mayStartWith, openAsOperator, type SimServer } from './machine.ts'
 import type { Proposal } from './workload.ts'
 import type { World } from './world.ts'
@@ -30,7 +30,7 @@ export type StartFailure = 'ended' | 'refused' | 'retired'
 export class ServerProcess {
   readonly replica: Replica
   /** The store's state machine; null in a run without clients of the store. */
-  readonly store: NumberedMachine | null
+  readonly store: NumberedStoreMachine | null
   readonly state: RaftState
   nextChangeId = 0
   /** Tells the driver that the connection from a server has closed. */

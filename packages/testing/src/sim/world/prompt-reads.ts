@@ -14,7 +14,7 @@ type SendRequest = (server: SimServer, request: ClientRequestMessage) => void
 /** The minimum time between two sets of reads. More frequent ones would slow a run down. */
 const readIntervalMinMs: Milliseconds = 200
 
-export class PromptReads {
+export class ReadsAfterApply {
   readonly #world: World
   readonly #sendRequest: SendRequest
   #lastReadTerm: Term = 0

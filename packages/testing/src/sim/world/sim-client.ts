@@ -91,7 +91,7 @@ export class SimClient {
     }
     const { request, command, done } = this.#clients.write(this.name, draw, session)
     const process = this.#process
-    const timeoutMs = this.#timeoutMs()
+    const timeoutMs = this.#drawTimeoutMs()
     const operation = this.#core.request(command, { timeoutMs, session }, (result) => {
       const answer = done(result)
       if (answer === null || process.isGone) return
@@ -103,7 +103,7 @@ export class SimClient {
       leases.add(request.leaseId)
       this.#keepLeaseAlive(request.leaseId, request.ttlSeconds * 1000)
     })
-    this.#mayAbort(operation)
+    this.#sometimesAbort(operation)
   }
 
   #read(): void {
@@ -111,13 +111,13 @@ export class SimClient {
     const seenStore = this.#seenStore
     const request = this.#requestGenerator.query(seenStore)
     const { done } = this.#clients.read(this.name, request, consistency)
-    const timeoutMs = this.#timeoutMs()
+    const timeoutMs = this.#drawTimeoutMs()
     const query = encodeStoreRequest(request)
     const operation = this.#core.query(query, { consistency, timeoutMs }, (result) => {
       const answer = done(result)
       if (answer !== null) seenStore.learn(answer)
     })
-    this.#mayAbort(operation)
+    this.#sometimesAbort(operation)
   }
 
   /** Renews a lease until the client ends, abandons the lease, or learns that it has expired. */
@@ -136,12 +136,12 @@ export class SimClient {
     })
   }
 
-  #timeoutMs(): number {
+  #drawTimeoutMs(): number {
     const { timeoutMs, hurryChance } = this.#options
     return timeoutMs * (this.#random.chance(hurryChance) ? 0.1 * this.#random.float() : 1)
   }
 
-  #mayAbort(operation: { cancel(): void }): void {
+  #sometimesAbort(operation: { cancel(): void }): void {
     const { abortChance, timeoutMs } = this.#options
     if (!this.#random.chance(abortChance)) return
     this.#process.at(this.#world.now + timeoutMs * this.#random.float() ** 3, () => {
@@ -244,9 +244,9 @@ class RequestGenerator {
     const random = this.#random
     switch (random.pick(commandKinds)) {
       case 'put':
-        return this.#put(random.pick(this.#keys), `${serial},`, leases)
+        return this.#drawPut(random.pick(this.#keys), `${serial},`, leases)
       case 'delete':
-        return this.#delete(random.chance(0.8) ? keyRange(random.pick(this.#keys)) : allKeys)
+        return this.#drawDelete(random.chance(0.8) ? keyRange(random.pick(this.#keys)) : allKeys)
       case 'compact':
         return {
           kind: 'compact',
@@ -260,7 +260,7 @@ class RequestGenerator {
         return { kind: 'grantLease', leaseId: BigInt(serial), ttlSeconds }
       }
       default:
-        return this.#transaction(serial, seenStore, leases)
+        return this.#drawTransaction(serial, seenStore, leases)
     }
   }
 
@@ -283,36 +283,36 @@ class RequestGenerator {
     return { kind: 'transaction', conditions, success: [range], failure: [] }
   }
 
-  #put(key: Uint8Array, value: string, leases: readonly bigint[]): PutRequest {
+  #drawPut(key: Uint8Array, value: string, leases: readonly bigint[]): PutRequest {
     const random = this.#random
     const keepsValue = random.chance(0.03)
     const hasLease = leases.length > 0 && random.chance(0.4)
     return {
       kind: 'put',
       key,
-      value: keepsValue ? null : utf8Encode(value + '.'.repeat(this.#padding())),
+      value: keepsValue ? null : utf8Encode(value + '.'.repeat(this.#drawPadding())),
       leaseId: hasLease ? random.pick(leases) : random.chance(0.03) ? null : 0n,
       withPrevious: random.chance(0.3),
     }
   }
 
-  #delete(keys: KeyRange): DeleteRequest {
+  #drawDelete(keys: KeyRange): DeleteRequest {
     return { kind: 'delete', keys, withPrevious: this.#random.chance(0.3) }
   }
 
   /** Draws a compare-and-swap transaction, as most users of etcd send. */
-  #transaction(
+  #drawTransaction(
     serial: number,
     seenStore: SeenStore,
     leases: readonly bigint[],
   ): TransactionRequest {
     const random = this.#random
     const [first, second] = random.shuffle(this.#keys) as [Uint8Array, Uint8Array?]
-    const success: Operation[] = [this.#put(first, `${serial},`, leases)]
+    const success: Operation[] = [this.#drawPut(first, `${serial},`, leases)]
     if (second !== undefined && random.chance(0.5)) {
       const isDeletion = random.chance(0.3)
-      const put = this.#put(second, `${serial},2,`, leases)
-      success.push(isDeletion ? this.#delete(keyRange(second)) : put)
+      const put = this.#drawPut(second, `${serial},2,`, leases)
+      success.push(isDeletion ? this.#drawDelete(keyRange(second)) : put)
     }
     if (random.chance(0.2)) success.push({ ...wholeRange, keys: allKeys })
     const failure: Operation[] = [{ ...wholeRange, keys: keyRange(first) }]
@@ -324,7 +324,7 @@ class RequestGenerator {
   }
 
   /** Draws the padding of a value. Rarely it makes the command too large, to test the refusal. */
-  #padding(): number {
+  #drawPadding(): number {
     return this.#random.chance(0.002) ? 5000 : this.#random.integer(0, this.#paddingMax)
   }
 }

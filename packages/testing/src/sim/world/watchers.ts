@@ -94,13 +94,13 @@ export class SimWatcher {
     this.#connection = connection
     this.#trace(`watches ${host.owner.id} from revision ${this.#check.nextRevision} on`)
     if (this.#check.nextRevision > 2) this.#world.marks.hit('watch continued on a server')
-    this.#wake(connection)
+    this.#scheduleRead(connection)
   }
 
   #openWatch({ machine }: StoreHost): Watch {
     const request = { ...this.#request, fromRevision: this.#check.nextRevision }
     return machine.watches.open(request, () => {
-      if (this.#connection !== null) this.#wake(this.#connection)
+      if (this.#connection !== null) this.#scheduleRead(this.#connection)
     })
   }
 
@@ -113,7 +113,7 @@ export class SimWatcher {
     watch.close()
   }
 
-  #wake(connection: WatchConnection): void {
+  #scheduleRead(connection: WatchConnection): void {
     if (connection.isAwake) return
     connection.isAwake = true
     connection.host.process.at(this.#world.now + this.#processingMs, () => {
@@ -137,7 +137,7 @@ export class SimWatcher {
       this.#failOnProblem(this.#check.compacted(message.compactRevision))
       this.#relistAndWatch(connection)
     }
-    this.#wake(connection)
+    this.#scheduleRead(connection)
   }
 
   /** Reads the watched keys again, and starts a new watch after the revision of that read. */
@@ -213,13 +213,13 @@ export class RemoteWatcher {
         this.#world.later(this.#timeoutMs, () => this.#pollChanges(core))
         return
       }
-      const problem = this.#problemOf(decodeStoreResult(result.changes))
+      const problem = this.#checkPollResult(decodeStoreResult(result.changes))
       if (problem !== null) this.#world.fail('watches are complete', `${this.#name}: ${problem}`)
       this.#pollChanges(core)
     })
   }
 
-  #problemOf(result: StoreResult | null): string | null {
+  #checkPollResult(result: StoreResult | null): string | null {
     if (result?.kind === 'error' && result.code === 'compacted') {
       const { compactRevision, revision } = this.#history.last
       const problem = this.#check.compacted(compactRevision)

@@ -20,15 +20,15 @@ import { StorageError } from 'kontiki/internal/storage'
 import { Checkers } from '../checkers/index.ts'
 import { SimDisk } from '../disk/disk.ts'
 import type { SimConnections } from '../network/connections.ts'
-import { ShortRequests, SimNetwork } from '../network/messages.ts'
+import { RequestShortener, SimNetwork } from '../network/messages.ts'
 import { Marks } from '../trace/coverage.ts'
 import { Trace, type TraceEvent } from '../trace/trace.ts'
-import { AnsweredReads } from './answered-reads.ts'
+import { ReadProgressCheck } from './answered-reads.ts'
 import { Clients, connectionsOf } from './clients.ts'
 import { DamagePolicy } from './damage-policy.ts'
 import { CheckedSimulation, failureOf } from './failure.ts'
 import { Identities, initialConfigurationOf } from './identities.ts'
-import { hasLostItsSnapshot, mayHaveForgotten, SimServer } from './machine.ts'
+import { isEmptiedNonVoter, isInjectedCorruption, SimServer } from './machine.ts'
 import { TrafficObserver } from './observers.ts'
 import type { RunOptions } from './options.ts'
 import type { ServerProcess } from './process.ts'
@@ -40,7 +40,7 @@ export class World extends CheckedSimulation {
   readonly serverIds: readonly ServerId[]
   readonly servers: readonly SimServer[]
   readonly network: SimNetwork
-  readonly shortRequests: ShortRequests
+  readonly shortRequests: RequestShortener
   readonly damagePolicy: DamagePolicy
   readonly checkers: Checkers
   readonly identities: Identities = new Identities()
@@ -55,7 +55,7 @@ export class World extends CheckedSimulation {
   director: Director | null = null
   /** The server that most recently became leader. */
   leader: SimServer | null = null
-  readonly #answeredReads = new AnsweredReads(this)
+  readonly #readProgressCheck = new ReadProgressCheck(this)
   readonly #initialConfiguration: Configuration
   readonly #mayEmptyDisks: boolean
   readonly #placeById: ReadonlyMap<ServerId, number>
@@ -78,7 +78,7 @@ export class World extends CheckedSimulation {
     this.workload = new Workload(workload, this.random.fork('workload'), this.marks, now)
     this.damagePolicy = new DamagePolicy(founders, this.random.fork('atlas'))
     const networkRandom = this.random.fork('network')
-    this.shortRequests = new ShortRequests(network.shortChance, networkRandom)
+    this.shortRequests = new RequestShortener(network.shortChance, networkRandom)
     this.network = new SimNetwork(
       servers,
       network,
@@ -145,7 +145,7 @@ export class World extends CheckedSimulation {
       // With a peer of another implementation, a leader can only guess that entries were lost. A
       // wrong guess is no failure, because it only costs time.
       this.marks.hit('foreign server taken for a forgetful one')
-    } else if (notice.kind === 'forgetfulPeer' && mayHaveForgotten(this, owner, notice.peer)) {
+    } else if (notice.kind === 'forgetfulPeer' && isEmptiedNonVoter(this, owner, notice.peer)) {
       this.marks.hit('answer of an emptied server ignored')
     } else if (notice.kind === 'forgetfulPeer' || notice.kind === 'contradiction') {
       this.fail('no server contradicts Raft', `${owner.id}: ${describeNotice(notice)}`)
@@ -166,7 +166,7 @@ export class World extends CheckedSimulation {
       this.checkers.afterEvent(owner.id)
       owner.crash('kill')
       this.director?.wentDown(owner)
-    } else if (hasLostItsSnapshot(this, owner, error)) {
+    } else if (isInjectedCorruption(this, owner, error)) {
       this.marks.hit('snapshot file damaged while it was read')
       this.trace.add('fault', owner.place, error.message)
       owner.isRetired = true
@@ -181,7 +181,7 @@ export class World extends CheckedSimulation {
     if (owner.life !== null) this.checkers.snapshotDurable(owner.id, owner.life.coveredIndex)
     this.checkers.afterEvent(owner.id)
     this.observer.afterEvent(owner)
-    if (this.clients !== null) this.#answeredReads.afterEvent(owner)
+    if (this.clients !== null) this.#readProgressCheck.afterEvent(owner)
   }
 
   #onLogTruncated(id: ServerId, from: LogIndex): void {
