@@ -67,6 +67,10 @@ test('damage on all members fails a statement, and one damaged file is replaced 
   expect(await c.all('SELECT x FROM t')).toEqual([{ x: 1 }])
   expect(stopped).toEqual([])
 
+  // The leader soon replaces its full snapshot, and trims its log. That must not happen while c is
+  // down, or c would get the leader's file.
+  const hasSmallSnapshot = ({ server }: DatabaseMember) => server.status().snapshotBytes < 4096
+  await waitFor('the full snapshots are replaced', () => members.every(hasSmallSnapshot), 60_000)
   const files = readdirSync(join(folder, 'c/machines/main'))
   damage(join(folder, 'c/machines/main', files.find((name) => name.endsWith('.sqlite')) ?? ''), 4)
   await a.run(remove).catch((error) => expect(error.outcome).toBe('unknown'))
@@ -86,6 +90,14 @@ test('damage on all members fails a statement, and one damaged file is replaced 
   }
   await waitFor('c has stopped again', hasStoppedAgain, 30_000)
   expect(stopped[1]).toEqual(['c', 'DIVERGED'])
+
+  // With the leader's file, c no longer waits 30 s for a confirmation of its old file's failure.
+  await restarted.close()
+  await a.run(remove)
+  for (const { server } of [a, b]) await admin.takeSnapshot(server.address, { timeoutMs: 60_000 })
+  const behind = await openDatabase({ id: 'c', servers, dataDir: join(folder, 'c') })
+  onTestFinished(() => behind.close())
+  expect(await behind.all('SELECT x FROM t', [], { timeoutMs: 25_000 })).toEqual([])
 }, 180_000)
 
 test('a file that is overwritten, emptied or removed is replaced from the others', async () => {

@@ -45,7 +45,7 @@ export function keepComparing(
   propose(calls, ['version', file.version], noTimeout).catch(() => {})
   findIntactCopies(calls, server, file)
   file.confirmed = (chunks) => new IndependentCopies(calls, server, file).approve(chunks)
-  file.confirmFailure = async (index, code) => {
+  file.confirmFailure = async (index, code, signal) => {
     const run = `entry ${index}`
     const reports = (): Map<string, string> => {
       try {
@@ -63,7 +63,7 @@ export function keepComparing(
       const { voters } = server.status()
       const codes = reports().set(server.id, code)
       if (2 * voters.filter((id) => codes.get(id) === code).length > voters.length) return
-      await sleep(file.runtime, pollEveryMs)
+      await sleep(file.runtime, pollEveryMs, signal)
     }
   }
   file.confirmStoredFailures()

@@ -78,7 +78,8 @@ export class DatabaseFile implements DiskState {
   /** Receives this copy's result of each command `checksum`. */
   onChecksum: (from: Position, run: string, result: Uint8Array) => void = () => {}
   /** Resolves when a majority has confirmed a failure that may be local, or after a timeout. */
-  confirmFailure: (index: number, code: string) => Promise<void> = async () => {}
+  confirmFailure: (index: number, code: string, signal: AbortSignal) => Promise<void> =
+    async () => {}
   /** Receives each command that this copy has executed. */
   onApplied: (entry: DiskBatch['commands'][number], health: FileHealth) => void = () => {}
   /** Whether another voter has an intact file. If not, this file stays in use despite damage. */
@@ -99,6 +100,8 @@ export class DatabaseFile implements DiskState {
   readonly #failureConfirmations = new JobQueue()
   /** The indexes of the failures that are not confirmed yet, in log order. */
   readonly #unconfirmedIndexes = new Set<number>()
+  /** Aborts when a snapshot replaces the file, whose failures then need no confirmation. */
+  #restored = new AbortController()
   readonly #queryGate: QueryGate
   /** True while a snapshot reads the file, so that no checkpoint may change it. */
   #isPinnedBySnapshot = false
@@ -328,6 +331,8 @@ export class DatabaseFile implements DiskState {
       await file.close()
     }
     await this.#replaceFile()
+    this.#restored.abort()
+    this.#restored = new AbortController()
   }
 
   /** Writes a backup as a plain SQLite file, under a temporary name until it is complete. */
@@ -403,7 +408,7 @@ export class DatabaseFile implements DiskState {
     if (!mayBeLocalFailure(code)) return
     this.#current.health.noteFailure(code)
     this.#unconfirmedIndexes.add(index)
-    const confirmed = this.confirmFailure(index, code).catch(() => {})
+    const confirmed = this.confirmFailure(index, code, this.#restored.signal).catch(() => {})
     void confirmed.then(() => this.#unconfirmedIndexes.delete(index))
     void this.#failureConfirmations.add(() => confirmed)
   }
