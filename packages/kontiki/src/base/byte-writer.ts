@@ -7,8 +7,8 @@ import { copyBytes, utf8Encode } from './bytes.ts'
 import type { Slab } from './slab.ts'
 
 /**
- * Memory of finished writers, reused by later ones: allocating memory takes longer than most
- * writing. Each writer takes its own, so that several can be in use at the same time.
+ * Buffers of finished writers, kept for reuse because allocating takes longer than most writing.
+ * Each writer takes its own buffer, so several writers can be in use at the same time.
  */
 const bufferPool: Uint8Array[] = []
 const pooledBuffersMax = 16

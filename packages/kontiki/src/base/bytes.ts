@@ -1,7 +1,7 @@
 /**
- * Functions for bytes and UTF-8. The pure folders cannot use TextEncoder, which belongs to the
- * platform and not to the language. And the wire format needs a decoder that rejects the same
- * invalid UTF-8 as proto3.
+ * Functions for bytes and UTF-8. They replace TextEncoder and TextDecoder, because code that is
+ * independent of the platform, such as the Raft core, may use only ECMAScript. The wire format also
+ * needs a decoder that rejects the same invalid UTF-8 as proto3.
  */
 
 /** Encodes a string as UTF-8. A lone surrogate becomes U+FFFD, as with TextEncoder. */
@@ -179,5 +179,5 @@ export function concatBytes(pieces: readonly Uint8Array[]): Uint8Array {
   return bytes
 }
 
-/** An empty array, shared by all users. */
+/** A shared empty byte array. */
 export const noBytes: Uint8Array = new Uint8Array(0)

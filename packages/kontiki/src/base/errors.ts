@@ -105,7 +105,7 @@ export class KontikiError<Code extends string = KontikiErrorCode> extends Error 
 /** Implements `instanceof` for error classes. Checks the prototype first, and then `brand`. */
 function isInstance(this: typeof KontikiError, value: unknown): boolean {
   if (Function.prototype[Symbol.hasInstance].call(this, value)) return true
-  // A program's own subclass only inherits `brand`, so the brand cannot identify it.
+  // A user's subclass has no `brand` of its own, so only the prototype check above applies to it.
   if (!Object.hasOwn(this, 'brand') || typeof value !== 'object' || value === null) return false
   let type: unknown = value.constructor
   for (; typeof type === 'function'; type = Object.getPrototypeOf(type)) {
@@ -115,9 +115,9 @@ function isInstance(this: typeof KontikiError, value: unknown): boolean {
 }
 
 /**
- * Returns a copy of a Kontiki error whose message begins with a subject, such as `put 'a'`. Returns
- * any other value unchanged. The copy has the current stack. So the stack shows the caller if an
- * async function that the caller awaits makes the copy in its `catch`.
+ * Returns a copy of a Kontiki error with a subject, such as `put 'a'`, before its message. Returns
+ * any other value unchanged. The copy gets a new stack trace. Call this in the `catch` of an async
+ * function, so that the trace includes the code that awaits the function.
  */
 export function withSubject(error: unknown, subject: string): unknown {
   return error instanceof KontikiError ? copyError(error, `${subject}: ${error.message}`) : error

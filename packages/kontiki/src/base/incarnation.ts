@@ -34,9 +34,9 @@ function isUnexpected({ incarnation }: IncarnationClaim, expected: number): bool
 }
 
 /**
- * Whether `one` is a member in a newer committed configuration than `other` has. Its incarnation
- * then overrides the incarnation that `other` expects, whose server has left the cluster and no
- * longer has a vote.
+ * Whether `one` is a current member, and has a newer committed configuration than `other`. If so,
+ * `other` accepts `one` even with an unexpected incarnation: the incarnation that `other` expects
+ * has since left the cluster, and no longer has a vote.
  */
 export function hasNewerView(one: IncarnationClaim, other: IncarnationClaim): boolean {
   return one.isCurrentMember && one.committedConfigurationIndex > other.committedConfigurationIndex

@@ -32,8 +32,8 @@ const sizePattern = new RegExp(String.raw`^(${decimalPattern})\s*(?:([kmgt])(i?)
 let lastDuration: { text: string; bareUnitMs: number; ms: number | null } | null = null
 
 /**
- * Returns the milliseconds of `250ms`, `1.5s`, `5 min`, `1h30m` or `1d`, which includes Go's
- * durations that are not negative. A number without a unit counts `bareUnitMs`.
+ * Parses a duration such as `250ms`, `1.5s`, `5 min`, `1h30m` or `1d` into milliseconds. Accepts
+ * all non-negative Go durations. A number without a unit is multiplied by `bareUnitMs`.
  */
 export function parseDuration(text: string, bareUnitMs: number): number | null {
   if (lastDuration?.bareUnitMs !== bareUnitMs || lastDuration.text !== text) {
@@ -59,7 +59,7 @@ function roundOffFloatError(value: number): number | null {
   return Number.isFinite(value) ? Number(value.toPrecision(15)) : null
 }
 
-/** Returns the bytes of `4096`, `2GB` (powers of 1000) or `1.5 GiB` (powers of 1024). */
+/** Parses a size such as `4096`, `2GB` (powers of 1000) or `1.5 GiB` (powers of 1024) as bytes. */
 export function parseSize(text: string): number | null {
   const [, count, prefix, binary] = sizePattern.exec(unquoted(text)) ?? []
   if (prefix === undefined) return parseWholeNumber(unquoted(text).replace(/(b|bytes?)$/i, ''))
@@ -68,7 +68,7 @@ export function parseSize(text: string): number | null {
   return Number.isSafeInteger(bytes) ? bytes : null
 }
 
-/** Returns the value of `2000000`, `2_000_000`, `2,000,000`, `2 000 000`, `2e6` or `0x10`. */
+/** Parses an integer such as `2000000`, `2_000_000`, `2,000,000`, `2 000 000`, `2e6` or `0x10`. */
 export function parseWholeNumber(text: string): number | null {
   const given = unquoted(text).replace(/^\+/, '')
   const isGrouped = /^[1-9]\d{0,2}([,_\s]\d{3})+$/.test(given)

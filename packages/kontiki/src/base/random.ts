@@ -72,7 +72,7 @@ export class Random {
     return shuffled
   }
 
-  /** Returns a new generator that is independent of later numbers from this one. */
+  /** Returns a new generator, seeded from this one. Afterwards the two are independent. */
   fork(label: string): Random {
     return new Random(`${this.uint32()}/${label}`)
   }

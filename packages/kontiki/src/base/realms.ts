@@ -18,7 +18,7 @@ export function isPlainObject(value: unknown): value is Record<string, unknown> 
   return isBuiltInPrototype(prototype, 'Object')
 }
 
-/** Whether an object inherits from an empty object only, as Fastify's `request.query` does. */
+/** Whether an object inherits no properties, like Fastify's `request.query`. */
 export function inheritsNothing(value: object): boolean {
   const prototype = Object.getPrototypeOf(value) as object | null
   if (prototype === null) return true

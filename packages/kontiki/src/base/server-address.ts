@@ -66,9 +66,9 @@ export function quoted(text: string): string {
   return `'${printable(JSON.stringify(shown).slice(1, -1))}'`
 }
 
-/** The parts of a server's name. */
+/** A parsed server address. */
 export interface ServerAddress {
-  /** The complete name, `host:port`. */
+  /** The complete address, `host:port`. */
   readonly id: string
   /** The host, without the brackets around an IPv6 address. */
   readonly host: string
@@ -92,7 +92,7 @@ export class ServerListError extends KontikiError<'INVALID_SERVER_LIST'> {
   }
 }
 
-/** Parses `host:port`. Throws {@link ServerListError} with a message that begins with the name. */
+/** Parses `host:port`. Throws {@link ServerListError}, whose message begins with the address. */
 export function parseAddress(text: string): ServerAddress {
   const problem = addressProblem(text)
   if (problem !== null) throw new ServerListError(problem)

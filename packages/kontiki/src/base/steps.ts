@@ -82,7 +82,7 @@ interface Job {
   readonly failed: (error: unknown) => void
 }
 
-/** Only this many jobs run, round-robin. Later jobs do not start, so they use no memory yet. */
+/** The most jobs that run at once, round-robin. Further jobs wait unstarted, to save memory. */
 const activeJobsMax = 8
 
 /** Runs one step in each turn of the event loop, however many jobs there are. */

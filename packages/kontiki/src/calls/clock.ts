@@ -1,7 +1,7 @@
 /** The clock of all code that waits with promises. A simulation passes its own. */
 import { onAbort } from './signals.ts'
 
-/** A clock with any number of timers. The `Clock` of the ports has one alarm, for one driver. */
+/** A clock with any number of timers, unlike the driver's `Clock`, which has a single alarm. */
 export interface CallClock {
   /** Returns the milliseconds of a monotonic clock. */
   now(): number

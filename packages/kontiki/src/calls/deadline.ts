@@ -64,12 +64,12 @@ export class Deadline {
     throw copyError(error, error.message.replace(/(?<=answered within )\d+/, `${this.timeoutMs}`))
   }
 
-  /** Waits between two attempts. Resolves early when the call is over. */
+  /** Waits between two attempts. Resolves early if the call times out or is aborted. */
   pause(ms: number): Promise<void> {
     return sleep(this.clock, Math.min(ms, this.leftMs), this.signal).catch(() => {})
   }
 
-  /** Waits for a promise. Rejects with `error(problem)` if the call is over first. */
+  /** Waits for a promise. Rejects with `error(problem)` if the call times out or is aborted. */
   within<Result>(promise: Promise<Result>, problem: string, outcome?: Outcome): Promise<Result> {
     const cancellations: (() => void)[] = []
     return new Promise<Result>((resolve, reject) => {

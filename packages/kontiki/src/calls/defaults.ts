@@ -14,8 +14,8 @@ import { forwardedBytesMax } from '../wire/index.ts'
 const electionTimeoutMaxMs = 400
 
 /**
- * Longer timeouts than the defaults of packages/kontiki/src/raft. The server shares its event loop
- * with an application, and work of a tenth of a second must not cause an election.
+ * The library's Raft options. Its timeouts are longer than the core's, because the server shares
+ * its event loop with an application, and 100 ms of work there must not cause an election.
  */
 export const raftDefaults: Partial<RaftOptions> = {
   electionTimeoutMinMs: 200,

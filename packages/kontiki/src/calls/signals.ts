@@ -1,7 +1,7 @@
 /**
- * Combines abort signals without leaks. `AbortSignal.any` leaves memory behind in a long-lived
- * signal on Node.js 20. A listener for each operation makes Node.js warn from the eleventh on, and
- * takes quadratic time. So each signal has one listener here, and only while something waits.
+ * Combines abort signals without leaks. On Node.js 20, `AbortSignal.any` leaks memory in a
+ * long-lived signal. One listener per operation takes quadratic time, and Node.js warns above ten
+ * listeners. So this file adds one shared listener per signal, and removes it when nothing waits.
  */
 import { BusyMap } from '../base/busy-map.ts'
 

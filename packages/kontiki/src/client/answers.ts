@@ -31,8 +31,8 @@ interface AnswersParts {
   readonly again: (operation: ClientOperation) => void
   readonly delay: (operation: ClientOperation) => void
   /**
-   * Delays a command until its session can store another response. A refusal with an `index` means
-   * that the session is full, not the log.
+   * Delays a command until its session has room for another stored response. Called for an
+   * `overloaded` refusal with an `index`, which means that the session is full, not the log.
    */
   readonly waitForRoom: (operation: ClientOperation) => void
   readonly succeed: (operation: ClientOperation, result: ResultOf<ClientMethod>) => void
@@ -140,8 +140,8 @@ export class Answers {
       case 'tooLarge':
       case 'badRequest':
       case 'denied':
-      // A leader with a full disk transfers its leadership, if another server has space, and
-      // answers `unavailable` meanwhile. So `diskFull` is final.
+      // Do not retry `diskFull`. If another server had space, the leader would transfer its
+      // leadership, and answer `unavailable` meanwhile.
       case 'diskFull':
         this.#onFailure(operation, message)
         break
@@ -168,7 +168,7 @@ export class Answers {
     }
     const leader = this.#resolve(link, hint)
     if (leader === link && operation.isRepeatable) {
-      // The server still leads, and withholds this result. A search would pause all operations.
+      // The leader only withholds this result, so retry there. A search would pause all operations.
       delay(operation)
       return
     }
@@ -205,7 +205,7 @@ const failureCodes: { readonly [K in Status]?: KontikiErrorCode } = {
 }
 
 function resultOf(message: ClientResponseMessage): ResultOf<ClientMethod> {
-  // The most frequent results are created without copying the other fields.
+  // Fast path for commands and queries: copy only the two fields that the caller needs.
   return 'response' in message
     ? { error: null, response: message.response, index: message.index }
     : { error: null, ...message }

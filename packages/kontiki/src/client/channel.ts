@@ -13,10 +13,7 @@ import {
 
 /** A connection that carries client messages. */
 export interface Channel {
-  /**
-   * Sends a message. Returns false if the channel did not accept it; the message is then never
-   * sent.
-   */
+  /** Sends a message. Returns false if the channel rejects it; the message is then never sent. */
   send(message: ClientRequestMessage): boolean
   close(): void
 }

@@ -289,7 +289,7 @@ export class ClientCore implements OperationOwner {
     outcome: Outcome = operation.outcome,
     reason?: string,
   ): void {
-    // If a server has reported the failure, the message omits earlier refusals of other servers.
+    // If a server reported this error, do not list the earlier problems of other servers.
     const servers = serverReportedCodes.includes(code) ? [] : this.#sender.servers
     const text = failureText(problem, operation, outcome, servers)
     const error = new KontikiError(code, outcome, text)

@@ -1,6 +1,4 @@
-/**
- * The client without sockets and promises. The library, the simulator and the programs build on it.
- */
+/** The client without sockets and promises, used by the library, the simulator and the programs. */
 
 export type { KontikiErrorCode, Outcome } from '../base/errors.ts'
 export { KontikiError } from '../base/errors.ts'

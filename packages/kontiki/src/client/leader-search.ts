@@ -27,8 +27,8 @@ interface SearchParts {
 }
 
 /**
- * The first rounds of the leader search, about a second in all, have short pauses. An election
- * takes some tenths of a second, and exponential backoff would double the client's delay.
+ * The number of search rounds with short pauses, about a second in total. An election takes a few
+ * hundred milliseconds, and exponential backoff could double the client's wait for it.
  */
 const shortPauseRounds = 40
 const shortPauseMaxMs = 60
@@ -97,7 +97,7 @@ export class LeaderSearch {
   failed(server: ServerLink): void {
     if (server !== this.#target || this.isPaused) return
     this.#isConfirmed = false
-    // A connection that worked before it ended may be reopened at once.
+    // Stay with this server if its connection had worked, and so may be reopened at once.
     if (server.retryAt <= this.#parts.clock.now()) this.#isTargetFromHint = false
     else {
       this.#askedServers.add(server)
@@ -211,9 +211,9 @@ export class Servers {
   }
 
   /**
-   * Returns the server that a hint refers to. If the name is configured, its configured address is
-   * used, which may lead through a proxy. If that address has failed and the hint has another one,
-   * the hint's is used.
+   * Returns the server that a leader hint names. The address configured for that name is preferred,
+   * because it may lead through a proxy. If that address has recently failed, the address in the
+   * hint is used instead.
    */
   resolve(hint: LeaderHint | null, now: Milliseconds): ServerLink | null {
     if (hint === null) return null

@@ -6,8 +6,8 @@ import type { OpenChannel } from './channel.ts'
 const requestId = 1
 
 /**
- * Opens channels that log in with a password. They also open with a wrong password: the server then
- * refuses each request with that reason, unless it has no access control.
+ * Opens channels that log in with a password. A channel opens even if the password is wrong. A
+ * server with access control then refuses each request, and reports the failed login.
  */
 export function withPassword(open: OpenChannel, login: RequestFields<'login'>): OpenChannel {
   return (address, events) => {
@@ -24,15 +24,15 @@ export function withPassword(open: OpenChannel, login: RequestFields<'login'>): 
 }
 
 /**
- * Opens channels that log in as a cluster member. The password, `proof`, follows from the
- * replicated state. A denied request is retried, because one of the two servers is then behind.
+ * Opens channels that log in as a cluster member. `proof` returns the password, which is derived
+ * from the replicated state. A denial means that one of the two servers lags, so it is retried.
  */
 export function withMemberProof(
   open: OpenChannel,
   proof: (address: string) => string,
 ): OpenChannel {
   return (address, events) => {
-    // Log in even with an empty proof, or the server would take the certificate's name as a user.
+    // Log in even if the proof is empty. Otherwise the certificate's name would become the user.
     let sent: string | null = null
     const channel = open(address, {
       ...events,

@@ -159,7 +159,7 @@ class StepPlanner {
     // The old server is already removed, by an earlier attempt.
     if (leaving === null) return this.add(id, address, coming?.part === 'voter')
     if (coming?.part === 'voter') {
-      // Continuing would only remove `old`, and leave one voter less than requested.
+      // `id` is a voter already, so a replacement would only remove `old`, and lose one voter.
       return refuse(
         `${id} has a vote already, and ${old} is still a member; to have one less, remove ${old}`,
       )

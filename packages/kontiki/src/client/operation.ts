@@ -24,8 +24,8 @@ export type ResultOf<M extends ClientMethod> =
   | { readonly error: KontikiError }
 
 /**
- * The result of a command or a query. `index` is the log index of the command or, for a query, an
- * index that the answer reflects at least; 0 if unknown.
+ * The result of a command or a query. `index` is the command's log index; 0 if unknown. For a
+ * query, the answer reflects at least the entries up to `index`.
  */
 export type RequestResult = ResultOf<'command'>
 
@@ -155,7 +155,7 @@ export class ClientOperation extends Timer {
     return isHarmless ? 'notApplied' : 'unknown'
   }
 
-  /** True if the operation needs no leader: any server can answer it, or only a specific one. */
+  /** True for a stale query or a request to one specific server. Neither needs the leader. */
   get isAddressed(): boolean {
     return this.onlyServer !== null || this.consistency === 'stale'
   }

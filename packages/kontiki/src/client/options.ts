@@ -7,9 +7,7 @@ import { clientPayloadBytesMax } from '../wire/index.ts'
 
 /** Timeouts and limits of a client. */
 export interface ClientOptions {
-  /**
-   * Timeout of operations that set none themselves. Default: 5000, enough for about ten elections.
-   */
+  /** The timeout of operations that set none. Default: 5000, enough for about ten elections. */
   readonly timeoutMs: Milliseconds
   /**
    * The client switches to the next server if the current one sends nothing for this time while a
@@ -137,8 +135,8 @@ export function clientOptions(
 }
 
 /**
- * The servers' `sequenceWindowMax`. They reject sequence numbers that are further ahead, and that
- * rejection does not show whether an earlier attempt was applied.
+ * Equals the servers' `sequenceWindowMax`. Servers reject a sequence number that is further ahead,
+ * and the client then cannot tell whether an earlier attempt of the command was applied.
  */
 const sequenceSpanLimit = 1_000_000
 

@@ -1,6 +1,6 @@
 /**
- * Keeps the requests of a server's own client inside its cluster. The server's address list can
- * lead to a cluster that has rejected it, and another cluster can take over a member's address.
+ * Keeps a server's own client from sending requests to another cluster. That could happen if the
+ * server's address list points to a cluster that has rejected it, or a member's address is reused.
  */
 import {
   type ClientRequestMessage,

@@ -51,12 +51,12 @@ interface SendingParts {
 /** The timeout of an attempt grows to at most `attemptTimeoutMs` times two to this power. */
 const timeoutDoublingsMax = 3
 
-/** A long-running query is resent after this many attempt timeouts: its response may be lost. */
+/** A long query is resent after this many attempt timeouts, in case its response was lost. */
 const longQueryTimeoutFactor = 20
 
 /**
- * True if a query may be late because it runs long. At the first timeout the client suspects the
- * server instead, which may be a follower that lags behind.
+ * Whether a query is treated as long-running, which it is after its first timeout. The first
+ * timeout is blamed on the server, which may be a lagging follower.
  */
 function isLongQuery({ kind, timeouts }: ClientOperation): boolean {
   return kind === 'query' && timeouts > 0
@@ -72,7 +72,7 @@ export class Sending {
   readonly #requests = new Requests()
   readonly #queue: LeaderQueue
   readonly #delayedOperations: DelayedOperations
-  /** The cached time while an operation starts, which saves a clock reading; otherwise null. */
+  /** The current time, cached while an operation starts to save a clock read; otherwise null. */
   #cachedNow: Milliseconds | null = null
 
   constructor(parts: SendingParts) {
@@ -225,7 +225,7 @@ export class Sending {
     const until = Math.max(sentAt + timeoutMs, link.arrivingAt.here + timeoutMs, busyUntil)
     if (now >= until) return false
     if (isLongQuery(operation)) this.#requests.markOverdue(operation)
-    // A server is silent while it runs a query or forwards a command, so it must be probed.
+    // A server sends nothing while it runs a query or forwards a command. Check that it is alive.
     if (now >= Math.max(aliveAt, link.probedAt) + options.attemptTimeoutMs / 4) {
       link.probedAt = now
       this.#requests.probe(link)
@@ -252,7 +252,7 @@ export class Sending {
     operation.timeouts += 1
     if (server.heardAt < operation.sentAt || ignoresProbes) this.#onServerSilent(server)
     else if (operation.isRepeatable) {
-      // The server answers other requests. This response may be lost, or the leader is slow.
+      // The server is alive, so the response was lost or the leader is slow. Send it again.
       this.#requests.leave(operation)
       this.#route(operation)
     }
@@ -332,7 +332,7 @@ export class Sending {
     const inFlight = link.inFlight.toArray()
     const keeps = inFlight.some((operation) => !operation.isRepeatable)
     link.markSilent(keeps)
-    if (!keeps) return // The link has called `lost`.
+    if (!keeps) return // The link has closed, and `#onConnectionLost` has handled its operations.
     this.#leaderSearch.failed(link)
     for (const operation of inFlight) {
       if (operation.list !== link.inFlight || !operation.isRepeatable) continue
@@ -521,10 +521,7 @@ class LeaderQueue {
     list.add(operation)
   }
 
-  /**
-   * Sends as many operations as possible. A nested call returns at once, and the outer call
-   * continues its loop.
-   */
+  /** Sends as many operations as possible. A nested call leaves the work to the outer call. */
   pump(): void {
     if (this.#isPumping) return
     this.#isPumping = true
@@ -630,8 +627,8 @@ export class Requests {
   }
 
   /**
-   * Marks the attempt as overdue or unlimited in time. It still waits for its response, but no
-   * longer counts towards `inFlightMax`.
+   * Stops counting an attempt towards `inFlightMax`, because it is late or has no time limit. The
+   * attempt still waits for its response.
    */
   markOverdue(operation: ClientOperation): void {
     if (!this.isInFlight(operation) || operation.isOverdue) return

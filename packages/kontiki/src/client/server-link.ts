@@ -116,10 +116,7 @@ export class ServerLink {
     this.#channel = channel
   }
 
-  /**
-   * Sends a message. Returns false if the channel did not accept it; the message is then never
-   * sent.
-   */
+  /** Sends a message. Returns false if the channel rejects it; the message is then never sent. */
   send(message: ClientRequestMessage): boolean {
     assert(this.#channel !== null, 'a message is sent only while there is a channel')
     if (this.#channel.send(message)) return true

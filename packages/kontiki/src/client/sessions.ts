@@ -46,7 +46,7 @@ export class SessionKeeper {
     return this.#waitingOperations
   }
 
-  /** Assigns a sequence number to the command, now or as soon as the session has one. */
+  /** Assigns a sequence number to the command, or queues it until a number is available. */
   number(operation: ClientOperation): void {
     const session = this.#currentSession
     if (session !== null && !session.numbers.isFull && this.#waitingOperations.first === null) {

@@ -87,9 +87,7 @@ export class TimerWheel {
     this.#count -= 1
   }
 
-  /**
-   * Cancels the alarm, so that no timer fires. Setting a timer afterwards starts the wheel again.
-   */
+  /** Cancels the alarm, so that no timer fires. Setting a timer afterwards restarts the wheel. */
   stop(): void {
     this.#clock.cancel()
     this.#alarmTick = Number.POSITIVE_INFINITY

@@ -33,9 +33,7 @@ export type ClientEvent =
     }
   /** A response that is no longer needed. */
   | { readonly kind: 'late'; readonly server: string }
-  /**
-   * The client now sends its operations to this server, following a hint or taking servers in turn.
-   */
+  /** The client has switched to this server: a leader hint named it, or it was the next in turn. */
   | {
       readonly kind: 'target'
       readonly server: string

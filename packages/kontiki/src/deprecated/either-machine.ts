@@ -28,8 +28,8 @@ export class EitherMachine implements ByteClient {
 
   async #propose(command: Uint8Array, settings: ProposeSettings): Promise<Uint8Array> {
     const calledAt = performance.now()
-    // A few commands are also valid store commands, with another meaning. For those, check the
-    // leader's state machine first, and use no session, so that they are never retried.
+    // A few key-value commands also decode as store commands with another meaning. For those, first
+    // check which state machine the leader runs, and use no session, which prevents retries.
     const isAmbiguous = decodeStoreCommand(command) !== null
     if (isAmbiguous) this.#runsStore = this.#detectStore(settings, 'linearizable')
     if (!(await this.#isStore(settings))) {

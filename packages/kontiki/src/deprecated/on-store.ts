@@ -91,7 +91,7 @@ export class OnStore {
     }
   }
 
-  /** Reads the key, executes the command here, and writes the result unless the key has changed. */
+  /** Reads the key, runs the command locally, and writes the result if the key is unchanged. */
   async #change(command: KvCommand, settings: ProposeSettings): Promise<KvResult> {
     const { session, ...reading } = settings
     const key = utf8Encode(command.key)

@@ -32,10 +32,10 @@ export class OrderedMap<Value> {
   #root: Node<Value>
   #size = 0
   #owner: Owner = {}
-  /** The smallest key of the node that the last insertion has split off, and that node. */
+  /** The last insertion's split: the smallest key of the new node, and the new node itself. */
   #splitKey = ''
   #splitOff: Node<Value> | null = null
-  /** The position of the last key that was read, which is often set next. */
+  /** Caches where the last `get` found its key, because a `set` of that key often follows. */
   #foundLeaf: Leaf<Value> | null = null
   #foundAt = 0
 
@@ -187,7 +187,7 @@ export class OrderedMap<Value> {
   }
 }
 
-/** Splits in the middle, or before a new last key, so that ascending keys fill their nodes. */
+/** Returns where to split: the middle, or after an append the end, which leaves the node full. */
 function splitPoint(length: number, insertedAt: number): number {
   return insertedAt === length - 1 ? length - 1 : length >> 1
 }

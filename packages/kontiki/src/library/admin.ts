@@ -159,7 +159,7 @@ export interface Admin {
   [Symbol.asyncDispose](): Promise<void>
 }
 
-/** Longer than the client's default, because a request whose response is late is not sent again. */
+/** The timeout of one attempt. It exceeds the default, because late requests are not resent. */
 const attemptTimeoutMs = 2000
 
 /** Long enough to write a snapshot of several gigabytes. */
@@ -347,8 +347,8 @@ export class ClusterAdmin implements Admin {
   }
 
   /**
-   * Returns a wait step while a learner restores its snapshot, which the leader cannot see. Returns
-   * null otherwise, and if this client cannot reach the learner.
+   * Returns a wait step if the learner is restoring a snapshot; otherwise null, also if the learner
+   * is unreachable. It asks the learner itself, because the leader cannot see the restore.
    */
   async #awaitRestore({ id, address, movedTo }: Member): Promise<WaitStep | null> {
     const settings = { address: movedTo ?? address, timeoutMs: attemptTimeoutMs / 2 }
@@ -512,7 +512,7 @@ const guideOptions = [
 /** Interval between two steps: far shorter than an election, and a negligible load for a server. */
 const stepIntervalMs = 50
 
-/** Timeout of a single request. It leaves time to elect a leader first. */
+/** The timeout of a single request, long enough for a leader to be elected first. */
 const requestTimeoutMs = 5000
 
 const stallTimeoutDefaultMs = 30_000
@@ -533,9 +533,9 @@ class StepRunner {
   #lastProgressLine = ''
   /** The most progress that was seen in each stage of a learner's catch-up. */
   readonly #progressByStage = new Map<string, number>()
-  /** The full-disk problem since the last progress. It is kept, as a new transfer hides it. */
+  /** The learner's full-disk error, kept until progress because a restarted transfer hides it. */
   #spaceProblem: string | null = null
-  /** Why the leader has refused the current step. It explains a timeout of the next attempt. */
+  /** Why the leader last refused the current step, for the message of a later timeout. */
   #refusal: string | null = null
   #lastProgressAt: number
   #hasRequestedChange = false

@@ -39,7 +39,7 @@ export interface BackupHeader {
   readonly voters?: Readonly<Record<string, string>>
 }
 
-/** The most voters in the header, because earlier releases read only its first 8 KiB. */
+/** The most voters that the header lists. Earlier releases read only 8 KiB of the header. */
 const listedVotersMax = 15
 
 export const backupFormat = 'kontiki backup 1'
@@ -107,7 +107,7 @@ export async function* takeBackup(
 interface BackupSource {
   readonly address: string
   readonly status: ServerStatus
-  /** The first part of that snapshot. */
+  /** The first part of the server's snapshot. */
   readonly first: Awaited<ReturnType<typeof readFirstPart>>
 }
 
@@ -151,7 +151,7 @@ function isCopyFailure(error: unknown): error is KontikiError {
   return error instanceof KontikiError && (error.code === 'DISK_FULL' || error.code === 'REFUSED')
 }
 
-/** Commits an entry and returns its index, which is above that of every completed change. */
+/** Commits a new entry and returns its index, which is above that of every completed write. */
 async function commitNewEntry(core: ClientCore, settings: OperationSettings): Promise<LogIndex> {
   const { clientId } = await call(core, 'register', {}, settings)
   await call(core, 'closeSession', { clientId }, settings)
@@ -159,8 +159,9 @@ async function commitNewEntry(core: ClientCore, settings: OperationSettings): Pr
 }
 
 /**
- * Calls `begin`, which makes a server copy its on-disk state machines into a snapshot, and waits
- * for the copy. Each snapshot needs a new entry: this one, and the small one that replaces it.
+ * Calls `begin`, which makes a server copy its on-disk state into a snapshot, and waits for the
+ * copy. Each snapshot needs a new log entry, so this commits one entry for the copy, and another
+ * for the small snapshot that later replaces it.
  */
 async function awaitDiskCopy<Part>(
   core: ClientCore,
@@ -185,7 +186,7 @@ async function awaitDiskCopy<Part>(
   }
 }
 
-/** Returns the followers, the most advanced first. The leader is left out, because it is busier. */
+/** Returns the followers, the most up-to-date first; the busier leader only if none responds. */
 function backupSourcesOf({ members, leaderId }: MembersAnswer): Member[] {
   const followers = members
     .filter(({ id, part, silentMs }) => {

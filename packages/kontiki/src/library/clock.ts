@@ -8,7 +8,7 @@ export { type CallClock, sleep } from '../calls/index.ts'
 /** The longest delay of a Node.js timer. A timer with a longer delay fires at once. */
 export const timerMsMax: number = 2 ** 31 - 1
 
-/** Timers up to this length are frequent: a single call sets and cancels one. */
+/** The longest delay of a short timer. Calls set and cancel short timers very often. */
 const shortTimerMs = 1000
 
 /** The clock of this process. Its timers can have any length. */
@@ -25,7 +25,7 @@ function after(ms: number, action: () => void, isBackground = false): () => void
   const timer = setTimeout(action, ms)
   if (isBackground) timer.unref()
   return () => {
-    // After `unref`, Node keeps its internal list for this delay, which the next call reuses.
+    // Faster: with `unref`, Node keeps its timer list for this delay, for the next call to reuse.
     if (ms <= shortTimerMs) timer.unref()
     clearTimeout(timer)
   }

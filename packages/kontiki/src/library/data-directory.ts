@@ -108,7 +108,7 @@ function repairMachineRecord(disk: Disk, machine: MachineRecord, mended: string[
     mended.push(`${disk.path}/machine is ${problem}; it was restored from its copy`)
   }
   const hasCopy = names.includes(copy)
-  // Only a store that joined a migrated cluster cannot be recognized by its data alone.
+  // Restore a missing file only if the store joined a migrated cluster: its data cannot show that.
   const hasJoined = hasCopy && utf8Decode(disk.read(copy))?.startsWith('store, joined') === true
   if (hasJoined && !names.includes('machine')) restore('missing')
   try {
@@ -120,17 +120,17 @@ function repairMachineRecord(disk: Disk, machine: MachineRecord, mended: string[
   }
 }
 
-/** Writes a .gitignore, because a checked-out copy of the directory would be a cloned member. */
+/** Writes a .gitignore, because a Git checkout of the data directory would clone the member. */
 function ignoreInGit(disk: Disk): void {
   const bytes = utf8Encode('*\n')
   try {
-    // The data may be in the folder of a project, whose own files must not be ignored.
+    // Skip this in a project's own folder, where it would make Git ignore the project's files.
     const isTaken = disk
       .list()
       .some((name) => ['.gitignore', '.git', 'package.json'].includes(name))
     if (!isTaken) disk.create('.gitignore', bytes, bytes.length)
   } catch {
-    // The server works without the file.
+    // The server also works without a .gitignore.
   }
 }
 
@@ -150,7 +150,7 @@ async function createAndLockDirectory(
   try {
     return { disk, lock: await lockDirectory(path, { isShared, signal, onWait }) }
   } catch (error) {
-    // Another process may be about to lock the new directory.
+    // Remove a directory that was just created, unless another process is about to use it.
     if ((error as DirectoryError).code !== 'LOCKED') disk.unmake()
     signal?.throwIfAborted()
     throw error instanceof DirectoryError ? error : directoryProblem(path, error)

@@ -33,13 +33,13 @@ export type { CommandContext, MachineDefinition, QueryContext }
 
 /** Accepts all functions, and infers `Promised` from those that return a promise. */
 type InferPromised<Promised> = Readonly<
-  // biome-ignore lint: like `unknown`, which would absorb the promise in this union.
+  // biome-ignore lint: this union spells out `unknown`, which itself would absorb the promise.
   Record<string, (...given: never[]) => PromiseLike<Promised> | {} | null | undefined | void>
 >
 
 /**
- * Causes a type error if a command or query returns a promise. A conditional type on the result
- * types would also reject generic results.
+ * Causes a type error if a command or query returns a promise. It infers `Promised`, because a
+ * conditional type on the return types would also reject functions with generic results.
  */
 type WithoutPromises<Promised> = {
   readonly commands: InferPromised<Promised>
@@ -79,7 +79,7 @@ export interface Target {
 /** The clock of a state machine's calls, and their default timeout. */
 export type Time = { readonly timeoutMs: number } & (CallClock | PausingClock)
 
-/** The other form of clock that the public `callsOf` accepts: with `pause` instead of `after`. */
+/** A clock with `pause` instead of `after`, which the public `callsOf` also accepts. */
 interface PausingClock {
   readonly now: () => number
   readonly pause: (ms: number) => Promise<unknown>

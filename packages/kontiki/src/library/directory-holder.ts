@@ -27,7 +27,7 @@ import type { KontikiServer } from './open-server.ts'
 
 export { ownMember, type Sharing } from '../link/index.ts'
 
-/** This thread's shared servers, by data directory. All loaded copies of the package use it. */
+/** This thread's shared servers by data directory. Global, so that all package copies see them. */
 const sharedServers: Map<string, HostLink> =
   Reflect.get(globalThis, Symbol.for('kontiki.holders')) ?? new Map()
 Reflect.set(globalThis, Symbol.for('kontiki.holders'), sharedServers)
@@ -82,9 +82,9 @@ export function holdersOf(dataDir: string): HostLink[] {
   }
 }
 
-/** Connects a client to any member through the current holder of a directory. */
+/** Opens channels to any member, relayed by the process that holds the data directory. */
 export function channelsAt(dataDir: string): OpenChannel {
-  // Without a holder, the connections of this link fail, and the client tries again.
+  // The fallback while no process holds the directory: connecting fails, and the client retries.
   const none = socketLink(dataDir, 'lock', 0)
   return channelsThrough(() => {
     try {
@@ -142,7 +142,7 @@ function socketLink(dataDir: string, name: string, pid: number): HostLink {
           hasFrame = true
           events.frame(bytes)
         },
-        // A holder that does not share its member sends its process id instead of a frame.
+        // Bytes without a frame are the process id of a lock holder that does not share its server.
         closed: (error) => events.closed(hasBytes && !hasFrame ? lockedBy(dataDir, pid) : error),
       })
       for (const frame of early.splice(0)) framed.send(frame)

@@ -50,8 +50,9 @@ export class LocatedCluster {
   }
 
   /**
-   * Creates the client's core. With `discover`, the look-up acts as a server that never accepts a
-   * connection, so each search for the leader repeats the look-up, with the usual pauses.
+   * Creates the client's core. With `discover`, the core gets a placeholder server: connecting to
+   * it looks up the addresses, and then fails. So each leader search repeats the look-up, after its
+   * usual pause.
    */
   core(parts: Omit<ClientParts, 'servers' | 'clock' | 'random'>): ClientCore {
     const dataDir = this.#dataDir

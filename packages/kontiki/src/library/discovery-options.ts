@@ -89,7 +89,7 @@ export function isAlone({
   return [id, servers, discover, listen, bootstrap, join].every((one) => one === undefined)
 }
 
-/** Checks the settings of `discover`; null without it. `isProtected`: peers must authenticate. */
+/** Checks the discovery settings; null without `discover`. `isProtected`: TLS or a secret. */
 export function discoverySetup(
   settings: UncheckedSettings,
   isProtected: boolean,
@@ -106,7 +106,7 @@ export function discoverySetup(
     throw new OptionError('clusterName', `must have ${rule}; it is ${shown(clusterName)}`)
   }
   if (discover === undefined) {
-    // An unset environment variable must not make each instance a single-server cluster.
+    // `discover` may be an unset environment variable. Do not silently run each instance alone.
     rejectIfSet(settings, ['size', 'advertise', 'replaceAfterMs', 'clusterName'], 'needs discover')
     if (isProtected && 'discover' in settings && isAlone(settings)) {
       const remedy = 'give it a value, or leave it out for a server that is alone'
@@ -122,7 +122,7 @@ export function discoverySetup(
       `must be a whole number from 1 to ${clusterSizeMax}; it is ${shown(size)}`,
     )
   }
-  // With a shorter time, the member's last report would make the leader add it back at once.
+  // Below `runningMs`, a removed member would still count as running, and be added back at once.
   if (replaceAfterMs !== Infinity) checkNumber('replaceAfterMs', replaceAfterMs, runningMs)
   const source = addressSource(discover)
   const listen = listenAddressOf(settings.listen, source)

@@ -27,7 +27,7 @@ export type DiskCalls = ByteClient
 export interface DiskMachineDefinition<Calls = DiskCalls> {
   /** An integer from 1. Increase it with each change of the rules, and use `batch.version`. */
   readonly version: number
-  /** Names that become active when all members have them: `batch.features`. Never remove one. */
+  /** Feature names. Each appears in `batch.features` once all members have it. Never remove one. */
   readonly features?: readonly string[]
   /** @internal Selects the `features` that are activated only when a request first uses them. */
   readonly use?: FeatureUse
@@ -44,7 +44,7 @@ export interface DiskMachineDefinition<Calls = DiskCalls> {
   calls?(raw: DiskCalls, member?: DiskMember, timeoutMs?: number): Calls
 }
 
-/** The member of a store that runs an additional on-disk state machine. */
+/** The store's member, as one of its additional on-disk state machines sees it. */
 export interface DiskMember {
   readonly server: Pick<KontikiServer, 'id' | 'status' | 'on'>
   /** Calls back with each result of `open`: at once, after a takeover, and after a repair. */
@@ -67,12 +67,12 @@ export interface DiskState {
   /** Returns the last command that the files contain. Called after `open` and `restore`. */
   stored(): MaybePromise<StoredCommands>
   /**
-   * Executes commands in order, and returns their results; or only the first ones, at least one.
-   * One atomic change must store their effects, each result with its index, and the last index. It
-   * need not be durable. Servers have different batches, which must not affect results or state.
+   * Executes commands in order, and returns their results. It may stop early, after at least one.
+   * It must store their effects, each result with its index, and the last index atomically, but
+   * need not sync them. Batches differ between servers, which must not affect results or state.
    *
-   * A command that fails has a result too. An exception must leave the state unchanged. With the
-   * code `ENOSPC` the batch is repeated each second, and any other stops this server.
+   * A command that fails has a result too. An exception must leave the state unchanged. If its code
+   * is `ENOSPC`, the batch is retried each second. Any other exception stops this server.
    */
   apply(batch: DiskBatch): MaybePromise<readonly Uint8Array[]>
   /**
@@ -81,16 +81,16 @@ export interface DiskState {
    */
   query(query: Uint8Array): MaybePromise<Uint8Array>
   /**
-   * Makes all finished batches durable, so that the log can be trimmed. Further ones can begin
+   * Makes all finished batches durable, so that the log can be trimmed. New batches can begin
    * meanwhile. The results up to the index `forgetThrough` can be deleted. An exception stops this
    * server, unless its code is `ENOSPC`.
    */
   sync(forgetThrough: number): MaybePromise<void>
   /**
    * Returns the state with its index, exactly as of this call, for another server or a backup. No
-   * batch begins until this has resolved. Later ones must not change the chunks. If they are not
-   * read to their end, their iterator gets a call of `return`. If the iterator throws, the copy is
-   * not used. `isForMember` is true if the copy will replace the state of another server.
+   * batch begins until this has resolved, and later batches must not change the chunks. A server
+   * that stops reading early calls the iterator's `return`. If the iterator throws, the copy is not
+   * used. `isForMember` is true if the copy will replace the state of another server.
    */
   snapshot(isForMember?: boolean): MaybePromise<DiskSnapshot>
   /**
@@ -99,21 +99,21 @@ export interface DiskState {
    */
   restore(chunks: AsyncIterable<Uint8Array>): Promise<void>
   /**
-   * Called about once a second, so it must be quick. If it throws an error with the code `CORRUPT`,
-   * the server replaces the files by the state of the other servers. The same code has that effect
-   * in `open` and in the other methods.
+   * Checks the files. Called about once a second, so it must be quick. If it throws an error with
+   * the code `CORRUPT`, the server replaces the files by the state of the other servers. That code
+   * has the same effect if `open` or another method throws it.
    */
   check?(): void
   /**
-   * For state machines whose commands return checksums. Returns the index of the command by which
-   * the checksums have covered the whole state since the last `restore` or `snapshot`; null if they
-   * have not. Until then, files that were copied from another server do not count as an independent
-   * copy when the servers compare their results.
+   * For state machines whose command results contain checksums of the state. Returns the index at
+   * which those checksums had covered the whole state since the last `restore` or `snapshot`; null
+   * if they have not yet. Until then, files that were copied from another server do not count as an
+   * independent copy when the servers compare their results.
    */
   comparedIndex?(): number | null
   /**
    * Returns the index of a command that may have failed on this server alone; null if there is
-   * none. Later results may be wrong, so the server makes their clients ask again.
+   * none. The results of later commands may be wrong, so the server makes their clients retry.
    */
   unconfirmedIndex?(): number | null
   /** Returns values for the status of the server. */
@@ -209,7 +209,7 @@ export class DiskMachine<Calls = DiskCalls> {
     return new DefinedRunner(this.#definition)
   }
 
-  /** Returns `propose` and `query` for bytes. They can safely be assigned to `target` itself. */
+  /** Returns `propose` and `query` for bytes. They still work if they replace those of `target`. */
   rawCallsOf(target: Target, time: Time): DiskCalls {
     const callOf = (what: string, send: Target['propose']): DiskCalls['propose'] => {
       return (bytes, settings) => {

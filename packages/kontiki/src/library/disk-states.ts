@@ -114,7 +114,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         checked,
       )
     },
-    // Only a stale query runs in its caller's async context, so only queries need this binding.
+    // Bind only `query`: a stale query is the only call that would run in a caller's async context.
     query: inThisContext((query, done) =>
       runWithCallback(() => state.query(query), done, bytesCodec.encode),
     ),
@@ -138,7 +138,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
   }
 }
 
-/** Replaces an error by that of `check` if the files are damaged or deleted, the real cause. */
+/** After an error, checks the files. If they are damaged or deleted, returns that error instead. */
 function withFileCheck<Value>(state: DiskState, ended: Ended<Value>): Ended<Value> {
   try {
     if ('error' in ended) state.check?.()

@@ -1,6 +1,4 @@
-/**
- * Runs a server with an on-disk state machine in a worker thread, whose program defines it again.
- */
+/** Runs a server in a worker thread. The thread defines the same on-disk state machine again. */
 import { parseSettings } from '../settings/index.ts'
 import { realTime } from './define-machine.ts'
 import type { Sharing } from './directory-holder.ts'

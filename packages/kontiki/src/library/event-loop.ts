@@ -15,14 +15,14 @@ interface EventLoopOptions {
   readonly everyMs: number
   /** The interval while the loop is mostly idle, so that the timer rarely wakes the process. */
   readonly idleEveryMs?: number
-  /** After a warning, further pauses cause no warning for this time, unless one is much longer. */
+  /** The minimum time between two warnings, unless the new pause is much longer than the last. */
   readonly quietMs: number
   /** The period that `longestDelayMs` in the status covers. */
   readonly windowMs: number
 }
 
 export interface RecentPause {
-  /** The length of the last pause, until the server has read the delayed messages. */
+  /** The length of the last pause. Present only briefly, while delayed messages are being read. */
   readonly recentPauseMs?: number
 }
 
@@ -75,7 +75,7 @@ export class EventLoopWatch {
       pauses: this.#pauseCount,
     }
     const now = performance.now()
-    // The timer has not run yet if the caller itself has blocked the loop.
+    // Include a pause that the timer has not seen yet, because the caller itself blocked the loop.
     const overdueMs = this.#timer === null ? 0 : this.#delayAt(now)
     const ended = now - this.#latestPause.endedAt < recentPauseWindowMs ? this.#latestPause.ms : 0
     const ms = Math.max(overdueMs, ended)
@@ -91,7 +91,7 @@ export class EventLoopWatch {
     this.#timer = setTimeout(() => this.#measureDelay(), ms).unref()
   }
 
-  /** Returns the current delay. After a long idle interval, the loop's busy time measures it. */
+  /** Returns the loop's current delay. With the long idle interval, it also uses the busy time. */
   #delayAt(now: number): number {
     const { everyMs } = this.#options
     const lateMs = Math.max(0, now - this.#timerDueAt)
@@ -137,8 +137,8 @@ function busyTimeMs(): number {
 }
 
 /**
- * Creates a watch whose interval is a tenth of the election timeout, or half of it in an idle loop.
- * It warns at most once a minute, unless a pause is much longer than the last reported one.
+ * Creates an event loop monitor. It measures ten times per election timeout, or twice in an idle
+ * loop. It warns at most once a minute, unless a pause is much longer than the last reported one.
  */
 export function watchEventLoop(
   raft: Partial<RaftOptions>,

@@ -23,7 +23,7 @@ export interface DnsResult {
   readonly fullName: string | null
 }
 
-/** Once the system's resolver or a direct query has found addresses, the other has this long. */
+/** Once the system's resolver or the direct query has succeeded, how long to await the other. */
 const slowerResolverGraceMs = 2000
 
 export async function resolveTarget({ server, name, port }: DnsTarget): Promise<DnsResult> {
@@ -42,7 +42,7 @@ export async function resolveTarget({ server, name, port }: DnsTarget): Promise<
     const targets = found.filter((target) => target.name !== '' && target.name !== '.')
     const addresses = targets.map(async (target) => {
       const direct = await queryHosts(target.name, resolver).catch((error) => {
-        // The system's resolver may still have the name, for example in the hosts file.
+        // Without an explicit DNS server, fall back on the system's resolver and its hosts file.
         if (server) throw error
         return []
       })
@@ -85,7 +85,7 @@ async function findHosts(
   }
   const [fromServers, fromSystem] = await Promise.all([inTime(direct), inTime(system)])
   if (fromSystem.found.length === 0) return fromServers.found.length > 0 ? fromServers : system
-  // Merge the answers: the system's may be cached, or list only this Docker container.
+  // Merge overlapping answers: the system's may be stale, or list only this Docker container.
   const agrees = fromServers.found.some((host) => fromSystem.found.includes(host))
   const found = [...new Set([...(agrees ? fromServers.found : []), ...fromSystem.found])]
   return { found, fullName: agrees ? fromServers.fullName : null }

@@ -94,7 +94,7 @@ function dnsSource(url: string): AddressSource {
   if (server && isIP(hostAndPort(server)?.host ?? server) === 0) {
     throw discoverError(`the name server ${quoted(server)} is no IP address`)
   }
-  // A look-up completes the name, so hosts that abbreviate it differently still agree.
+  // A look-up replaces this by the full name, so that hosts with different short forms agree.
   let dnsName = clusterNameOf(name)
   const source = timeLimitedSource(url, port, async () => {
     const { addresses, fullName } = await resolveTarget({ server, name, port })
@@ -104,7 +104,7 @@ function dnsSource(url: string): AddressSource {
   return { ...source, dnsName: () => dnsName }
 }
 
-/** Removes what differs between spellings: the case, a final dot, and the prefix of SRV records. */
+/** Derives a cluster name from a DNS name: lowercase, without a final dot or an SRV prefix. */
 function clusterNameOf(name: string): string {
   const plain = name.toLowerCase().replace(/^_[\w-]+\._tcp\.(?=.)|\.$/g, '')
   // An IP address identifies one instance, not the cluster, so it gives no cluster name.

@@ -34,13 +34,13 @@ export interface StoredMachine {
   readonly kind: MachineKind | null
   /** Whether the log contains the migration from the key-value state machine. */
   readonly isMigrated?: boolean
-  /** The first active features of a state machine from `defineMachine`. */
+  /** For a `defineMachine`: the active features in the snapshot, or else the first in the log. */
   readonly features?: Features
 }
 
 /**
- * Examines the data of a directory, and changes nothing. Short commands of other state machines can
- * look like those of the store, so these count only with `mayBeStore`.
+ * Detects which kind of state machine wrote a directory, without changing it. Commands count as
+ * store commands only with `mayBeStore`, because short commands of other kinds can look the same.
  */
 export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMachine {
   const { log, snapshot } = inspectDirectory(disk, crc32)
@@ -66,7 +66,7 @@ export function storedMachine(disk: ReadableDisk, mayBeStore: boolean): StoredMa
     return { kind: read(readStoreSnapshot) === null ? 'stateMachine' : 'store' }
   }
   if (commands.length === 0) return { kind: null }
-  // Clients can send anything, so a log can contain commands that its state machine has rejected.
+  // Decide by majority, because the log can also contain invalid commands that clients have sent.
   const areMost = (test: (command: Uint8Array) => unknown): boolean => {
     return 2 * commands.filter(test).length > commands.length
   }

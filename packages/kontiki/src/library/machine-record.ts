@@ -20,7 +20,7 @@ const recordFileName = 'machine'
 /** An empty file. Release 0.2.0 opens a directory as a store only if it has this file. */
 const storeMarkerFileName = 'store'
 
-/** The headings of a store that was migrated from the key-value machine, or joined such a store. */
+/** The file's first line for a store that was migrated here, or that joined a migrated cluster. */
 const [migratedHere, migratedEarlier] = ['store, migrated', 'store, joined a migrated one'] as const
 
 type RecordedKind = MachineKind | typeof migratedHere | typeof migratedEarlier
@@ -43,7 +43,7 @@ export class MachineRecord implements Migration {
   readonly #knownFeatures: Features | undefined
   /** The state machine itself, if it is a store that can migrate. */
   readonly #migratingStore: MigratingStore | null
-  /** Whether the program encodes its commands itself. JSON is never a key-value command. */
+  /** Whether the program has a command codec. Default JSON never looks like a key-value command. */
   readonly #hasOwnCommands: boolean
   #disk: Disk | null = null
   #kindToRecord: RecordedKind
@@ -69,7 +69,7 @@ export class MachineRecord implements Migration {
   /** Throws if the directory has the data of another state machine. Changes no file. */
   check(disk: Disk): void {
     this.#disk = disk
-    // A server saves nothing before it has a cluster.
+    // Without a cluster record, the directory has no data to check.
     if (!disk.list().includes(clusterRecordName)) return
     const heading = this.#readStoredKind(disk)
     const isMigratable = heading === 'keyValueMachine' || heading === null
@@ -96,7 +96,7 @@ export class MachineRecord implements Migration {
         disk.create(recordFileName, bytes, bytes.length)
     } catch (cause) {
       const error = diskFailed(disk.path, 'write', recordFileName, null, cause)
-      // A server must be able to restart on a full disk. Its data is examined again next time.
+      // Ignore a full disk at a restart. Without the file, the next start examines the data again.
       const isRestart = disk.list().includes(clusterRecordName)
       if (error.code !== 'FULL' || !isRestart || this.isMigrated) throw error
     }
@@ -118,7 +118,7 @@ export class MachineRecord implements Migration {
     return `${this.#kindToRecord}\n${features}`
   }
 
-  /** Returns the kind of the stored data; null if an earlier release has stored no command. */
+  /** Returns the kind of state machine that wrote the data; null if nothing shows the kind. */
   #readStoredKind(disk: ReadableDisk): RecordedKind | null {
     if (readRecordText(disk) === this.#fileContent) return this.#kindToRecord
     const recorded = readRecordedKind(disk)

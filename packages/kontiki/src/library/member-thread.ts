@@ -68,7 +68,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
 
   constructor(file: URL) {
     super()
-    // Options such as --import and --input-type are meant for the program's own entry file.
+    // Pass no Node options: --import and --input-type are meant for the program's own entry file.
     this.#worker = new Worker(file, { name: 'kontiki', execArgv: [] })
     this.#worker.on('error', (error) => {
       this.#failure ??= error

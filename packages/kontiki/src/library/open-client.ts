@@ -165,7 +165,7 @@ export function openClient<Commands, Queries>(
 ): MachineClient<Commands, Queries>
 /** Creates a client of servers with a state machine from `defineDiskMachine`. */
 export function openClient(settings: DiskClientSettings): Client<Uint8Array, Uint8Array, Uint8Array>
-/** Creates a client of servers with a `StateMachine`, an interface without versions. */
+/** Creates a client of servers whose state machine implements the unversioned `StateMachine`. */
 export function openClient<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
   settings: ClientSettings<Command, Query, Result, Answer>,
 ): Client<Command, Query, Result, Answer>

@@ -130,7 +130,7 @@ export function openServer<Commands, Queries>(
 export function openServer(
   settings: DiskServerSettings,
 ): Promise<KontikiServer<Uint8Array, Uint8Array, Uint8Array>>
-/** Starts a server with a `StateMachine`, an interface without versions. */
+/** Starts a server whose state machine implements the unversioned `StateMachine` interface. */
 export function openServer<Command = unknown, Query = unknown, Result = unknown, Answer = Result>(
   settings: ServerSettings<Command, Query, Result, Answer>,
 ): Promise<KontikiServer<Command, Query, Result, Answer>>
@@ -171,7 +171,7 @@ async function openShared(
   return opened
 }
 
-/** Warns of settings in `names` that `what` overrides. An error would break existing programs. */
+/** Warns that `what` overrides the settings in `names`. Throwing would break existing programs. */
 export function warnOfOverridden(what: string, settings: object, names: readonly string[]): void {
   for (const [name, value] of Object.entries(settings)) {
     if (value === undefined || !names.includes(name)) continue
@@ -179,7 +179,7 @@ export function warnOfOverridden(what: string, settings: object, names: readonly
   }
 }
 
-/** The server as its access-control guard sees it. The guard is created before the start. */
+/** The view of a server that its access-control guard gets, before the server starts. */
 export interface GuardedServer
   extends Pick<KontikiServer, 'propose' | 'query' | 'status' | 'on' | 'off'> {
   readonly member: ClusterMember
@@ -232,7 +232,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
           },
       })
     }
-    // Checked after each `await` until the signal has its listener, so that no abort is missed.
+    // Check after each `await`: no abort listener is installed yet, so an abort could be missed.
     settings.signal?.throwIfAborted()
     const servers = withPort(plan, address, listener.port)
     const clock = new NodeClock({

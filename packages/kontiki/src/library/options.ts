@@ -179,7 +179,7 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
   /** Size of one file of the log. Default: 8 MiB. */
   readonly segmentBytes?: number
   /**
-   * Size of a file that reserves space for the case that the disk is full. Default: twice
+   * The size of a file that reserves disk space for when the disk is full. Default: twice
    * `segmentBytes`.
    */
   readonly reserveBytes?: number
@@ -208,7 +208,7 @@ export interface ServerPlan extends MemberPlan {
   readonly dataDir: string | null
   /** An empty host means all addresses of this host. Null if the server has no port. */
   readonly listen: HostAndPort | null
-  /** The settings of `discover`, or null. With them, this server's address is determined later. */
+  /** The discovery settings, or null. With discovery, the server's address is determined later. */
   readonly discovery: DiscoverySetup | null
   readonly tls: Credentials | null
   readonly client: ClientOptions
@@ -248,7 +248,7 @@ export function serverPlan<Command, Query, Result, Answer>(
     rebuild: (settings.rebuild ?? settings.refill) !== false,
     machine: checkMachine(settings.stateMachine, settings.codecs),
     tls,
-    // Discovery adds each server that has the cluster's id, so no second cluster may get that id.
+    // With discovery the id is generated: two clusters with one id would add each other's servers.
     clusterId: discovery === null ? checkClusterId(settings.clusterId, tls?.clusterId ?? '') : '',
     raft,
     service,
@@ -312,7 +312,7 @@ function listenAddress({ host, port }: HostAndPort): HostAndPort {
  * arrive, and no error would be reported.
  */
 function checkMessageSizes(raft: RaftOptions): void {
-  // A message also contains numbers and, with a snapshot, the configuration.
+  // Leave 64 KiB for a message's other fields, such as the configuration of a snapshot.
   const bytesMax = defaultTcpListenerOptions.serverLimits.frameBytesMax - 64 * 1024
   for (const name of [
     'appendEntriesBytesMax',

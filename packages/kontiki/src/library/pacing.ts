@@ -10,7 +10,7 @@ type Pacer = <Value>(clock: CallClock, promise: Promise<Value>) => Promise<Value
 
 /** Returns a function that defers one method's results to the next turn if this turn is long. */
 export function createPacer(): Pacer {
-  // Wrapping adds a microtask. To keep their order, all calls are wrapped while any one is.
+  // Counts deferred calls. While one is pending, later calls are wrapped too, to keep their order.
   const pending = new WeakMap<CallClock, { count: number }>()
   let total = 0
   return (clock, promise) => {

@@ -1,6 +1,6 @@
 /**
- * A data directory that reports how far a start has read it. A start reads synchronously, before
- * the caller has a server to listen to. So the reports go to a diagnostics channel of Node.
+ * A data directory that reports the progress of reading it at startup. That reading is synchronous,
+ * and happens before the caller can add listeners. So the reports go to a Node diagnostics channel.
  */
 import { channel } from 'node:diagnostics_channel'
 import { NodeDisk } from '../disk/index.ts'
@@ -11,7 +11,7 @@ import { defaultSegmentBytes } from '../storage/index.ts'
 const progressChannel = channel('kontiki:start')
 
 export class ProgressDisk extends NodeDisk {
-  /** The names of the segments when the first one was read, oldest first. */
+  /** The file names of the log segments, oldest first. Listed when the first segment is read. */
   #segments: string[] | null = null
   #checkedSnapshot: string | null = null
 
@@ -28,7 +28,7 @@ export class ProgressDisk extends NodeDisk {
     return super.read(name)
   }
 
-  /** Reports how much of a received snapshot was read back. No other temporary file is read. */
+  /** Reports the progress of loading a received snapshot, the only temporary file that is read. */
   override createTemporary(temporary: string): TemporaryFile {
     const file = super.createTemporary(temporary)
     if (!progressChannel.hasSubscribers) return file
@@ -56,7 +56,7 @@ export class ProgressDisk extends NodeDisk {
     return {
       size: file.size,
       readNow: (position, length, buffer) => {
-        // A running member reads only the header in this way, to check it.
+        // Do not report reads of the header, which a running member also makes to check the file.
         if (position > 512)
           progressChannel.publish({ step, doneBytes: position, totalBytes: file.size })
         return file.readNow(position, length, buffer)

@@ -1,4 +1,4 @@
-/** Whether an instance can serve: the wait at its start, and the answer to a probe. */
+/** Readiness and health of an instance: the checks behind `ready()` and `health()`. */
 import { KontikiError } from '../client/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { Deadline } from './deadline.ts'
@@ -41,14 +41,14 @@ export async function migrationsTried(
   }
 }
 
-/** Calls wait during an election, so a leader counts as missing only after at least this time. */
+/** The minimum time without a leader before a member is unhealthy. Calls can wait that long. */
 const electionGraceMs = 2000
 
 /** Returns why a member cannot serve; null if it can. */
 export function whyUnhealthy(status: ServerStatus): string | null {
   const { id, role, part, cluster, leaderContactMs, electionTimeoutMs } = status
   if (role === 'stopped') return `server ${id} has stopped`
-  // After a pause of the member, the messages and saves of that time are still unprocessed.
+  // Discount a recent event loop pause: its messages and disk results are not processed yet.
   const pausedMs = (status.eventLoop as RecentPause | null)?.recentPauseMs ?? 0
   const disk = status.disk === 'silent' && pausedMs > 0 ? 'well' : status.disk
   if (role === 'leader') return whyWritesFail({ ...status, disk })
@@ -58,7 +58,7 @@ export function whyUnhealthy(status: ServerStatus): string | null {
   if (cluster?.leaderUnreachable) {
     return `server ${id} cannot connect to its leader: ${cluster.leaderUnreachable}`
   }
-  // Other calls go to the leader, but the queries of a database wait for this member's copy.
+  // Database queries read this member's own files, so a member with outdated files is unhealthy.
   const { machine } = status
   if (machine.onDisk === true && (disk !== 'well' || machine.copying === 'receiving')) {
     const why = { full: 'its disk is full', silent: 'its disk hangs', well: 'it receives a copy' }

@@ -3,7 +3,7 @@
 import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers'
 
-/** Calls are deferred once a turn of the event loop is this long, well below a heartbeat. */
+/** The longest turn of the event loop before calls are deferred. Well below a heartbeat. */
 const turnMs = 10
 
 const callsPerClockReadMax = 16

@@ -1,7 +1,7 @@
 /**
- * The handle of a server that runs in another process, in a thread, or for another call in this
- * process. It has a client of its own, whose session repeats the commands that were under way when
- * the server ended. When the handle closes, every promise that it has returned settles.
+ * A handle for a server that runs elsewhere: in another process, in a worker thread, or for another
+ * call in this process. The handle has its own client, whose session resends the pending commands
+ * if the server ends. When the handle closes, every promise that it has returned settles.
  */
 
 import { resolve } from 'node:path'
@@ -122,7 +122,7 @@ export async function openOrAttach<Opened extends OwnMember, Value>(
 /** What a process needs to attach to the member of a data directory, or to take it over. */
 interface AttachSettings<Opened> {
   readonly machine: Pick<ByteMachine, 'features'>
-  /** Creates a state machine. With the setting `stateMachine`, it returns that same object. */
+  /** Creates a state machine for a dry run. With `stateMachine`, it always returns that object. */
   readonly create?: () => TriedMachine
   readonly identity: SharedIdentity
   readonly open: OpenMember<Opened>
@@ -228,7 +228,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
 
   /** Waits until this program's migrations have had a dry run. Rejects if one of them fails. */
   async migrationsTried(deadline: Deadline): Promise<void> {
-    // Attempts are limited: a holder sends no state while it closes, or if it cannot encode it.
+    // Limit the attempts: the member sends no state while it closes, or if it cannot encode it.
     for (let attempt = 0; this.own === null; attempt++) {
       const { sendsStates, status } = this.#report
       if (!sendsStates || attempt === stateAttemptsMax) return
@@ -296,7 +296,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       features: machine.features?.status ?? null,
       handOverTimeoutMs: discover === undefined ? null : handOverTimeoutMs,
       later: (ms, action) => this.#parts.clock.after(ms, action),
-      // This throws if the directory was deleted, so that no takeover bootstraps a new cluster.
+      // Throws if the directory was deleted. Otherwise a takeover would bootstrap a new cluster.
       holders: () => this.#parts.holdersOf(dataDir),
       refusal: (report, { pid }) => {
         const name = differenceOf(identity, report.identity)

@@ -34,7 +34,7 @@ const normalizers: Readonly<Record<string, (value: never) => unknown>> = {
     typeof files === 'string' ? files : Object.entries(files).sort(),
 }
 
-/** Compares two spellings of a setting. Identities keep the raw text for earlier releases. */
+/** Compares two settings after normalizing. They are sent raw, as earlier releases expect. */
 function isSameSetting(name: string, own: string, other: string | undefined): boolean {
   // `other` is undefined if its process runs an earlier release, which lacks this setting.
   if (other === undefined || own === other) return true

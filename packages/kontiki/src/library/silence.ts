@@ -1,7 +1,7 @@
 /** Notices that the regular answers of a process, a thread or a cluster have stopped. */
 import type { CallClock } from '../calls/index.ts'
 
-/** The allowed gap between answers, which come once a second. Below the default timeout of 5 s. */
+/** The longest gap between the once-a-second answers. It is below the default timeout of 5 s. */
 const silenceMaxMs = 2500
 
 /** Extra time to read the answers that have arrived while this thread was paused. */
@@ -16,7 +16,7 @@ export class Silence {
     this.#clock = clock
   }
 
-  /** Whether no answer has come for three seconds, and not because this thread was paused. */
+  /** Whether no answer has come for three seconds. A pause of this thread alone does not count. */
   get isSilent(): boolean {
     return this.#isSilent
   }

@@ -102,7 +102,7 @@ export class OperationReporter {
 
   async #run<Result>(name: string, operation: () => Promise<Result>): Promise<Result> {
     let attributes: Attributes = { 'db.system.name': 'kontiki', 'db.operation.name': name }
-    // Renewals get no span: they would extend the grant's trace for as long as the lease is held.
+    // Do not trace lease renewals. They would keep extending the trace that granted the lease.
     const tracer = name === 'renewLease' ? undefined : this.#tracer
     const span = tracer?.startSpan(`${this.#prefix}.${name}`, { kind: clientSpanKind, attributes })
     const start = performance.now()

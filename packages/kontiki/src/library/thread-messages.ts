@@ -22,7 +22,7 @@ export interface ToThread {
   readonly answered?: Int32Array
 }
 
-/** Wraps our messages on the thread's main port, which `node --watch` and preloads also use. */
+/** Marks Kontiki's messages on a thread's main port, which `node --watch` and preloads also use. */
 interface MarkedMessage<Message> {
   readonly kontiki: Message
 }

@@ -1,13 +1,13 @@
 /**
- * Warns if writes to the log wait for libuv's thread pool, and not for the disk. While a write is
- * slow, a probe job that needs no disk is sent through the same pool.
+ * Warns if log writes are slow because libuv's thread pool is full, and not because of the disk. To
+ * tell the two apart, it sends a probe job without disk I/O through the pool during a slow write.
  */
 import { randomFill } from 'node:crypto'
 
 /** The polling interval. A write or the probe job is slow if it spans two polls. */
 const pollEveryMs = 50
 
-/** The probe job must be pending for this many polls, because a busy host delays threads too. */
+/** The polls after which the probe job counts as late. A busy host alone can delay it briefly. */
 const latePollsMin = 2
 
 const warningIntervalMs = 60_000
@@ -31,10 +31,10 @@ export class ThreadPoolWatch {
     this.#submitProbe = submit
   }
 
-  /** The timer runs only while there are writes, so that it does not wake an idle server. */
+  /** Starts timing a write. The timer runs only during writes, so it never wakes an idle server. */
   writeBegan(): void {
     this.#writePolls = 0
-    // `setImmediate` lets finished writes report first after a pause of the event loop.
+    // Poll in `setImmediate`, so that writes that ended during an event loop pause report first.
     this.#timer ??= setInterval(() => setImmediate(() => this.#poll()), pollEveryMs).unref()
   }
 

@@ -39,7 +39,7 @@ export async function tryMigrations(trial: DryRunContext): Promise<boolean> {
       (name === '' || active === null ? active : featuresOfMachine(name, active)) ?? {}
     const { known, initialStates } = one.features?.status ?? {}
     const migrates = (feature: string) => Number(/^migrate\.(\d+)$/.exec(feature)?.[1]) > version
-    // Without a recorded initial state, `state()` may return a shared object: skip the dry run.
+    // Skip the dry run if no initial state is recorded: `state()` may then return a shared object.
     if (!known?.names.some(migrates) || !initialStates?.['']) continue
     for (const began = clock.now(); ; await deadline.pause(retryMs)) {
       const chunks = await fetchMemberState(name, trial)

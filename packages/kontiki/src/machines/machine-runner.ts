@@ -35,8 +35,8 @@ type StampedCall = readonly [dateMs: number, seed: string, ...call: Call]
 
 /**
  * The reply to a call. `inactive`: not all members have the command or query. `starting`: no
- * feature is active yet. `absent`: an additional state machine is not active yet. A refusal with a
- * reason is sent as `inactive`, so that clients of earlier releases see that it had no effect.
+ * feature is active yet. `absent`: an additional state machine is not active yet. A command's own
+ * refusal (`refused`) is also marked `inactive`, so that older clients see that it had no effect.
  */
 export type Reply =
   | { readonly value?: unknown; readonly typed?: Typed }
@@ -100,7 +100,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
         this.#areFieldsChecked = false
       },
     }
-    // Skip the state hash: a custom snapshot may omit fields that differ between servers.
+    // Do not hash a state with a custom snapshot: fields that it omits may differ between servers.
     if (definition.snapshot !== undefined) return
     const hasher = new StateHasher(this.features.known, this.#state)
     this.#hasher = hasher
@@ -127,7 +127,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     this.#areFieldsChecked = true
     const context = { index, term, timeMs, version: this.features.active?.version }
     if (this.#versions.baseline === null) return this.#execute('commands', call as Call, context)
-    // The leader accepted this command before stamps were active. The client sends it again.
+    // The leader logged this command before timestamps were enabled. The client will resend it.
     if (!isStamped(call)) return { refusal: 'starting' }
     const [dateMs, seed, ...rest] = call
     return withStamp(context, dateMs, seed, () => this.#execute('commands', rest, context))
@@ -200,7 +200,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const execute = this.#definition[kind]?.[name] as AnyFunction | undefined
     // After a rollback, the program can lack an active query.
     if (execute === undefined) return { refusal: 'inactive' }
-    // Until this feature is active, replies must equal those of members of earlier releases.
+    // Typed replies wait for `runnerFeature`, because members of earlier releases lack them.
     const hasTypes = this.features.has(runnerFeature)
     let value: unknown
     try {
@@ -260,7 +260,7 @@ function withStamp(context: object, dateMs: number, seed: string, action: () => 
   }
 }
 
-/** Returns the reply for a refusal with a `reason`. Rethrows one without an encodable `reason`. */
+/** Turns a refusal into a reply. Rethrows the error if its `reason` is missing or not encodable. */
 function refusalWithReason(error: CommandRefused): Reply {
   if (error.reason === undefined) throw error
   try {
@@ -273,7 +273,7 @@ function refusalWithReason(error: CommandRefused): Reply {
 
 function typedReply(value: unknown): Reply {
   try {
-    // `value` is not enumerable, so it is not sent. Tests that call `apply` directly read it.
+    // Add `value` for tests that call `apply` directly. It is not enumerable, so it is not sent.
     return Object.defineProperty({ typed: encodeTyped(value, 'result', 2) }, 'value', { value })
   } catch (error) {
     if (!(error instanceof TypeError)) throw error

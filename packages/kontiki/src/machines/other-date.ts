@@ -7,7 +7,7 @@ const dateShiftMs = 400 * 86_400_000 + 3_661_001
 export function atOtherDate<Result>(action: () => Result): Result {
   const real = Date
   const { constructor: usual } = real.prototype
-  // Code may keep a reference to the proxy, so the shift ends when `Date` is restored.
+  // Shift only while the proxy is the global `Date`, because code may keep a reference to it.
   const now = (): number => real.now() + (Date === other ? dateShiftMs : 0)
   const other: DateConstructor = new Proxy(real, {
     get: (_, key) => (key === 'now' ? now : Reflect.get(real, key)),

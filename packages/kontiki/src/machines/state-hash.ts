@@ -13,7 +13,7 @@ import {
   Unsupported,
 } from './state-objects.ts'
 
-/** The size that is counted for a value, in addition to its text. An object counts twice. */
+/** The estimated size of a value without its text. It is added twice for a nested object. */
 const valueOverheadBytes = 16
 
 /** A larger state is not hashed or compared, because hashing blocks the event loop. */
@@ -22,14 +22,14 @@ export const hashedBytesMax: number = 128 * 1024
 /** Hashes the states of a program. */
 export class StateHasher {
   /**
-   * Whether a property that the state lacks is hashed with its initial value. That is needed if the
-   * log lacks the initial state: a server that replays the log has the properties of a newer
-   * program, and a server that restores an older snapshot lacks them.
+   * Whether a missing property is hashed as if it had its initial value. This is needed if the log
+   * lacks the initial state. A server that replays the log then has the properties that a newer
+   * program has added, while a server that restores an older snapshot does not.
    */
   hasDefaults = true
   readonly #defaults: ReadonlyMap<string, number>
   readonly #featuresHash: number
-  /** Set once a state was too large. Later states are skipped, as even counting keys takes time. */
+  /** True once a state was too large to hash. Later states are skipped, as measuring is slow. */
   #isDisabled: boolean
 
   constructor(features: Features, initial: unknown) {
@@ -66,7 +66,7 @@ export class StateHasher {
 }
 
 class HashTraversal {
-  /** The size of the values so far. A value is counted before it is read. */
+  /** The estimated size of the visited values. An object is counted before it is traversed. */
   bytes = 0
   readonly #bytesMax: number
   /** The hash of each visited object; 0 while it is being hashed, which ends cycles. */

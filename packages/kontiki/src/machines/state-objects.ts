@@ -20,11 +20,11 @@ export const constructors: Readonly<Record<ObjectKind, new () => object>> = {
 export interface ObjectShape {
   readonly object: object
   readonly kind: ObjectKind
-  /** Undefined if it is the usual prototype of the kind. */
+  /** The object's prototype; undefined if it is the built-in one, such as `Map.prototype`. */
   readonly prototype: object | null | undefined
   /** The number of own properties, with the elements and the `length` of an array. */
   readonly propertyCount: number
-  /** The own keys, without the indexes of a long array. The elements precede these keys. */
+  /** The own keys. For a long array, this omits the indexes, which would come first. */
   readonly keys: readonly string[]
   readonly isExtensible: boolean
 }
@@ -65,7 +65,7 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   const isUsual =
     actual === constructors[kind].prototype || (actual !== null && isBuiltInPrototype(actual, kind))
   const prototype = isUsual ? undefined : actual
-  // Only class instances are refused: `object[key] = input` sets a prototype for `__proto__`.
+  // Refuse class instances, but no other prototype: `object[key] = input` can set `__proto__`.
   const maker: unknown =
     prototype && Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
   if (typeof maker === 'function') return new Unsupported(`is an instance of ${maker.name}`)
@@ -81,12 +81,12 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   return { object: value, kind, prototype, propertyCount, keys, isExtensible }
 }
 
-/** The indexes of a longer array are not listed as keys, because creating the strings is slow. */
+/** The longest array whose indexes are listed as keys. Creating the key strings is slow. */
 const listedElementsMax = 4096
 
 /**
- * Returns the length of a long array that has no holes and no other properties; otherwise 0. Only
- * `inspect` finds other properties without making a string for each index.
+ * Returns the length of a long array that has no holes and no extra properties; otherwise 0. It
+ * uses `inspect`, the only way to find extra properties without creating a string for each index.
  */
 function elementsOf(array: readonly unknown[]): number {
   const { length } = array
@@ -174,7 +174,7 @@ export function define(object: object, [key, value, flags]: Property): void {
   }
 }
 
-/** The most entries per Map. A growing Map copies all entries, which takes 10 ms at this size. */
+/** The size limit of each Map. A Map that grows copies its entries, taking 10 ms at this size. */
 const numbersPerMap = 2 ** 19
 
 /** Numbers objects in the order in which they are found. */

@@ -17,16 +17,16 @@ export interface SnapshotFunctions {
   restore?: ((chunks: Iterable<Uint8Array>) => unknown) | undefined
 }
 
-/** The record of a state that is too large, or that a snapshot cannot contain. */
+/** Stands in for an encoded state that is too large, or that no snapshot can contain. */
 export const unrecorded = ''
 
 /** A larger state is not recorded, because encoding it blocks the event loop. */
 const encodedBytesMax = 4 * 1024 * 1024
 
-/** The most encoding steps for a recorded state. Each step encodes a few thousand values. */
+/** A state that takes more encoding steps, of a few thousand values each, is not recorded. */
 const encodingStepsMax = 128
 
-/** The size limit of a compressed state, which goes into the log, snapshots and the status. */
+/** The size limit of a compressed initial state. The log, snapshots and the status contain it. */
 const compressedBytesMax = 256 * 1024
 
 interface EncodedState {
@@ -69,14 +69,14 @@ export function* copyToMemory(
       if (chunk === snapshotPause || pace.spend(1 + workOfBytes(chunk.length))) yield
     }
   } catch {
-    // The next snapshot for the disk reports why the state is not supported.
+    // Ignore the error: the next regular snapshot fails in the same way, and reports it.
     return null
   }
   const isSmall = chunks.reduce((sum, { length }) => sum + length, 0) <= encodedBytesMax
   return {
     isSmall,
     *copy() {
-      // A small state is restored twice, and each copy may keep its chunks, so clone those.
+      // Clone the chunks of a small state: it is restored twice, and `restore` may keep them.
       const { isGraph, rest } = openSnapshot(isSmall ? chunks.map((one) => one.slice()) : chunks)
       if (isGraph) return yield* decodeGraph(rest)
       return restore === undefined ? yield* decodeTree(rest) : restore(rest)
@@ -94,7 +94,7 @@ export function* checkEncodable(state: unknown, { snapshot }: SnapshotFunctions)
   for (const { length } of snapshot(state as never)) if (pace.spend(1 + workOfBytes(length))) yield
 }
 
-/** Whether two small states certainly differ. False with a custom snapshot, which may vary. */
+/** Whether two small states encode differently. False with a custom snapshot, as it may vary. */
 export function areDifferent(one: unknown, other: unknown, functions: SnapshotFunctions): boolean {
   if (functions.snapshot !== undefined) return false
   const [first, second] = [one, other].map((state) => encodeSmallState(state, functions)?.bytes)
@@ -109,7 +109,7 @@ function encodeSmallState(state: unknown, { snapshot }: SnapshotFunctions): Enco
       ? joinChunks('graph', finishWithinStepLimit(encodeGraph(state)))
       : joinChunks('tree', tree)
   } catch {
-    // If the state is not supported, the next snapshot for the disk reports why.
+    // Ignore the error: if the state cannot be encoded, the next regular snapshot reports it.
     return null
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The default snapshot of `defineMachine`. Commands change the state in place, so they wait while
- * it is encoded. That takes several steps, and does not wait for the disk.
+ * The default snapshot of `defineMachine`. Commands change the state in place, so they must wait
+ * while the state is encoded. Encoding takes several steps, but never waits for the disk.
  */
 import { bytesEqual } from '../base/bytes.ts'
 import type { Steps } from '../base/steps.ts'
@@ -9,8 +9,8 @@ import { encodeGraph } from './state-graph.ts'
 import { encodeTree } from './state-tree.ts'
 
 /**
- * The first chunk of a snapshot in format 2. A release without that format reads it as the active
- * features, and stops with `PROGRAM_OUTDATED`.
+ * The first chunk of a snapshot in format 2. It looks like a list of active features, so a release
+ * that lacks this format sees an unknown feature, and stops with `PROGRAM_OUTDATED`.
  */
 const graphFormatMarker = jsonCodec().encode({ version: 1, names: ['snapshot format 2'] })
 
@@ -24,7 +24,7 @@ function* encodeState(state: unknown): Steps<EncodedState> {
   return { isGraph: tree === null, chunks: tree ?? (yield* encodeGraph(state)) }
 }
 
-/** Encodes one state in steps, which the snapshot's reader or a waiting command runs. */
+/** Encodes a state in steps. Either the snapshot's reader or a waiting command drives them. */
 export class StateEncoding {
   readonly #steps: Steps<EncodedState>
   readonly #onEnd: () => void

@@ -111,7 +111,7 @@ function pairStart(position: number): string {
   return position === 0 ? '[' : '],['
 }
 
-/** Whether JSON preserves a value that has no identity. */
+/** Whether a value is a primitive that JSON restores exactly. */
 export function isJsonPrimitive(value: unknown): boolean {
   if (typeof value === 'number') return Number.isFinite(value) && !Object.is(value, -0)
   return value === null || typeof value === 'string' || typeof value === 'boolean'

@@ -64,8 +64,8 @@ function kindOf(value: unknown): string {
 }
 
 /**
- * Adds the fields that `after` has and `before` lacks, also in nested plain objects. A field that
- * both have is not added: a command has deleted it.
+ * Adds to `state` the fields that are in the new initial state (`after`) but not in the old one
+ * (`before`), also in nested plain objects. Old fields that a command has deleted stay deleted.
  */
 function withNewFields(
   state: unknown,
@@ -87,8 +87,8 @@ function withNewFields(
     const value = isKept ? withNewFields(state[key], older, initial, seen) : initial
     if (!isNew && Object.is(value, state[key])) continue
     if (!Object.isExtensible(changed)) changed = { ...state }
-    // A server that replays a log without initial states has had the new field from the start. Move
-    // the field to the end, so that the key order is the same on all servers.
+    // Move a new field to the end, so that all servers have the same key order. A server may have
+    // the field already, if it has replayed a log that lacks the initial states.
     if (isNew) delete changed[key]
     define(changed, [key, value, flag.all])
   }

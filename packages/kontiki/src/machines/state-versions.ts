@@ -37,7 +37,7 @@ export const runnerFeature = 'defineMachine format 2'
 /** The initial state of the active version, as snapshots store it. */
 export interface Baseline {
   readonly record: string
-  /** False if earlier entries were applied to each server's own `state()`, which may differ. */
+  /** False if each server began from its own `state()`, so that their states may differ. */
   readonly isExact: boolean
 }
 
@@ -47,7 +47,7 @@ export class StateVersions {
   readonly #definition: AnyDefinition<unknown>
   readonly #features: ActiveFeatures
   #initialStateRecord: string | null = null
-  /** The versions whose migrations were not deterministic once. A later dry run may miss that. */
+  /** The versions whose dry run was nondeterministic. Kept, as a later run may pass by chance. */
   readonly #nondeterministicVersions = new Set<number>()
 
   constructor(definition: AnyDefinition<unknown>, features: ActiveFeatures) {
@@ -55,7 +55,7 @@ export class StateVersions {
     this.#features = features
   }
 
-  /** Returns this program's encoded initial state, until all its features are active. */
+  /** Returns this program's encoded initial state; nothing once all its features are active. */
   offered(state: unknown): InitialStates {
     const { active, known } = this.#features
     if (includesFeatures(active, known)) return {}
@@ -73,8 +73,8 @@ export class StateVersions {
   }
 
   /**
-   * Dry-runs the migrations of an activation on a copy of the state, or two copies of a small one.
-   * Returns the problem if they fail or disagree, which in the log would stop or split the servers.
+   * Dry-runs an activation's migrations on a copy of the state; twice if the state is small.
+   * Returns an error text if they fail or vary, which would stop the servers or make them diverge.
    */
   *trial(
     activation: Activation,
@@ -106,9 +106,9 @@ export class StateVersions {
   /** Returns the state after an entry that has activated new features. */
   activated(state: unknown, previous: Features | null, record: string | undefined): unknown {
     const active = this.#features.active as Features
-    // Without this feature, members of an earlier release keep their state, so this one must too.
+    // Before `runnerFeature` is active, leave the state unchanged, as earlier releases do.
     if (!this.#features.has(runnerFeature)) return state
-    // The state is unchanged if only the set of unused commands has changed.
+    // Keep the state if the entry only changes which features are marked as unused.
     if (includesFeatures(previous && withUnused(previous), withUnused(active))) return state
     if (record === unrecorded) warnOfUnrecordedState()
     // Take a snapshot, because a later program cannot replay the entries of an earlier release.
@@ -116,7 +116,7 @@ export class StateVersions {
     let next = state
     let isExact = record !== unrecorded
     if (previous === null) {
-      // Decode the recorded state only if it differs, so that the program keeps its own objects.
+      // Use the logged initial state only if it differs, so the program keeps its own objects.
       if (record && record !== recordState(state, this.#definition)) next = this.#decode(record)
     } else if (
       includesFeatures({ ...previous, names: [...previous.names, runnerFeature] }, active)
@@ -148,7 +148,7 @@ export class StateVersions {
     return this.#definition.restore !== undefined
   }
 
-  /** Whether `state()` returns the live state, which a custom `restore` would then overwrite. */
+  /** Whether `state()` returns the live state object, which a custom `restore` may overwrite. */
   #isStateShared(state: unknown): boolean {
     return this.#hasOwnRestore && this.#definition.state() === state
   }
@@ -173,7 +173,7 @@ export class StateVersions {
     }
   }
 
-  /** Returns the migrations between two versions. One added for a past version never runs. */
+  /** Returns the migrations to run, in order. Those for version `from` or older never run. */
   #migrations(from: Features, to: Features): Upgrade['migrations'] {
     return Object.entries(this.#definition.migrate ?? {})
       .filter(([key]) => to.names.includes(`migrate.${key}`))

@@ -1,7 +1,7 @@
 /**
- * Results that JSON cannot hold, such as a Date or a Map. A command has changed the state when it
- * returns, so it is too late to refuse its result. The encoding depends only on values, because the
- * servers compare its bytes.
+ * Encodes results that JSON cannot represent, such as a Date or a Map. They cannot be refused,
+ * because the command has already changed the state. Equal values always give equal bytes, because
+ * the servers compare their results.
  */
 import { types } from 'node:util'
 import { isBytes, isPlainObject } from '../base/realms.ts'

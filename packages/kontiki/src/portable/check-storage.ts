@@ -110,7 +110,7 @@ export async function checkStorage(
 
 const testKeys = ['state', 'snapshot-0-0', 'snapshot-0-1', 'snapshot-0-10', 'snapshot-1-0']
 
-/** Start indexes just below boundaries at which sorting as text, or a small integer type, fails. */
+/** The log indexes at which tests begin, just below where text order or small integers break. */
 const firstIndexes = [1, 90, 2 ** 31 - 20, 2 ** 32 - 20, 245]
 
 function randomSteps(random: Random, round: number, recordBytes: number): Step[] {
@@ -157,7 +157,7 @@ async function runSteps(
   checkMethods('the result of open', storage, storageMethods)
   try {
     for (const [at, step] of steps.entries()) {
-      // Shrinking the sequence can leave an append out of order, which no member would make.
+      // Skip a shrunk sequence that appends out of order, which a member would never do.
       if (step.rule === 'append' && (await model.readLog(step.index)).length > 0) return null
       let finding: Finding | null
       try {

@@ -17,7 +17,7 @@ function copyIfBytes(bytes: Uint8Array): Uint8Array {
   return isBytes(bytes) && bytes.length > 0 ? slab.copy(bytes) : bytes
 }
 
-/** Wraps a state machine so that it gets copies. Without codecs, only snapshots need copying. */
+/** Wraps a state machine to copy its snapshot chunks, and with codecs its commands and results. */
 export function copyingMachine(machine: ByteMachine, hasCodecs: boolean): ByteMachine {
   const restore: ByteMachine['restore'] = (chunks) =>
     machine.restore(Array.from(chunks, copyIfBytes))

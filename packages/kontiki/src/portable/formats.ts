@@ -39,7 +39,7 @@ export interface StoredState {
   /** Which of two key sets, 0 or 1, holds the snapshot. The next snapshot goes to the other set. */
   readonly slot: number
   readonly snapshot: Snapshot | null
-  /** Whether the log has a record. This detects the loss of a log that is stored separately. */
+  /** Whether the log should have records. Detects a lost log while this state has survived. */
   readonly hasLog: boolean
 }
 
@@ -129,9 +129,9 @@ function checkedReader(bytes: Uint8Array, what: string): ByteReader {
 /* Messages. Each has a complete header, because a transport need not have connections. */
 
 /**
- * The kinds of messages. `hello` asks for a `welcome`, which echoes its payload, or contains the
- * initial configuration if only the responder has a cluster. `superseded` reports that the
- * receiver's storage was opened again.
+ * The kinds of messages. `welcome` answers `hello`: it echoes the payload, or contains the initial
+ * configuration if only the responder has a cluster. `superseded` reports that the receiver's
+ * storage has since been opened again, usually by a newer process.
  */
 const messageKinds = ['raft', 'request', 'response', 'hello', 'welcome', 'superseded'] as const
 
@@ -143,7 +143,7 @@ export interface Envelope
   readonly to: string
   /** The receiver's incarnation in the sender's configuration; 0 if there is none. */
   readonly expected: number
-  /** The start of the receiver ({@link runOf}) that the message is meant for; 0 for any. */
+  /** The receiver's run ({@link runOf}) that the message is meant for; 0 for any run. */
   readonly run: number
   readonly payload: Uint8Array
 }

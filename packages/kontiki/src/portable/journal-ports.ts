@@ -27,7 +27,7 @@ export class JournalPorts implements Storage, SnapshotStore {
   readonly #memorySnapshots: MemorySnapshots
   #entries: readonly Entry[]
   #incomingSnapshot: SnapshotWriter | null = null
-  /** Retries storing this member's snapshot if it was ahead of the stored log. */
+  /** Runs after the next save, to store a snapshot whose entries were not durable yet. */
   #afterSave: (() => void) | null = null
 
   constructor(parts: JournalParts, loaded: Awaited<ReturnType<Journal['open']>>) {

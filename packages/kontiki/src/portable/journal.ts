@@ -41,7 +41,7 @@ class SerialQueue {
 export class Journal {
   /** The latest state. It changes when its write is queued, before that write is durable. */
   state: StoredState
-  /** The storage call in progress. Each call has a new object, to detect a call that hangs. */
+  /** The storage call in progress. The watchdog detects a hang by seeing the same object twice. */
   running: { readonly method: string } | null = null
   readonly #storage: ReplicaStorage
   /** Queues each storage call separately, so that saves continue while a snapshot is written. */
@@ -97,7 +97,7 @@ export class Journal {
     await this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
   }
 
-  /** Makes the batches durable. `received` is the content of a snapshot among them. */
+  /** Makes the batches durable. If one has a received snapshot, `received` is its content. */
   async save(batches: readonly SaveBatch[], received: Iterable<Uint8Array>): Promise<void> {
     let entries: Entry[] = []
     for (const batch of batches) {
@@ -247,8 +247,8 @@ export class Journal {
   }
 
   /**
-   * Deletes a snapshot's parts from `first` on, including any beyond `known` that a crash has left.
-   * Deleting from the end leaves no gap, so the remaining parts can always be found.
+   * Deletes a snapshot's parts from `first` on. A crash may have left more than the `known` count.
+   * It deletes backwards, so that a crash leaves no gap that would hide the remaining parts.
    */
   async #deleteSnapshotParts(slot: number, first: number, known: number): Promise<void> {
     let end = known

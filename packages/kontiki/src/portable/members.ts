@@ -11,7 +11,7 @@ import type { AdminAnswer, AdminQuestion, MembersAnswer } from '../wire/index.ts
 
 export type NextStep = (view: MembersAnswer) => MembershipStep
 
-/** Plans adding a member. If it is already listed, it must answer: it may have lost its storage. */
+/** Plans adding a member. One that is already listed must respond, as it may have lost its data. */
 export function adding(id: string, votes: boolean): NextStep {
   let wasListed: boolean | undefined
   let silentBeforeMs = 0
@@ -44,10 +44,10 @@ export function transferring(to: string | null): NextStep {
 const timeoutDefaultMs = 30_000
 const pollEveryMs = 50
 
-/** The timeout of each admin request. The client does not resend changes, so a loss needs this. */
+/** The timeout of each admin request. It detects a lost request, which the client never resends. */
 const requestTimeoutMs = 2000
 
-/** The pause before retrying a refused step, because the leader rejects commands in a transfer. */
+/** The pause before retrying a refused step, since each leadership transfer blocks commands. */
 const pauseAfterRefusalMs = 1000
 
 export async function takeSteps(
@@ -70,7 +70,7 @@ export async function takeSteps(
     } catch (error) {
       const { code, message } = error as KontikiError
       if (code === 'TIMEOUT' || code === 'ANSWER_LOST') return null
-      // Remove the outcome of this one request from the message: the whole change may have another.
+      // Cut this request's outcome from the message. The outcome of the whole change may differ.
       throw new KontikiError(code, outcome, message.replace(/ \(sent .*?\)/, ''), error)
     }
   }

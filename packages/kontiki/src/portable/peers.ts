@@ -160,7 +160,7 @@ export class Peers {
       warn('OTHER_CLUSTER', `dropped a message from ${from}, which belongs to another cluster`)
     } else if (own === 0 && plan.voters.length > 0) this.#handleWhileBootstrapping(message)
     else if (cluster === 0) {
-      // The welcome completes the sender's bootstrap, or shows that the cluster exists without it.
+      // The sender has no cluster. A welcome ends its bootstrap, or shows that it was left out.
       if (kind !== 'hello' || own === 0) return
       this.#isAdmitted(message)
       this.send(from, 'welcome', journal.state.initial, runOf(message))
@@ -183,9 +183,9 @@ export class Peers {
   }
 
   /**
-   * Returns the leader's challenge for a member without a recorded incarnation; otherwise null. The
-   * challenge lasts as long as the leader tracks that learner's progress, so a learner that has
-   * caught up always has a confirmed incarnation when it is promoted.
+   * On a leader, returns the challenge for a learner without a recorded incarnation; else null. The
+   * challenge is kept with the learner's replication progress, so a learner cannot catch up and be
+   * promoted without a confirmed incarnation.
    */
   #challengeFor(id: string): Challenge | null {
     const { role, configuration, configurations, currentTerm } = this.#parts.raft()
@@ -223,12 +223,12 @@ export class Peers {
     const { journal, accepted, failed } = this.#parts
     const { from, kind, incarnation, starts, cluster, payload } = message
     if (starts < (this.#startsByIncarnation.get(incarnation) ?? 0)) {
-      // The sender's storage has been opened again since. Usually that process has already ended.
+      // The message is from an earlier run of the sender. Notify that run, in case it is alive.
       if (kind !== 'superseded') this.send(from, 'superseded', noBytes, runOf(message))
       return
     }
     this.#startsByIncarnation.set(incarnation, starts)
-    // No need to await this: each later write of the state, such as a vote, includes the cluster.
+    // Store the cluster's id without waiting: each later write, such as a vote, includes it too.
     if (journal.state.cluster === 0) journal.update({ cluster }).catch(failed)
     if (kind === 'hello') this.send(from, 'welcome', payload, runOf(message))
     if (kind !== 'superseded') accepted(message)
@@ -258,12 +258,12 @@ export class Peers {
     const { plan, journal, warn } = this.#parts
     const { from, kind, run, cluster, payload } = message
     if (kind === 'welcome') {
-      // Accept only a welcome for this start. An older one may be from a former cluster.
+      // Accept only a welcome for the current run. An older one may be from a former cluster.
       if (run !== runOf(journal.state)) return
       if (cluster !== 0) this.#enterExistingCluster(message, decodeConfiguration(payload))
       else if (plan.voters.includes(from)) this.#countWelcome(message)
     } else if (cluster !== 0) {
-      // The other initial members may have left the cluster, so any member is asked.
+      // Ask any member of a cluster for a welcome, because the initial members may have left it.
       this.send(from, 'hello', noBytes)
     } else if (kind === 'hello') {
       const theirs = decodeConfiguration(payload)?.voters.join(', ')
@@ -276,7 +276,7 @@ export class Peers {
     }
   }
 
-  /** Counts the welcome of an initial member that has no cluster yet. */
+  /** Records the `welcome` of an initial member that has no cluster yet. */
   #countWelcome({ from, incarnation, payload }: Envelope): void {
     if (this.#incarnations.get(from) !== incarnation) {
       this.#incarnations.set(from, incarnation)
@@ -306,7 +306,7 @@ export class Peers {
     }
   }
 
-  /** Returns the initial configuration with the incarnations known so far. Ids are addresses. */
+  /** Builds the initial configuration from the incarnations so far. Each id is also the address. */
   #initialConfiguration(): Configuration {
     const { voters } = this.#parts.plan
     const known = [...this.#incarnations].sort(([a], [b]) => (a < b ? -1 : 1))

@@ -1,7 +1,7 @@
 /**
  * Carries the requests of a member's client to other members, and their responses back. The client
- * assumes connections: if an attempt is refused, no copy of it may be executed later. So a request
- * names one start of its receiver (`runOf`), which executes it at most once.
+ * expects that a refused attempt is never executed later, but a transport may duplicate messages.
+ * So each request names one run of its receiver (`runOf`), which executes it at most once.
  */
 import { noBytes } from '../base/bytes.ts'
 import type { Channel, ChannelEvents } from '../client/index.ts'
@@ -22,7 +22,7 @@ const windowSize = 4096
 
 export class Requests {
   readonly #parts: RequestsParts
-  /** The channel to each member. `run` is 0 until that member has answered. */
+  /** The channel to each member, with that member's run (`runOf`); 0 until it has answered. */
   readonly #channels = new Map<string, { run: number; readonly events: ChannelEvents }>()
   /** The latest request ids from each incarnation, at `id % windowSize`, to detect duplicates. */
   readonly #seenRequestIds = new Map<number, { readonly run: number; readonly ids: Float64Array }>()
@@ -49,7 +49,7 @@ export class Requests {
     }
   }
 
-  /** Handles a message. It needs every accepted one, since any can show its sender's restart. */
+  /** Must get every accepted message, of any kind, because each can reveal a sender's restart. */
   received(message: Envelope): void {
     const { from, kind, run, payload } = message
     const channel = this.#channels.get(from)

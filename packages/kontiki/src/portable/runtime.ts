@@ -10,7 +10,7 @@ export interface Runtime extends CallClock {
   readonly random: Random
 }
 
-// Read once, because a member would hang with the fake timers that a test installs later.
+// Capture the real timers now: a member would hang with fake timers that a test installs later.
 const { setTimeout: startTimer, clearTimeout: stopTimer, performance: monotonic } = globalThis
 const nativeSetImmediate: ((callback: () => void) => unknown) | undefined = globalThis.setImmediate
 
@@ -71,7 +71,7 @@ export class AlarmClock implements Clock {
       this.#timer?.cancel()
       const cancel = this.#runtime.after(leftMs, () => {
         this.#timer = null
-        // Wait two turns, so that messages from during a pause are handled before the alarm.
+        // Wait two turns, so that messages that arrived during a pause are handled first.
         this.soon(() => this.soon(() => this.#ring()))
       })
       this.#timer = { at: deadline, cancel }

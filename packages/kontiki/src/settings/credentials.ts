@@ -19,7 +19,7 @@ export type TlsSetting = string | TlsFiles
  */
 export type SecretSetting = string | readonly string[]
 
-/** Returns the setting `tls`, or the one that follows from the setting `secret`. */
+/** Returns the setting `tls`, or derives a TLS setting from `secret`. */
 export function tlsOf(settings: {
   readonly tls?: TlsSetting | undefined
   readonly secret?: SecretSetting | undefined
@@ -35,7 +35,7 @@ export function tlsFilesIn(directory: string): TlsFiles {
   return { caFile: path('ca.crt'), certFile: path('tls.crt'), keyFile: path('tls.key') }
 }
 
-/** Reads the files for TLS, of a server or else of a client. Returns null without TLS. */
+/** Reads the TLS files of a server, or of a client if `serverId` is null. Null without TLS. */
 export function credentialsOf(
   tls: TlsSetting | undefined,
   serverId: string | null = null,

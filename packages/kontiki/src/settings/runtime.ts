@@ -1,4 +1,4 @@
-/** Reports a runtime that is too old, and stops only what cannot work on it. */
+/** Warns of a Node.js version that is too old. Only functions that need a newer one throw. */
 import zlib from 'node:zlib'
 import { warnOnce } from './warnings.ts'
 

@@ -14,10 +14,7 @@ import {
 } from '../base/server-address.ts'
 import type { GivenServer } from '../client/index.ts'
 
-/**
- * A list of servers: `'a=host:1,b=host:2'`, `['host:1', 'host:2']` or `{ a: 'host:1', b: 'host:2'
- * }`.
- */
+/** A list of servers: `'a=host:1,b=host:2'`, `['host:1', 'host:2']` or `{ a: 'host:1' }`. */
 export type ServerList = string | readonly string[] | Readonly<Record<string, string>>
 
 /**

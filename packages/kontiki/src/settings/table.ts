@@ -1,12 +1,12 @@
 /**
- * The settings of all functions that open a server or a client, with one row for each. A public
- * function calls {@link parseSettings} once. The code below it receives values, and no strings.
+ * The settings of all functions that open a server or a client, with one row per setting. A public
+ * function calls {@link parseSettings} once, so that internal code gets only parsed values.
  */
 import { checkNames } from '../base/options.ts'
 import { warnOfOldRuntime } from './runtime.ts'
 import * as parse from './values.ts'
 
-/** A part of the library that has settings. A store's member is a `server` and a `store`. */
+/** A group of settings. Each public function accepts one or more groups. */
 type LibraryPart = 'server' | 'client' | 'admin' | 'store' | 'member'
 
 interface SettingRule {

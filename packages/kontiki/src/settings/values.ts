@@ -17,7 +17,7 @@ import { userPath } from '../disk/index.ts'
 /** Returns the value of a setting, or throws an {@link OptionError} with the setting's name. */
 export type Parser = (value: unknown, name: string) => unknown
 
-/** Returns a parser that converts strings. The code that uses a number checks its range. */
+/** Returns a parser that converts strings, and passes other values on. It checks no ranges. */
 function fromText(parse: (text: string) => unknown, expected: string): Parser {
   return (value, name) => {
     if (typeof value !== 'string') return value
@@ -65,8 +65,8 @@ export function signal(value: unknown, name: string): unknown {
 }
 
 /**
- * Parses an object of further options, such as `raft`. The name of each option shows its unit. The
- * result has no option that is `undefined`, which would override the option's default.
+ * Parses a nested object of options, such as `raft`. Each option's name determines its unit.
+ * Options that are `undefined` are dropped, because they would override their defaults.
  */
 export function group(value: unknown, name: string): unknown {
   checkNames(name, value, Object.keys(Object(value)))

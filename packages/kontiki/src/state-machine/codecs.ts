@@ -56,9 +56,9 @@ export const textCodec: Codec<string> = {
 }
 
 /**
- * Turns a state machine that works with values into one that works with bytes. Commands that cannot
- * be decoded are refused on every server, and never reach it. If a result cannot be encoded, this
- * counts as its exception. `around` wraps the functions that execute commands and queries.
+ * Turns a state machine that works with values into one that works with bytes. A command that
+ * cannot be decoded is refused on every server, and never applied. A result that cannot be encoded
+ * counts as an exception of `apply` or `query`. `around` wraps the calls of those two methods.
  */
 export function withCodecs<Command, Query, Result, Answer>(
   machine: StateMachine<Command, Query, Result, Answer>,
@@ -116,7 +116,7 @@ function codecFreeMethods(machine: object): Partial<ByteMachine> {
     'delayQuery',
     'hasStableSnapshots',
     'isSharedResponse',
-    // Only with `features`: a user's own state machine may have an unrelated method `reset`.
+    // Forward `reset` only with `features`: a user's own machine may have an unrelated `reset`.
     ...('features' in machine ? ['reset'] : []),
   ]
   const methods = names.flatMap((name) => {
@@ -159,7 +159,7 @@ export function synchronous<T>(value: T, method: keyof StateMachine<unknown, unk
 /** Maximum nesting depth of a value, the same for writing and reading. */
 export const jsonDepthMax = 1000
 
-/** The maximum depth of a command. It is lower, since a state machine may nest a command. */
+/** The maximum nesting depth of a command. It leaves room for a state machine to nest it deeper. */
 const commandDepthMax = 200
 
 /** Thrown for a value that JSON cannot represent, and for bytes that are not valid JSON. */
@@ -228,7 +228,7 @@ const jsonRulesByUse = {
   result: { depthMax: jsonDepthMax, isStrict: false },
 }
 
-/** Returns a JSON codec with the rules of this use. Any other codec is returned as it is. */
+/** Gives a JSON codec the rules for commands, queries or results. Other codecs are unchanged. */
 export function codecFor<T>(
   use: 'command' | 'query' | 'result',
   codec: Codec<T> = jsonCodec(),
@@ -264,8 +264,8 @@ function codecWith<T>(rules: JsonRules, check = (value: unknown) => value as T):
 const textDecoders = new WeakMap<object, (text: string) => unknown>()
 
 /**
- * For a JSON codec, returns its `decode` for bytes that the caller has turned into text. The
- * platform decodes UTF-8 several times faster than this folder can.
+ * Returns a JSON codec's `decode` for text in place of bytes; undefined for other codecs. The
+ * caller can then use the platform's UTF-8 decoder, which is several times faster than ours.
  */
 export function textDecoderOf<T>(codec: Codec<T>): ((text: string) => T) | undefined {
   return textDecoders.get(codec) as ((text: string) => T) | undefined
@@ -303,7 +303,7 @@ function checkMembers(value: object, where: string, depth: number, rules: JsonRu
     // Not forEach, which would skip the holes of a sparse array.
     for (let i = 0; i < value.length; i++) checkJson(value[i], `${where}[${i}]`, depth, rules)
   } else {
-    // Only strict rules accept more objects, since the rules for results must never change.
+    // Results (not strict) accept only plain objects, because their rules must never change.
     if (!isPlainObject(value) && !(rules.isStrict && inheritsNothing(value))) {
       const kind = (value as { constructor?: { name?: string } }).constructor?.name ?? 'object'
       throw new JsonError(`${where} is ${withArticle(kind)}: JSON cannot hold it`)

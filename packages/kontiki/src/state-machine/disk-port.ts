@@ -7,7 +7,7 @@ export interface DiskCommand {
   readonly command: Uint8Array
   /** The command's index in the log. */
   readonly index: LogIndex
-  /** `Date.now()` of the leader that accepted it. It can go back when the leader changes. */
+  /** `Date.now()` of the leader that accepted the command. It can go back with a new leader. */
   readonly dateMs: number
   /** 16 random bytes from the leader that accepted the command. */
   readonly seed: Uint8Array
@@ -16,9 +16,9 @@ export interface DiskCommand {
 /** Commands that an on-disk state machine stores in one atomic change. */
 export interface DiskBatch {
   readonly commands: readonly DiskCommand[]
-  /** The version that all members have. */
+  /** The active version of the state machine, which all members support. */
   readonly version: number
-  /** The features that all members have. */
+  /** The active features of the state machine, which all members support. */
   readonly features: readonly string[]
 }
 
@@ -49,7 +49,7 @@ export interface StateStream {
   close(done: Done<void>): void
 }
 
-/** The files of a state machine: `DiskState` with callbacks. No method throws. */
+/** The callback form of `DiskState`, the files of an on-disk state machine. No method throws. */
 export interface DiskPort {
   apply(batch: DiskBatch, done: Done<readonly Uint8Array[]>): void
   query(query: Uint8Array, done: Done<Uint8Array>): void

@@ -35,7 +35,7 @@ import {
   type MachineStats,
 } from './state-machine.ts'
 
-/** The feature that every on-disk state machine has, and the prefix of its own feature names. */
+/** The feature that marks an on-disk state machine. It also prefixes its other feature names. */
 export const diskFeature = 'disk'
 
 const seedBytes = 16
@@ -43,21 +43,21 @@ const seedBytes = 16
 /** A leader appends the timestamp, a double, and the seed to each command. */
 const stampBytes = 8 + seedBytes
 
-/** This many bytes of a seed distinguish the commands of two clusters. */
+/** How many bytes of a command's seed are compared, to detect the files of another cluster. */
 export const comparedSeedBytes = 6
 
-/** A shared buffer: allocating for each short command would cost more than stamping it. */
+/** Shared memory for stamped commands, because allocating one buffer per command is slow. */
 const stampedCommands = new Slab()
 const timestampBytes = new Uint8Array(8)
 const timestampView = new DataView(timestampBytes.buffer)
 
-/** The first byte of each result and answer. An empty result means that nothing is active. */
+/** Precedes each result and answer, because an empty response means "no feature is active yet". */
 const resultPrefix = Uint8Array.of(1)
 
 /** The pause before a batch or a restore is repeated after a full disk. */
 export const fullPauseMs = 1000
 
-/** The second chunk of a snapshot. The first has the features, and the files may follow. */
+/** The second chunk of a snapshot, after the active features and before any chunks of the files. */
 interface SnapshotHeader {
   readonly format: 1
   /** The last command that the files must contain. */
@@ -80,7 +80,7 @@ export class DiskRunner extends Runner {
   readonly features: ActiveFeatures
   /** The server that runs this state machine. Set before the first entry is applied. */
   host!: DiskHost
-  /** The copied and the total bytes of the files; null if they are not being copied. */
+  /** The progress of copying the files to or from a snapshot; null if no copy is in progress. */
   copy: { bytes: number; readonly total: number } | null = null
   /** The size of the results since the last snapshot. */
   resultBytes = 0
@@ -141,7 +141,7 @@ export class DiskRunner extends Runner {
     this.features.restore(null)
   }
 
-  /** Whether the files are exactly as of the last applied entry. A snapshot waits for that. */
+  /** Whether a snapshot may begin: no call is pending, and the files are at the applied index. */
   get isSettled(): boolean {
     return this.#pendingCalls === 0 && this.#storedIndex === this.#appliedIndex
   }
@@ -151,7 +151,7 @@ export class DiskRunner extends Runner {
     return this.#storedIndex
   }
 
-  /** See `DiskState.comparedIndex`. Infinity in place of null. */
+  /** Like `DiskState.comparedIndex`, but returns Infinity in place of null. */
   get comparedIndex(): LogIndex {
     return this.#port.comparedIndex?.() ?? Number.POSITIVE_INFINITY
   }
@@ -196,7 +196,7 @@ export class DiskRunner extends Runner {
     return concatBytes([resultPrefix, result])
   }
 
-  /** Throws if the log up to `index` lacks the last command in the files. */
+  /** Throws if the files' last command is not among the entries applied up to `index`. */
   checkApplied(index: LogIndex): void {
     if (this.#appliedIndex < this.#storedIndex && this.#storedIndex <= index)
       throw this.#otherClusterError()
@@ -294,7 +294,7 @@ export class DiskRunner extends Runner {
     return lostFiles(`are those of another cluster: entry ${this.#storedIndex} differs in the log`)
   }
 
-  /** Begins the batch with the command at `index`, if that is necessary and possible. */
+  /** Starts a batch at `index`, unless the files contain that command or a batch cannot start. */
   #execute(index: LogIndex): void {
     if (index <= this.#storedIndex || this.#isBlocked || this.#failure !== null) return
     if (this.host.now() < this.#retryAt) return
@@ -380,7 +380,7 @@ export class DiskRunner extends Runner {
       if ('value' in ended) this.#setStored(ended.value)
       else if (this.copy === copy) {
         const failed = diskMachineFailure('to restore a snapshot', ended.error)
-        // The snapshot is durable, so the old files may be deleted to make room.
+        // On a full disk the old files may be deleted, because the durable snapshot replaces them.
         const isInTheWay = lacksSpace(ended.error) && this.#storedIndex > 0
         this.#failure = isInTheWay ? new UnusableFiles('supersededState', failed) : failed
       }
@@ -406,7 +406,7 @@ export class DiskRunner extends Runner {
     }
   }
 
-  /** Like `#trackCall`, and no batch begins until the call has ended. */
+  /** Like `#trackCall`, but also keeps new batches from starting until the call has ended. */
   #trackBlockingCall<Value>(done: Done<Value>): Done<Value> {
     this.#isBlocked = true
     return this.#trackCall((ended) => {
@@ -461,7 +461,7 @@ export class UnusableFiles extends LocalFailure {
   }
 }
 
-/** Returns the error for files with entries that the log lacks. Either side may be wrong. */
+/** Returns the error for files with commands that the log lacks. Files or log may be at fault. */
 export function foreignFiles(problem: string): LocalFailure {
   return new UnusableFiles('foreignState', lostFiles(problem))
 }

@@ -1,9 +1,9 @@
 /**
- * The features of a state machine: its commands, its queries, and the version of its rules. While a
- * new program is rolled out, the servers have different features. Each server uses only those that
- * the log has activated, so all servers compute the same. The leader activates new features as soon
- * as all members have them. It marks a new command or procedure as unused, so that an older program
- * may lack it.
+ * The features of a state machine: its commands, its queries, and the version of its rules. During
+ * a rolling deploy, the servers have different features. Each server uses only those that the log
+ * has activated, so all servers compute the same results. The leader activates new features once
+ * all members have them. A new command or procedure is marked as unused until its first use, so
+ * that a rollback to a program without it stays possible.
  */
 import type { Steps } from '../base/steps.ts'
 import { LocalFailure } from './state-machine.ts'
@@ -25,7 +25,7 @@ export interface Activation extends Features {
 
 /** The callbacks through which a state machine participates in its activations. */
 export interface ActivationHooks {
-  /** Returns the initial states of the state machines whose programs have inactive features. */
+  /** Returns the initial state of each state machine that has features that are not active yet. */
   initialStates(): InitialStates
   /** Returns a dry run for each state machine that the activation would migrate. */
   trials(activation: Activation): readonly MigrationTrial[]
@@ -39,7 +39,7 @@ export interface MigrationTrial {
   readonly machine: string
   /** Migrates a copy of the current state. Returns the problem; null if there is none. */
   run(): Steps<string | null>
-  /** Returns the activation without this state machine; null if nothing is left. */
+  /** Removes this state machine's features from the activation; null if nothing is left. */
   withhold(activation: Activation): Activation | null
   /** Reports that the leader does not activate this state machine, because its dry run failed. */
   report(problem: string): void
@@ -47,9 +47,9 @@ export interface MigrationTrial {
 
 /** Describes the features that are activated only when a request first uses them. */
 export interface FeatureUse {
-  /** Features that change nothing until they are used, such as commands. */
+  /** Features, such as commands, that the log marks as unused until a request first uses them. */
   readonly additions: readonly string[]
-  /** Features that the log does not even mention until they are used. */
+  /** Features that are not written to the log at all until a request first uses them. */
   readonly onDemand?: readonly string[]
   /** Returns the features that a client's request uses. Must be quick, and accept any bytes. */
   usedBy(request: Uint8Array, kind: 'command' | 'query'): readonly string[]
@@ -72,8 +72,8 @@ export interface FeatureStatus {
   /** During a deploy: the initial states of the server's program, which the leader may need. */
   readonly initialStates?: InitialStates
   /**
-   * Present while the program has inactive migrations: those that fail on the server's state, or
-   * null until the server has tried them. `machine` names an additional state machine, or is ''.
+   * The migrations whose dry run has failed on this server; null before the dry run. Present only
+   * while migrations are inactive. `machine` is the name of an additional state machine, or ''.
    */
   readonly failedMigrations?:
     | readonly { readonly machine: string; readonly problem: string }[]
@@ -100,7 +100,7 @@ export class ActiveFeatures implements FeatureStatus {
   readonly #unrequestedOnDemand: Set<string>
   /** Called when an on-demand feature is requested for the first time. */
   onWanted: () => void = () => {}
-  /** Called when the server should take a snapshot, because its log must not be replayed. */
+  /** Requests a snapshot, because later programs could not replay the log up to this entry. */
   onSnapshotWanted: () => void = () => {}
   hooks: ActivationHooks | null = null
   use: FeatureUse | null = null
@@ -114,7 +114,7 @@ export class ActiveFeatures implements FeatureStatus {
     this.#unrequestedOnDemand = new Set(onDemand)
   }
 
-  /** The features that this server would activate as leader: all but unrequested on-demand ones. */
+  /** The features that this server offers as leader. On-demand ones count only once requested. */
   get offered(): FeatureStatus {
     const names = this.known.names.filter((name) => !this.#unrequestedOnDemand.has(name))
     return { known: { ...this.known, names }, active: this.#active && withUnused(this.#active) }
@@ -123,7 +123,7 @@ export class ActiveFeatures implements FeatureStatus {
   /** Returns the features as plain data, for the status of the server. */
   get status(): FeatureStatus {
     const initialStates = this.hooks?.initialStates() ?? {}
-    // An empty `unused` list shows the leader that this release understands `unusedPrefix`.
+    // During a deploy, report even an empty `unused`: it shows that this release supports the list.
     const showsUnused = this.#unusedNames.length > 0 || (this.use !== null && !this.#areAllActive)
     const active = this.#active && withUnused(this.#active)
     const status = { known: this.known, active, ...(showsUnused && { unused: this.#unusedNames }) }
@@ -177,7 +177,7 @@ export class ActiveFeatures implements FeatureStatus {
     return !includesFeatures(this.#active, next) || !includesFeatures(next, this.#active ?? next)
   }
 
-  /** Adds features to the active ones, and replaces the unused ones. */
+  /** Activates features. The activation's list of unused features replaces the current one. */
   activate({ initialStates = {}, ...features }: Activation): void {
     const previous = this.#active
     const isChanged = this.isChangedBy(features)
@@ -198,13 +198,13 @@ export class ActiveFeatures implements FeatureStatus {
 
 function mergeActivated(previous: Features | null, { version, names }: Features): Features {
   if (previous === null) return { version, names }
-  // The entry may still list a feature as unused after its first use. The feature stays used.
+  // A feature that was used once stays used, even if this entry still lists it as unused.
   const fresh = names.filter((name) => !hasName(previous, withoutUnusedPrefix(name)))
   const used = previous.names.filter((name) => !name.startsWith(unusedPrefix))
   return unionOf({ ...previous, names: used }, { version, names: fresh })
 }
 
-/** Returns the features that clients can use: all names, without `unusedPrefix`. */
+/** Returns the features with `unusedPrefix` removed from their names, as clients see them. */
 export function withUnused({ version, names }: Features): Features {
   return { version, names: names.map(withoutUnusedPrefix).sort() }
 }
@@ -244,10 +244,10 @@ function outdatedError(missing: readonly string[]): ProgramOutdated {
 }
 
 /**
- * Returns the features that the leader should activate: those of all members. Returns null if there
- * are no new ones, or if a member has not answered.
+ * Returns the features that all members have, for the leader to activate. Returns null if none of
+ * them is new, or if a member has not answered.
  *
- * A member that does not answer does not delay the first activation, because nothing was executed
+ * The cluster's first activation does not wait for all answers, because no command was executed
  * before it.
  */
 export function featuresToActivate(
@@ -262,9 +262,9 @@ export function featuresToActivate(
 }
 
 /**
- * Returns each state machine's initial state from the oldest program, whose version becomes active.
- * A state machine is omitted if a member reports no state for it: that member has no new features
- * for it, or runs a release that cannot read initial states.
+ * For each state machine, returns the initial state of the oldest program among the members, since
+ * that version becomes active. Omits a state machine if a member reports no state for it: that
+ * member has no new features for it, or runs a release that cannot read initial states.
  */
 function oldestStates(members: readonly FeatureStatus[]): InitialStates {
   const states = Object.keys(members[0]?.initialStates ?? {}).flatMap((name) => {

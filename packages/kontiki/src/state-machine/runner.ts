@@ -23,8 +23,8 @@ export type Runnable = ByteMachine | Runner
 export type Answering = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
 
 /**
- * A method has the meaning that it has in {@link ByteMachine}. The defaults are those of a state
- * machine without files, watches and additional state machines.
+ * The server's interface to any state machine. Its methods match those of {@link ByteMachine}. The
+ * defaults suit a state machine without files, watches or additional state machines.
  */
 export abstract class Runner {
   abstract readonly features: ActiveFeatures | undefined
@@ -59,7 +59,7 @@ export abstract class Runner {
 
   /**
    * Whether every program that can replay the log can also restore a snapshot. False for a user's
-   * state machine, where an extra snapshot could prevent the rollback of a deploy.
+   * state machine: its snapshot format may change, so an extra snapshot could prevent a rollback.
    */
   hasStableSnapshots(): boolean {
     return false
@@ -85,7 +85,7 @@ export abstract class Runner {
     throw new SnapshotError('the snapshot goes on after its end')
   }
 
-  /** Returns the on-disk state machines by their names: this one as '', or the additional ones. */
+  /** Returns the on-disk state machines by name. The main state machine has the name ''. */
   diskRunners(): ReadonlyMap<string, DiskRunner> {
     return new Map()
   }
@@ -113,7 +113,7 @@ class MemoryRunner extends Runner {
     this.#machine = machine
     this.features = machine.features
     this.hasStamps = machine.stamped !== undefined
-    // The store, the only machine with watches, has snapshots that are too large to compare.
+    // Only the store has `openWatch`. Its snapshots are too large to compare between servers.
     this.compared = machine.openWatch === undefined ? machine : null
     this.describeCommand = machine.describeCommand
   }

@@ -35,8 +35,7 @@ export type SessionCommand =
       /** The client's number for the command, from 1. A repeat has the same number. */
       readonly sequenceNum: number
       /**
-       * The lowest number whose response the client has not received. Lower responses are
-       * discarded.
+       * The lowest sequence number that the client still awaits. Earlier responses are discarded.
        */
       readonly lowestUnanswered: number
       readonly command: Uint8Array

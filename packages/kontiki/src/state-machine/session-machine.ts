@@ -49,7 +49,7 @@ type Request = SessionCommand & { kind: 'request' }
 export type ExceptionListener = (error: unknown, index: LogIndex) => void
 
 export class SessionMachine {
-  /** Passes a query to an on-disk state machine, or returns false. Undefined if there is none. */
+  /** Starts a query on an on-disk state machine; false for other queries. Undefined without one. */
   readonly queryLater: ByteMachine['queryLater']
   readonly #machine: Runner
   readonly #onException: ExceptionListener
@@ -88,7 +88,7 @@ export class SessionMachine {
     return this.#sessions.size
   }
 
-  /** The rules of the last register entry; the defaults before the first. */
+  /** The session limits from the last `register` entry; the defaults before the first one. */
   get rules(): SessionRules {
     return this.#rules
   }
@@ -154,8 +154,8 @@ export class SessionMachine {
   }
 
   /**
-   * Returns the command in progress, which is the first entry, and the following commands that will
-   * certainly be executed. An on-disk state machine executes them as one batch.
+   * Yields the commands that an on-disk state machine may execute as one batch: the one in progress
+   * (the first entry), and the following ones that the sessions will certainly accept.
    */
   *certainCommands(entries: readonly Entry[]): Generator<readonly [LogIndex, Uint8Array]> {
     const sessionsAhead = new Map<ClientId, SessionAhead>()
@@ -217,7 +217,7 @@ export class SessionMachine {
     const [header, sessions] = readSessions(reader.section())
     const machineChunks = reader.section(read)
     yield* this.#machine.restoreInSteps(machineChunks)
-    // Abandon a partly applied command only now: until here it hid its changes from queries.
+    // Drop a partly applied command only after the restore, or queries could see its changes.
     this.#remainingSteps?.return(noBytes)
     this.#remainingSteps = null
     this.#pendingRequest = null
@@ -314,7 +314,7 @@ export class SessionMachine {
     return response
   }
 
-  /** Returns null if a request must be executed, and otherwise its outcome. */
+  /** Returns the outcome of a repeated or rejected request; null if it must be executed. */
   #earlyOutcome(session: Session | SessionAhead, request: Request): Outcome | null {
     const { sequenceNum, lowestUnanswered } = request
     if (lowestUnanswered < 1 || lowestUnanswered > sequenceNum) {
@@ -328,9 +328,9 @@ export class SessionMachine {
     if (sequenceNum < lowest) return discardedResponse
     const stored = session.response(sequenceNum)
     if (stored !== null) return stored
-    // The lowest request is always accepted. Until it is answered, no stored response can be
-    // discarded. If later requests had used up the limit, the client would otherwise be overloaded
-    // forever.
+    // Always accept the lowest unanswered request, because no stored response can be discarded
+    // until it is answered. If later requests had used up the limit, refusing it would block the
+    // client forever.
     return sequenceNum === lowest ? null : this.#overloadOutcome(session, request.command)
   }
 
@@ -339,7 +339,7 @@ export class SessionMachine {
     if (session.responseCount >= responsesMax) {
       return { kind: 'overloaded', message: `${session.responseCount} requests are unanswered` }
     }
-    // On-disk commands skip this limit: their batch has run before the result sizes are known.
+    // On-disk commands are exempt: their whole batch runs before any result size is known.
     if (session.responsesBytes >= responsesBytesMax && !this.#machine.diskCallOf(command)) {
       return {
         kind: 'overloaded',
@@ -399,7 +399,7 @@ function* writeSections(parts: readonly Iterable<Uint8Array>[]): Generator<Uint8
 }
 
 function originIn(frames: readonly Uint8Array[], isLast: boolean): ServerId | null {
-  // Without an origin, this section is empty, and is written only if further sections follow.
+  // An empty section means no origin. It is valid only if further sections follow it.
   if (frames.length === 0 && !isLast) return null
   const [frame = noBytes] = frames
   const origin = utf8Decode(frame)
@@ -694,7 +694,7 @@ export class ClusterClock {
     this.#readAt = now
   }
 
-  /** Advances the clock to the time of entries from earlier terms, applied after the election. */
+  /** Moves the clock up to an applied entry's time. A new leader still applies older entries. */
   applied(appliedMs: Milliseconds): void {
     this.#timeMs = Math.max(this.#timeMs, appliedMs)
   }

@@ -78,9 +78,9 @@ export interface StateMachine<
 
   /**
    * Returns a digest by which the servers compare their states, or null to skip the comparison. A
-   * server stops if a majority has another digest. By default, they compare small snapshots, and
-   * warn. It blocks the event loop, so it must be quick, unless a test cluster passes
-   * `isUnlimited`.
+   * server stops if a majority has another digest. Without this method, servers compare small
+   * snapshots, and only warn. It blocks the event loop, so it must be quick, except when a test
+   * cluster passes `isUnlimited`.
    */
   digestState?(isUnlimited?: boolean): StateDigest | null
 
@@ -143,8 +143,8 @@ export interface ByteMachine extends StateMachine<Uint8Array, Uint8Array, Uint8A
   stamped?(command: Uint8Array): Uint8Array
 
   /**
-   * Returns null if a linearizable query can be answered now. Otherwise the query needs a command
-   * that is not applied yet, and waits until the returned function returns true after an entry.
+   * Returns null if a linearizable query can be answered now. If the query needs a command that is
+   * not applied yet, returns a condition, which the server checks after each entry until it holds.
    */
   delayQuery?(query: Uint8Array): (() => boolean) | null
 
@@ -190,7 +190,7 @@ export class CommandRefused extends KontikiError<'COMMAND_REFUSED'> {
   }
 }
 
-/** Thrown by a state machine that does not build an answer, because it could not be sent. */
+/** Thrown by a state machine instead of building an answer that would be too large to send. */
 export class AnswerTooLarge extends Error {
   readonly code = 'TOO_LARGE'
   override readonly name = 'AnswerTooLarge'

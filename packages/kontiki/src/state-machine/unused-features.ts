@@ -1,6 +1,6 @@
 /**
- * Decides which features wait for their first use. The reasons are in
- * docs/decisions/0051-new-commands-wait-for-their-first-use.md.
+ * Decides which new features stay marked as unused until a request needs them, to allow a rollback.
+ * The reasons are in docs/decisions/0051-new-commands-wait-for-their-first-use.md.
  */
 import {
   type Activation,
@@ -20,7 +20,7 @@ export interface ActivationRound {
   readonly agreed: Activation | null
   /** The features that waiting requests use. */
   readonly used: readonly string[]
-  /** Whether the leader's program bootstrapped the cluster, so no rollback is possible. */
+  /** Whether the leader's program bootstrapped the cluster, leaving nothing to roll back to. */
   readonly isFirstProgram: boolean
 }
 
