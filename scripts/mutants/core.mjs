@@ -145,8 +145,8 @@ export const mutantsOfTheCore = [
   {
     name: 'acknowledged-before-sync',
     file: 'packages/kontiki/src/raft/append-entries.ts',
-    replace: '  send(raft, withCondition(',
-    by: '  raft.outbox.send.push(withCondition(',
+    replace: '  send(raft, withHealthReport(',
+    by: '  raft.outbox.send.push(withHealthReport(',
     bug: 'a follower acknowledges entries before they are on its disk (NATS 7564)',
   },
   {

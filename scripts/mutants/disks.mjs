@@ -14,7 +14,7 @@ export const mutantsOfDisks = [
   {
     name: 'read-waits-for-an-unsaved-offer',
     file: 'packages/kontiki/src/raft/reads.ts',
-    replace: ' && !offersWereUnused(raft, leader, held.after)',
+    replace: ' && !noOfferWasApplied(raft, leader, held.after)',
     by: '',
     bug: 'after an offer, no read is answered while the disks of the followers hang',
     tests: ['packages/testing/test/sim/answered-reads.test.ts'],

@@ -56,7 +56,7 @@ const readsOfCore = [
     replace: '  if (request.term < raft.currentTerm) {\n',
     by:
       '  if (request.term < raft.currentTerm) {\n' +
-      '    if (request.offer !== undefined) takeOffer(raft, request.prevLogIndex)\n',
+      '    if (request.offer !== undefined) acceptCommitOffer(raft, request.prevLogIndex)\n',
     bug: 'a follower takes the offer of a deposed leader, and commits the entries of another one',
     overrides: lateOffers,
   },

@@ -56,7 +56,7 @@ export const mutantsOfSlowness = [
   {
     name: 'stalled-leader-stays',
     file: `${core}/leadership.ts`,
-    replace: '{ applies: hasSlowMachine, leave: handOverTo(hasAppliedBacklog) },',
+    replace: '{ applies: hasSlowStateMachine, leave: handOverTo(hasAppliedBacklog) },',
     by: '',
     bug: 'a leader whose state machine is full or hangs keeps all clients waiting',
     overrides: { onDisk: true },

@@ -64,7 +64,7 @@ export function acknowledgedBy(raft: RaftState, id: ServerId): AcknowledgedState
   const before = acknowledged.get(id) ?? null
   return matched === null
     ? before
-    : mergeStates(before, { ...matched, incarnation: incarnationFor(raft, id) })
+    : mergeStates(before, { ...matched, incarnation: configuredIncarnationOf(raft, id) })
 }
 
 /** Describes the acknowledged data that the server has lost; null if it has lost none. */
@@ -99,11 +99,11 @@ function recordAcknowledged(raft: RaftState, id: ServerId, promise: PeerMatch): 
   const before = raft.acknowledged.get(id) ?? null
   raft.acknowledged.set(
     id,
-    mergeStates(before, { ...promise, incarnation: incarnationFor(raft, id) }),
+    mergeStates(before, { ...promise, incarnation: configuredIncarnationOf(raft, id) }),
   )
 }
 
-function incarnationFor(raft: RaftState, id: ServerId): number | null {
+function configuredIncarnationOf(raft: RaftState, id: ServerId): number | null {
   return incarnationOf(raft.configuration, id)
 }
 

@@ -10,14 +10,14 @@ import { recordDelay } from './adaptive-timeout.ts'
 import { appendToLog, isUnreadable, truncateLog } from './configuration-history.ts'
 import { mayAcknowledgeNow, reserveDiskRoom } from './disk.ts'
 import { resetElectionTimer } from './election-timer.ts'
-import { withCondition } from './impairment.ts'
+import { withHealthReport } from './impairment.ts'
 import {
   type AppendEntriesRequest,
   appendEntriesAccepted,
   appendEntriesObsolete,
   appendEntriesRefused,
 } from './message.ts'
-import { takeOffer } from './offers.ts'
+import { acceptCommitOffer } from './offers.ts'
 import { notice, sendAfterSave, sendNow } from './outbox.ts'
 import { becomeFollower } from './role.ts'
 import type { RaftState } from './state.ts'
@@ -53,12 +53,12 @@ export function handleAppendEntriesRequest(raft: RaftState, request: AppendEntri
   // Step 5. Commit and acknowledge only the entries that this request has verified.
   const verifiedIndex = prevLogIndex + request.entries.length
   learnCommitIndex(raft, request.leaderCommit, verifiedIndex)
-  if (request.offer !== undefined) takeOffer(raft, prevLogIndex)
+  if (request.offer !== undefined) acceptCommitOffer(raft, prevLogIndex)
   if (request.isAnnouncement === true) return
   const { currentTerm, diskIsFull } = raft
   const send = mayAcknowledgeNow(raft, verifiedIndex) ? sendNow : sendAfterSave
   const accepted = appendEntriesAccepted(request, currentTerm, verifiedIndex, diskIsFull)
-  send(raft, withCondition(raft, request, accepted))
+  send(raft, withHealthReport(raft, request, accepted))
 }
 
 function refuse(

@@ -13,7 +13,7 @@ import {
 } from './configuration.ts'
 import { decodeConfiguration } from './configuration-codec.ts'
 import { isRebuilding } from './election.ts'
-import { reportIfCommitted } from './lost-entries.ts'
+import { reportLossByTruncation } from './lost-entries.ts'
 import { syncPeers } from './membership.ts'
 import { notice } from './outbox.ts'
 import type { RaftState } from './state.ts'
@@ -149,7 +149,7 @@ export function appendToLog(raft: RaftState, entry: Entry): void {
 
 /** Deletes the entries from `from` on, and returns to the newest configuration before them. */
 export function truncateLog(raft: RaftState, from: LogIndex): void {
-  reportIfCommitted(raft, from)
+  reportLossByTruncation(raft, from)
   raft.log.truncateSuffix(from)
   raft.outbox.truncated(from)
   raft.durableIndex = Math.min(raft.durableIndex, from - 1)

@@ -5,7 +5,7 @@
 
 import { assert } from '../base/assert.ts'
 import { countOwnVote } from './election.ts'
-import { campaignLater, resetElectionTimer } from './election-timer.ts'
+import { extendElectionTimer, resetElectionTimer } from './election-timer.ts'
 import type { DiskSpace, Saved } from './input.ts'
 import { commitOffered } from './offers.ts'
 import { notice } from './outbox.ts'
@@ -110,7 +110,7 @@ export function isSavingTerm({ durableTerm, currentTerm }: RaftState): boolean {
 function restartTimerAfterVoteSaved(raft: RaftState, saveMs: Milliseconds): void {
   if (!raft.options.tolerateSlowDisks || raft.votedFor === null || leaderIdOf(raft) !== null) return
   resetElectionTimer(raft)
-  campaignLater(raft, Math.min(2 * saveMs, brokenDiskTimeoutMs(raft)))
+  extendElectionTimer(raft, Math.min(2 * saveMs, brokenDiskTimeoutMs(raft)))
 }
 
 /** Whether the peer's disk is ahead of the leader's disk, and saves much faster. */
@@ -136,7 +136,7 @@ export function handleDiskSpace(raft: RaftState, { isFull, roomBytes }: DiskSpac
   raft.diskRoomBytes = isFull ? roomBytes : Number.POSITIVE_INFINITY
   if (raft.diskIsFull === isFull) return
   raft.diskIsFull = isFull
-  if (isFull) campaignLater(raft)
+  if (isFull) extendElectionTimer(raft)
   notice(raft, { kind: 'diskSpace', isFull })
 }
 

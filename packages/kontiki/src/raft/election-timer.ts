@@ -26,20 +26,20 @@ export function setFirstElectionTimer(raft: RaftState): void {
   // An early pre-vote is harmless: followers of a live leader refuse it. Leases rule it out.
   if (options.campaignsEarly && options.preVote && options.leaseClockDriftMax === null) {
     const earlyMs = random.between(2 * options.heartbeatIntervalMs, 4 * options.heartbeatIntervalMs)
-    campaignBy(raft, now + earlyMs)
+    shortenElectionTimer(raft, now + earlyMs)
   }
   // If no other server can lead, there is nothing to wait for.
   const voters = votersOf(raft.configuration)
-  if (voters.length === 1 && voters[0] === id) campaignBy(raft, now)
+  if (voters.length === 1 && voters[0] === id) shortenElectionTimer(raft, now)
 }
 
 /** Shortens the running timer to end at `at`, because the leader appears to be gone. */
-export function campaignBy(raft: RaftState, at: Milliseconds): void {
+export function shortenElectionTimer(raft: RaftState, at: Milliseconds): void {
   raft.electionDeadline = Math.min(raft.electionDeadline, at)
 }
 
 /** Extends the election timer. The default extension lets the other servers campaign first. */
-export function campaignLater(
+export function extendElectionTimer(
   raft: RaftState,
   byMs: Milliseconds = raft.options.electionTimeoutMaxMs,
 ): void {

@@ -10,7 +10,7 @@ import { isVoter, votersOf } from './configuration.ts'
 import { mayCampaign } from './configuration-history.ts'
 import { diskIsStalled, isSavingTerm } from './disk.ts'
 import type { RoleChangeReason } from './effects.ts'
-import { campaignBy, resetElectionTimer } from './election-timer.ts'
+import { resetElectionTimer, shortenElectionTimer } from './election-timer.ts'
 import { quorumContactAt } from './leadership.ts'
 import { yieldElection } from './lost-leader.ts'
 import {
@@ -77,7 +77,7 @@ export function handleRequestVoteRequest(raft: RaftState, request: RequestVoteRe
 }
 
 /** Refuses a vote, because this server hears a working leader. It ignores the candidate's term. */
-export function refuseDisruption(raft: RaftState, request: RequestVoteRequest): void {
+export function refuseDisruptiveVote(raft: RaftState, request: RequestVoteRequest): void {
   reportRefusedVote(raft, request)
   sendAfterSave(raft, requestVoteResponse(request, raft.currentTerm, false))
 }
@@ -184,7 +184,7 @@ export function handlePreVoteRequest(raft: RaftState, request: PreVoteRequest): 
 function campaignDespitePauses(raft: RaftState): void {
   const silenceMs = leaderSilenceMaxMs(raft)
   if (raft.role.kind !== 'follower' || silenceMs === raft.options.electionTimeoutMinMs) return
-  campaignBy(raft, raft.now + silenceMs)
+  shortenElectionTimer(raft, raft.now + silenceMs)
 }
 
 /**

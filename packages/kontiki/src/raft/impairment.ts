@@ -47,20 +47,20 @@ export function recordApplyBacklog(raft: RaftState): void {
 }
 
 /** Reports when the state machine has stalled, and when it has caught up. Called once per batch. */
-export function checkMachineStall(raft: RaftState): void {
+export function checkStateMachineStall(raft: RaftState): void {
   if (raft.applyBacklog === null) return
   if (raft.lastApplied >= raft.applyBacklog.goalIndex) raft.applyBacklog = null
-  const isStalled = backlogMs(raft) >= stallMs(raft)
+  const isStalled = backlogAgeMs(raft) >= stallLimitMs(raft)
   if (isStalled === raft.machineIsStalled) return
   raft.machineIsStalled = isStalled
   notice(raft, { kind: 'machineStalled', isStalled })
 }
 
-function backlogMs({ applyBacklog, now }: RaftState): Milliseconds {
+function backlogAgeMs({ applyBacklog, now }: RaftState): Milliseconds {
   return now - (applyBacklog?.since ?? now)
 }
 
-function stallMs({ configured }: RaftState): Milliseconds {
+function stallLimitMs({ configured }: RaftState): Milliseconds {
   return Math.max(stallMinMs, configured.diskStallTimeoutMs ?? configured.electionTimeoutMaxMs)
 }
 
@@ -89,7 +89,7 @@ export function isUnfitToLead(raft: RaftState): boolean {
 }
 
 /** Adds this follower's apply progress and health to the response, if it answers a heartbeat. */
-export function withCondition(
+export function withHealthReport(
   raft: RaftState,
   request: AppendEntriesRequest,
   response: AppendEntriesResponse,
@@ -100,7 +100,7 @@ export function withCondition(
 }
 
 /** Stores the condition that a follower has reported, on the leader. */
-export function recordCondition({ role }: RaftState, response: AppendEntriesResponse): void {
+export function recordPeerHealth({ role }: RaftState, response: AppendEntriesResponse): void {
   if (response.condition === undefined || role.kind !== 'leader') return
   const peer = role.peers.get(response.from)
   if (peer !== undefined) peer.condition = response.condition
@@ -109,27 +109,27 @@ export function recordCondition({ role }: RaftState, response: AppendEntriesResp
 /** Records how soon a healthy peer applied the leader's backlog. Called once per batch. */
 export function recordSuccessorApplyTime(raft: RaftState, { peers }: Leader): void {
   const { applyBacklog } = raft
-  if (applyBacklog === null || backlogMs(raft) < stallMs(raft) / 2) return
+  if (applyBacklog === null || backlogAgeMs(raft) < stallLimitMs(raft) / 2) return
   if (![...peers.values()].some((peer) => hasAppliedBacklog(raft, peer))) return
-  applyBacklog.successorMs = Math.min(applyBacklog.successorMs, backlogMs(raft))
+  applyBacklog.successorMs = Math.min(applyBacklog.successorMs, backlogAgeMs(raft))
 }
 
 /** Whether the leader's state machine has stalled on entries that a voter applied twice as fast. */
-export function hasSlowMachine(raft: RaftState, leader: Leader): boolean {
+export function hasSlowStateMachine(raft: RaftState, leader: Leader): boolean {
   const successorMs = raft.applyBacklog?.successorMs ?? Number.POSITIVE_INFINITY
-  return hasStalledMachine(raft, leader) && backlogMs(raft) >= 2 * successorMs
+  return hasStalledStateMachine(raft, leader) && backlogAgeMs(raft) >= 2 * successorMs
 }
 
 /** Whether the leader's state machine has stalled for so long that it counts as broken. */
-export function hasBrokenMachine(raft: RaftState, leader: Leader): boolean {
-  return hasStalledMachine(raft, leader) && backlogMs(raft) >= brokenDiskTimeoutMs(raft)
+export function hasBrokenStateMachine(raft: RaftState, leader: Leader): boolean {
+  return hasStalledStateMachine(raft, leader) && backlogAgeMs(raft) >= brokenDiskTimeoutMs(raft)
 }
 
-function hasStalledMachine(raft: RaftState, { peers }: Leader): boolean {
-  if (!raft.machineIsStalled || backlogMs(raft) < stallMs(raft) / 2) return false
+function hasStalledStateMachine(raft: RaftState, { peers }: Leader): boolean {
+  if (!raft.machineIsStalled || backlogAgeMs(raft) < stallLimitMs(raft) / 2) return false
   // An on-disk state machine applies nothing while it begins a copy of its files for a follower.
   const mayBeCopying = [...peers.values()].some(({ install }) => install !== null)
-  return !mayBeCopying || (backlogMs(raft) >= brokenDiskTimeoutMs(raft) && !isInCooldown(raft))
+  return !mayBeCopying || (backlogAgeMs(raft) >= brokenDiskTimeoutMs(raft) && !isInCooldown(raft))
 }
 
 /** Whether the leader's process pauses for half of the time. */

@@ -8,7 +8,7 @@ import { assert } from '../base/assert.ts'
 import { followLeader, learnCommitIndex } from './append-entries.ts'
 import { applyConfiguration } from './configuration-history.ts'
 import type { ChunkRead, ChunkStored } from './input.ts'
-import { reportIfReplaced } from './lost-entries.ts'
+import { reportLossBySnapshot } from './lost-entries.ts'
 import {
   appendEntriesObsolete,
   type InstallSnapshotRequest,
@@ -212,11 +212,11 @@ export function handleInstallSnapshotResponse(
     peer.skipTo(matchIndex + 1)
     if (install !== null && matchIndex >= install.snapshot.lastIndex) endInstall(raft, peer)
   } else if (install !== null && chunk !== null) {
-    handleChunkAnswer(raft, peer, install, chunk, bytesStored)
+    handleChunkResponse(raft, peer, install, chunk, bytesStored)
   }
 }
 
-function handleChunkAnswer(
+function handleChunkResponse(
   raft: RaftState,
   peer: Peer,
   install: Install,
@@ -350,7 +350,7 @@ function logCovers({ commitIndex, log }: RaftState, { lastIndex, lastTerm }: Sna
 
 /** Continues after the driver has stored a chunk. If it could not, `bytesStored` is unchanged. */
 export function chunkStored(raft: RaftState, stored: ChunkStored): void {
-  answerChunk(raft, stored)
+  respondToStoredChunk(raft, stored)
   while (raft.receiving !== null && raft.receiving.storing === null) {
     const next = raft.receiving.waiting.shift()
     if (next === undefined) break
@@ -358,7 +358,7 @@ export function chunkStored(raft: RaftState, stored: ChunkStored): void {
   }
 }
 
-function answerChunk(raft: RaftState, stored: ChunkStored): void {
+function respondToStoredChunk(raft: RaftState, stored: ChunkStored): void {
   const { receiving } = raft
   if (receiving === null || receiving.storing === null) return
   if (!isSameSnapshot(receiving.snapshot, stored.snapshot)) return
@@ -396,7 +396,7 @@ function replaceLog(raft: RaftState, snapshot: Snapshot): void {
   assert(snapshot.lastIndex > raft.commitIndex, 'a snapshot does not replace committed entries')
   const { lastIndex, lastTerm } = snapshot
   raft.durableIndex = Math.min(raft.durableIndex, raft.commitIndex)
-  reportIfReplaced(raft, snapshot)
+  reportLossBySnapshot(raft, snapshot)
   raft.log.replaceBy(lastIndex, lastTerm)
   raft.snapshot = snapshot
   raft.trimTo = 0

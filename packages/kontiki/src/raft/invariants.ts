@@ -11,7 +11,7 @@ import type { RaftState } from './state.ts'
 import type { LogIndex, ServerId, Term } from './types.ts'
 
 /** The parts of a state that are compared with the next state. */
-interface StateSnapshot {
+interface CapturedState {
   readonly currentTerm: Term
   readonly votedFor: ServerId | null
   readonly role: string
@@ -24,7 +24,7 @@ interface StateSnapshot {
   readonly matchIndex: ReadonlyMap<Peer, LogIndex>
 }
 
-export function snapshotOf(raft: RaftState): StateSnapshot {
+export function captureState(raft: RaftState): CapturedState {
   const { role, log } = raft
   return {
     currentTerm: raft.currentTerm,
@@ -123,7 +123,7 @@ function checkLeader(raft: RaftState): void {
 }
 
 /** Checks the invariants between the states before and after a step. */
-export function checkStep(before: StateSnapshot, raft: RaftState, input: Input): void {
+export function checkStep(before: CapturedState, raft: RaftState, input: Input): void {
   assert(raft.currentTerm >= before.currentTerm, 'terms do not go back')
   assert(raft.commitIndex >= before.commitIndex, 'commitIndex does not go back')
   const isRestored = raft.outbox.restore !== null
@@ -148,7 +148,7 @@ export function checkStep(before: StateSnapshot, raft: RaftState, input: Input):
 }
 
 /** Checks that a server that votes, or asks for votes, restarts its election timer (§3.4). */
-function checkVote(before: StateSnapshot, raft: RaftState): void {
+function checkVote(before: CapturedState, raft: RaftState): void {
   const { votedFor, role, currentTerm } = raft
   const isNew = votedFor !== before.votedFor || currentTerm !== before.currentTerm
   if (votedFor === null || !isNew || role.kind === 'leader') return
@@ -156,7 +156,7 @@ function checkVote(before: StateSnapshot, raft: RaftState): void {
   assert(raft.electionDeadline >= earliest, 'a vote restarts the election timer')
 }
 
-function checkSameTerm(before: StateSnapshot, raft: RaftState): void {
+function checkSameTerm(before: CapturedState, raft: RaftState): void {
   const { role } = raft
   if (before.votedFor !== null) {
     assert(raft.votedFor === before.votedFor, 'a server votes once in a term')

@@ -13,11 +13,11 @@ import {
   isKnownToHaveRoom,
 } from './disk.ts'
 import type { RoleChangeReason } from './effects.ts'
-import { campaignLater } from './election-timer.ts'
+import { extendElectionTimer } from './election-timer.ts'
 import {
   hasAppliedBacklog,
-  hasBrokenMachine,
-  hasSlowMachine,
+  hasBrokenStateMachine,
+  hasSlowStateMachine,
   isFit,
   pausesTooOften,
 } from './impairment.ts'
@@ -54,7 +54,7 @@ const stepDownRules: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
       applies: hasBlockedLinks,
       leave(raft) {
         becomeFollower(raft, null, ['quorumLost', 'its entries do not reach a majority'])
-        campaignLater(raft)
+        extendElectionTimer(raft)
       },
     },
   ],
@@ -64,9 +64,9 @@ const stepDownRules: Readonly<Record<CheckTrigger, readonly StepDownRule[]>> = {
       applies: (raft) => raft.options.tolerateSlowDisks && diskIsStalled(raft),
       leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && hasFasterDisk(raft, peer)),
     },
-    { applies: hasSlowMachine, leave: handOverTo(hasAppliedBacklog) },
+    { applies: hasSlowStateMachine, leave: handOverTo(hasAppliedBacklog) },
     {
-      applies: hasBrokenMachine,
+      applies: hasBrokenStateMachine,
       // Choose a peer of an earlier release: it reports no health, and will not hand back.
       leave: handOverTo((raft, peer) => isKnownToHaveRoom(raft, peer) && !peer.condition),
     },
@@ -83,7 +83,7 @@ function handOverTo(isSuccessor: (raft: RaftState, peer: Peer) => boolean): Step
 }
 
 /** Steps down or begins a transfer, if one of the rules for this trigger applies. */
-export function considerLeaving(raft: RaftState, leader: Leader, occasion: CheckTrigger): void {
+export function applyStepDownRules(raft: RaftState, leader: Leader, occasion: CheckTrigger): void {
   for (const { applies, leave } of stepDownRules[occasion]) {
     if (raft.role === leader && applies(raft, leader)) leave(raft, leader)
   }

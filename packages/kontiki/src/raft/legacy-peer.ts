@@ -145,7 +145,7 @@ export class LegacyCredit {
     } else {
       this.#covers.splice(at, 0, cover)
       this.#requestCounts.splice(at, 0, 1)
-      if (this.#covers.length > coversMax) this.#mergeLowestGap()
+      if (this.#covers.length > coversMax) this.#mergeClosestCovers()
     }
   }
 
@@ -173,7 +173,7 @@ export class LegacyCredit {
    * Merges the two closest covers into the lower one. This can only lower the m-th smallest cover,
    * so that the result remains certain.
    */
-  #mergeLowestGap(): void {
+  #mergeClosestCovers(): void {
     let best = 1
     for (let i = 2; i < this.#covers.length; i++)
       if (this.#gapBefore(i) < this.#gapBefore(best)) best = i

@@ -11,7 +11,7 @@ import type { RaftState } from './state.ts'
 import type { LogIndex } from './types.ts'
 
 /** Reports the entries from `from` on that were committed. Called before they are deleted. */
-export function reportIfCommitted(raft: RaftState, from: LogIndex): void {
+export function reportLossByTruncation(raft: RaftState, from: LogIndex): void {
   const { committedBeforeStart: through } = raft
   raft.committedBeforeStart = Math.min(through, from - 1)
   if (from > through) return
@@ -19,13 +19,13 @@ export function reportIfCommitted(raft: RaftState, from: LogIndex): void {
 }
 
 /**
- * Like `reportIfCommitted`, before a snapshot replaces the log. A snapshot does not show its
+ * Like `reportLossByTruncation`, before a snapshot replaces the log. A snapshot does not show its
  * entries, so the loss is certain only if its last entry contradicts a committed one. The report
  * then names all entries that may be lost.
  */
-export function reportIfReplaced(raft: RaftState, { lastIndex, lastTerm }: Snapshot): void {
+export function reportLossBySnapshot(raft: RaftState, { lastIndex, lastTerm }: Snapshot): void {
   const { log, commitIndex, committedBeforeStart: known } = raft
   const isLost = known > commitIndex && (lastIndex <= known || lastTerm < log.termAt(known))
-  if (isLost) reportIfCommitted(raft, commitIndex + 1)
+  if (isLost) reportLossByTruncation(raft, commitIndex + 1)
   raft.committedBeforeStart = 0
 }

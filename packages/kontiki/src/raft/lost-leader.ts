@@ -7,7 +7,7 @@
 
 import { votersOf } from './configuration.ts'
 import { handlePreVoteRequest } from './election.ts'
-import { campaignBy, resetElectionTimer } from './election-timer.ts'
+import { resetElectionTimer, shortenElectionTimer } from './election-timer.ts'
 import { isUnfitToLead } from './impairment.ts'
 import type { Disconnected } from './input.ts'
 import type { PreVoteRequest } from './message.ts'
@@ -32,7 +32,7 @@ export function handleDisconnected(raft: RaftState, { from }: Disconnected): voi
   raft.leaderLostAt = now
   const ahead = votersOf(raft.configuration).filter((id) => id !== from && id < raft.id)
   const turnAt = now + (ahead.length * options.heartbeatIntervalMs) / preVoteSlots
-  if (!isUnfitToLead(raft)) campaignBy(raft, turnAt)
+  if (!isUnfitToLead(raft)) shortenElectionTimer(raft, turnAt)
   // If a follower noticed the loss first and was just refused a pre-vote, answer it again.
   if (refusedPreVote !== null && now < refusedPreVote.at + options.heartbeatIntervalMs) {
     handlePreVoteRequest(raft, refusedPreVote.request)

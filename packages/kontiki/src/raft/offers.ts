@@ -17,7 +17,7 @@ import type { RaftState } from './state.ts'
 import type { LogIndex, RequestId, ServerId } from './types.ts'
 
 /** Records on the leader that a follower waits for the entry at `index`. */
-export function recordForwarded(
+export function recordForwardedProposal(
   leader: Leader,
   { id, ticket }: ProposalOrigin,
   index: LogIndex,
@@ -48,12 +48,13 @@ export function offerCommits(raft: RaftState, leader: Leader): void {
  * have committed in its own term, so that no offer commits an entry of an earlier term (§3.6.2).
  */
 function mayOfferCommit(raft: RaftState, leader: Leader, peer: Peer): boolean {
-  if (!raft.options.offerCommits || !takesOffers(peer) || !votersCanSave(raft, leader)) return false
+  if (!raft.options.offerCommits || !acceptsOffers(peer) || !votersCanSave(raft, leader))
+    return false
   return isSettled(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, peer.id)
 }
 
 /** Whether the peer has forwarded a command, and its log is known to match the leader's. */
-export function takesOffers(peer: Peer): boolean {
+export function acceptsOffers(peer: Peer): boolean {
   return peer.awaitedIndex > 0 && peer.streaming && peer.echoes === true
 }
 
@@ -89,7 +90,7 @@ function sendCommitOffer(raft: RaftState, peer: Peer, index: LogIndex): void {
 }
 
 /** Accepts a commit offer of the current leader. The follower's log must match through `index`. */
-export function takeOffer(raft: RaftState, index: LogIndex): void {
+export function acceptCommitOffer(raft: RaftState, index: LogIndex): void {
   const { role } = raft
   if (role.kind === 'follower') role.offeredIndex = Math.max(role.offeredIndex, index)
   commitOffered(raft)
@@ -122,7 +123,7 @@ export function recordPeerDurableIndex({ role }: RaftState, response: AppendEntr
  * applies only saved entries. So this holds if each follower with an open commit offer has answered
  * a request later than its id in `after`, and reported no saved entry beyond commitIndex.
  */
-export function offersWereUnused(
+export function noOfferWasApplied(
   { commitIndex }: RaftState,
   leader: Leader,
   after: ReadonlyMap<ServerId, RequestId>,

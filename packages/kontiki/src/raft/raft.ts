@@ -17,14 +17,14 @@ import {
   handleRequestVoteRequest,
   handleRequestVoteResponse,
   isDisruptive,
-  refuseDisruption,
+  refuseDisruptiveVote,
   timeout,
 } from './election.ts'
 import { resetElectionTimer } from './election-timer.ts'
 import {
-  checkMachineStall,
+  checkStateMachineStall,
   recordApplyBacklog,
-  recordCondition,
+  recordPeerHealth,
   recordSuccessorApplyTime,
 } from './impairment.ts'
 import type { Input, Resume } from './input.ts'
@@ -34,8 +34,8 @@ import {
   handleInstallSnapshotRequest,
   handleInstallSnapshotResponse,
 } from './install-snapshot.ts'
-import { checkState, checkStep, snapshotOf } from './invariants.ts'
-import { considerLeaving, dropLease, quorumDeadline } from './leadership.ts'
+import { captureState, checkState, checkStep } from './invariants.ts'
+import { applyStepDownRules, dropLease, quorumDeadline } from './leadership.ts'
 import { handleDisconnected } from './lost-leader.ts'
 import { changeMembership, continueChange } from './membership.ts'
 import { isAnswer, type Message } from './message.ts'
@@ -46,7 +46,7 @@ import {
   handleRead,
   handleReadIndexRequest,
   handleReadIndexResponse,
-  relayDeadline,
+  relayedReadsDeadline,
   requestConfirmations,
   requestReadIndex,
   settleReads,
@@ -72,7 +72,7 @@ import {
   handlePeerDisconnected,
   handleTimeoutNowRequest,
   handleTransfer,
-  reviewWaitingTransfers,
+  retryWaitingTransfers,
 } from './transfer.ts'
 import { trimLog } from './trimming.ts'
 import type { LogIndex, Milliseconds } from './types.ts'
@@ -94,7 +94,7 @@ export class Raft {
     if (now < state.now) broken(`time does not go back, from ${state.now} to ${now}`)
     state.now = now
     expireDelays(state)
-    const before = state.options.verify ? snapshotOf(state) : null
+    const before = state.options.verify ? captureState(state) : null
     dispatch(state, input)
     continueChange(state)
     reportCommittedConfiguration(state)
@@ -110,7 +110,7 @@ export class Raft {
    */
   takeEffects(): Effects {
     const { state } = this
-    checkMachineStall(state)
+    checkStateMachineStall(state)
     runLeaderDuties(state)
     requestReadIndex(state)
     trimLog(state)
@@ -142,7 +142,7 @@ export class Raft {
     const roleDeadline =
       role.kind === 'leader'
         ? Math.min(role.heartbeatDeadline, role.announceAt, quorumDeadline(this.state, role))
-        : Math.min(electionDeadline, relayDeadline(this.state), pauseCheckAt(this.state))
+        : Math.min(electionDeadline, relayedReadsDeadline(this.state), pauseCheckAt(this.state))
     return transfer === null ? roleDeadline : Math.min(roleDeadline, transfer.deadline)
   }
 }
@@ -214,10 +214,10 @@ function tick(raft: RaftState): void {
   if (role.kind !== 'leader') {
     if (raft.now >= raft.electionDeadline) timeout(raft)
   } else if (raft.now >= quorumDeadline(raft, role)) {
-    considerLeaving(raft, role, 'deadline')
+    applyStepDownRules(raft, role, 'deadline')
   } else if (raft.now >= role.heartbeatDeadline) {
     heartbeat(raft)
-    considerLeaving(raft, role, 'heartbeat')
+    applyStepDownRules(raft, role, 'heartbeat')
   }
 }
 
@@ -257,7 +257,7 @@ function receive(raft: RaftState, message: Message): void {
   assert(from !== raft.id, 'no server sends messages to itself')
   if (isAnswer(message) && !isFromMember(raft, message)) return
   if (message.kind === 'requestVoteRequest' && isDisruptive(raft, message)) {
-    refuseDisruption(raft, message)
+    refuseDisruptiveVote(raft, message)
     return
   }
   // The term in a pre-vote request has not begun, so it is not adopted.
@@ -282,7 +282,7 @@ function handle(raft: RaftState, message: Message): void {
     case 'appendEntriesResponse':
       if (isStale) break
       recordDelayedAnswer(raft, message)
-      recordCondition(raft, message)
+      recordPeerHealth(raft, message)
       recordPeerDurableIndex(raft, message)
       handleAppendEntriesResponse(raft, message)
       break
@@ -346,7 +346,7 @@ function runLeaderDuties(raft: RaftState): void {
   offerCommits(raft, role)
   announceCommit(raft, role)
   recordSuccessorApplyTime(raft, role)
-  reviewWaitingTransfers(raft, role)
-  considerLeaving(raft, role, 'batch')
+  retryWaitingTransfers(raft, role)
+  applyStepDownRules(raft, role, 'batch')
   advanceTransfer(raft)
 }

@@ -13,7 +13,7 @@ import {
   readIndexRequest,
   readIndexResponse,
 } from './message.ts'
-import { offersWereUnused, readIndexOf, takesOffers } from './offers.ts'
+import { acceptsOffers, noOfferWasApplied, readIndexOf } from './offers.ts'
 import { type Outbox, sendAfterSave, sendNow } from './outbox.ts'
 import { isQuorumOfTwo, reachedByQuorum } from './quorum.ts'
 import { announce, sendEmptyAppendEntries } from './replication.ts'
@@ -182,7 +182,7 @@ function acceptConfirmedRead(raft: RaftState, leader: Leader, reader: Requester)
 function releaseHeldReads(raft: RaftState, leader: Leader): void {
   const { heldReads } = leader.internal
   for (let held = heldReads.first; held !== undefined; held = heldReads.first) {
-    if (held.index > raft.commitIndex && !offersWereUnused(raft, leader, held.after)) return
+    if (held.index > raft.commitIndex && !noOfferWasApplied(raft, leader, held.after)) return
     heldReads.shift()
     for (const { from } of held.readers) if (from !== null) sendCommitIndex(raft, leader, from)
     grantRound(raft, leader, held)
@@ -260,7 +260,7 @@ export function tickRelayedReads(raft: RaftState): void {
 }
 
 /** The next time at which `tickRelayedReads` has work to do. */
-export function relayDeadline(raft: RaftState): Milliseconds {
+export function relayedReadsDeadline(raft: RaftState): Milliseconds {
   const { role, options } = raft
   if (role.kind !== 'follower' || role.reads.count === 0) return Number.POSITIVE_INFINITY
   const { deadline, questions } = role.reads
@@ -332,7 +332,7 @@ function sendCommitIndex(raft: RaftState, leader: Leader, from: ServerId): boole
   const peer = leader.peers.get(from)
   if (peer === undefined) return false
   const isTold = peer.toldCommit >= raft.commitIndex
-  if (!takesOffers(peer) || peer.nextIndex <= raft.commitIndex) return isTold
+  if (!acceptsOffers(peer) || peer.nextIndex <= raft.commitIndex) return isTold
   if (!isTold) announce(raft, peer)
   return true
 }

@@ -17,7 +17,7 @@ import {
   wasSentRecently,
 } from './legacy-peer.ts'
 import { type AppendEntriesResponse, appendEntriesRequest } from './message.ts'
-import { recordForwarded } from './offers.ts'
+import { recordForwardedProposal } from './offers.ts'
 import { notice, sendNow } from './outbox.ts'
 import type { Inflight, Peer } from './peer.ts'
 import { reachedByQuorum } from './quorum.ts'
@@ -98,7 +98,7 @@ function appendEntries(raft: RaftState, peer: Peer): void {
   // While a large probe is in flight, send an empty request. Its answer reveals a lost probe.
   const mayCarry = peer.streaming ? hasInflightRoom(raft, peer) : !hasBacklog(raft, peer)
   const bytesMax = peer.diskIsFull
-    ? Math.min(appendEntriesBytesMax, fullDiskBytesMax)
+    ? Math.min(appendEntriesBytesMax, fullDiskAppendBytesMax)
     : appendEntriesBytesMax
   // A probe at index 0 always carries an entry. An empty one would be mistaken for a ping.
   const hasEntries = mayCarry || (!peer.streaming && peer.nextIndex === 1)
@@ -226,7 +226,7 @@ const noEntries: readonly Entry[] = []
  * sent. So a no-op, or the entry that completes a membership change, can still be committed while
  * the disks have a little room left.
  */
-const fullDiskBytesMax = 4096
+const fullDiskAppendBytesMax = 4096
 
 /**
  * Sends one AppendEntries and records it until it is answered. All requests that need an answer are
@@ -366,7 +366,7 @@ export function clientRequest(raft: RaftState, proposal: Propose): void {
   const index = log.lastIndex + 1
   log.append(entry(index, currentTerm, entryKind, command))
   role.uncommittedBytes += command.length
-  if (proposal.origin !== undefined) recordForwarded(role, proposal.origin, index)
+  if (proposal.origin !== undefined) recordForwardedProposal(role, proposal.origin, index)
   outbox.answers.push({ kind: 'accepted', proposalId, index, term: currentTerm })
 }
 

@@ -29,7 +29,7 @@ export function hasBacklog({ options }: RaftState, peer: Peer): boolean {
  * Whether the message is a ping (see replication.ts) that must not wait behind the entries for its
  * receiver. A ping says nothing about the log, so it may overtake them.
  */
-export function overtakesEntries(raft: RaftState, message: Message): boolean {
+export function mayOvertakeEntries(raft: RaftState, message: Message): boolean {
   if (message.kind !== 'appendEntriesRequest' || raft.role.kind !== 'leader') return false
   if (message.prevLogIndex > 0 || message.entries.length > 0) return false
   const peer = raft.role.peers.get(message.to)

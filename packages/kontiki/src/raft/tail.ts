@@ -9,7 +9,7 @@ import { type EntriesRead, memoryOf, type StoredEntries } from './stored-entries
 import type { Entry, LogIndex } from './types.ts'
 
 /** Unapplied entries stay in memory until the tail takes this many times `tailBytes`. */
-const backlogTailFactor = 4
+const unappliedToTailRatio = 4
 
 /** A read without an answer is repeated after this many maximum election timeouts. */
 const readRetryTimeouts = 4
@@ -36,7 +36,7 @@ function releaseOldEntries(raft: RaftState, { tailBytes }: StoredEntries): void 
   const { log, durableIndex, commitIndex, lastApplied } = raft
   let bytes = memoryOf(log.lastIndex + 1 - log.tailIndex, log.bytes)
   if (bytes <= tailBytes) return
-  const isBacklog = bytes > backlogTailFactor * tailBytes
+  const isBacklog = bytes > unappliedToTailRatio * tailBytes
   const last = Math.min(durableIndex, isBacklog ? commitIndex : lastApplied)
   // Removing entries copies the remaining list, so free a quarter of the tail at a time.
   let index = log.tailIndex

@@ -81,7 +81,7 @@ function obstacleOf(raft: RaftState, peer: Peer, goalIndex: LogIndex): TransferO
 }
 
 /** Checks the waiting requests again. Called once per batch. */
-export function reviewWaitingTransfers(raft: RaftState, leader: Leader): void {
+export function retryWaitingTransfers(raft: RaftState, leader: Leader): void {
   const { waitingTransfers } = leader.internal
   if (waitingTransfers.length === 0) return
   for (const request of waitingTransfers.splice(0)) beginOrQueueTransfer(raft, leader, request)

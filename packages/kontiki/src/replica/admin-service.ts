@@ -35,10 +35,10 @@ import type { Observations } from './observer.ts'
 import {
   type Caller,
   callerOf,
-  changeProblem,
   changeRefusalText,
   fail,
   failure,
+  membershipChangeProblem,
   RefusalResponses,
   type Reply,
   transferRefusalText,
@@ -66,7 +66,7 @@ export interface AdministrationParts {
   /** Returns a server's last known address, even if no connection to that address works yet. */
   readonly listedAddressOf: (id: ServerId) => string
   /** Null if all state machines are in memory. */
-  readonly disks: Pick<DiskMachines, 'preparedBytes' | 'fullBytes' | 'endPause'> | null
+  readonly disks: Pick<DiskMachines, 'preparedBytes' | 'fullSnapshotSize' | 'endBackoff'> | null
 }
 
 interface PendingTransferRequest {
@@ -211,7 +211,7 @@ export class Administration {
     const peer = role.kind === 'leader' ? role.peers.get(id) : undefined
     if (peer?.install == null) return undefined
     // The files of on-disk state machines are unpacked beside the snapshot.
-    const neededBytes = disks === null ? peer.install.snapshot.size : 2 * disks.fullBytes
+    const neededBytes = disks === null ? peer.install.snapshot.size : 2 * disks.fullSnapshotSize
     const error = peer.diskIsFull
       ? noSpaceError(id, 'received', neededBytes)
       : server.snapshotFailures.of('full')
@@ -258,7 +258,7 @@ export class Administration {
       fail([caller], failure(error.code === 'DISK_FULL' ? 'diskFull' : 'badRequest', error.message))
       return
     }
-    if (lastIndex === 0) disks?.endPause()
+    if (lastIndex === 0) disks?.endBackoff()
     fail([caller], failure('overloaded', 'too many snapshot parts are being read'))
   }
 
@@ -269,7 +269,7 @@ export class Administration {
       refuse(caller, 'changed', 'the members have changed meanwhile', true)
       return
     }
-    const problem = changeProblem(question, server.state.configuration)
+    const problem = membershipChangeProblem(question, server.state.configuration)
     if (problem !== null) {
       refuse(caller, 'invalid', problem, false)
       return

@@ -19,7 +19,7 @@ import {
   type SessionMachine,
 } from '../state-machine/index.ts'
 
-interface DiskParts {
+interface DiskMachinesParts {
   readonly runners: ReadonlyMap<string, DiskRunner>
   readonly machine: Runner
   readonly sessions: SessionMachine
@@ -49,7 +49,7 @@ const resultBytesMax = 16 * 1024 * 1024
 export function batchOf(
   entries: readonly Entry[],
   runner: object,
-  { machine, sessions }: Pick<DiskParts, 'machine' | 'sessions'>,
+  { machine, sessions }: Pick<DiskMachinesParts, 'machine' | 'sessions'>,
 ): (readonly [LogIndex, Uint8Array])[] {
   const batch: (readonly [LogIndex, Uint8Array])[] = []
   let bytes = 0
@@ -68,8 +68,8 @@ export class DiskMachines implements DiskHost {
   readonly fail: (error: Error) => void
   wantsFiles = false
   /** The size of the last full snapshot that this server has taken; 0 if there was none. */
-  fullBytes = 0
-  readonly #parts: DiskParts
+  fullSnapshotSize = 0
+  readonly #parts: DiskMachinesParts
   readonly #runners: readonly DiskRunner[]
   #isWaiting = false
   /** The last index of the latest snapshot begun or restored; 0 if that snapshot is not full. */
@@ -79,18 +79,18 @@ export class DiskMachines implements DiskHost {
   /** The snapshot that is being restored. */
   #restoringSnapshot: Snapshot | null = null
   /** A full snapshot (one with the files) is wanted until this time, by a member or a backup. */
-  #fullWantedUntil: Milliseconds = 0
+  #fullSnapshotWantedUntil: Milliseconds = 0
   /** Until this time, the full snapshot is wanted by a member, and not only by a backup. */
   #memberWaitsUntil: Milliseconds = 0
   /** Until this time, a new full snapshot stays the latest, so that its readers can open it. */
-  #fullKeptUntil: Milliseconds = 0
+  #keepSnapshotUntil: Milliseconds = 0
   /** After a failed full snapshot, none is tried until this time. Small ones still trim the log. */
-  #fullRetryAt: Milliseconds = 0
-  /** `takeDue` returns false before this time. */
-  #notDueBefore: Milliseconds = 0
+  #fullSnapshotRetryAt: Milliseconds = 0
+  /** `claimDueSnapshot` returns false before this time. */
+  #nextSnapshotDueAt: Milliseconds = 0
   #isTakingSnapshot = false
 
-  constructor(parts: DiskParts) {
+  constructor(parts: DiskMachinesParts) {
     this.#parts = parts
     this.#runners = [...parts.runners.values()]
     this.wake = parts.wake
@@ -108,7 +108,7 @@ export class DiskMachines implements DiskHost {
   }
 
   /** Returns whether the last step has called `wait`, and resets that flag. */
-  takeWaiting(): boolean {
+  consumeWaitFlag(): boolean {
     const isWaiting = this.#isWaiting
     this.#isWaiting = false
     return isWaiting
@@ -145,12 +145,12 @@ export class DiskMachines implements DiskHost {
   }
 
   /** Whether the checksums through `index` have covered all files since they were last copied. */
-  areComparedAt(index: LogIndex): boolean {
+  checksumsCoverFilesAt(index: LogIndex): boolean {
     return this.#runners.every((runner) => runner.comparedIndex <= index)
   }
 
   /** Whether the last restore kept the current files, since they were as new as the snapshot's. */
-  get haveKeptFiles(): boolean {
+  get didRestoreKeepFiles(): boolean {
     return this.#runners.some((runner) => runner.hasKeptFiles)
   }
 
@@ -207,24 +207,24 @@ export class DiskMachines implements DiskHost {
   }
 
   /** Whether a full snapshot is ready for `peer` (null: a backup). If not, may request one. */
-  offer(peer: ServerId | null): boolean {
+  ensureFullSnapshot(peer: ServerId | null): boolean {
     if (this.#isLatestFull) return true
     const { role, now, options } = this.#parts.state()
     const known = peer !== null && role.kind === 'leader' ? role.peers.get(peer) : undefined
     const isAway = known !== undefined && now > known.provenContactAt + options.electionTimeoutMaxMs
     if (isAway || known?.diskIsFull === true) return false
-    this.#fullWantedUntil = now + this.#fullRequestMs
+    this.#fullSnapshotWantedUntil = now + this.#requestLifetimeMs
     if (peer !== null) this.noteWaitingMember()
     return false
   }
 
   /** Ends the pause after a failed copy, because an operator has begun a new backup. */
-  endPause(): void {
-    this.#fullRetryAt = 0
+  endBackoff(): void {
+    this.#fullSnapshotRetryAt = 0
   }
 
   noteWaitingMember(): void {
-    this.#memberWaitsUntil = this.now() + this.#fullRequestMs
+    this.#memberWaitsUntil = this.now() + this.#requestLifetimeMs
   }
 
   get isCopyForMember(): boolean {
@@ -237,7 +237,7 @@ export class DiskMachines implements DiskHost {
    */
 
   /** Whether a full snapshot is wanted, and may be taken at the latest snapshot's index. */
-  get repeatsIndex(): boolean {
+  get mayReuseIndex(): boolean {
     const { log } = this.#parts.state()
     return (
       this.#isFullSnapshotWanted &&
@@ -248,7 +248,7 @@ export class DiskMachines implements DiskHost {
   }
 
   /** The files' last index, if a restarted leader must commit it for a full snapshot; else null. */
-  get unknownCommitIndex(): LogIndex | null {
+  get indexToCommitForSnapshot(): LogIndex | null {
     if (!this.#isFullSnapshotWanted) return null
     const { role, commitIndex, log } = this.#parts.state()
     const { storedIndex } = this
@@ -258,18 +258,18 @@ export class DiskMachines implements DiskHost {
 
   /** Whether no snapshot may begin now. */
   get postponesSnapshot(): boolean {
-    if (this.#isLatestFull && this.now() < this.#fullKeptUntil) return true
+    if (this.#isLatestFull && this.now() < this.#keepSnapshotUntil) return true
     return !this.#runners.every((runner) => runner.isSettled)
   }
 
   /** Returns true once if a snapshot is due, and again after a while if none was taken. */
-  takeDue(): boolean {
+  claimDueSnapshot(): boolean {
     const { role, log, now, options } = this.#parts.state()
-    if (this.#isTakingSnapshot || now < this.#notDueBefore) return false
-    const isDue = this.#isLatestFull ? now >= this.#fullKeptUntil : this.#isFullSnapshotWanted
+    if (this.#isTakingSnapshot || now < this.#nextSnapshotDueAt) return false
+    const isDue = this.#isLatestFull ? now >= this.#keepSnapshotUntil : this.#isFullSnapshotWanted
     if (!isDue && this.#runners.every(({ resultBytes }) => resultBytes < resultBytesMax))
       return false
-    this.#notDueBefore = now + options.electionTimeoutMaxMs
+    this.#nextSnapshotDueAt = now + options.electionTimeoutMaxMs
     if (role.kind === 'leader' && log.lastIndex === this.snapshotIndex) {
       // Each snapshot needs a new entry, so the leader appends one without effect.
       const { timeMs } = this.#parts.sessions
@@ -290,11 +290,11 @@ export class DiskMachines implements DiskHost {
   endSnapshot(): void {
     for (const runner of this.#runners) runner.endSnapshot()
     if (this.#isTakingSnapshot && this.wantsFiles) {
-      this.#fullWantedUntil = 0
-      this.#fullKeptUntil = this.now() + this.#fullRequestMs
-      const pauseMs = Math.min(4 * this.#fullRequestMs, failurePauseMsMax)
-      if (this.#isLatestFull) this.fullBytes = this.#parts.store?.latest?.size ?? 0
-      else this.#fullRetryAt = this.now() + pauseMs
+      this.#fullSnapshotWantedUntil = 0
+      this.#keepSnapshotUntil = this.now() + this.#requestLifetimeMs
+      const pauseMs = Math.min(4 * this.#requestLifetimeMs, failurePauseMsMax)
+      if (this.#isLatestFull) this.fullSnapshotSize = this.#parts.store?.latest?.size ?? 0
+      else this.#fullSnapshotRetryAt = this.now() + pauseMs
     }
     this.#isTakingSnapshot = false
   }
@@ -330,7 +330,7 @@ export class DiskMachines implements DiskHost {
   }
 
   get #isFullSnapshotWanted(): boolean {
-    return this.now() >= this.#fullRetryAt && this.now() < this.#fullWantedUntil
+    return this.now() >= this.#fullSnapshotRetryAt && this.now() < this.#fullSnapshotWantedUntil
   }
 
   get #isLatestFull(): boolean {
@@ -343,7 +343,7 @@ export class DiskMachines implements DiskHost {
   }
 
   /** How long a request for a full snapshot stays valid: longer than any pause between retries. */
-  get #fullRequestMs(): Milliseconds {
+  get #requestLifetimeMs(): Milliseconds {
     return Math.max(20 * this.#parts.state().options.electionTimeoutMinMs, 3000)
   }
 }

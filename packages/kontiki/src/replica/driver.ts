@@ -14,8 +14,8 @@ import {
   type Input,
   type LogIndex,
   type Message,
+  mayOvertakeEntries,
   type Notice,
-  overtakesEntries,
   type ProposalId,
   type ProposalOrigin,
   type ProposedKind,
@@ -361,7 +361,7 @@ export class RaftDriver {
     for (const message of messages) {
       // A peer never gets entries and a snapshot at once, so pings can use the bulk lane.
       const isBulk =
-        message.kind === 'installSnapshotRequest' || overtakesEntries(this.state, message)
+        message.kind === 'installSnapshotRequest' || mayOvertakeEntries(this.state, message)
       transport.send(message.to, encode(message), isBulk ? 'bulk' : 'normal')
     }
   }

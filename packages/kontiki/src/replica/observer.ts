@@ -85,7 +85,7 @@ export const observedEntriesMax = 60
 const textLengthMax = 400
 
 /** The description of a message contains at most this many entries. */
-const describedMax = 4
+const entriesShownMax = 4
 
 export interface ObserverParts {
   readonly clock: Pick<Clock, 'now' | 'soon'>
@@ -218,8 +218,9 @@ function commandSummary(command: Uint8Array): string {
 function observedMessage(message: Message): ObservedMessage {
   if (message.kind === 'appendEntriesRequest') {
     const { entries } = message
-    const some = describeMessage({ ...message, entries: entries.slice(0, describedMax) })
-    const others = entries.length > describedMax ? ` and ${entries.length - describedMax} more` : ''
+    const some = describeMessage({ ...message, entries: entries.slice(0, entriesShownMax) })
+    const others =
+      entries.length > entriesShownMax ? ` and ${entries.length - entriesShownMax} more` : ''
     const text = some.slice(0, textLengthMax) + others
     return { message: { ...message, entries: [] }, text, isLoaded: entries.length > 0 }
   }
@@ -256,7 +257,7 @@ export class Observations {
   #unreadLength = 0
   /** The number of the last observation. Numbering starts at the clock's time, to avoid reuse. */
   #lastNumber: number
-  #askedAt = 0
+  #lastPolledAt = 0
 
   constructor(parts: Omit<ObserverParts, 'report'>) {
     this.#parts = parts
@@ -269,7 +270,7 @@ export class Observations {
    */
   take(after: number): ObservedAnswer {
     const now = this.#parts.clock.now()
-    this.#askedAt = now
+    this.#lastPolledAt = now
     this.#unreadLength = 0
     const last = this.#lastNumber
     const missing = last - after
@@ -285,7 +286,7 @@ export class Observations {
   }
 
   #store(observation: Observation): boolean {
-    if (this.#parts.clock.now() - this.#askedAt > observationTimeoutMs) {
+    if (this.#parts.clock.now() - this.#lastPolledAt > observationTimeoutMs) {
       this.observer = null
       this.#observations = []
       this.#storedLength = 0

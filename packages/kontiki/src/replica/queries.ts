@@ -250,7 +250,7 @@ export class QueryService {
       return
     }
     this.served += 1
-    if (machine.queryLater !== undefined && this.#readLater(caller, query)) return
+    if (machine.queryLater !== undefined && this.#queryOnDiskMachine(caller, query)) return
     let answer: Uint8Array
     try {
       const steps = machine.queryInSteps?.(query, options.responseBytesMax) ?? null
@@ -268,7 +268,7 @@ export class QueryService {
   }
 
   /** Passes a query to an on-disk state machine. Returns false if it is for one in memory. */
-  #readLater(caller: Caller, query: Uint8Array): boolean {
+  #queryOnDiskMachine(caller: Caller, query: Uint8Array): boolean {
     const { machine, options } = this.#parts
     const index = this.#lastApplied
     const done = (ended: Ended<Uint8Array>): void => {

@@ -467,7 +467,7 @@ export class Replica {
       send: (to, report) => transport.send(to, encodeDigestReport(report)),
       diverged: (error) => this.#server.fail(error),
       undecided: (text) => this.#events.statesDiffer?.(text),
-      coversState: (index) => this.#diskMachines?.areComparedAt(index) ?? true,
+      coversState: (index) => this.#diskMachines?.checksumsCoverFilesAt(index) ?? true,
     })
   }
 
@@ -538,7 +538,7 @@ export class Replica {
     this.#diskMachines?.checkApplied(snapshot.lastIndex)
     this.#isRestoring = false
     this.#diskMachines?.restoring(null)
-    const isMixed = origin !== this.id && this.#diskMachines?.haveKeptFiles === true
+    const isMixed = origin !== this.id && this.#diskMachines?.didRestoreKeepFiles === true
     this.#digests?.restored(isMixed ? mixedOrigin : origin)
     this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
@@ -550,9 +550,9 @@ export class Replica {
     const disks = this.#diskMachines
     if (this.#isRestoring) return disks === null ? 'unfinished' : 'waiting'
     const wasApplying = this.#machine.isApplying
-    this.#comparison?.changing()
+    this.#comparison?.beforeApply()
     const outcome = this.#applier.applyStep(entry)
-    if (outcome === null) return disks?.takeWaiting() === true ? 'waiting' : 'unfinished'
+    if (outcome === null) return disks?.consumeWaitFlag() === true ? 'waiting' : 'unfinished'
     disks?.checkApplied(entry.index)
     const progress = wasApplying || disks?.endsBatch(entry.index) ? 'finished' : undefined
     this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs)

@@ -77,7 +77,7 @@ export function outcomeResponse(
         return clientResponse(requestId, 'ok', response, outcome.index)
       }
       // The command was executed, so the status must not say that it had no effect.
-      const problem = `executed; ${tooLong(response, responseBytesMax)}`
+      const problem = `executed; ${tooLongText(response, responseBytesMax)}`
       return responseTo(caller, failure('unknown', problem, null, index))
     }
     case 'refused':
@@ -118,7 +118,7 @@ export function queryResponse(
     return responseTo(caller, failure('badRequest', 'query returned no bytes'))
   }
   if (response.length > responseBytesMax) {
-    return responseTo(caller, failure('tooLarge', tooLong(response, responseBytesMax)))
+    return responseTo(caller, failure('tooLarge', tooLongText(response, responseBytesMax)))
   }
   return clientQueryResponse(caller.requestId, 'ok', response, lastApplied)
 }
@@ -128,7 +128,7 @@ export function queryFailure(error: unknown): Failure {
   return failure(error instanceof AnswerTooLarge ? 'tooLarge' : 'badRequest', textOf(error))
 }
 
-export function tooLong({ length }: Uint8Array, bytesMax: number): string {
+export function tooLongText({ length }: Uint8Array, bytesMax: number): string {
   return `the response has ${length} bytes; the limit is ${bytesMax}`
 }
 
@@ -201,7 +201,7 @@ const serversMax = 100
  * problem, or null. Names and addresses of current members are not checked: if several are invalid,
  * a change must be able to remove one and keep the others.
  */
-export function changeProblem(
+export function membershipChangeProblem(
   { voters, learners, addresses }: ChangeQuestion,
   current: Configuration,
 ): string | null {

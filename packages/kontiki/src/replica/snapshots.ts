@@ -90,7 +90,7 @@ export class Snapshots {
   constructor(parts: SnapshotParts, driver: SnapshotDriver) {
     const { step, failed, failures } = driver
     const soon = (callback: () => void): void => {
-      if (parts.disks?.takeWaiting() === true) this.#blockedSteps.push(callback)
+      if (parts.disks?.consumeWaitFlag() === true) this.#blockedSteps.push(callback)
       else driver.soon(callback)
     }
     this.#parts = parts
@@ -103,7 +103,7 @@ export class Snapshots {
       parts.store,
       step,
       failed,
-      (peer) => parts.disks?.offer(peer) ?? true,
+      (peer) => parts.disks?.ensureFullSnapshot(peer) ?? true,
       ({ size }, error) => {
         // The files of on-disk state machines are unpacked beside the snapshot.
         failures.report('received', error, parts.disks == null ? size : 2 * size)
@@ -121,7 +121,7 @@ export class Snapshots {
     const reader = store.open()
     const steps = this.#restoreSteps(contentOf(reader), reader.snapshot)
     while (steps.next().done !== true) {
-      if (disks?.takeWaiting() !== true) continue
+      if (disks?.consumeWaitFlag() !== true) continue
       this.#continueRestore(steps)
       return
     }
@@ -181,10 +181,10 @@ export class Snapshots {
     this.#chunks.closeUnneeded(this.#driver.raft.state)
     this.#downloads.closeUnneeded()
     if (discardPrefix !== null) this.#parts.store.discardPrefix(discardPrefix)
-    const committed = this.#parts.disks?.unknownCommitIndex ?? null
+    const committed = this.#parts.disks?.indexToCommitForSnapshot ?? null
     if (committed !== null) this.#driver.step({ kind: 'committed', index: committed })
     if (this.#blockedSteps.length > 0) for (const step of this.#blockedSteps.splice(0)) step()
-    const isDue = this.#taker.isDue() || this.#parts.disks?.takeDue() === true
+    const isDue = this.#taker.isDue() || this.#parts.disks?.claimDueSnapshot() === true
     if (isDue || this.#claimRetryAfterFullDisk()) this.take()
     else if (this.#postponedIndex > 0) this.take(this.#postponedIndex)
   }
@@ -231,8 +231,9 @@ export class Snapshots {
     const covered = this.#parts.store.latest?.lastIndex ?? 0
     const point = raft.snapshotPoint
     // Without a majority no new entry commits, so a needed snapshot may reuse the last one's index.
-    const repeatsIndex = disks?.repeatsIndex === true || this.#parts.store.isLatestDamaged === true
-    const newEntriesMin = repeatsIndex ? 0 : 1
+    const mayReuseIndex =
+      disks?.mayReuseIndex === true || this.#parts.store.isLatestDamaged === true
+    const newEntriesMin = mayReuseIndex ? 0 : 1
     if (this.#taker.isTaking || Math.min(point.lastIndex, to) < covered + newEntriesMin) return
     if (point.lastIndex < (raft.state.snapshot?.lastIndex ?? 0) + newEntriesMin) return
     this.#taker.take(point)
@@ -240,7 +241,7 @@ export class Snapshots {
 
   /** Reads a part of a snapshot for a backup; see {@link SnapshotDownloads.read}. */
   read(lastIndex: LogIndex, offset: number, done: SnapshotReadCallback): boolean {
-    if (lastIndex === 0 && this.#parts.disks?.offer(null) === false) return false
+    if (lastIndex === 0 && this.#parts.disks?.ensureFullSnapshot(null) === false) return false
     return this.#downloads.read(lastIndex, offset, done)
   }
 
@@ -281,7 +282,7 @@ const concurrentReadsMax = 4
 const openSnapshotsMax = 4
 
 /** An open file uses disk space even after its removal, so it is closed after this time. */
-const idleMaxMs: Milliseconds = 60_000
+const readerIdleMaxMs: Milliseconds = 60_000
 
 class SnapshotDownloads {
   readonly #store: SnapshotStore
@@ -331,7 +332,7 @@ class SnapshotDownloads {
 
   closeUnneeded(): void {
     for (const [lastIndex, { reader, readAt }] of this.#readers) {
-      if (this.#readers.size <= openSnapshotsMax && this.#now() <= readAt + idleMaxMs) return
+      if (this.#readers.size <= openSnapshotsMax && this.#now() <= readAt + readerIdleMaxMs) return
       this.#readers.delete(lastIndex)
       reader.close()
     }
@@ -383,7 +384,7 @@ const bytesPerTurn = 512 * 1024
 /** The buffer for one turn. All snapshots share it, because their writers copy it at once. */
 const turnBuffer = new Uint8Array(bytesPerTurn)
 
-interface ActiveWrite {
+interface SnapshotInProgress {
   readonly writer: SnapshotWriter
   readonly pieces: Iterator<Uint8Array>
   /** The remainder of a chunk that was too large for one turn. */
@@ -397,7 +398,7 @@ class SnapshotTaker {
   readonly #failures: SnapshotFailures
   readonly #soon: (callback: () => void) => void
   readonly #onTaken: (snapshot: Snapshot) => void
-  #inProgress: ActiveWrite | null = null
+  #inProgress: SnapshotInProgress | null = null
   /** Bytes and entries applied since the last snapshot was begun. */
   #appliedBytes = 0
   #appliedEntries = 0
@@ -493,7 +494,7 @@ class SnapshotTaker {
       this.#failures.clear('full')
     }
     this.#runMachineCode(writer, () => {
-      const taking: ActiveWrite = {
+      const taking: SnapshotInProgress = {
         writer,
         pieces: source.take()[Symbol.iterator](),
         rest: noBytes,
@@ -562,11 +563,11 @@ class SnapshotTaker {
     return this.#parts.store.latest?.lastIndex ?? 0
   }
 
-  #writeNextPart(taking: ActiveWrite): void {
+  #writeNextPart(taking: SnapshotInProgress): void {
     if (this.#inProgress !== taking) return
     let bytes: Uint8Array | null = null
     this.#runMachineCode(taking.writer, () => {
-      bytes = nextTurnBytes(taking)
+      bytes = nextBytesToWrite(taking)
     })
     if (this.#inProgress !== taking) return
     if (bytes === null) {
@@ -578,7 +579,7 @@ class SnapshotTaker {
       this.#soon(() => this.#writeNextPart(taking))
       return
     }
-    this.#parts.disks?.takeWaiting()
+    this.#parts.disks?.consumeWaitFlag()
     taking.writer.append(bytes, (error) => {
       if (this.#inProgress !== taking) return
       if (error !== null) this.#fail(error)
@@ -586,7 +587,7 @@ class SnapshotTaker {
     })
   }
 
-  #onWritten(taking: ActiveWrite, error: Error | null): void {
+  #onWritten(taking: SnapshotInProgress, error: Error | null): void {
     if (this.#inProgress !== taking) return
     if (error !== null) {
       this.#fail(error)
@@ -617,7 +618,7 @@ export function logBytesAfter(size: number, options: SnapshotOptions): number {
  * Returns the next bytes to write, at most `bytesPerTurn`: several small chunks of the state
  * machine, or a part of a large one. Returns null at the end.
  */
-function nextTurnBytes(taking: ActiveWrite): Uint8Array | null {
+function nextBytesToWrite(taking: SnapshotInProgress): Uint8Array | null {
   let bytes = 0
   while (bytes < bytesPerTurn) {
     if (taking.rest.length === 0) {

@@ -7,7 +7,7 @@ import { type LogIndex, type RaftState, type ServerId, serversOf } from '../raft
 import type { ByteMachine, StateDigest } from '../state-machine/index.ts'
 import type { StateReport } from '../wire/index.ts'
 import { SnapshotDigests } from './snapshot-digests.ts'
-import { addBounded, correctDigestOf, DivergenceError } from './state-digests.ts'
+import { correctDigestOf, DivergenceError, setBounded } from './state-digests.ts'
 import { digestText } from './status.ts'
 
 /** A larger state is compared less often, so that at most this many bytes are hashed per entry. */
@@ -61,7 +61,7 @@ export class StateComparison {
   }
 
   /** Must be called before an entry changes the state. */
-  changing(): void {
+  beforeApply(): void {
     this.#snapshots?.verify()
   }
 
@@ -97,7 +97,7 @@ export class StateComparison {
   received(index: LogIndex, report: StateReport, from: ServerId): void {
     const { state, diverged } = this.#parts
     const all = (this.#reports.get(index) ?? new Map<ServerId, StateReport>()).set(from, report)
-    addBounded(this.#reports, index, all)
+    setBounded(this.#reports, index, all)
     const own = all.get(state.id)
     if (own === undefined) return
     for (const [id, other] of from === state.id ? all : [[from, report] as const]) {

@@ -22,7 +22,7 @@ import type { DigestReport } from '../wire/index.ts'
 import { digestText } from './status.ts'
 
 /** Number of indexes whose reports are kept. A server that is further behind is not checked. */
-const reportsMax = 64
+const reportedIndexesMax = 64
 
 /** The origin of a state that combines data from two servers. Its digest is not a vote. */
 export const mixedOrigin = '*'
@@ -122,7 +122,7 @@ export class Digests {
     if (index % this.#parts.everyEntries !== 0 && period === this.#lastDigestPeriod) return
     this.#lastDigestPeriod = period
     const { state, send } = this.#parts
-    addBounded(this.#ownDigests, index, digest)
+    setBounded(this.#ownDigests, index, digest)
     const leaderId = leaderIdOf(state)
     const origin = this.#origin === state.id ? null : this.#origin
     if (leaderId === state.id) this.#compareAsLeader(index)
@@ -137,7 +137,7 @@ export class Digests {
     } else if (leaderId === state.id) {
       const told = this.#reportsByIndex.get(index) ?? new Map<ServerId, DigestVote>()
       told.set(from, { digest, origin: origin ?? from })
-      addBounded(this.#reportsByIndex, index, told)
+      setBounded(this.#reportsByIndex, index, told)
       this.#compareAsLeader(index)
     }
   }
@@ -226,10 +226,10 @@ function independentVotersOf(
 }
 
 /** Stores `value` under `index`, and drops the oldest index if the map has too many. */
-export function addBounded<Value>(map: Map<LogIndex, Value>, index: LogIndex, value: Value): void {
+export function setBounded<Value>(map: Map<LogIndex, Value>, index: LogIndex, value: Value): void {
   map.set(index, value)
   for (const oldest of map.keys()) {
-    if (map.size <= reportsMax) return
+    if (map.size <= reportedIndexesMax) return
     map.delete(oldest)
   }
 }

@@ -78,7 +78,7 @@ export class StateFetch {
   readonly #transport: Transport
   readonly #store: SnapshotStore
   /** The latest snapshot when the fetch began. Any newer one came from a leader, with the files. */
-  readonly #ownSnapshot: Snapshot | null
+  readonly #snapshotAtStart: Snapshot | null
   #transfer: Transfer | null = null
   /** The number of requests in a row that the current leader has not answered. */
   #unansweredRequests = 0
@@ -89,12 +89,12 @@ export class StateFetch {
     this.#driver = driver
     this.#transport = transport
     this.#store = store
-    this.#ownSnapshot = store.latest
+    this.#snapshotAtStart = store.latest
   }
 
   /** Advances the fetch; call it about once a second. `fetched`: a full snapshot is stored. */
   tick(): 'fetching' | 'fetched' | 'unsupported' {
-    if (this.#store.latest !== this.#ownSnapshot) return 'fetched'
+    if (this.#store.latest !== this.#snapshotAtStart) return 'fetched'
     const { state } = this.#driver
     const leaderId = leaderIdOf(state)
     const asksLeader = this.#transfer === null && leaderId !== null && leaderId !== state.id

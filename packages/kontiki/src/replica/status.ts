@@ -280,12 +280,12 @@ function peersOf(
     nextIndex: peer.nextIndex,
     lag: lastLogIndex - peer.matchIndex,
     contactMs: elapsedMsSince(peer.provenContactAt, now),
-    install: installOf(peer.install),
+    install: installProgressOf(peer.install),
     diskIsFull: peer.diskIsFull,
   }))
 }
 
-function installOf(install: Peer['install']): PeerStatus['install'] {
+function installProgressOf(install: Peer['install']): PeerStatus['install'] {
   return install === null ? null : { bytes: install.offset, bytesTotal: install.snapshot.size }
 }
 

@@ -10,7 +10,7 @@ import { type SessionMachine, textOf, type WaitingQuery } from '../state-machine
 import { type Failure, type RequestOf, responseTo } from '../wire/index.ts'
 import type { ServiceOptions } from './client-service.ts'
 import type { RaftDriver } from './driver.ts'
-import { failure, type Reply, tooLong } from './responses.ts'
+import { failure, type Reply, tooLongText } from './responses.ts'
 
 interface Watcher {
   readonly request: RequestOf<'watch'>
@@ -151,7 +151,7 @@ export class WatchService {
       if (changes === null) return null
       return changes.length <= responseBytesMax
         ? { changes }
-        : failure('tooLarge', tooLong(changes, responseBytesMax))
+        : failure('tooLarge', tooLongText(changes, responseBytesMax))
     } catch (error) {
       return failure('badRequest', textOf(error))
     }

@@ -20,7 +20,7 @@ import {
   type ResultFields,
   type Status,
 } from './client-methods.ts'
-import { consistencies, encodeDirectly } from './fast-client-requests.ts'
+import { consistencies, encodeCommon } from './fast-client-requests.ts'
 import type * as generated from './generated/raft.js'
 import { numberOf } from './protobuf-reader.ts'
 import { writeRaft } from './raft-codec.ts'
@@ -87,8 +87,8 @@ const codecs: { readonly [Type in FieldType]: FieldCodec } = {
   text: textCodec,
   details: textCodec,
   flag: { read: (field: boolean | null) => field === true, write: (value) => value },
-  consistency: enumOf(consistencies),
-  status: enumOf(statuses),
+  consistency: enumCodec(consistencies),
+  status: enumCodec(statuses),
   explanation: {
     read: textCodec.read,
     write: (value: string) => toWellFormed(value.slice(0, explanationLengthMax)),
@@ -101,7 +101,7 @@ const codecs: { readonly [Type in FieldType]: FieldCodec } = {
   },
 }
 
-function enumOf(names: readonly (string | null)[]): FieldCodec {
+function enumCodec(names: readonly (string | null)[]): FieldCodec {
   return {
     read: (field: number | null) => names[field ?? 0] ?? undefined,
     write: (name: string) => names.indexOf(name),
@@ -262,11 +262,11 @@ export type ClientInvalidReason =
 /** Encodes a message as a datagram or a frame. */
 export function encodeClientMessage(message: ClientMessage): Uint8Array {
   assert(clientContradictionIn(message) === null, 'a message to send is valid')
-  return encodeDirectly(message) ?? encodeByFields(message)
+  return encodeCommon(message) ?? encodeGeneric(message)
 }
 
 /** Encodes a message with the generated code, which supports every message. */
-export function encodeByFields(message: ClientMessage): Uint8Array {
+export function encodeGeneric(message: ClientMessage): Uint8Array {
   const { member, fields } = layoutOf(message.kind)
   const values = message as unknown as Readonly<Record<string, unknown>>
   const entries = fields.map((field) => {

@@ -261,7 +261,7 @@ interface ResponseHead<Kind> extends RequestHead<Kind> {
   readonly message: string
 }
 
-type Redirect<M extends ClientMethod> = MethodRow<M>['answeredBy'] extends 'server'
+type LeaderHintField<M extends ClientMethod> = MethodRow<M>['answeredBy'] extends 'server'
   ? unknown
   : { readonly leaderHint: LeaderHint | null }
 
@@ -273,7 +273,7 @@ export type RequestOf<M extends ClientMethod> = {
 /** The response of a method. */
 export type ResponseOf<M extends ClientMethod> = {
   [K in M]: ResponseHead<`${Uncapitalize<MethodRow<K>['messages']>}Response`> &
-    Redirect<K> &
+    LeaderHintField<K> &
     ResultFields<K>
 }[M]
 

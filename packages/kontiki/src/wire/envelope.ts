@@ -11,7 +11,7 @@ import {
   decodeClientMessage,
 } from './client-codec.ts'
 import type { ClientMessage, ClientRequestMessage } from './client-methods.ts'
-import { decodeDirectly } from './fast-client-requests.ts'
+import { decodeCommon } from './fast-client-requests.ts'
 import { bytesFieldLength, varintLength, varintLengthMax } from './fast-fields.ts'
 import type * as generated from './generated/raft.js'
 import { numberOf } from './protobuf-reader.ts'
@@ -50,7 +50,7 @@ export function decodeEnvelope(
   const request = from === null ? null : decodeAppendEntries(bytes, from, to)
   if (request !== null) return request
   const message = decodeFastPath(bytes, 'copies')
-  return message === null ? decodeByFields(bytes, from, to) : { kind: 'clientMessage', message }
+  return message === null ? decodeGeneric(bytes, from, to) : { kind: 'clientMessage', message }
 }
 
 /**
@@ -60,7 +60,7 @@ export function decodeEnvelope(
 export function decodeFromClient(bytes: Uint8Array): ClientRequestMessage | null {
   let message = decodeFastPath(bytes, 'views')
   if (message === null) {
-    const decoded = decodeByFields(bytes, null, '', Infinity)
+    const decoded = decodeGeneric(bytes, null, '', Infinity)
     if (decoded.kind !== 'clientMessage') return null
     message = decoded.message
   }
@@ -70,12 +70,12 @@ export function decodeFromClient(bytes: Uint8Array): ClientRequestMessage | null
 /** Decodes the most frequent client messages. Returns null for all others, and for invalid ones. */
 function decodeFastPath(bytes: Uint8Array, keeps: 'views' | 'copies'): ClientMessage | null {
   if (bytes.length > clientMessageBytesMax) return null
-  const message = decodeDirectly(bytes, keeps)
+  const message = decodeCommon(bytes, keeps)
   return message === null || clientContradictionIn(message) !== null ? null : message
 }
 
 /** Like {@link decodeEnvelope}, with the generated code, which supports every message. */
-export function decodeByFields(
+export function decodeGeneric(
   bytes: Uint8Array,
   from: ServerId | null,
   to: ServerId,

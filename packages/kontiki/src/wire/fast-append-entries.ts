@@ -13,7 +13,7 @@ import {
   type ServerId,
 } from '../raft/index.ts'
 import { bytesFieldLength, numberFieldLength, putVarint, varintLength } from './fast-fields.ts'
-import { isText, kindCode, kindOfBytes } from './raft-codec.ts'
+import { entryKindOfCode, isText, kindCode } from './raft-codec.ts'
 
 /** The longest varint that this reader accepts. Eight bytes hold any number up to 2^53 - 1. */
 const varintBytesMax = 8
@@ -120,7 +120,7 @@ class Reader {
     const term = this.#number(0x10)
     if (this.#offset === end) return entry(index, term, 'noop', noBytes)
     const isName = bytes[this.#offset] === 0x1a
-    const kind = isName ? 'command' : kindOfBytes(this.#numberField16(end))
+    const kind = isName ? 'command' : entryKindOfCode(this.#numberField16(end))
     if (kind === null || this.#hasFailed) return null
     if (this.#offset === end) return entry(index, term, kind, noBytes)
     if (isName) this.#offset += 1
@@ -218,7 +218,7 @@ export class AppendEntriesWriter {
     const isKnown =
       entries[0] === this.#firstCachedEntry && entries.at(-1) === this.#lastCachedEntry
     let entriesLength = isKnown ? this.#cachedEntryBytes.length : 0
-    if (!isKnown) for (const one of entries) entriesLength += bytesFieldLength(6, lengthOf(one))
+    if (!isKnown) for (const one of entries) entriesLength += bytesFieldLength(6, entryLength(one))
     this.#cacheLeaderId(from)
     const body =
       numberFieldLength(1, term) +
@@ -264,11 +264,11 @@ export class AppendEntriesWriter {
 }
 
 /** Returns the entry's LogEntry.Kind value; 0 for a no-op, and for a command sent as text. */
-function codeOf({ kind, command }: Entry): number {
+function kindCodeOf({ kind, command }: Entry): number {
   return kind === 'noop' || (kind === 'command' && isText(command)) ? 0 : kindCode(kind)
 }
 
-function lengthOf(one: Entry, code: number = codeOf(one)): number {
+function entryLength(one: Entry, code: number = kindCodeOf(one)): number {
   const { index, term, kind, command } = one
   const field = code === 0 && kind === 'command' ? 3 : 17
   const numbers =
@@ -278,8 +278,8 @@ function lengthOf(one: Entry, code: number = codeOf(one)): number {
 
 function putEntry(bytes: Uint8Array, start: number, one: Entry): number {
   const { index, term, kind, command } = one
-  const code = codeOf(one)
-  let at = putVarint(bytes, putTag(bytes, start, tags.entry), lengthOf(one, code))
+  const code = kindCodeOf(one)
+  let at = putVarint(bytes, putTag(bytes, start, tags.entry), entryLength(one, code))
   at = putNumber(bytes, at, tags.index, index)
   at = putNumber(bytes, at, tags.entryTerm, term)
   at = putNumber(bytes, at, tags.kind, code)

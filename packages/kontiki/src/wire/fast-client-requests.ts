@@ -14,13 +14,7 @@ import {
   clientRequest,
   clientResponse,
 } from './client-methods.ts'
-import {
-  bytesLength,
-  DirectReader,
-  DirectWriter,
-  numberLength,
-  varintLength,
-} from './fast-fields.ts'
+import { bytesLength, FieldReader, FieldWriter, numberLength, varintLength } from './fast-fields.ts'
 
 /** The consistency levels, indexed by their protobuf enum value. */
 export const consistencies: readonly Consistency[] = ['linearizable', 'lease', 'stale']
@@ -51,14 +45,14 @@ const bytesTag3 = bytesTagOf(3)
 const bytesTag5 = bytesTagOf(5)
 const bytesTag6 = bytesTagOf(6)
 
-const writer = new DirectWriter()
-const reader = new DirectReader()
+const writer = new FieldWriter()
+const reader = new FieldReader()
 
 /**
  * Encodes a command, a query, or the successful response to either. Returns null for any other
  * message. The message must be valid.
  */
-export function encodeDirectly(message: ClientMessage): Uint8Array | null {
+export function encodeCommon(message: ClientMessage): Uint8Array | null {
   switch (message.kind) {
     case 'clientRequest': {
       const { requestId, clientId, sequenceNum, lowestUnanswered, command } = message
@@ -152,7 +146,7 @@ function beginMessage(tag: number, length: number): void {
 }
 
 function finishMessage(): Uint8Array {
-  if (!writer.isWhole) broken('a message has the calculated length')
+  if (!writer.isComplete) broken('a message has the calculated length')
   return writer.finish()
 }
 
@@ -161,14 +155,14 @@ function finishMessage(): Uint8Array {
  * message or encoding. With `views`, the command is a view of `bytes`, which the caller must not
  * keep for long. Everything else is copied.
  */
-export function decodeDirectly(bytes: Uint8Array, keeps: 'views' | 'copies'): ClientMessage | null {
+export function decodeCommon(bytes: Uint8Array, keeps: 'views' | 'copies'): ClientMessage | null {
   reader.begin(bytes, 0)
   const tag = reader.varint()
   const isRest = reader.hasRemaining(reader.varint())
   const message = isRest ? decodeFields(tag, keeps) : null
-  const isWhole = reader.isWhole
+  const isComplete = reader.isComplete
   reader.end()
-  return isWhole ? message : null
+  return isComplete ? message : null
 }
 
 function decodeFields(tag: number, keeps: 'views' | 'copies'): ClientMessage | null {

@@ -9,7 +9,7 @@ import { Slab } from '../base/slab.ts'
 /** Up to this many bytes, a loop copies faster than creating a view and slicing it. */
 const loopCopyBytesMax = 64
 
-export class DirectReader {
+export class FieldReader {
   #bytes: Uint8Array = noBytes
   #offset = 0
   #isCanonical = false
@@ -21,7 +21,7 @@ export class DirectReader {
   }
 
   /** True if everything was read, and all of it had the expected form. */
-  get isWhole(): boolean {
+  get isComplete(): boolean {
     return this.#isCanonical && this.#offset === this.#bytes.length
   }
 
@@ -101,7 +101,7 @@ export class DirectReader {
  * that of the generated code, byte for byte, but needs no object in between.
  */
 
-export class DirectWriter {
+export class FieldWriter {
   /** Memory for outgoing messages, which are sent in the same turn or copied. */
   readonly #slab = new Slab()
   #bytes: Uint8Array = noBytes
@@ -135,7 +135,7 @@ export class DirectWriter {
   }
 
   /** True if the message has exactly the length that was calculated. */
-  get isWhole(): boolean {
+  get isComplete(): boolean {
     return this.#offset === this.#bytes.length
   }
 
@@ -147,16 +147,12 @@ export class DirectWriter {
   }
 }
 
-/**
- * Returns the length of the field that {@link DirectWriter.number} writes, with a tag of one byte.
- */
+/** Returns the length of the field that {@link FieldWriter.number} writes, with a one-byte tag. */
 export function numberLength(value: number): number {
   return value === 0 ? 0 : 1 + varintLength(value)
 }
 
-/**
- * Returns the length of the field that {@link DirectWriter.bytes} writes, with a tag of one byte.
- */
+/** Returns the length of the field that {@link FieldWriter.bytes} writes, with a one-byte tag. */
 export function bytesLength({ length }: Uint8Array): number {
   return length === 0 ? 0 : 1 + varintLength(length) + length
 }

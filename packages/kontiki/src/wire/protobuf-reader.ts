@@ -102,13 +102,13 @@ const decodeInto = generated.Raft.decode as unknown as (
   length: undefined,
   end: undefined,
   depth: number,
-  target: OneMember,
+  target: RaftWithFastOneof,
 ) => generated.Raft
 
 /** The generated class, typed without `Message`, so that a subclass can override that accessor. */
-const Fields: new () => Omit<generated.Raft, 'Message'> = generated.Raft
+const GeneratedRaft: new () => Omit<generated.Raft, 'Message'> = generated.Raft
 
-class OneMember extends Fields {
+class RaftWithFastOneof extends GeneratedRaft {
   memberRead: MemberName | null
 
   constructor() {
@@ -129,7 +129,7 @@ class OneMember extends Fields {
 
 /** Decodes a `Raft` message. Errors of the reader are passed on. */
 export function readOneMember(reader: StrictReader): generated.Raft {
-  return decodeInto(reader, undefined, undefined, 0, new OneMember())
+  return decodeInto(reader, undefined, undefined, 0, new RaftWithFastOneof())
 }
 
 /* Numbers in the messages of the generated code. */

@@ -533,16 +533,16 @@ function fromLogEntry(message: LogEntry.$Properties): Entry | null {
       ? entry(index, term, 'noop', noBytes)
       : entry(index, term, 'command', utf8Encode(name))
   }
-  const entryKind = kindOfBytes(kind)
+  const entryKind = entryKindOfCode(kind)
   if (entryKind === null || name !== '') return null
   return entry(index, term, entryKind, new Uint8Array(bytes))
 }
 
-const bytesKinds: readonly (EntryKind | null)[] = [null, 'command', 'session', 'configuration']
+const kindsByCode: readonly (EntryKind | null)[] = [null, 'command', 'session', 'configuration']
 
 /** Maps the LogEntry.Kind of a binary entry to its entry kind; null if the value is unknown. */
-export function kindOfBytes(code: number): EntryKind | null {
-  return bytesKinds[code] ?? null
+export function entryKindOfCode(code: number): EntryKind | null {
+  return kindsByCode[code] ?? null
 }
 
 /** Returns the LogEntry.Kind for an entry that is sent as bytes, in the field Command. */

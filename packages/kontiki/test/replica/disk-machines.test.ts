@@ -14,7 +14,7 @@ test.each([
   const disks = new DiskMachines(parts as unknown as Parts)
   const copiesFilesAt = (now: number): boolean => {
     state.now = now
-    disks.offer(null)
+    disks.ensureFullSnapshot(null)
     disks.beginSnapshot(1)
     disks.endSnapshot()
     return disks.wantsFiles
@@ -29,7 +29,7 @@ test.each([
   const state = { now: 1, role: { kind: 'follower' }, options: { electionTimeoutMinMs: 150 } }
   const parts = { runners: new Map(), store: { latest: null }, state: () => state }
   const disks = new DiskMachines(parts as unknown as Parts)
-  disks.offer(peer)
+  disks.ensureFullSnapshot(peer)
   expect(disks.isCopyForMember).toBe(isForMember)
   state.now += 60_000
   expect(disks.isCopyForMember).toBe(false)

@@ -6,9 +6,9 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { encodeSessionRequest } from '../../src/state-machine/index.ts'
 import { encodeStoreRequest, StoreMachine, wholeRange } from '../../src/store/index.ts'
-import { encodeByFields } from '../../src/wire/client-codec.ts'
-import { decodeByFields } from '../../src/wire/envelope.ts'
-import { decodeDirectly, encodeDirectly } from '../../src/wire/fast-client-requests.ts'
+import { encodeGeneric } from '../../src/wire/client-codec.ts'
+import { decodeGeneric } from '../../src/wire/envelope.ts'
+import { decodeCommon, encodeCommon } from '../../src/wire/fast-client-requests.ts'
 import {
   type ClientMessage,
   clientQueryResponse,
@@ -21,7 +21,7 @@ import {
 import { anyClientMessage, clientGolden, clientGoldenNames } from './client-vectors.ts'
 import { text, toHex, us } from './vectors.ts'
 
-const daily = anyClientMessage.filter((message) => encodeDirectly(message) !== null)
+const daily = anyClientMessage.filter((message) => encodeCommon(message) !== null)
 
 /** As received from a socket: a Buffer that is a part of a larger one. */
 function received(bytes: Uint8Array): Buffer {
@@ -32,7 +32,7 @@ describe('a sent message', () => {
   test('has the same bytes as from the generated code', () => {
     fc.assert(
       fc.property(anyClientMessage, (message) => {
-        expect(toHex(encodeClientMessage(message))).toBe(toHex(encodeByFields(message)))
+        expect(toHex(encodeClientMessage(message))).toBe(toHex(encodeGeneric(message)))
       }),
       { numRuns: 400 },
     )
@@ -46,10 +46,10 @@ describe('a sent message', () => {
       clientQueryResponse(2 ** 32, 'ok', new Uint8Array(5000), Number.MAX_SAFE_INTEGER),
     ]
     for (const message of messages) {
-      const bytes = encodeDirectly(message)
+      const bytes = encodeCommon(message)
       expect(bytes).not.toBeNull()
-      expect(toHex(bytes as Uint8Array)).toBe(toHex(encodeByFields(message)))
-      expect(decodeDirectly(bytes as Uint8Array, 'copies')).toEqual(message)
+      expect(toHex(bytes as Uint8Array)).toBe(toHex(encodeGeneric(message)))
+      expect(decodeCommon(bytes as Uint8Array, 'copies')).toEqual(message)
     }
   })
 
@@ -86,8 +86,8 @@ describe('a received message', () => {
     fc.assert(
       fc.property(daily, (message) => {
         const bytes = received(encodeClientMessage(message))
-        expect(decodeDirectly(bytes, 'copies')).toEqual(message)
-        expect(decodeDirectly(bytes, 'views')).toEqual(message)
+        expect(decodeCommon(bytes, 'copies')).toEqual(message)
+        expect(decodeCommon(bytes, 'views')).toEqual(message)
       }),
       { numRuns: 200 },
     )
@@ -104,7 +104,7 @@ describe('a received message', () => {
           else bytes.splice(place, what - 1, byte)
         }
         const frame = received(Uint8Array.from(bytes))
-        expect(decodeEnvelope(frame, null, us)).toEqual(decodeByFields(frame, null, us))
+        expect(decodeEnvelope(frame, null, us)).toEqual(decodeGeneric(frame, null, us))
       }),
       { numRuns: 1000 },
     )
@@ -112,7 +112,7 @@ describe('a received message', () => {
 
   test('of a client is a request, or invalid', () => {
     for (const name of clientGoldenNames) {
-      const decoded = decodeByFields(clientGolden(name), null, us)
+      const decoded = decodeGeneric(clientGolden(name), null, us)
       const message = decoded.kind === 'clientMessage' ? decoded.message : null
       const request = message === null || 'status' in message ? null : message
       expect(decodeFromClient(clientGolden(name))).toEqual(request)
