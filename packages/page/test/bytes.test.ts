@@ -24,12 +24,12 @@ test('indented JSON differs only in white space', () => {
 })
 
 test('invisible characters and bytes that are not text become escapes', () => {
-  expect(forms.partsOf(Buffer.from('\ufeffü\r\n'), true)).toEqual([
+  expect(forms.splitEscapes(Buffer.from('\ufeffü\r\n'), true)).toEqual([
     '',
     '\\u{feff}',
     'ü',
     '\\r\n',
     '',
   ])
-  expect(forms.partsOf(Uint8Array.of(97, 0xff, 10), true)).toEqual(['a', '\\xff\\x0a', ''])
+  expect(forms.splitEscapes(Uint8Array.of(97, 0xff, 10), true)).toEqual(['a', '\\xff\\x0a', ''])
 })

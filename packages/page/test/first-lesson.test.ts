@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { openRun } from '../src/engine/comparison.ts'
 import type { RecordedRun } from '../src/engine/recorded-run.ts'
-import { dropOf, type Flight, type ServerView } from '../src/engine/recording.ts'
+import { dropCommandFor, type Flight, type ServerView } from '../src/engine/recording.ts'
 import { firstLesson, steps } from '../src/lessons/first-lesson.ts'
 import * as player from '../src/ui/lesson/player.ts'
 
@@ -66,7 +66,7 @@ test.for(['raft', 'alpo raft'])('exactly the chosen message is dropped: %s', (pr
   for (let i = 0; i < 6; i++) {
     const [run, inFlight] = open()
     const chosen = inFlight[i] as Flight
-    run.act({ time: run.last.time, text: dropOf(chosen, inFlight) })
+    run.act({ time: run.last.time, text: dropCommandFor(chosen, inFlight) })
     const others = inFlight.filter((one) => one !== chosen).map(({ id }) => id)
     expect(run.last.inFlight).toEqual(others)
     // A link repeats the run.
@@ -83,9 +83,9 @@ test('a double click drops one message, although the next one then has its numbe
   const commands: string[] = []
   const act = (text: string): void => {
     commands.push(text)
-    player.isHeld.value = true
+    player.isAwaitingAction.value = true
   }
-  player.playFrom({ isReal: false, act, extend() {}, leave() {} })
+  player.setSource({ isReal: false, act, extend() {}, leave() {} })
   player.clear()
   player.record(0, run.moments, run.takeFlights())
   player.goTo(run.last.time)

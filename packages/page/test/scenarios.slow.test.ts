@@ -16,7 +16,7 @@ test('every scenario of the tests plays as its file expects', () => {
         // To the end of the script.
       }
       const { breach } = run.last
-      const all = [...run.disappointed, ...(breach === null ? [] : [breach.text])]
+      const all = [...run.failedExpectations, ...(breach === null ? [] : [breach.text])]
       return all.map((problem) => `${id}: ${problem}`)
     } catch (error) {
       return [`${id}: ${error}`]

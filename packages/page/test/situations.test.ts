@@ -10,7 +10,7 @@ describe('situations', () => {
     test(id, () => {
       const session = openRun({ script, seed: 42, mistake: null, actions: [] })
       session.runTo(1500)
-      expect(session.disappointed).toEqual([])
+      expect(session.failedExpectations).toEqual([])
       expect(session.last.breach).toBe(null)
       expect(session.last.time).toBeGreaterThanOrEqual(1500)
       const [file = '.'] = /\S+\.txt/.exec(command) ?? []

@@ -16,7 +16,7 @@ import { type ClusterSettings, clusterTimeoutMs, testClusterOptions } from './cl
 import { ClusterError, type SimulatedCluster, seedAndTime } from './cluster-types.ts'
 import { RandomFaults, TestCluster, type TestClusterOptions } from './sim/index.ts'
 import { SimulatedFiles } from './simulated-files.ts'
-import { background, ProcessRuntime } from './simulated-program.ts'
+import { ProcessRuntime, untrackedWaits } from './simulated-program.ts'
 import type { SimulatedStamps } from './simulated-stamps.ts'
 import { SimulatedTime } from './simulated-time.ts'
 
@@ -205,7 +205,7 @@ export class Cluster<Command, Query, Result, Answer>
     const files = this.#files.get(server.id) ?? new SimulatedFiles(server.disk)
     this.#files.set(server.id, files)
     this.#time.hasFiles = true
-    files.open(machine, new ProcessRuntime(world, background, process))
+    files.open(machine, new ProcessRuntime(world, untrackedWaits, process))
     return (kind) => files.close(kind)
   }
 

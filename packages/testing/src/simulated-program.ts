@@ -32,7 +32,7 @@ import type { SimulatedTime } from './simulated-time.ts'
 type WaitTracker = Pick<SimulatedTime, 'begin' | 'end'>
 
 /** For background processes: waiting in them does not make simulated time advance. */
-export const background: WaitTracker = { begin: () => {}, end: () => {} }
+export const untrackedWaits: WaitTracker = { begin: () => {}, end: () => {} }
 
 /** The parts of a simulation that a simulated program uses. */
 export interface ProgramWorld {
@@ -43,7 +43,7 @@ export interface ProgramWorld {
 }
 
 /** The calls allowed at one simulated instant. Further calls are delayed by a millisecond. */
-const callsPerTurn = 1000
+const callsPerInstantMax = 1000
 
 /** The clocks and random numbers of a process. Simulated time passes while it waits for a timer. */
 export class ProcessRuntime implements StoreRuntime, Runtime {
@@ -57,7 +57,7 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly #time: WaitTracker
   readonly #random: Random
   readonly #pendingWaits = new Set<() => boolean>()
-  #callsInTurn = { at: -1, calls: 0, next: null as Promise<void> | null }
+  #callsAtInstant = { at: -1, calls: 0, next: null as Promise<void> | null }
 
   constructor(world: ProgramWorld, time: WaitTracker, process: ClusterProcess) {
     this.process = process
@@ -112,10 +112,10 @@ export class ProcessRuntime implements StoreRuntime, Runtime {
   readonly pace = (): Promise<void> | null => {
     if (this.process.isGone) return realClock.pace?.() ?? null
     const now = this.now()
-    if (this.#callsInTurn.at !== now) this.#callsInTurn = { at: now, calls: 0, next: null }
-    if (++this.#callsInTurn.calls <= callsPerTurn) return null
-    this.#callsInTurn.next ??= sleep(this, 1)
-    return this.#callsInTurn.next
+    if (this.#callsAtInstant.at !== now) this.#callsAtInstant = { at: now, calls: 0, next: null }
+    if (++this.#callsAtInstant.calls <= callsPerInstantMax) return null
+    this.#callsAtInstant.next ??= sleep(this, 1)
+    return this.#callsAtInstant.next
   }
 
   /** Returns the clock and the default timeout for the calls of a state machine. */

@@ -8,7 +8,7 @@
 import { setImmediate } from 'node:timers'
 
 /** Yield to the real event loop after this many events, so that a test's timeout can fire. */
-const eventsAtOnceMax = 5000
+const eventsPerTurnMax = 5000
 
 const sleepBuffer = new Int32Array(new SharedArrayBuffer(4))
 
@@ -63,7 +63,7 @@ export class SimulatedTime {
 
   #advance(): void {
     const before = this.#interruptions
-    const eventsMax = this.hasFiles ? Number(!isUsingFiles()) : eventsAtOnceMax
+    const eventsMax = this.hasFiles ? Number(!isUsingFiles()) : eventsPerTurnMax
     for (let events = 0; events < eventsMax; events++) {
       if (this.#pendingWaits === 0 || this.#interruptions !== before) break
       this.#runNextEvent()

@@ -80,7 +80,7 @@ export class StoreSimulation {
   readonly #limits: UpkeepLimits
   readonly #connections: SimulatedConnection[] = []
   /** The additional state machines of each started server, keyed by the server's state machine. */
-  readonly #programs = new WeakMap<object, SimulatedMachines | undefined>()
+  readonly #additionalMachines = new WeakMap<object, SimulatedMachines | undefined>()
   /** One client for each database, used by `compareDatabases`. */
   #databaseClients: readonly Database[] = []
   readonly #failedMigrations = new Map<ServerId, SqlError>()
@@ -111,7 +111,7 @@ export class StoreSimulation {
       stateMachine: (id) => {
         const own = checkedMachines(machinesOn(id))
         const machine = storeWith(own, this.stamps)
-        this.#programs.set(machine, own)
+        this.#additionalMachines.set(machine, own)
         // With additional state machines this is a router, which `checkMachine` accepts too.
         return machine as StoreMachine
       },
@@ -131,7 +131,7 @@ export class StoreSimulation {
       const member = new SimulatedMember(program, machine, this.#limits)
       server.program = program
       // `addMachines` also starts each database's write lock and its comparison of the copies.
-      const own = this.#programs.get(machine)
+      const own = this.#additionalMachines.get(machine)
       const { machines } = program.addMachines({}, member.bytes, own, timeoutMs, member)
       const databases = machines as Record<string, Database>
       const failed = (error: unknown): void => {

@@ -24,7 +24,7 @@ export class AlpoSubject implements Subject {
     this.cluster = openAlpoCluster(setup)
   }
 
-  look(id: string, now: number, isRunning: boolean): ServerView {
+  viewOf(id: string, now: number, isRunning: boolean): ServerView {
     const { state, saved, clock } = this.cluster.server(id)
     const known = this.#lastViews.get(id) ?? null
     const entries = state?.log.slice(1, state.log.lastIndex + 1) ?? saved
@@ -40,7 +40,7 @@ export class AlpoSubject implements Subject {
 
   describe(message: Message, request: Message | null): MessageDescription {
     const term = message.senderTerm
-    const asRaft = messageOfRaft(message, request)
+    const asRaft = toRaftMessage(message, request)
     const isLoaded = message.kind === 'appendEntry'
     const text = describeMessage(message)
     return { asRaft, text, term, isRequest: isRequest(message), isLoaded }
@@ -54,7 +54,7 @@ export class AlpoSubject implements Subject {
 
   save(): void {}
 
-  slowDisks(): void {}
+  startDiskDelays(): void {}
 
   endDiskDelays(): void {}
 }
@@ -96,7 +96,7 @@ function reuseLogIfEqual(
 }
 
 /** Translates a message of ALPO to the Raft message with the same purpose. */
-function messageOfRaft(message: Message, request: Message | null): StoryMessage {
+function toRaftMessage(message: Message, request: Message | null): StoryMessage {
   const { from, to, senderTerm: term } = message
   const route = { from, to, term }
   switch (message.kind) {

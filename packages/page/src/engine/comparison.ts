@@ -6,7 +6,7 @@
 import { Guarantees } from './guarantees.ts'
 import { RecordedRun } from './recorded-run.ts'
 import type { Breach, Flight, Moment, News, Protocol, ServerView } from './recording.ts'
-import { type Action, ClusterRun, type Plan, pauseMs } from './session.ts'
+import { type Action, ClusterRun, commandPauseMs, type Plan } from './session.ts'
 import { news } from './story.ts'
 
 /** One of the two clusters. */
@@ -27,7 +27,7 @@ export class ComparedRun extends RecordedRun {
   #scriptLine = 0
   /** The earliest time for an event of the current script line. */
   #earliestTime = 0
-  #chapter = ''
+  #lastChapter = ''
   /** Checks ALPO, which keeps running after a violation. Each broken guarantee is reported once. */
   readonly #guarantees = new Guarantees(false)
   readonly #brokenGuarantees = new Set<string>()
@@ -44,15 +44,15 @@ export class ComparedRun extends RecordedRun {
   }
 
   /** The script's expectations that failed. */
-  get disappointed(): string[] {
-    return this.#sides.flatMap(({ session }) => session.disappointed)
+  get failedExpectations(): string[] {
+    return this.#sides.flatMap(({ session }) => session.failedExpectations)
   }
 
   /** Runs the next event of either cluster. Returns false if there is none. */
   advance(): boolean {
     if (this.isOver) return false
     const next = this.#nextEvent()
-    if (this.actsBefore(next)) return true
+    if (this.runActionDueBefore(next)) return true
     if (next === null) return false
     next.side.session.advance(next.time)
     this.#record(next.side)
@@ -70,7 +70,7 @@ export class ComparedRun extends RecordedRun {
     return this.#sides.flatMap(({ protocol, session }, side) => {
       return session.takeFlights().map((flight) => ({
         ...flight,
-        id: idOf(flight.id, side),
+        id: combinedFlightId(flight.id, side),
         from: `${protocol}/${flight.from}`,
         to: `${protocol}/${flight.to}`,
       }))
@@ -86,7 +86,7 @@ export class ComparedRun extends RecordedRun {
     const line = Math.min(...events.map((event) => event.line))
     if (line > this.#scriptLine) {
       this.#scriptLine = line
-      this.#earliestTime = this.last.time + pauseMs
+      this.#earliestTime = this.last.time + commandPauseMs
     }
     if (line === Number.POSITIVE_INFINITY) this.scriptEnd ??= this.last.time
     const [first] = events
@@ -104,23 +104,23 @@ export class ComparedRun extends RecordedRun {
     const isAlpo = protocol === 'alpo'
     const side = isAlpo ? 0 : 1
     const own = news
-      .filter((one) => this.#isNew(one))
+      .filter((one) => this.#isFirstOccurrence(one))
       .map((one) => labelWithProtocol(one, protocol))
     this.moments.push({
       ...state,
       time: Math.max(time, Math.round((this.last.time + 0.001) * 1000) / 1000),
       what: `${isAlpo ? 'ALPO' : 'Raft'}: ${what}`,
-      arrived: arrived === null ? null : idOf(arrived, side),
+      arrived: arrived === null ? null : combinedFlightId(arrived, side),
       news: [...own, ...(isAlpo ? this.#checkGuarantees(session, before, state.servers) : [])],
       breach,
     })
   }
 
   /** Filters out duplicate story lines: both clusters report each comment of the script. */
-  #isNew({ weight, text }: News): boolean {
+  #isFirstOccurrence({ weight, text }: News): boolean {
     if (weight !== 'chapter') return true
-    const isNew = text !== this.#chapter
-    this.#chapter = text
+    const isNew = text !== this.#lastChapter
+    this.#lastChapter = text
     return isNew
   }
 
@@ -143,7 +143,7 @@ export class ComparedRun extends RecordedRun {
   #combinedState(): Pick<Moment, 'servers' | 'inFlight' | 'cut'> {
     const all = this.#sides.map(({ protocol, session: { last } }, side) => ({
       servers: last.servers.map((server) => withProtocol(server, protocol)),
-      inFlight: last.inFlight.map((id) => idOf(id, side)),
+      inFlight: last.inFlight.map((id) => combinedFlightId(id, side)),
       cut: last.cut.map((link) => link.replace(/[^→]+/g, `${protocol}/$&`)),
     }))
     return {
@@ -167,7 +167,7 @@ function newsOf({ guarantee, text, servers, index }: Breach): News {
 }
 
 /** Maps a message's id in one cluster to a unique id in the combined recording. */
-function idOf(id: number, side: number): number {
+function combinedFlightId(id: number, side: number): number {
   return 2 * id + side
 }
 

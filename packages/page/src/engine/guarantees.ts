@@ -37,7 +37,7 @@ export class Guarantees {
       if (old === server || server.status === 'stopped') continue
       const breach =
         this.#checkLeader(old, server) ??
-        logMatching(server, after) ??
+        checkLogMatching(server, after) ??
         this.#checkApplied(old, server)
       if (breach !== null) return breach
     }
@@ -52,7 +52,7 @@ export class Guarantees {
       const text = `${nameOf(other)} and ${nameOf(id)} both lead term ${term}.`
       return { guarantee: 'Election Safety', text, servers: [other, id], index: null }
     }
-    if (old?.role === 'leader' && old.currentTerm === term) return appendOnly(old, server)
+    if (old?.role === 'leader' && old.currentTerm === term) return checkAppendOnly(old, server)
     this.#leaders.set(term, id)
     this.#lastTermWithLeader = Math.max(this.#lastTermWithLeader, term)
     for (const [index, { entry, by }] of this.#committed) {
@@ -94,7 +94,7 @@ export class Guarantees {
   }
 }
 
-function appendOnly(old: ServerView, server: ServerView): Breach | null {
+function checkAppendOnly(old: ServerView, server: ServerView): Breach | null {
   if (old.log === server.log) return null
   const lost = old.log.find(
     (entry) => entry.index > server.baseIndex && !isSameEntry(entryAt(server, entry.index), entry),
@@ -105,7 +105,7 @@ function appendOnly(old: ServerView, server: ServerView): Breach | null {
 }
 
 /** If two logs have an entry with the same index and term, all entries before it are equal, too. */
-function logMatching(server: ServerView, servers: Servers): Breach | null {
+function checkLogMatching(server: ServerView, servers: Servers): Breach | null {
   for (const other of servers) {
     if (other === server) continue
     const from = Math.max(server.baseIndex, other.baseIndex)

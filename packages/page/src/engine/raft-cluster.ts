@@ -24,7 +24,7 @@ export class RaftSubject implements Subject {
   readonly cluster: ScenarioCluster
   readonly #viewCaches: ReadonlyMap<string, ServerViewCache>
   /** Servers whose disk writes are delayed. It excludes disks that the script itself has paused. */
-  readonly #slowDiskIds = new Set<string>()
+  readonly #delayedDiskIds = new Set<string>()
 
   /** `isVerified` turns on the core's own checks, which end a run before any harm is visible. */
   constructor(setup: readonly SetupCommand[], isVerified: boolean) {
@@ -36,7 +36,7 @@ export class RaftSubject implements Subject {
     )
   }
 
-  look(id: string, now: number, isRunning: boolean): ServerView {
+  viewOf(id: string, now: number, isRunning: boolean): ServerView {
     return (this.#viewCaches.get(id) as ServerViewCache).look(now, isRunning)
   }
 
@@ -53,25 +53,25 @@ export class RaftSubject implements Subject {
   }
 
   isSaving(id: string): boolean {
-    return this.#slowDiskIds.has(id) && this.cluster.server(id).disk.isBusy
+    return this.#delayedDiskIds.has(id) && this.cluster.server(id).disk.isBusy
   }
 
   save(id: string): void {
     this.cluster.save(id)
   }
 
-  slowDisks(): void {
+  startDiskDelays(): void {
     for (const id of this.cluster.ids) {
       const { disk } = this.cluster.server(id)
       if (disk.mode !== 'saves') continue
       disk.mode = 'holds'
-      this.#slowDiskIds.add(id)
+      this.#delayedDiskIds.add(id)
     }
   }
 
   endDiskDelays(): void {
-    for (const id of this.#slowDiskIds) this.cluster.setDisk(id, 'saves')
-    this.#slowDiskIds.clear()
+    for (const id of this.#delayedDiskIds) this.cluster.setDisk(id, 'saves')
+    this.#delayedDiskIds.clear()
   }
 }
 

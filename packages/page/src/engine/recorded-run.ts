@@ -44,7 +44,7 @@ export abstract class RecordedRun {
   }
 
   /** Carries out the user's next action if it comes before the event. Returns whether it did. */
-  protected actsBefore(event: { readonly time: number } | null): boolean {
+  protected runActionDueBefore(event: { readonly time: number } | null): boolean {
     const action = this.plan.actions[this.#actionsDone]
     if (action === undefined || (event !== null && event.time <= action.time)) return false
     this.#actionsDone += 1

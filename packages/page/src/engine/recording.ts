@@ -92,7 +92,7 @@ export interface Flight {
 export interface News {
   readonly text: string
   /** The plural form, for merging the sentences of several servers: "vote for s3 in term 2." */
-  readonly ofMany: string | null
+  readonly pluralText: string | null
   /** The reason for the event, with its actual values; empty if the rule explains enough. */
   readonly why: string
   /** The rule that applied: see lessons/rules.ts. */
@@ -129,7 +129,7 @@ export function protocolOf(id: string): Protocol | null {
 }
 
 /** Strips the protocol from a server id. Commands use such ids, and apply to both clusters. */
-export function ownId(id: string): string {
+export function bareId(id: string): string {
   return id.replace(/^\w+\//, '')
 }
 
@@ -140,16 +140,16 @@ export function clustersOf<T extends { readonly id: string }>(servers: readonly 
 }
 
 /** Returns the script command that drops this message. `inFlight` must be oldest first. */
-export function dropOf(flight: Flight, inFlight: readonly Flight[]): string {
+export function dropCommandFor(flight: Flight, inFlight: readonly Flight[]): string {
   const { from, to } = flight
   const place = inFlight.filter((one) => one.from === from && one.to === to).indexOf(flight) + 1
   const protocol = protocolOf(from)
-  return `${protocol === null ? '' : `on ${protocol} `}drop ${ownId(from)}→${ownId(to)} #${place}`
+  return `${protocol === null ? '' : `on ${protocol} `}drop ${bareId(from)}→${bareId(to)} #${place}`
 }
 
 /** Returns a server's display name. The ids 1, 2, 3 of scenarios become s1, s2, s3. */
 export function nameOf(id: string): string {
-  const own = ownId(id)
+  const own = bareId(id)
   return /^\d/.test(own) ? `s${own}` : own
 }
 

@@ -12,7 +12,7 @@ import {
   namesOf,
   type ServerView,
 } from './recording.ts'
-import { type Cause, news, tell } from './story.ts'
+import { type Cause, describeEvent, news } from './story.ts'
 
 /** A server's report of one event-loop turn, or the notice that it has left the cluster. */
 export type Report = Observation & { readonly server: string; readonly isRemoved?: boolean }
@@ -34,7 +34,7 @@ export class Reports {
   readonly #seenRunning = new Set<string>()
   #startedAt: number | null = null
   #time = 0
-  #lastFlight = 0
+  #lastFlightId = 0
   #inFlight: readonly Flight[] = []
   /** Messages whose receipt was reported before their sending, because of clock skew. */
   #receivedEarly: readonly Flight[] = []
@@ -65,12 +65,14 @@ export class Reports {
     this.#servers = before.map((server) => (server === old ? view : server))
     const arrived = received.map((message) => this.#recordArrival(message))
     for (const message of sent) this.#recordSent(message)
-    this.#forgetLost()
+    this.#expireLostMessages()
     const cause = causeOf(old, view, report)
     const sentMessages = sent.map(({ message }) => message)
     const event = { cause, before, after: this.#servers, sent: sentMessages }
-    const own = this.#isRemote ? tellReachability(old, view) : this.#tellFirstStart(old, view)
-    const told = isKnown ? (own ?? tell(event)) : []
+    const own = this.#isRemote
+      ? describeReachability(old, view)
+      : this.#describeFirstStart(old, view)
+    const told = isKnown ? (own ?? describeEvent(event)) : []
     if (view.status !== 'stopped') this.#seenRunning.add(id)
     return {
       time: this.#time,
@@ -99,7 +101,7 @@ export class Reports {
   }
 
   /** Returns the story line for a server's first start; null for all other events. */
-  #tellFirstStart(old: ServerView, { id, status }: ServerView): News[] | null {
+  #describeFirstStart(old: ServerView, { id, status }: ServerView): News[] | null {
     if (old.status !== 'stopped' || status === 'stopped') return null
     const hasRun = this.#seenRunning.has(id) || old.currentTerm > 0
     if (hasRun && status !== 'waiting') return null
@@ -150,7 +152,7 @@ export class Reports {
     return flight.id
   }
 
-  #forgetLost(): void {
+  #expireLostMessages(): void {
     const isLost = ({ sentAt }: Flight): boolean => this.#time - sentAt > lostAfterMs
     for (const flight of this.#inFlight.filter(isLost)) {
       this.#changedFlights.push({ ...flight, endedAt: this.#time, isLost: true })
@@ -163,9 +165,9 @@ export class Reports {
 
   #newFlight({ message, text, isLoaded }: ObservedMessage, sentAt: number): Flight {
     const { from, to, term, kind } = message
-    this.#lastFlight += 1
+    this.#lastFlightId += 1
     return {
-      id: this.#lastFlight,
+      id: this.#lastFlightId,
       from,
       to,
       kind: kind.endsWith('Request') ? 'request' : 'answer',
@@ -181,7 +183,7 @@ export class Reports {
 }
 
 /** Returns the story line for a server that becomes unreachable or reachable; otherwise null. */
-function tellReachability(old: ServerView, { id, status }: ServerView): News[] | null {
+function describeReachability(old: ServerView, { id, status }: ServerView): News[] | null {
   if ((old.status === 'stopped') === (status === 'stopped')) return null
   if (status !== 'stopped') return [news(`${nameOf(id)} answers.`, { servers: [id] })]
   const label = `${nameOf(id)} unreachable`

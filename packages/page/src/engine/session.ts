@@ -22,7 +22,7 @@ import { Guarantees } from './guarantees.ts'
 import { RaftSubject } from './raft-cluster.ts'
 import { RecordedRun } from './recorded-run.ts'
 import { type Breach, type Flight, type News, nameOf, type Protocol } from './recording.ts'
-import { type Cause, news, type StoryMessage, tell } from './story.ts'
+import { type Cause, describeEvent, news, type StoryMessage } from './story.ts'
 import type { Subject } from './subject.ts'
 
 /** All inputs of a simulated run. The same plan always gives the same run. */
@@ -63,7 +63,7 @@ const [networkMinMs, networkMaxMs] = [8, 13]
 const [diskMinMs, diskMaxMs] = [1, 3]
 
 /** The time between two commands of a script. There is no such pause after a `run` command. */
-export const pauseMs = 8
+export const commandPauseMs = 8
 
 /** A message in flight. */
 type SentMessage = Datagram<Carried>
@@ -71,7 +71,7 @@ type SentMessage = Datagram<Carried>
 export class ClusterRun extends RecordedRun {
   plan: Plan
   /** The script's expectations that failed. A deliberate bug can make them fail. */
-  readonly disappointed: string[] = []
+  readonly failedExpectations: string[] = []
   readonly flights: Flight[] = []
   readonly #protocol: Protocol
   readonly #subject: Subject
@@ -84,11 +84,11 @@ export class ClusterRun extends RecordedRun {
   #isFreeRunning = false
   #events: Iterator<PlannedEvent, void>
   #nextEvent: PlannedEvent | null = null
-  #pauseMs = pauseMs
+  #nextPauseMs = commandPauseMs
   readonly #flightIds = new Map<SentMessage, number>()
   /** The message that is being delivered. */
-  #delivering: Carried | null = null
-  readonly #savesDue = new Map<string, number>()
+  #messageInDelivery: Carried | null = null
+  readonly #saveDueTimes = new Map<string, number>()
   #changedFlights = new Set<number>()
   #cutLinks: readonly string[] = []
 
@@ -99,14 +99,14 @@ export class ClusterRun extends RecordedRun {
     selectMistake(plan.mistake)
     const script = readScript(plan.script, protocol)
     const seed = { kind: 'seed', seed: String(plan.seed) } as const
-    const setup: SetupCommand[] = [seed, ...script.beginning.filter(isSetup)]
+    const setup: SetupCommand[] = [seed, ...script.setupCommands.filter(isSetup)]
     // With a deliberate bug, the core's assertions would end the run before any harm is visible.
     const isVerified = plan.mistake === null
     this.#subject =
       protocol === 'raft' ? new RaftSubject(setup, isVerified) : new AlpoSubject(setup)
     this.#cluster = this.#subject.cluster
     this.#cluster.transcript.isBrief = true
-    for (const command of script.beginning) if (!isSetup(command)) this.#cluster.act(command)
+    for (const command of script.setupCommands) if (!isSetup(command)) this.#cluster.act(command)
     this.#random = new Random(`${plan.seed}/page`)
     this.#guarantees = protocol === 'raft' ? new Guarantees(plan.mistake !== null) : null
     this.#events = this.#playScript(script.parts)
@@ -131,7 +131,7 @@ export class ClusterRun extends RecordedRun {
     if (this.isOver) return false
     this.peek()
     const event = this.#nextEvent
-    if (this.actsBefore(event)) return true
+    if (this.runActionDueBefore(event)) return true
     if (event === null) return false
     this.#nextEvent = null
     const chapter = event.chapter === null ? [] : [news(event.chapter, { weight: 'chapter' })]
@@ -151,8 +151,8 @@ export class ClusterRun extends RecordedRun {
   interrupt({ time, text }: Action): void {
     const { ids } = this.#cluster
     const at = this.#afterLastEvent(time)
-    if (this.#isFreeRunning) this.#passTime(at)
-    this.#runFreely()
+    if (this.#isFreeRunning) this.#advanceClocks(at)
+    this.#startFreeRun()
     // A user's action ends the script, and discards the script's next event.
     this.scriptEnd ??= this.#now
     this.#nextEvent = null
@@ -173,9 +173,9 @@ export class ClusterRun extends RecordedRun {
   }
 
   *#playScript(parts: readonly ScriptStep[]): Generator<PlannedEvent, void> {
-    for (const { commands, chapter, isFirst, line } of parts) {
+    for (const { commands, chapter, startsParagraph, line } of parts) {
       // Reset the message counts, because expectations count only within their paragraph.
-      if (isFirst) this.#cluster.network.countAnew()
+      if (startsParagraph) this.#cluster.network.countAnew()
       let comment = chapter
       for (const event of this.#playStep(commands)) {
         yield { ...event, chapter: comment, line }
@@ -183,7 +183,7 @@ export class ClusterRun extends RecordedRun {
       }
     }
     this.scriptEnd = this.#now
-    this.#runFreely()
+    this.#startFreeRun()
     yield* this.#unscriptedEvents()
   }
 
@@ -199,8 +199,8 @@ export class ClusterRun extends RecordedRun {
 
   /** Plans several commands as one event. */
   #planCommands(commands: readonly ActionCommand[]): PlannedEvent {
-    const time = this.#afterLastEvent(this.#now + this.#pauseMs)
-    this.#pauseMs = pauseMs
+    const time = this.#afterLastEvent(this.#now + this.#nextPauseMs)
+    this.#nextPauseMs = commandPauseMs
     const all = (): void => {
       for (const command of commands) this.#runCommand(command)
     }
@@ -233,14 +233,14 @@ export class ClusterRun extends RecordedRun {
 
   *#runFor(duration: number): Generator<PlannedEvent, void> {
     const end = this.#now + duration
-    this.#runFreely()
+    this.#startFreeRun()
     for (const event of this.#unscriptedEvents()) {
       if (event.time > end) break
       yield event
     }
-    this.#passTime(roundToMicroseconds(end))
+    this.#advanceClocks(roundToMicroseconds(end))
     this.#now = roundToMicroseconds(end)
-    this.#pauseMs = 0
+    this.#nextPauseMs = 0
     this.#isFreeRunning = false
     this.#subject.endDiskDelays()
   }
@@ -250,14 +250,14 @@ export class ClusterRun extends RecordedRun {
     try {
       this.#cluster.act(command)
     } catch (error) {
-      this.disappointed.push(String(error))
+      this.failedExpectations.push(String(error))
     }
   }
 
   /** Starts the servers' clocks, and gives disk writes a delay. */
-  #runFreely(): void {
+  #startFreeRun(): void {
     this.#isFreeRunning = true
-    this.#subject.slowDisks()
+    this.#subject.startDiskDelays()
   }
 
   *#unscriptedEvents(): Generator<PlannedEvent, void> {
@@ -282,7 +282,7 @@ export class ClusterRun extends RecordedRun {
       const saved = this.#subject.isSaving(id) ? this.#saveDueTime(id) : Number.POSITIVE_INFINITY
       if (saved < time) {
         time = saved
-        plan = (at) => this.#save(id, at)
+        plan = (at) => this.#planSave(id, at)
       }
       const rings = this.#now + (clock.deadline ?? Number.POSITIVE_INFINITY) - clock.now()
       if (rings < time && roleName !== 'suspended') {
@@ -294,8 +294,8 @@ export class ClusterRun extends RecordedRun {
   }
 
   #saveDueTime(id: string): number {
-    const due = this.#savesDue.get(id) ?? this.#now + this.#random.between(diskMinMs, diskMaxMs)
-    this.#savesDue.set(id, due)
+    const due = this.#saveDueTimes.get(id) ?? this.#now + this.#random.between(diskMinMs, diskMaxMs)
+    this.#saveDueTimes.set(id, due)
     return due
   }
 
@@ -309,7 +309,7 @@ export class ClusterRun extends RecordedRun {
       cause: { kind: 'message', message: this.#subject.describe(message, null).asRaft },
       chapter: null,
       run: () => {
-        this.#delivering = message
+        this.#messageInDelivery = message
         run()
       },
     }
@@ -321,9 +321,9 @@ export class ClusterRun extends RecordedRun {
     else network.deliverOne(datagram)
   }
 
-  #save(id: string, time: number): PlannedEvent {
+  #planSave(id: string, time: number): PlannedEvent {
     const run = (): void => {
-      this.#savesDue.delete(id)
+      this.#saveDueTimes.delete(id)
       this.#subject.save(id)
     }
     const what = `${nameOf(id)} has written to its disk`
@@ -345,7 +345,7 @@ export class ClusterRun extends RecordedRun {
     return { time, line: Number.POSITIVE_INFINITY, what, cause, chapter: null, run }
   }
 
-  #passTime(time: number): void {
+  #advanceClocks(time: number): void {
     for (const id of this.#cluster.ids) {
       const { clock } = this.#cluster.server(id)
       this.#cluster.setClock(id, clock.now() + Math.max(0, time - this.#now))
@@ -365,9 +365,9 @@ export class ClusterRun extends RecordedRun {
 
   /** Runs an event and records the state after it. `run` returns what caused the changes. */
   #record(time: number, what: string, chapter: readonly News[], run: () => readonly Cause[]): void {
-    if (this.#isFreeRunning && time > this.#now) this.#passTime(time)
+    if (this.#isFreeRunning && time > this.#now) this.#advanceClocks(time)
     this.#now = time
-    this.#delivering = null
+    this.#messageInDelivery = null
     const before = this.moments.at(-1)?.servers ?? []
     let breach: Breach | null = null
     let causes: readonly Cause[] = []
@@ -378,8 +378,10 @@ export class ClusterRun extends RecordedRun {
     }
     const arrived = this.#deliveredFlightId(causes)
     const sent = this.#trackFlights()
-    const servers = this.#cluster.ids.map((id) => this.#subject.look(id, time, this.#isFreeRunning))
-    const news = causes.flatMap((cause) => tell({ cause, before, after: servers, sent }))
+    const servers = this.#cluster.ids.map((id) =>
+      this.#subject.viewOf(id, time, this.#isFreeRunning),
+    )
+    const news = causes.flatMap((cause) => describeEvent({ cause, before, after: servers, sent }))
     this.moments.push({
       time,
       // For a command, show the story's sentence, which is clearer than the command's name.
@@ -438,7 +440,7 @@ export class ClusterRun extends RecordedRun {
     const { from, to, message } = datagram
     const id = this.flights.length
     const delay = this.#random.between(networkMinMs, networkMaxMs)
-    const described = this.#subject.describe(message, this.#delivering)
+    const described = this.#subject.describe(message, this.#messageInDelivery)
     const { asRaft, text, term, isRequest, isLoaded } = described
     const kind = isRequest ? 'request' : 'answer'
     const times = {
@@ -485,13 +487,13 @@ interface ScriptStep {
   readonly commands: readonly ActionCommand[]
   readonly chapter: string | null
   /** Whether a paragraph of the script begins here. */
-  readonly isFirst: boolean
+  readonly startsParagraph: boolean
   readonly line: number
 }
 
 interface Script {
   /** The commands that set up the cluster, including its initial leader. */
-  readonly beginning: readonly Command[]
+  readonly setupCommands: readonly Command[]
   readonly parts: readonly ScriptStep[]
 }
 
@@ -506,19 +508,19 @@ function readScript(text: string, protocol: Protocol): Script {
     .flatMap((block) => block.steps)
     .filter((one) => appliesToProtocol(one, protocol))
   const firsts = new Set(blocks.map((block) => block.steps[0]))
-  const first = own.findIndex(({ commands }) => !commands.every(isBeginning))
+  const first = own.findIndex(({ commands }) => !commands.every(isSetupCommand))
   const split = first < 0 ? own.length : first
   let usedLines = own[split - 1]?.line ?? 0
   const parts = own.slice(split).map((step) => {
     const { line, commands } = step
     const chapter = commentAbove(lines, line, usedLines)
     usedLines = Math.max(usedLines, line)
-    return { commands: commands.filter(isAction), chapter, isFirst: firsts.has(step), line }
+    return { commands: commands.filter(isAction), chapter, startsParagraph: firsts.has(step), line }
   })
-  return { beginning: own.slice(0, split).flatMap(({ commands }) => commands), parts }
+  return { setupCommands: own.slice(0, split).flatMap(({ commands }) => commands), parts }
 }
 
-function isBeginning(command: Command): boolean {
+function isSetupCommand(command: Command): boolean {
   return isSetup(command) || command.kind === 'leader'
 }
 

@@ -41,7 +41,7 @@ type NewsDetails = Partial<Omit<News, 'text'>>
 export function news(text: string, details: NewsDetails): News {
   return {
     text,
-    ofMany: null,
+    pluralText: null,
     why: '',
     rule: null,
     servers: [],
@@ -54,33 +54,37 @@ export function news(text: string, details: NewsDetails): News {
   }
 }
 
-export function tell(change: StoryEvent): News[] {
+export function describeEvent(change: StoryEvent): News[] {
   const { cause, before, after } = change
-  const sentences = cause.kind === 'commands' ? tellCommands(cause.commands, change) : []
+  const sentences = cause.kind === 'commands' ? describeCommands(cause.commands, change) : []
   for (const [i, server] of after.entries()) {
     const old = before[i]
     if (old === undefined || old === server) continue
     // Skip crashes and restarts: their own sentences describe the server's changes.
     if (old.status === 'stopped' || server.status === 'stopped') continue
-    sentences.push(...tellRole(old, server, change), ...tellVote(old, server, change))
-    sentences.push(...tellLog(old, server), ...tellCommit(old, server, change))
+    sentences.push(...describeRoleChange(old, server, change), ...describeVote(old, server, change))
+    sentences.push(...describeLogChange(old, server), ...describeCommit(old, server, change))
   }
-  sentences.push(...tellRefusals(change))
+  sentences.push(...describeRefusals(change))
   return sentences
 }
 
-function tellRole(old: ServerView, server: ServerView, change: StoryEvent): News[] {
+function describeRoleChange(old: ServerView, server: ServerView, change: StoryEvent): News[] {
   const { role, currentTerm } = server
   const isNewTerm = currentTerm > old.currentTerm
-  if (role === 'leader' && old.role !== 'leader') return [tellVictory(old, server, change)]
+  if (role === 'leader' && old.role !== 'leader') return [describeWin(old, server, change)]
   if (role === 'candidate' && (old.role !== 'candidate' || isNewTerm)) {
-    return [tellCandidacy(old, server, change)]
+    return [describeCampaign(old, server, change)]
   }
   if (role !== 'follower' || old.role === 'follower') return []
-  return [tellStepDown(old, server, change)]
+  return [describeStepDown(old, server, change)]
 }
 
-function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change: StoryEvent): News {
+function describeCampaign(
+  old: ServerView,
+  { id, currentTerm }: ServerView,
+  change: StoryEvent,
+): News {
   const name = nameOf(id)
   const details: NewsDetails = { servers: [id], term: currentTerm, weight: 'headline' }
   const { cause } = change
@@ -103,7 +107,7 @@ function tellCandidacy(old: ServerView, { id, currentTerm }: ServerView, change:
   return news(text, { ...details, rule: 'campaign' })
 }
 
-function tellVictory(old: ServerView, server: ServerView, { cause, after }: StoryEvent): News {
+function describeWin(old: ServerView, server: ServerView, { cause, after }: StoryEvent): News {
   const { id, currentTerm } = server
   const last = cause.kind === 'message' ? [cause.message.from] : [id]
   const voters = [...new Set([...old.votes, ...last])].sort()
@@ -123,7 +127,7 @@ function tellVictory(old: ServerView, server: ServerView, { cause, after }: Stor
 }
 
 /** Returns the sentence for a leader or candidate that steps down. */
-function tellStepDown(old: ServerView, server: ServerView, { cause }: StoryEvent): News {
+function describeStepDown(old: ServerView, server: ServerView, { cause }: StoryEvent): News {
   const { id, currentTerm } = server
   // A server of ALPO does not remember its leader.
   const leaderId = server.leaderId ?? (cause.kind === 'message' ? cause.message.from : null)
@@ -147,7 +151,7 @@ function tellStepDown(old: ServerView, server: ServerView, { cause }: StoryEvent
   return news(text, { ...details, rule: 'quorum', weight: 'headline' })
 }
 
-function tellVote(old: ServerView, server: ServerView, { cause }: StoryEvent): News[] {
+function describeVote(old: ServerView, server: ServerView, { cause }: StoryEvent): News[] {
   const { id, votedFor, currentTerm } = server
   if (votedFor === null || votedFor === id || cause.kind !== 'message') return []
   if (old.votedFor === votedFor && old.currentTerm === currentTerm) return []
@@ -156,7 +160,7 @@ function tellVote(old: ServerView, server: ServerView, { cause }: StoryEvent): N
   const [name, candidate] = [nameOf(id), nameOf(votedFor)]
   return [
     news(`${name} votes for ${candidate} in term ${currentTerm}.`, {
-      ofMany: `vote for ${candidate} in term ${currentTerm}.`,
+      pluralText: `vote for ${candidate} in term ${currentTerm}.`,
       rule: 'vote',
       why:
         `${name} had not voted for another candidate in term ${currentTerm}. Its own log ` +
@@ -169,7 +173,7 @@ function tellVote(old: ServerView, server: ServerView, { cause }: StoryEvent): N
 }
 
 /** Returns the sentences for a refused vote or a rejected AppendEntries. */
-function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
+function describeRefusals({ cause, sent, after }: StoryEvent): News[] {
   if (cause.kind !== 'message') return []
   const { message } = cause
   const answer = sent.find(({ from, to }) => from === message.to && to === message.from)
@@ -196,8 +200,8 @@ function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
         `they have voted for others in term ${server.currentTerm}`,
       ],
     }[rule]
-    const ofMany = `refuse ${sender} their votes: ${their}.`
-    const refusal = { ...details, servers: [server.id], rule, ofMany }
+    const pluralText = `refuse ${sender} their votes: ${their}.`
+    const refusal = { ...details, servers: [server.id], rule, pluralText }
     return [news(`${name} refuses ${sender} its vote: ${its}.`, refusal)]
   }
   if (answer.kind !== 'appendEntriesResponse' || answer.success) return []
@@ -213,7 +217,7 @@ function tellRefusals({ cause, sent, after }: StoryEvent): News[] {
   return [news(text, { ...details, rule: 'consistency', why, index: prevLogIndex })]
 }
 
-function tellLog(old: ServerView, server: ServerView): News[] {
+function describeLogChange(old: ServerView, server: ServerView): News[] {
   if (old.log === server.log) return []
   const name = nameOf(server.id)
   const details: NewsDetails = { servers: [server.id], term: server.currentTerm }
@@ -236,7 +240,7 @@ function tellLog(old: ServerView, server: ServerView): News[] {
   if (server.role === 'leader') return sentences
   const what = added.length === 1 ? `entry ${first.index}` : `${added.length} entries`
   const stored = { ...details, rule: 'store', index: first.index, weight: 'minor' } as const
-  sentences.push(news(`${name} stores ${what}.`, { ...stored, ofMany: `store ${what}.` }))
+  sentences.push(news(`${name} stores ${what}.`, { ...stored, pluralText: `store ${what}.` }))
   return sentences
 }
 
@@ -250,7 +254,7 @@ function lastCommonIndex(old: ServerView, server: ServerView): number {
   }
 }
 
-function tellCommit(old: ServerView, server: ServerView, { after }: StoryEvent): News[] {
+function describeCommit(old: ServerView, server: ServerView, { after }: StoryEvent): News[] {
   const { id, commitIndex, role, log, baseIndex, currentTerm } = server
   if (commitIndex <= old.commitIndex) return []
   const name = nameOf(id)
@@ -258,9 +262,9 @@ function tellCommit(old: ServerView, server: ServerView, { after }: StoryEvent):
   if (role !== 'leader') {
     const what = `that entry ${commitIndex} is committed, and`
     const details: NewsDetails = { servers: [id], index: commitIndex, term: currentTerm }
-    const ofMany = `learn ${what} apply it.`
+    const pluralText = `learn ${what} apply it.`
     const text = `${name} learns ${what} applies it.`
-    return [news(text, { ...details, ofMany, rule: 'learn', weight: 'minor' })]
+    return [news(text, { ...details, pluralText, rule: 'learn', weight: 'minor' })]
   }
   const holders = server.peers.filter((peer) => peer.matchIndex >= commitIndex).map((p) => p.id)
   if (server.durableIndex >= commitIndex) holders.push(id)
@@ -297,12 +301,14 @@ function logEndText(index: number, term: number): string {
   return index === 0 ? 'is empty' : `ends with entry ${index} of term ${term}`
 }
 
-function tellCommands(commands: readonly ActionCommand[], change: StoryEvent): News[] {
+function describeCommands(commands: readonly ActionCommand[], change: StoryEvent): News[] {
   const cuts = commands.filter((one) => one.kind === 'cut')
   const id = cuts[0]?.links.from ?? null
   if (cuts.length < 2 || id === null || cuts.some(({ links }) => links.from !== id)) {
     return commands.flatMap((command) => {
-      return command.kind === 'propose' ? [tellProposal(command, change)] : tellCommand(command)
+      return command.kind === 'propose'
+        ? [describeProposal(command, change)]
+        : describeCommand(command)
     })
   }
   const others = cuts.flatMap(({ links }) => links.to ?? [])
@@ -313,7 +319,7 @@ function tellCommands(commands: readonly ActionCommand[], change: StoryEvent): N
 type Proposal = Extract<ActionCommand, { kind: 'propose' }>
 
 /** Returns the sentence for a client's command: whether the server appended or refused it. */
-function tellProposal({ id, commands }: Proposal, { before, after }: StoryEvent): News {
+function describeProposal({ id, commands }: Proposal, { before, after }: StoryEvent): News {
   const lengthIn = (servers: readonly ServerView[]): number => {
     const server = servers.find((one) => one.id === id)
     return server === undefined ? 0 : server.baseIndex + server.log.length
@@ -327,7 +333,7 @@ function tellProposal({ id, commands }: Proposal, { before, after }: StoryEvent)
 }
 
 /** Returns the sentences for a script command. Some commands have none of their own. */
-function tellCommand(command: ActionCommand): News[] {
+function describeCommand(command: ActionCommand): News[] {
   const act = (text: string, details: NewsDetails): News[] => [
     news(text, { weight: 'headline', ...details }),
   ]
@@ -356,11 +362,11 @@ function tellCommand(command: ActionCommand): News[] {
       return act(text, { servers: [command.at], rule: 'transfer' })
     }
     default:
-      return tellNetwork(command, act)
+      return describeNetworkChange(command, act)
   }
 }
 
-function tellNetwork(
+function describeNetworkChange(
   command: ActionCommand,
   act: (text: string, details: NewsDetails) => News[],
 ): News[] {

@@ -28,7 +28,7 @@ type AnyCluster = Pick<
 export interface Subject {
   readonly cluster: AnyCluster
   /** Describes a server. If nothing has changed, the result is the same object as before. */
-  look(id: string, now: number, isRunning: boolean): ServerView
+  viewOf(id: string, now: number, isRunning: boolean): ServerView
   /** Describes a message. `request` is the message whose delivery caused it, if any. */
   describe(message: Carried, request: Carried | null): MessageDescription
   /** Whether the server waits for its disk. */
@@ -36,7 +36,7 @@ export interface Subject {
   /** Completes the write that the server waits for. */
   save(id: string): void
   /** Gives all disk writes a delay from now on. */
-  slowDisks(): void
+  startDiskDelays(): void
   /** Completes the pending disk writes, and makes all later writes instant. */
   endDiskDelays(): void
 }

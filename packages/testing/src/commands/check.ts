@@ -141,11 +141,11 @@ export function checkCommand(world: CheckIo = processIo): Command {
  * differently.
  */
 class VerdictCommand extends Command {
-  readonly #world: CheckIo
+  readonly #io: CheckIo
 
   constructor(name: string, world: CheckIo) {
     super(name)
-    this.#world = world
+    this.#io = world
     this.#overrideExitStatus()
   }
 
@@ -157,7 +157,7 @@ class VerdictCommand extends Command {
 
   #overrideExitStatus(): void {
     this.exitOverride((error: CommanderError) =>
-      this.#world.exit(error.exitCode === 0 ? 0 : checkStatus.wrongUsage),
+      this.#io.exit(error.exitCode === 0 ? 0 : checkStatus.wrongUsage),
     )
   }
 }

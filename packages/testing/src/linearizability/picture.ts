@@ -39,7 +39,7 @@ export function drawPicture<State, Input, Output>(
 ): string {
   const { title, model, history, result, diagnosis } = subject
   const words = explain(model, history, result, diagnosis)
-  const partitions = inOrderOfInterest(result.partitions, diagnosis)
+  const partitions = sortPartitionsForDisplay(result.partitions, diagnosis)
   const [first, ...others] = partitions.slice(0, partitionsDrawnMax)
   const leftOut = partitions.length - Math.min(partitions.length, partitionsDrawnMax)
   return [
@@ -74,7 +74,7 @@ const legend =
   'takes effect, and the state after it is at the top. Dashed bars are not part of that order. ' +
   'Thick red borders mark answers that contradict each other, and ✗ the one that fits no order.'
 
-function inOrderOfInterest<State, Input, Output>(
+function sortPartitionsForDisplay<State, Input, Output>(
   partitions: readonly PartitionResult<State, Input, Output>[],
   diagnosis: Diagnosis<State, Input, Output> | null,
 ): readonly PartitionResult<State, Input, Output>[] {

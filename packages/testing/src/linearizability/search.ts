@@ -33,9 +33,9 @@ export type SearchStatus = 'paused' | 'ok' | 'illegal' | 'full'
 /** The search tries candidates in phases. This first phase tries only the reads. */
 const readsPhase = 0
 /** The phase that tries the answered writes. It is used if no read is legal in this state. */
-const changesPhase = 1
-/** The phase that tries all answered operations. It is used after `#deferReads`. */
-const changesAndReadsPhase = 2
+const writesPhase = 1
+/** The phase that tries all answered operations. It is used after `#tryAllAnswered`. */
+const allAnsweredPhase = 2
 const unansweredPhase = 3
 const exhaustedPhase = 4
 
@@ -144,7 +144,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
       const read = this.#nextAnswered(true)
       if (read >= 0) return read
       this.#firstReturn = this.#cursor
-      this.#phase = changesPhase
+      this.#phase = writesPhase
       this.#cursor = this.#events.first
     }
     if (this.#phase !== unansweredPhase) {
@@ -168,7 +168,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
       assert(this.#cursor !== events.answeredHead, 'what is not placed has its return in the list')
       this.#cursor = events.after(this.#cursor)
       const isWanted =
-        this.#phase === changesAndReadsPhase || this.#sortedOperations.isRead(operation) === isRead
+        this.#phase === allAnsweredPhase || this.#sortedOperations.isRead(operation) === isRead
       if (isWanted) return operation
     }
     return -1
@@ -182,7 +182,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
       this.#cursor = events.after(node)
       const operation = events.unansweredOperation(node)
       const isTooLate = this.#operation(operation).returnPosition < this.#latestCall
-      if (!isTooLate && this.#isFirstOfItsKind(operation)) return operation
+      if (!isTooLate && this.#isFirstAmongEquivalent(operation)) return operation
     }
     return -1
   }
@@ -191,7 +191,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
    * Whether this unanswered operation has the earliest deadline among the interchangeable ones that
    * could take effect now. Only that one is tried: no other can allow more orders.
    */
-  #isFirstOfItsKind(operation: number): boolean {
+  #isFirstAmongEquivalent(operation: number): boolean {
     const { previousEquivalent, deadlines } = this.#sortedOperations
     const barrier = this.#events.position(this.#firstReturn)
     let earlier = previousEquivalent[operation] as number
@@ -220,7 +220,7 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
       const isHarmless =
         isUnchanged && expired === this.#sortedOperations.expiredBefore(this.#latestCall)
       if (!isHarmless) {
-        this.#deferReads()
+        this.#tryAllAnswered()
         return
       }
     }
@@ -238,10 +238,10 @@ export class Search<State, Input, Output> implements SearchFindings<State, Input
    * Switches to trying all answered operations. This is needed if a read is legal here, but would
    * change the state or pass the deadline of an unanswered operation.
    */
-  #deferReads(): void {
+  #tryAllAnswered(): void {
     while (!this.#events.isReturn(this.#cursor)) this.#cursor = this.#events.after(this.#cursor)
     this.#firstReturn = this.#cursor
-    this.#phase = changesAndReadsPhase
+    this.#phase = allAnsweredPhase
     this.#cursor = this.#events.first
   }
 
@@ -378,7 +378,7 @@ export class ConfigurationCache {
     let slot = (hash ^ (hash >>> 15)) & mask
     while (this.#slots[slot] !== 0) {
       const first = (this.#slots[slot] as number) - 1
-      if (this.#hashes[slot] === hash && this.#hasSameStateAndAnswered(first, set, state)) {
+      if (this.#hashes[slot] === hash && this.#matchesStateAndAnsweredSet(first, set, state)) {
         return this.#addToChain(first, set, state, expired)
       }
       slot = (slot + 1) & mask
@@ -391,7 +391,7 @@ export class ConfigurationCache {
   }
 
   /** Returns whether the entry has the same state and the same answered operations. */
-  #hasSameStateAndAnswered(entry: number, set: LinearizedSet, state: number): boolean {
+  #matchesStateAndAnsweredSet(entry: number, set: LinearizedSet, state: number): boolean {
     const arena = this.#arena
     const { low, high, words } = set
     if (arena[entry + stateWord] !== state || arena[entry + lowWord] !== low) return false

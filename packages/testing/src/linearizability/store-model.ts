@@ -199,13 +199,14 @@ class PendingState {
       case 'revokeLease':
         this.#requireLease(request.leaseId)
         if (request.term !== null && request.term !== term) throw new Refusal('notLeader')
-        for (const { key } of this.#leasedBy(request.leaseId)) this.#change(deletion(key, revision))
+        for (const { key } of this.#entriesOf(request.leaseId))
+          this.#change(deletion(key, revision))
         this.#setLease(request.leaseId, null)
         return { kind: 'done', revision: this.#revision }
       case 'lease': {
         this.#requireLease(request.leaseId)
         const ttlSeconds = this.#leases?.get(request.leaseId) ?? 0
-        const keys = this.#leasedBy(request.leaseId).map(({ key }) => key)
+        const keys = this.#entriesOf(request.leaseId).map(({ key }) => key)
         return { kind: 'lease', revision, ttlSeconds, remainingMs: null, keys }
       }
       case 'leases':
@@ -326,7 +327,7 @@ class PendingState {
     return { kind: 'range', revision: this.#revision, entries, count: all.length, more }
   }
 
-  #leasedBy(leaseId: bigint): readonly KeyValue[] {
+  #entriesOf(leaseId: bigint): readonly KeyValue[] {
     return this.#entries.filter((entry) => entry.leaseId === leaseId)
   }
 

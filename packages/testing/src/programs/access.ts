@@ -29,8 +29,8 @@ export class AccessControl implements Workload {
 
   begin(): void {
     const stage = this.#stage
-    stage.hasUsers = this.#enable()
-    stage.spawn(stage.hasUsers.then(() => this.#tryAccess()))
+    stage.usersCreated = this.#enable()
+    stage.spawn(stage.usersCreated.then(() => this.#tryAccess()))
   }
 
   pending(): string | null {
@@ -57,7 +57,7 @@ export class AccessControl implements Workload {
     await Promise.all(['root', 'app', 'guest'].map(addUser))
     await change(() => ({ action: 'enable', secret: newSecret() }))
     await this.#retryOnMembers((member) => new Store(member, jsonCodec()).put(secretKey, true))
-    this.#stage.tell('access control is enabled')
+    this.#stage.trace('access control is enabled')
     this.#isEnabled = true
   }
 

@@ -50,7 +50,7 @@ const deliberateRollback = new Error('the program gives up its transfer')
 export class Bank implements Workload {
   readonly #stage: Stage
   /** By serial number: whether a transfer must be stored; null if its outcome is unknown. */
-  readonly #mustExistBySerial: (boolean | null)[] = []
+  readonly #isCommittedBySerial: (boolean | null)[] = []
 
   constructor(stage: Stage) {
     this.#stage = stage
@@ -83,7 +83,7 @@ export class Bank implements Workload {
       } catch (error) {
         // `compare` reads all pages, so a member may detect earlier damage only now.
         this.#rethrowUnlessExpected(error, now)
-        stage.tell(`the audit fails: ${error}`)
+        stage.trace(`the audit fails: ${error}`)
         await stage.sleep(500).then(check)
       }
     }
@@ -144,15 +144,15 @@ export class Bank implements Workload {
   async #sendAndRecord(send: (transfer: Transfer) => Promise<unknown>): Promise<void> {
     const { random } = this.#stage
     const account = (): number => random.integer(0, accountCount - 1)
-    const serial = this.#mustExistBySerial.push(null) - 1
+    const serial = this.#isCommittedBySerial.push(null) - 1
     const transfer: Transfer = [serial, account(), account(), random.integer(1, 1000)]
     try {
       await send(transfer)
-      this.#mustExistBySerial[serial] = true
+      this.#isCommittedBySerial[serial] = true
     } catch (error) {
       const { outcome } = error as { readonly outcome?: string }
       if (error === deliberateRollback || outcome === 'notApplied')
-        this.#mustExistBySerial[serial] = false
+        this.#isCommittedBySerial[serial] = false
       if (error !== deliberateRollback) throw error
     }
   }
@@ -183,7 +183,7 @@ export class Bank implements Workload {
 
   /** Checks that a query sees only complete transfers, including all acknowledged ones. */
   async #audit(db: Database): Promise<void> {
-    const acknowledged = this.#mustExistBySerial.filter(Boolean).length
+    const acknowledged = this.#isCommittedBySerial.filter(Boolean).length
     const sql =
       'SELECT sum(balance) AS sum, (SELECT count(*) FROM transfers) AS count FROM accounts'
     const { sum, count } = (await db.get(sql)) ?? {}
@@ -194,7 +194,7 @@ export class Bank implements Workload {
 
   async #checkByReplay(db: Database): Promise<void> {
     const stage = this.#stage
-    const mustExist = [...this.#mustExistBySerial]
+    const mustExist = [...this.#isCommittedBySerial]
     const { transfers, stored } = await db.transaction(async (tx) => ({
       transfers: await tx.table('SELECT serial, source, target, amount, seen FROM transfers'),
       stored: await tx.table('SELECT balance FROM accounts ORDER BY id'),

@@ -12,7 +12,7 @@ import {
   type WorldServer,
 } from '../sim/index.ts'
 import { SimulatedFiles } from '../simulated-files.ts'
-import { background, ProcessRuntime } from '../simulated-program.ts'
+import { ProcessRuntime, untrackedWaits } from '../simulated-program.ts'
 import type { Stage } from './stage.ts'
 
 const pageBytes = 4096
@@ -38,7 +38,7 @@ export class Databases implements Workload {
 
   parts(server: WorldServer, parts: GivenParts, process: ClusterProcess): GivenParts {
     const machine = runnerOf(parts.plan.machine)
-    const runtime = new ProcessRuntime(this.#stage.world, background, process)
+    const runtime = new ProcessRuntime(this.#stage.world, untrackedWaits, process)
     const suspended = (): void => void this.#livesAtLastRepair.set(server, server.lives)
     this.ended(server, 'kill')
     const machineFiles = this.#filesOf(server).open({

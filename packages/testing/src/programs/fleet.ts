@@ -78,7 +78,7 @@ export class Fleet implements Workload {
     const stage = this.#stage
     const { now: sinceMs, world, options } = stage
     stage.isSettling = true
-    stage.tell('the programs settle')
+    stage.trace('the programs settle')
     const unanswered = new Set(this.running)
     for (const program of unanswered) {
       const answered = program.probe().then(() => unanswered.delete(program))
@@ -99,7 +99,7 @@ export class Fleet implements Workload {
   /** Restarts random programs gracefully, and injects faults into them during the fault phase. */
   async #injectFaults(): Promise<void> {
     const stage = this.#stage
-    await stage.hasUsers
+    await stage.usersCreated
     for (const name of remoteProgramNames) this.#startRemote(name)
     for (;;) {
       await stage.sleep(stage.drawMs(500, 3000))
@@ -108,9 +108,9 @@ export class Fleet implements Workload {
       if (running.length === 0) continue
       const program = stage.random.pick(running)
       const server = stage.world.server(program.name) ?? null
-      if (stage.isCalm || stage.random.chance(0.1)) this.#restartGracefully(program, server)
+      if (stage.isBeforeFaults || stage.random.chance(0.1)) this.#restartGracefully(program, server)
       else if (server !== null) this.#lagFollower(server)
-      if (stage.isCalm || !program.isRunning) continue
+      if (stage.isBeforeFaults || !program.isRunning) continue
       const remote = this.#programs.get(stage.random.pick(remoteProgramNames)) as Program
       this.#faultAfterRequests(remote, stage.random.integer(0, 8))
     }
@@ -120,8 +120,8 @@ export class Fleet implements Workload {
     const { world, random } = this.#stage
     const program = new Program(this.#stage, this.checks, this.#stage.connect(name, 'app'))
     this.#programs.set(name, program)
-    program.onMoment = (moment) => {
-      if (this.#stage.isCalm || this.#stage.world.isHealed) return
+    program.onCriticalMoment = (moment) => {
+      if (this.#stage.isBeforeFaults || this.#stage.world.isHealed) return
       if (moment === 'records an interval' && random.chance(0.3))
         this.#faultAfterRequests(program, 0)
       if (moment === 'is inside a revision' && random.chance(0.02)) this.#restartServers()
@@ -152,7 +152,7 @@ export class Fleet implements Workload {
 
   /** Injects a fault into a program mid-operation, after it has sent `requests` more requests. */
   #faultAfterRequests(program: Program, requests: number): void {
-    program.ambush = () => {
+    program.onNextRequest = () => {
       if (this.#stage.world.isHealed || !program.isRunning) return
       if (requests > 0) this.#faultAfterRequests(program, requests - 1)
       else this.#injectFault(program)
@@ -164,7 +164,7 @@ export class Fleet implements Workload {
     const { world, random } = stage
     const ms = stage.drawMs(100, random.pick([1000, 4000, 9000]))
     const kind = random.pick(['crashes', 'is paused', 'is cut off', 'receives nothing'] as const)
-    stage.tell(`${name} ${kind} for ${Math.round(ms)} ms`)
+    stage.trace(`${name} ${kind} for ${Math.round(ms)} ms`)
     if (kind === 'crashes') {
       // Crash in the next event, so that the pending request is still sent.
       world.later(0, () => runtime.crash(random.pick(['kill', 'power'])))
@@ -197,7 +197,7 @@ export class Fleet implements Workload {
     const name = random.pick(remoteProgramNames)
     server.disturb(ms)
     server.lagMs = stage.drawMs(100, 1500)
-    stage.tell(`${server.id} lags by ${Math.round(server.lagMs)} ms, and ${name} must use it`)
+    stage.trace(`${server.id} lags by ${Math.round(server.lagMs)} ms, and ${name} must use it`)
     this.#undoLater(ms, () => {
       server.lagMs = 0
     })
@@ -231,23 +231,27 @@ function unmetExpectation(stage: Stage, fleet: Fleet, sinceMs: number): [Broken,
   }
   if (options.activities.includes('every')) {
     if (!intervals.hasRunSince(sinceMs)) return ['liveness', 'no interval has run after the faults']
-    const missing = intervals.missing()
+    const missing = intervals.findMissingInterval()
     if (missing !== null) {
       return ['one run in each interval', `the interval of ${missing} ms has no run and no error`]
     }
   }
-  if (keys.left !== undefined) return ['leases last', `${keys.left} has never expired`]
-  if (jobs.left !== undefined) return ['no job is lost', `${jobs.left} is stuck`]
+  if (keys.leftoverKey !== undefined)
+    return ['leases last', `${keys.leftoverKey} has never expired`]
+  if (jobs.leftoverKey !== undefined) return ['no job is lost', `${jobs.leftoverKey} is stuck`]
   const state = stateText(history.existing(dataPrefix))
   const leader = history.existing(`${electionName}/`)[0]?.createRevision ?? 0
-  for (const { name, watch, observed, observedLeader } of fleet.running) {
-    const missing = watch?.missing
+  for (const { name, watch, observedState, observedLeader } of fleet.running) {
+    const missing = watch?.nextExpected
     if (missing !== undefined) {
       const change = `${missing.key} of revision ${missing.revision}`
       return ['watches are complete', `a watch of ${name} has never reported ${change}`]
     }
-    if ((observed ?? state) !== state) {
-      return ['observe reports the state', `${name} has last observed ${observed}, not ${state}`]
+    if ((observedState ?? state) !== state) {
+      return [
+        'observe reports the state',
+        `${name} has last observed ${observedState}, not ${state}`,
+      ]
     }
     if ((observedLeader ?? leader) !== leader) {
       return ['observe reports the state', `${name} has not observed the leader ${leader}`]

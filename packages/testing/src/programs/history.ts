@@ -33,15 +33,15 @@ export interface KeyLifetime {
 export class History {
   /** All changes in order, including those that a restore or a recovery has lost. */
   readonly changes: RecordedChange[] = []
-  readonly lives: KeyLifetime[] = []
+  readonly keyLifetimes: KeyLifetime[] = []
   /** How many of the first `changes` were acknowledged to at least one program. */
-  acknowledged = 0
+  acknowledgedCount = 0
   /** The highest revision up to which any server has compacted its store. */
   compactRevision = 0
   /** True during a request of the simulated operator. Deletions are then attributed to it. */
   isOperatorActing = false
   /** Called after the keys have changed. */
-  onState: () => void = () => {}
+  onKeysChanged: () => void = () => {}
   /** Called before a change is recorded, with the key's previous record, if it exists. */
   onChange: (before: KeyLifetime | undefined, change: RecordedChange) => void = () => {}
   /** The number of restores and recoveries. */
@@ -65,12 +65,12 @@ export class History {
   /** Marks a revision as acknowledged. Returns the number of changes up to and including it. */
   acknowledge(revision: number): number {
     const count = this.changes.findLastIndex((change) => change.revision === revision) + 1
-    this.acknowledged = Math.max(this.acknowledged, count)
+    this.acknowledgedCount = Math.max(this.acknowledgedCount, count)
     return count
   }
 
   /** Replaces the recorded keys with those of a server that has just loaded restored data. */
-  adopt(machine: StoreMachine): void {
+  adoptRestoredData(machine: StoreMachine): void {
     this.awaitsRestoredData = false
     this.generation += 1
     this.#revision = machine.watches.revision
@@ -79,7 +79,7 @@ export class History {
       life.end = { atMs: this.#now(), isByOperator: true }
     this.#existingKeys.clear()
     for (const entry of machine.page(everyKey, this.#revision, Infinity)) this.#recordPut(entry)
-    this.onState()
+    this.onKeysChanged()
   }
 
   /** Records any revisions of this server's store that are not in the history yet. */
@@ -89,7 +89,7 @@ export class History {
     const watch = watches.open({ ...wholeWatch, fromRevision: this.#revision + 1 }, () => {})
     for (let message = watch.take(); message?.kind === 'changes'; message = watch.take()) {
       for (const { entry } of message.changes) this.#recordChange(entry)
-      this.onState()
+      this.onKeysChanged()
     }
     watch.close()
     this.#revision = watches.revision
@@ -113,12 +113,12 @@ export class History {
   #recordPut({ key: bytes, value, createRevision, modRevision, leaseId }: KeyValue): void {
     const key = textOf(bytes)
     // A restore or a recovery can bring a deleted key back.
-    let life = this.lives.findLast(
+    let life = this.keyLifetimes.findLast(
       (one) => one.createRevision === createRevision && one.key === key,
     )
     if (life === undefined) {
       life = { key, createRevision, modRevision, leaseId, value: '', end: null }
-      this.lives.push(life)
+      this.keyLifetimes.push(life)
     }
     Object.assign(life, { modRevision, leaseId, value: textOf(value), end: null })
     this.#existingKeys.set(key, life)
@@ -136,7 +136,7 @@ export class RecordedStore extends MigratingStore {
 
   override *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
     yield* super.restoreInSteps(chunks)
-    if (this.#history.awaitsRestoredData) this.#history.adopt(this)
+    if (this.#history.awaitsRestoredData) this.#history.adoptRestoredData(this)
   }
 
   override *applyInSteps(bytes: Uint8Array, context: ApplyContext): Steps<Uint8Array> {

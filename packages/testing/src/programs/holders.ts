@@ -64,7 +64,7 @@ export class Holders {
   ): () => void {
     const stage = this.#stage
     const what = `${program.process.host} acquires ${name} with the token ${fencingToken}`
-    stage.tell(what)
+    stage.trace(what)
     stage.marks.hit('lock acquired')
     const life = this.#findLockKey(name, fencingToken)
     if (life === undefined) {
@@ -87,7 +87,7 @@ export class Holders {
       stage.fail('one holder', `${what}, while ${other.program.process.host} holds it`)
     }
     return () => {
-      stage.tell(`${program.process.host} ${signal.aborted ? 'has lost' : 'releases'} ${name}`)
+      stage.trace(`${program.process.host} ${signal.aborted ? 'has lost' : 'releases'} ${name}`)
       this.#holders.delete(holder)
     }
   }
@@ -105,7 +105,7 @@ export class Holders {
     return (isReportedLost) => {
       if (isReportedLost) {
         stage.marks.hit('loss of a lock reported to its caller')
-        if (!stage.isCalm || lives.some(({ end }) => end?.isByOperator)) return
+        if (!stage.isBeforeFaults || lives.some(({ end }) => end?.isByOperator)) return
         stage.fail('promises are kept', `${names} is reported lost without a fault`)
       } else if (lost?.end && (!lost.end.isByOperator || stage.now < endedAtMs + confirmationMs)) {
         stage.fail('one holder', `a lock has resolved, although ${lost.key} ended in its action`)
@@ -122,7 +122,7 @@ export class Holders {
     return () => {
       stage.world.later(handOverMs * stage.options.pace, () => {
         const left = held.find(({ life }) => life.end === null)
-        if (left === undefined || !stage.isCalm) return
+        if (left === undefined || !stage.isBeforeFaults) return
         const detail = `${program.process.host} has closed its store, but still has ${left.name}`
         stage.fail('close releases locks', detail)
       })
@@ -141,7 +141,7 @@ export class Holders {
       const { isPaused, host } = program.process
       if (isPaused) stage.marks.hit('holder was paused when its key ended')
       const goneMs = stage.now - life.end.atMs
-      const delayMs = stage.isCalm ? faultFreeDeadlineMs * pace : holder.noticeDeadlineMs
+      const delayMs = stage.isBeforeFaults ? faultFreeDeadlineMs * pace : holder.noticeDeadlineMs
       const wasOverdue = holder.isOverdue
       holder.isOverdue = !isPaused && goneMs > (life.end.isByOperator ? delayMs : 0)
       if (!wasOverdue || !holder.isOverdue) continue
@@ -152,7 +152,7 @@ export class Holders {
 
   /** Finds a lock's key by its token. Compares the exact name: nested locks can share a token. */
   #findLockKey(name: string, fencingToken: number): KeyLifetime | undefined {
-    return this.#stage.history.lives.findLast(({ key, createRevision }) => {
+    return this.#stage.history.keyLifetimes.findLast(({ key, createRevision }) => {
       return createRevision === fencingToken && key.slice(0, key.lastIndexOf('/')) === name
     })
   }

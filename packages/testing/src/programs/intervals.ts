@@ -56,10 +56,10 @@ export class Intervals {
   }
 
   /** Inspects a command that a program sends. Returns whether it stores the time of an interval. */
-  sent(program: ProcessRuntime, bytes: Uint8Array): boolean {
+  inspectCommand(program: ProcessRuntime, bytes: Uint8Array): boolean {
     const [, rest] = splitPrincipal(bytes)
     const batch = decodeTransactions(rest)
-    if (batch !== null) return batch.some((part) => this.sent(program, part))
+    if (batch !== null) return batch.some((part) => this.inspectCommand(program, part))
     const command = decodeStoreCommand(rest)
     if (command?.kind !== 'transaction') return false
     const [put] = command.success
@@ -73,7 +73,7 @@ export class Intervals {
   }
 
   /** Checks a starting run, and returns a callback for its end. `every` was called at `sinceMs`. */
-  ran(
+  checkRunStart(
     program: ProcessRuntime,
     { time, fencingToken: token, signal }: Slot,
     sinceMs: Milliseconds,
@@ -81,7 +81,7 @@ export class Intervals {
     const stage = this.#stage
     const timeMs = time.getTime()
     const what = `${program.process.host} runs the interval of ${timeMs} ms with the token ${token}`
-    stage.tell(what)
+    stage.trace(what)
     stage.marks.hit('interval ran')
     const record = stage.history.changes.findLast(({ revision }) => revision === token)
     const generation = record?.generation ?? Number.NaN
@@ -108,8 +108,8 @@ export class Intervals {
     }
   }
 
-  reported(program: ProcessRuntime, error: unknown): void {
-    this.#stage.tell(`${program.process.host} reports of its task: ${String(error)}`)
+  checkReportedError(program: ProcessRuntime, error: unknown): void {
+    this.#stage.trace(`${program.process.host} reports of its task: ${String(error)}`)
     this.#stage.marks.hit('interval reported an error')
     if (isOwnFailure(error, program)) return
     if (!(error instanceof MissedRunsError)) {
@@ -133,7 +133,7 @@ export class Intervals {
   }
 
   /** Returns an interval that has neither run nor been reported as missed, or null. */
-  missing(): Milliseconds | null {
+  findMissingInterval(): Milliseconds | null {
     const { begunAtMs, faultsFromMs } = this.#stage
     const intervalMs = this.#intervalMs
     for (const program of this.#lastAttempts.keys()) if (program.process.isGone) this.ended(program)

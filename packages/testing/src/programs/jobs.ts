@@ -11,7 +11,7 @@ import type { Stage } from './stage.ts'
 export const queueName = 'jobs'
 export const orderKey = 'order'
 export const attemptKeyPrefix = 'receipts/'
-export const attempts = 3
+export const attemptsMax = 3
 
 const queueKeys = new QueueKeys(queueName)
 
@@ -34,13 +34,13 @@ export interface AttemptRecord {
 
 export class Jobs {
   /** For each id, the number of calls of `cancel` that may still be applied. */
-  readonly cancels: Map<string, number> = new Map()
+  readonly pendingCancels: Map<string, number> = new Map()
   /** The serial numbers of all jobs that were stored. */
-  readonly stored: Set<number> = new Set()
-  serials = 0
+  readonly storedSerials: Set<number> = new Set()
+  serialCount = 0
   readonly #stage: Stage
   /** The serial number of each unfinished job, and the revision that claimed it, both by job id. */
-  readonly #openJobs = new Map<string, number>()
+  readonly #openSerials = new Map<string, number>()
   readonly #claimRevisions = new Map<string, number>()
   readonly #committedSerials = new Set<number>()
   /** For each job and attempt, a test whether its worker has stopped. Only then may it restart. */
@@ -55,7 +55,7 @@ export class Jobs {
   }
 
   /** The key of any unfinished job. None may remain after the programs stop adding jobs. */
-  get left(): string | undefined {
+  get leftoverKey(): string | undefined {
     const folders = ['jobs', 'waiting', 'running'] as const
     return folders.flatMap((folder) => this.#stage.history.existing(prefixOf(folder)))[0]?.key
   }
@@ -65,13 +65,14 @@ export class Jobs {
     const stage = this.#stage
     const { id, attempt, fencingToken: token } = run
     const what = `${host} starts attempt ${attempt} at the job ${id} with the token ${token}`
-    stage.tell(what)
+    stage.trace(what)
     if (stage.now < dueMs) stage.fail('jobs start as allowed', `${what}, before ${dueMs} ms`)
-    if (attempt > attempts) stage.fail('jobs start as allowed', `${what}, of ${attempts} attempts`)
+    if (attempt > attemptsMax)
+      stage.fail('jobs start as allowed', `${what}, of ${attemptsMax} attempts`)
     // A restore or a recovery can lose the last attempts.
     if (token <= this.#revisionBeforeRestore) return
     const key = prefixOf('jobs') + id
-    const life = stage.history.lives.findLast(
+    const life = stage.history.keyLifetimes.findLast(
       (one) => one.key === key && one.createRevision < token,
     )
     const starts = this.#attemptStarts.get(life) ?? []
@@ -97,7 +98,7 @@ export class Jobs {
     this.#generation = generation
     this.#revisionBeforeRestore = changes.at(-1)?.revision ?? 0
     for (const known of [
-      this.#openJobs,
+      this.#openSerials,
       this.#claimRevisions,
       this.#committedSerials,
       this.#attemptStarts,
@@ -132,17 +133,17 @@ export class Jobs {
         if (value !== null && !hasReceipt) fail('is done without its changes')
       } else if (value !== null) {
         const { serial }: JobInput = read(key).input
-        if ((this.#openJobs.get(id) ?? serial) !== serial) fail('is replaced by another one')
+        if ((this.#openSerials.get(id) ?? serial) !== serial) fail('is replaced by another one')
         const isOrdered = read(orderKey) === serial
         // Skip this check after a recovery, which can apply jobs that the history has not recorded.
-        if (isOrdered === this.stored.has(serial) && this.#generation === 0) {
+        if (isOrdered === this.storedSerials.has(serial) && this.#generation === 0) {
           fail(isOrdered ? 'is added twice' : 'is added without its changes')
         }
-        this.stored.add(serial)
+        this.storedSerials.add(serial)
       } else if (changes.get(prefixOf('failed') + id)) {
         const { attempt, input, error } = read(prefixOf('failed') + id)
-        if (attempt < attempts && input.kind !== 'is hopeless') fail(`fails too early: ${error}`)
-      } else if (!hasReceipt && !this.cancels.get(id)) fail('is deleted')
+        if (attempt < attemptsMax && input.kind !== 'is hopeless') fail(`fails too early: ${error}`)
+      } else if (!hasReceipt && !this.pendingCancels.get(id)) fail('is deleted')
     }
     for (const [key, value] of changes) this.#apply(key, value, revision)
   }
@@ -152,7 +153,7 @@ export class Jobs {
     result: AttemptRecord | undefined,
   ): string | null {
     if (this.#committedSerials.has(serial)) return 'of a job that is done already'
-    if (this.#openJobs.get(id) !== serial) return 'of a job that has ended'
+    if (this.#openSerials.get(id) !== serial) return 'of a job that has ended'
     if (token < (this.#claimRevisions.get(id) ?? Infinity))
       return 'of an attempt that has lost its job'
     return result?.token === token ? null : 'without the completion of that attempt'
@@ -160,8 +161,8 @@ export class Jobs {
 
   #apply(key: string, value: string | null, revision: number): void {
     const [open, claimed] = [jobIdOf(key, 'jobs'), jobIdOf(key, 'running')]
-    if (open !== null && value === null) this.#openJobs.delete(open)
-    else if (open !== null) this.#openJobs.set(open, JSON.parse(value as string).input.serial)
+    if (open !== null && value === null) this.#openSerials.delete(open)
+    else if (open !== null) this.#openSerials.set(open, JSON.parse(value as string).input.serial)
     if (claimed !== null) this.#claimRevisions.set(claimed, value === null ? Infinity : revision)
   }
 }

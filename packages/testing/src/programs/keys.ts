@@ -31,7 +31,7 @@ export class Keys {
   }
 
   /** Adds 1 to a counter, and checks that the result is unique and linearizable. */
-  async count(store: Store, how: 'increment' | 'update'): Promise<void> {
+  async incrementCounter(store: Store, how: 'increment' | 'update'): Promise<void> {
     const stage = this.#stage
     const key = `counters/${how}`
     const { generation } = stage.history
@@ -79,7 +79,7 @@ export class Keys {
       ? store.putIfAbsent(key, value, settings)
       : store.put(key, value, settings).then(() => true))
     put.latestEndMs = stage.now + ttlMs
-    const hasExisted = history.lives.some((life) => {
+    const hasExisted = history.keyLifetimes.some((life) => {
       return life.key === key && (life.end?.atMs ?? Infinity) >= askedAtMs
     })
     if (isStored === put.wasStored && hasExisted) return
@@ -100,7 +100,7 @@ export class Keys {
   }
 
   /** Any key with a TTL that still exists. None may remain after the programs stop writing. */
-  get left(): string | undefined {
+  get leftoverKey(): string | undefined {
     return this.#stage.history.existing(expiringPrefix)[0]?.key
   }
 

@@ -48,7 +48,7 @@ export class Members implements Workload {
   }
 
   begin(): void {
-    if (this.#stage.options.hasWrongClock) this.#stage.spawn(this.#setClock())
+    if (this.#stage.options.hasWrongClock) this.#stage.spawn(this.#skewClocks())
   }
 
   parts(server: WorldServer, parts: GivenParts): GivenParts {
@@ -110,7 +110,7 @@ export class Members implements Workload {
   }
 
   /** Moves the wall clock of one server forward and back by hours, until the faults end. */
-  async #setClock(): Promise<void> {
+  async #skewClocks(): Promise<void> {
     const stage = this.#stage
     const { world, random } = stage
     let victim: WorldServer | null = null
@@ -124,7 +124,7 @@ export class Members implements Workload {
       // majority yet, and a sole voter, which `kontiki recover` may have left during the sleep.
       if (clock?.aheadMs == null || voters.length === 1) continue
       server.aheadMs = random.pick([-2, 0, 2]) * 3_600_000
-      stage.tell(`the clock of ${server.id} is ${server.aheadMs} ms ahead`)
+      stage.trace(`the clock of ${server.id} is ${server.aheadMs} ms ahead`)
     }
   }
 

@@ -84,7 +84,7 @@ export class OperatorActions implements Workload {
     )
     yield* world.wait(stage.drawMs(200, 2000))
     const what = backup === null ? 'cluster recovered from one directory' : 'backup restored'
-    stage.tell(what)
+    stage.trace(what)
     stage.marks.hit(what)
     stage.history.awaitsRestoredData = true
     for (const { id } of backup === null ? [left] : world.servers) wanted.add(id)
@@ -95,7 +95,7 @@ export class OperatorActions implements Workload {
   /** Deletes keys, revokes leases or compacts at random times, until the run settles. */
   async #actPeriodically(): Promise<void> {
     const stage = this.#stage
-    await stage.hasUsers
+    await stage.usersCreated
     const connection = stage.connect('admin', 'root')
     for (;;) {
       await stage.sleep(stage.drawMs(100, 4000))
@@ -111,7 +111,7 @@ export class OperatorActions implements Workload {
     const stage = this.#stage
     const store = new Store(stage.connect('filler', 'root'), jsonCodec())
     const fill = async (): Promise<void> => {
-      stage.tell('the operator fills the store')
+      stage.trace('the operator fills the store')
       for (let at = 0; at < 20; at++)
         await store.put(fillerPrefix + at, 'x'.repeat(quotaBytes / 16))
     }
@@ -138,7 +138,7 @@ export class OperatorActions implements Workload {
     const lives = history.existing(prefix)
     const life = random.pick(lives)
     const kind = random.pick(['delete', 'delete', 'delete all', 'revoke', 'compact'] as const)
-    stage.tell(`the operator: ${kind} (${life.key} of revision ${life.createRevision})`)
+    stage.trace(`the operator: ${kind} (${life.key} of revision ${life.createRevision})`)
     if (kind === 'delete' && prefix !== dataPrefix) {
       marks.hit(`key of a ${life === lives[0] ? 'holder' : 'waiter'} deleted by the operator`)
     }

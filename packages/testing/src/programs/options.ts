@@ -56,7 +56,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
   if (!isPlain && random.chance(0.6) && hasSql) activities.push('bank')
   // Periodic tasks depend on their process's clock, so runs with tasks keep all clocks correct.
   const hasTasks = activities.includes('every') || activities.includes('private')
-  return drawQueue(random, {
+  return maybeAddQueue(random, {
     ...hosts,
     ...drawSettings(random, pace),
     ...drawFaults(random, hosts, pace),
@@ -85,7 +85,7 @@ export function drawOptions(random: Random, overrides: Overrides, hasSql: boolea
 }
 
 /** Replaces an activity with the job queue in some runs. The queue needs correct clocks. */
-function drawQueue(random: Random, options: ProgramOptions): ProgramOptions {
+function maybeAddQueue(random: Random, options: ProgramOptions): ProgramOptions {
   if (options.hasWrongClock || random.chance(0.7)) return options
   const others = options.activities.slice(1)
   if (options.hasAccessControl || random.chance(0.5)) {

@@ -10,9 +10,9 @@ import type { Stage } from './stage.ts'
 
 type Expect = (what: string, found: unknown, expected: unknown) => void
 
-type Sequence = (store: Store, name: string, expect: Expect, history: History) => Promise<void>
+type CallSequence = (store: Store, name: string, expect: Expect, history: History) => Promise<void>
 
-const checkBatchesAndPages: Sequence = async (store, name, expect) => {
+const checkBatchesAndPages: CallSequence = async (store, name, expect) => {
   const numbers = store.typed(`${name}/`, Number)
   await Promise.all([1, 2, 3].map((value) => numbers.put(`${value}`, value)))
   await Promise.all([10, 20].map((by) => numbers.update('1', (value = 0) => value + by)))
@@ -22,7 +22,7 @@ const checkBatchesAndPages: Sequence = async (store, name, expect) => {
   await numbers.delete({ prefix: '' })
 }
 
-const checkTtls: Sequence = async (store, name, expect) => {
+const checkTtls: CallSequence = async (store, name, expect) => {
   const ends = async (): Promise<boolean> => {
     const entry = await store.get(name)
     // Until key expiry is activated, a key with a TTL has a lease instead.
@@ -38,7 +38,7 @@ const checkTtls: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that `create: false` (a rate limiter's refund) changes only an existing counter. */
-const checkRefunds: Sequence = async (store, name, expect) => {
+const checkIncrementWithoutCreate: CallSequence = async (store, name, expect) => {
   const refund = (): Promise<number> => store.increment(name, -1, { create: false })
   expect('a refund without a counter', [await refund(), await store.get(name)], [0, null])
   const counts = await Promise.all([2, 3].map((by) => store.increment(name, by, { ttl: '1h' })))
@@ -47,7 +47,7 @@ const checkRefunds: Sequence = async (store, name, expect) => {
   await store.delete(name)
 }
 
-const checkConditions: Sequence = async (store, name, expect) => {
+const checkConditions: CallSequence = async (store, name, expect) => {
   const { revision } = await store.put(name, 1)
   const swap = async (): Promise<unknown[]> => {
     const { succeeded, entries } = await store.transaction({
@@ -65,7 +65,7 @@ const checkConditions: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that a watch skips undecodable values, and the internal keys of an election. */
-const checkHiddenChanges: Sequence = async (store, name, expect, history) => {
+const checkHiddenChanges: CallSequence = async (store, name, expect, history) => {
   const leadership = await store.election(`${name}/leader`).campaign()
   const bad = store.typed(name, textCodec).put('/bad', 'no JSON')
   const { revision: fromRevision } = await bad.finally(() => leadership.resign())
@@ -83,7 +83,7 @@ const checkHiddenChanges: Sequence = async (store, name, expect, history) => {
 }
 
 /** Checks that a run that ignores its signal ends at its time limit, and loses its lock. */
-const checkEndlessRun: Sequence = async (store, name, expect) => {
+const checkEndlessRun: CallSequence = async (store, name, expect) => {
   const stop = new AbortController()
   let run: Slot | undefined
   const task = (slot: Slot): Promise<void> => {
@@ -97,7 +97,7 @@ const checkEndlessRun: Sequence = async (store, name, expect) => {
   await store.every(name, '1s', task, { timeLimit: '2s', signal: stop.signal, onError })
 }
 
-const checkBusyLock: Sequence = async (store, name, expect) => {
+const checkBusyLock: CallSequence = async (store, name, expect) => {
   const election = store.election(name)
   const leadership = await election.campaign({ ttl: '1h' })
   const attempt = (wait: string | false) => {
@@ -119,7 +119,7 @@ const checkBusyLock: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that a manual request, as from the console, runs a task once although it is not due. */
-const checkRequestedRun: Sequence = async (store, name, expect) => {
+const checkRequestedRun: CallSequence = async (store, name, expect) => {
   const { request } = taskKeys(name)
   const stop = new AbortController()
   const { revision } = await store.put(request, '')
@@ -133,7 +133,7 @@ const checkRequestedRun: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that a failed run is retried with a higher fencing token. */
-const checkRetriedRun: Sequence = async (store, name, expect) => {
+const checkRetriedRun: CallSequence = async (store, name, expect) => {
   const stop = new AbortController()
   let lastToken = 0
   const task = ({ fencingToken }: { fencingToken: number }): void => {
@@ -147,7 +147,7 @@ const checkRetriedRun: Sequence = async (store, name, expect) => {
 }
 
 /** Checks that concurrent transactions in one log entry get their own results and revisions. */
-export const concurrentTransactions: Sequence = async (store, name, expect) => {
+export const concurrentTransactions: CallSequence = async (store, name, expect) => {
   const keys = store.typed(`${name}/`, Number)
   const claims = ['a', 'b', 'c', 'c', 'd'].map(async (key, value) => {
     const claim = { if: [{ key, version: 0 }], do: [{ put: key, value }] }
@@ -168,7 +168,7 @@ export const concurrentTransactions: Sequence = async (store, name, expect) => {
 const callSequences = [
   checkBatchesAndPages,
   checkTtls,
-  checkRefunds,
+  checkIncrementWithoutCreate,
   checkConditions,
   checkHiddenChanges,
   checkEndlessRun,
@@ -180,7 +180,7 @@ const callSequences = [
 export async function usePrivateKeys(
   stage: Stage,
   store: Store,
-  sequence: Sequence = stage.random.pick(callSequences),
+  sequence: CallSequence = stage.random.pick(callSequences),
 ): Promise<void> {
   const { history, random } = stage
   const { generation } = history

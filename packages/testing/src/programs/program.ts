@@ -38,7 +38,7 @@ export class Checks {
   readonly jobs: Jobs
   readonly bank: Bank
   /** The results of the counter state machine so far, to detect duplicates. */
-  readonly counts: Set<number> = new Set()
+  readonly counterResults: Set<number> = new Set()
   /** Each state that the watched keys have had. */
   readonly states: Set<string> = new Set([stateText([])])
   /** The programs that have started, and the earliest time of their next round of reads. */
@@ -52,7 +52,7 @@ export class Checks {
     this.bank = new Bank(stage)
     this.keys = new Keys(stage)
     this.jobs = new Jobs(stage)
-    history.onState = () => {
+    history.onKeysChanged = () => {
       this.states.add(stateText(history.existing(dataPrefix)))
       if (stage.options.activities.includes('queue')) this.jobs.check()
     }
@@ -63,13 +63,13 @@ export class Program {
   readonly name: string
   readonly runtime: ProcessRuntime
   /** A hook for injecting a fault. It is called once, when the program sends its next request. */
-  ambush: (() => void) | null = null
+  onNextRequest: (() => void) | null = null
   /** A hook for injecting faults at critical moments, which random timing would rarely hit. */
-  onMoment: (moment: 'records an interval' | 'is inside a revision') => void = () => {}
+  onCriticalMoment: (moment: 'records an interval' | 'is inside a revision') => void = () => {}
   /** The checker of the program's open watch; null if none is open. */
   watch: WatchCheck | null = null
   /** The keys and the leader's token that `observe` reported last; null while not observing. */
-  observed: string | null = null
+  observedState: string | null = null
   observedLeader: number | null = null
   readonly #stage: Stage
   readonly #checks: Checks
@@ -95,7 +95,7 @@ export class Program {
     this.runtime = runtime
     this.#stage = stage
     this.#checks = checks
-    this.#acknowledgedChanges = stage.history.acknowledged
+    this.#acknowledgedChanges = stage.history.acknowledgedCount
     this.#store = runtime.addMachines(
       store,
       connection.bytes,
@@ -104,12 +104,12 @@ export class Program {
       member,
     )
     runtime.onRequest = (command) => {
-      if (command !== null && checks.intervals.sent(runtime, command)) {
-        this.onMoment('records an interval')
+      if (command !== null && checks.intervals.inspectCommand(runtime, command)) {
+        this.onCriticalMoment('records an interval')
       }
-      const { ambush } = this
-      this.ambush = null
-      ambush?.()
+      const { onNextRequest } = this
+      this.onNextRequest = null
+      onNextRequest?.()
     }
   }
 
@@ -159,7 +159,7 @@ export class Program {
   }
 
   async close(): Promise<void> {
-    this.#stage.tell(`${this.name} closes its store`)
+    this.#stage.trace(`${this.name} closes its store`)
     this.#checks.intervals.ended(this.runtime)
     const closed = this.#checks.holders.closing(this.runtime)
     await this.#store.close()
@@ -249,18 +249,18 @@ export class Program {
 
   async #useCounter(): Promise<void> {
     const { keys } = this.#checks
-    await keys.count(this.#store, this.#stage.random.pick(['increment', 'update']))
-    this.#readEverywhere((program) => keys.readCounter(program.#store))
+    await keys.incrementCounter(this.#store, this.#stage.random.pick(['increment', 'update']))
+    this.#readInAllPrograms((program) => keys.readCounter(program.#store))
   }
 
   async #useBank(): Promise<void> {
     const { bank } = this.#checks
     await bank.use(this.#store.machines.bank, (ms) => this.work(ms))
-    this.#readEverywhere((program) => bank.read(program.#store.machines.bank))
+    this.#readInAllPrograms((program) => bank.read(program.#store.machines.bank))
   }
 
   /** Makes all programs read right after a write, which their members may not have applied yet. */
-  #readEverywhere(read: (program: Program) => Promise<void>): void {
+  #readInAllPrograms(read: (program: Program) => Promise<void>): void {
     const [stage, checks] = [this.#stage, this.#checks]
     if (stage.isSettling || stage.now < checks.nextReadsAtMs) return
     checks.nextReadsAtMs = stage.now + stage.drawMs(500, 1500)
@@ -272,10 +272,11 @@ export class Program {
   }
 
   async #useMachine(): Promise<void> {
-    const { counts } = this.#checks
+    const { counterResults } = this.#checks
     const count = await this.#store.machines.ledger.commands.add()
-    if (counts.has(count)) this.#stage.fail('exactly once', `two commands have returned ${count}`)
-    counts.add(count)
+    if (counterResults.has(count))
+      this.#stage.fail('exactly once', `two commands have returned ${count}`)
+    counterResults.add(count)
   }
 
   async #useExpiringKeys(): Promise<void> {
@@ -331,8 +332,8 @@ export class Program {
     return this.#store.every(
       taskName,
       intervalSeconds * stage.options.pace,
-      (slot) => this.#workWhileHolding(slot, intervals.ran(this.runtime, slot, sinceMs)),
-      { onError: (error) => intervals.reported(this.runtime, error) },
+      (slot) => this.#workWhileHolding(slot, intervals.checkRunStart(this.runtime, slot, sinceMs)),
+      { onError: (error) => intervals.checkReportedError(this.runtime, error) },
     )
   }
 
@@ -360,12 +361,12 @@ export class Program {
     const from = recent === undefined ? {} : { fromRevision: recent.revision }
     // A program on a member reads locally, so it may miss writes acknowledged to other programs.
     const isMember = stage.world.server(this.name) !== undefined
-    const acknowledged = isMember ? this.#acknowledgedChanges : history.acknowledged
+    const acknowledged = isMember ? this.#acknowledgedChanges : history.acknowledgedCount
     const check = new WatchCheck(stage, this.name, acknowledged, recent?.revision)
-    stage.tell(`${this.name} watches from ${recent?.revision ?? 'now'}`)
+    stage.trace(`${this.name} watches from ${recent?.revision ?? 'now'}`)
     const changes = this.#store.watch({ prefix: dataPrefix }, from)
     this.#store.ready().then(
-      () => check.begun(),
+      () => check.markReady(),
       () => {},
     )
     const slowMs = random.pick([0, 0, 150])
@@ -374,7 +375,7 @@ export class Program {
     try {
       for await (const change of changes) {
         check.reported(change)
-        if (check.isInsideRevision) this.onMoment('is inside a revision')
+        if (check.isInsideRevision) this.onCriticalMoment('is inside a revision')
         left -= 1
         if (left <= 0 && !stage.isSettling) break
         if (slowMs > 0) await this.work(stage.drawMs(0, slowMs))
@@ -388,11 +389,11 @@ export class Program {
   }
 
   async #observeData(): Promise<void> {
-    this.observed = 'nothing'
+    this.observedState = 'nothing'
     for await (const entries of this.#store.observe({ prefix: dataPrefix })) {
-      this.observed = stateText(entries)
-      if (this.#checks.states.has(this.observed)) continue
-      const detail = `${this.name} observes ${this.observed}, which the store has never had`
+      this.observedState = stateText(entries)
+      if (this.#checks.states.has(this.observedState)) continue
+      const detail = `${this.name} observes ${this.observedState}, which the store has never had`
       this.#stage.fail('observe reports the state', detail)
     }
   }

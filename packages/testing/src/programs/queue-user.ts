@@ -5,7 +5,7 @@ import { ttlSeconds } from './holders.ts'
 import {
   type AttemptRecord,
   attemptKeyPrefix,
-  attempts,
+  attemptsMax,
   type JobInput,
   type Jobs,
   orderKey,
@@ -41,14 +41,14 @@ export class QueueUser {
   async call(): Promise<void> {
     const { random, isSettling } = this.#stage
     if (isSettling) return
-    const { cancels } = this.#jobs
+    const { pendingCancels } = this.#jobs
     const id = random.pick(jobIds)
     const kind = random.pick(['add', 'add', 'add', 'retry', 'cancel'] as const)
     if (kind === 'retry') await this.#queue.retry(id)
     else if (kind === 'cancel') {
-      cancels.set(id, (cancels.get(id) ?? 0) + 1)
+      pendingCancels.set(id, (pendingCancels.get(id) ?? 0) + 1)
       await this.#queue.cancel(id)
-      cancels.set(id, (cancels.get(id) ?? 0) - 1)
+      pendingCancels.set(id, (pendingCancels.get(id) ?? 0) - 1)
     } else {
       const some = [id, undefined, undefined, undefined].slice(0, random.integer(1, 4))
       await Promise.all(some.map((one) => this.#addJob(one)))
@@ -68,14 +68,15 @@ export class QueueUser {
     }
     const onError = (error: unknown, id?: string): void => {
       const { code } = error as { code?: string }
-      stage.tell(`${owner.name} reports of ${id ? `the job ${id}` : 'its worker'}: ${error}`)
+      stage.trace(`${owner.name} reports of ${id ? `the job ${id}` : 'its worker'}: ${error}`)
       if (/has crashed/.test(`${error}`)) marks.hit('job of a lost worker recovered')
       // Finishing a job needs key expiry, and fails with `malformed` until that is activated.
       if (id !== undefined || code === 'malformed') return
       stage.spawn(Promise.resolve().then(() => owner.rethrowUnlessExpected(error)))
     }
     await this.#queue.work(handle, {
-      ...{ attempts, onError, signal: stop.signal, concurrency: random.pick([1, 2, 4]) },
+      ...{ attempts: attemptsMax, onError, signal: stop.signal },
+      concurrency: random.pick([1, 2, 4]),
       ...{ ttl: ttlSeconds * options.pace, timeLimit: 5 * options.pace },
       ...{ backoff: 0.2 * options.pace, grace: random.pick([0, options.pace]) },
     })
@@ -85,7 +86,7 @@ export class QueueUser {
     const stage = this.#stage
     const { random, history } = stage
     const { generation } = history
-    const serial = ++this.#jobs.serials
+    const serial = ++this.#jobs.serialCount
     const delayMs = random.chance(0.3) ? Math.ceil(stage.drawMs(1, 3000)) : 0
     const kind = random.chance(0.8) ? 'usual' : random.pick(['throws', 'is hopeless'] as const)
     const { added } = await this.#queue.add(
@@ -95,7 +96,7 @@ export class QueueUser {
         do: [{ put: orderKey, value: serial }],
       },
     )
-    if (added === this.#jobs.stored.has(serial) || generation !== history.generation) return
+    if (added === this.#jobs.storedSerials.has(serial) || generation !== history.generation) return
     stage.fail('no job is lost', `add reports ${added} for the job ${id}, but the store differs`)
   }
 

@@ -32,7 +32,7 @@ export class SharedHost {
   /** Whether this workload ended the member's process, and so must restart the server itself. */
   #mustRestartServer = false
   /** True if the member closed without giving up its vote, and no worker has taken over yet. */
-  #owesVoteHandOver = false
+  #isVoteHandOverPending = false
   /** Called when all processes have ended after `stopAll`; null at other times. */
   #onAllStopped: (() => void) | null = null
 
@@ -67,11 +67,11 @@ export class SharedHost {
       },
       limit: (features) => served.limit(features),
       close: () => {
-        this.#owesVoteHandOver = hasSuccessor() && this.#world.options.kind === 'discovery'
+        this.#isVoteHandOverPending = hasSuccessor() && this.#world.options.kind === 'discovery'
         served.close()
       },
     }
-    this.#owesVoteHandOver = false
+    this.#isVoteHandOverPending = false
     this.#workerServer = served
     this.#socket = { process, accept: served.accept }
     this.#sharing = { identity }
@@ -85,7 +85,7 @@ export class SharedHost {
     this.#mustRestartServer ||= this.#workersOutliveHolder
     this.#workerServer?.release()
     this.#isEndingOnlyHolder = false
-    if (goesDown) this.#owesVoteHandOver = false
+    if (goesDown) this.#isVoteHandOverPending = false
     for (const worker of this.workers)
       if (goesDown || worker === this.holder) this.#killWorker(worker)
     this.holder = null
@@ -144,7 +144,7 @@ export class SharedHost {
     const opened = new Promise<SimulatedMember>((resolve) => {
       this.#onMemberOpened = resolve
     })
-    this.#stage.tell(`a worker of ${server.id} takes over`)
+    this.#stage.trace(`a worker of ${server.id} takes over`)
     this.holder = worker
     this.#sharing = sharing
     if (!server.isRetired) server.start()
@@ -163,7 +163,7 @@ export class SharedHost {
   #handleLastExit(): void {
     const { server } = this
     if (server.isUp || this.workers.size > 0) return
-    if (this.#owesVoteHandOver) {
+    if (this.#isVoteHandOverPending) {
       this.#world.fail('seats are kept', `no process of ${server.id} has handed over its vote`)
     }
     const stopped = this.#onAllStopped

@@ -8,7 +8,7 @@ import {
   type Marks,
   type Script,
 } from '../sim/index.ts'
-import { background, SimulatedConnection, SimulatedProgram } from '../simulated-program.ts'
+import { SimulatedConnection, SimulatedProgram, untrackedWaits } from '../simulated-program.ts'
 import { History } from './history.ts'
 import type { ProgramOptions } from './options.ts'
 
@@ -23,7 +23,7 @@ export class Stage {
   /** True at the end of the run: there are no more faults, and programs change no more data. */
   isSettling = false
   /** Resolves when clients can log in. */
-  hasUsers: Promise<void> = Promise.resolve()
+  usersCreated: Promise<void> = Promise.resolve()
 
   constructor(world: HostWorld, options: ProgramOptions) {
     this.world = world
@@ -41,7 +41,7 @@ export class Stage {
     return this.begunAtMs + this.options.calmMs
   }
 
-  get isCalm(): boolean {
+  get isBeforeFaults(): boolean {
     return this.now < this.faultsFromMs
   }
 
@@ -55,7 +55,7 @@ export class Stage {
     return new Promise((resolve) => this.world.later(ms, resolve))
   }
 
-  tell(line: string): void {
+  trace(line: string): void {
     if (!this.world.isOver) this.world.tell(line)
   }
 
@@ -85,6 +85,6 @@ export class Stage {
     const process = new ClusterProcess(world, name, 1)
     const login = options.hasAccessControl && user !== null ? { user, password } : undefined
     const core = world.createClient(name, options.client, process, login)
-    return new SimulatedConnection(new SimulatedProgram(world, background, process, () => core))
+    return new SimulatedConnection(new SimulatedProgram(world, untrackedWaits, process, () => core))
   }
 }

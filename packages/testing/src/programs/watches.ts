@@ -30,18 +30,20 @@ export class WatchCheck {
   }
 
   /** Notes that `ready` has resolved. The watch must report all later changes. */
-  begun(): void {
+  markReady(): void {
     this.#nextPositionMax = Math.min(this.#nextPositionMax, this.#stage.history.changes.length)
   }
 
   /** The next change that must be reported; undefined if the watch is up to date. */
-  get missing(): RecordedChange | undefined {
+  get nextExpected(): RecordedChange | undefined {
     return this.#stage.history.changes.slice(this.#nextPositionMax).find(isWatched)
   }
 
   /** Whether the watch has reported only some changes of a revision. */
   get isInsideRevision(): boolean {
-    return this.#lastReported !== null && this.missing?.revision === this.#lastReported.revision
+    return (
+      this.#lastReported !== null && this.nextExpected?.revision === this.#lastReported.revision
+    )
   }
 
   reported(change: StoreChange<unknown>): void {

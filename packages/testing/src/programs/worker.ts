@@ -9,7 +9,7 @@ import { connectInProcess, type HostLink } from 'kontiki/internal/link'
 import type { Connection, ConnectionHandlers, Listener } from 'kontiki/internal/ports'
 import { LinkedConnection, type RunningStore, storeWith } from 'kontiki/internal/store-api'
 import { ClusterProcess } from '../sim/index.ts'
-import { background, ProcessRuntime } from '../simulated-program.ts'
+import { ProcessRuntime, untrackedWaits } from '../simulated-program.ts'
 import { additionalMachinesOf } from './members.ts'
 import { type Checks, Program } from './program.ts'
 import type { Stage } from './stage.ts'
@@ -48,7 +48,7 @@ export class SimWorker {
   constructor(stage: Stage, checks: Checks, parts: WorkerOptions) {
     const { world, options } = stage
     const process = new ClusterProcess(world, parts.name, 1)
-    const runtime = new ProcessRuntime(world, background, process)
+    const runtime = new ProcessRuntime(world, untrackedWaits, process)
     const { timeoutMs } = options.client
     const discover = options.kind === 'discovery' ? 'platform' : undefined
     const server: LinkedConnection['server'] = new RemoteServer(

@@ -18,7 +18,7 @@ export type ChurnCounts = Readonly<Record<ChangeKind, number>> & {
 }
 
 /** Spare server slots: one for an added member, and one for the replacement of a member. */
-export const churnSpares = 2
+export const spareSlotCount = 2
 
 /** Time limit of one attempt at a membership change. A failed attempt is repeated. */
 const attemptTimeoutMs = 10_000
@@ -47,7 +47,7 @@ export class Churn {
     this.#random = random
     this.#recoveryMs = recoveryMs
     this.#admin = openAdmin({ servers: cluster.addresses })
-    this.#members = cluster.taken.map((slot) => cluster.idAt(slot) as string)
+    this.#members = cluster.occupiedSlots.map((slot) => cluster.idAt(slot) as string)
     this.#membersMin = this.#members.length
     this.#counts = { add: 0, remove: 0, replace: 0, transfer: 0, attemptsFailed: 0 }
   }
@@ -179,7 +179,7 @@ const churnExpectedAfterSeconds = 60
  * Returns a line for each expected event that did not happen. `sights` are the observations at the
  * time when the clients stopped.
  */
-export function idleChurnProblems(
+export function checkChurnCoverage(
   churn: ChurnCounts | null,
   sights: Observations,
   workedMs: number,

@@ -32,7 +32,7 @@ export interface ClientEnvironment {
 }
 
 /** Number of concurrent operations of one client. */
-const lanesPerClient = 3
+const concurrentOperations = 3
 /** The timeouts of hasty clients: from too short for a healthy cluster to several elections. */
 const hastyTimeoutsMs = [20, 100, 300, 1000, 2000] as const
 /** The timeout of patient clients: longer than all faults and the recovery from them. */
@@ -56,7 +56,7 @@ export class TortureClient {
   #operationsLeft = 0
   #lastSerial = 0
   /** How many store clients this object has opened, including the current one. */
-  lives = 0
+  clientsOpened = 0
 
   constructor(slot: number, random: Random, environment: ClientEnvironment) {
     this.#name = `c${slot + 1}`
@@ -68,12 +68,14 @@ export class TortureClient {
 
   /** Runs until `over` is aborted, and waits for the operations in progress. */
   async run(over: AbortSignal): Promise<void> {
-    const lanes = Array.from({ length: lanesPerClient }, (_, lane) => this.#runLane(lane, over))
+    const lanes = Array.from({ length: concurrentOperations }, (_, lane) =>
+      this.#runLoop(lane, over),
+    )
     await Promise.all(lanes)
     await this.#client.close()
   }
 
-  async #runLane(lane: number, over: AbortSignal): Promise<void> {
+  async #runLoop(lane: number, over: AbortSignal): Promise<void> {
     const { recorder, report, seconds } = this.#environment
     const pauseMaxMs = Math.round(thinkTimeMaxMs * Math.max(1, seconds / fullSpeedSeconds))
     const name = `${this.#name}.${lane}`
@@ -118,7 +120,7 @@ export class TortureClient {
   #replacementClient(): StoreClient {
     const { servers } = this.#environment
     this.#operationsLeft = this.#random.integer(operationsPerClientMin, operationsPerClientMax)
-    this.lives += 1
+    this.clientsOpened += 1
     const known = this.#behaviour === 'reader' ? [this.#random.pick(servers)] : servers
     return new StoreClient({ servers: known })
   }

@@ -74,7 +74,7 @@ export class TortureCluster {
   }
 
   /** The indexes of the slots that have a server. */
-  get taken(): readonly number[] {
+  get occupiedSlots(): readonly number[] {
     return [...this.slots.keys()].filter((slot) => this.#slotAt(slot).occupant !== null)
   }
 
@@ -93,7 +93,7 @@ export class TortureCluster {
 
   async startAll(): Promise<void> {
     await Promise.all(this.slots.map((slot) => slot.listen()))
-    await Promise.all(this.taken.map((slot) => this.start(slot)))
+    await Promise.all(this.occupiedSlots.map((slot) => this.start(slot)))
   }
 
   /** Starts a server that waits to be added to the cluster. Returns null if no slot is free. */
@@ -167,7 +167,7 @@ export class TortureCluster {
   }
 
   /** Writes the start of a fault to the run's journal. A `*` marks the leader. */
-  struck(fault: TortureFault, slots: readonly number[]): void {
+  logFaultStart(fault: TortureFault, slots: readonly number[]): void {
     const leader = this.leader()
     const who = slots.map((slot) => `${this.idAt(slot)}${slot === leader ? '*' : ''}`)
     this.note(`${JSON.stringify(fault)} strikes ${who.join(' ')}`)

@@ -115,11 +115,11 @@ function reportLines(result: TortureResult, paint: Paint): string[] {
 function countOperations({ attempts }: TortureResult): Record<string, Record<string, number>> {
   const rows = ['delete', 'put', 'range', 'transaction', 'all'].map((kind) => {
     const counts = { done: 0, conflict: 0, notApplied: 0, unknown: 0 }
-    for (const { request, ending } of attempts) {
+    for (const { request, outcome } of attempts) {
       const isSent = request.kind !== 'revokeLease' && request.kind !== 'history'
       if (kind === 'all' ? !isSent : request.kind !== kind) continue
-      if (typeof ending === 'string') counts[ending] += 1
-      else counts[ending.kind === 'transaction' && !ending.succeeded ? 'conflict' : 'done'] += 1
+      if (typeof outcome === 'string') counts[outcome] += 1
+      else counts[outcome.kind === 'transaction' && !outcome.succeeded ? 'conflict' : 'done'] += 1
     }
     return [kind, counts]
   })

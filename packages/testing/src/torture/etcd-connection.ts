@@ -40,7 +40,7 @@ export class EtcdConnection {
   }
 
   /** Disconnects after the calls in progress. The next call connects to a random server. */
-  leave(): void {
+  disconnect(): void {
     void this.#session?.then((session) => session?.close())
     this.#session = null
   }
@@ -74,7 +74,7 @@ export class EtcdConnection {
       receive(decode(`${name}Response`, bytes))
     })
     if (failure === null) return
-    if (this.#session === used) this.leave()
+    if (this.#session === used) this.disconnect()
     throw new CallFailure(failure)
   }
 

@@ -176,7 +176,7 @@ const changesPerFault = 10
  * Carries out faults until `over` is aborted, and then ends them all. Rejects if a server does not
  * start.
  */
-export async function strike(
+export async function injectFaults(
   plan: Iterable<PlannedFault>,
   target: TortureCluster,
   progress: { readonly changes: number },
@@ -199,7 +199,7 @@ export async function strike(
     if (slots.length === 0) continue
     counts[fault.kind] += 1
     changesDue += changesPerFault
-    target.struck(fault, slots)
+    target.logFaultStart(fault, slots)
     const done: Promise<void> = runFault(fault, slots, target, over)
       .catch((error) => {
         problem ??= error

@@ -47,11 +47,15 @@ export function judge(
     return problem === null ? [] : [`a watch is wrong: ${problem}`]
   })
   const isComplete = watches.length > 0 && ofWatches.length === 0
-  for (const { keys, listed, checks } of isComplete ? informers : []) {
-    const rules = new WatchCheck({ ...wholeWatch, keys, withPrevious: true }, history, listed + 1)
+  for (const { keys, listRevision, checks } of isComplete ? informers : []) {
+    const rules = new WatchCheck(
+      { ...wholeWatch, keys, withPrevious: true },
+      history,
+      listRevision + 1,
+    )
     const problem = checks.reduce<string | null>((found, check) => found ?? check(rules), null)
     if (problem === null || ofWatches.length >= problemsShownMax) continue
-    ofWatches.push(`the watch after the list at revision ${listed} is wrong: ${problem}`)
+    ofWatches.push(`the watch after the list at revision ${listRevision} is wrong: ${problem}`)
   }
   const order = new RevisionOrder(isComplete ? history : null, attempts)
   const wrong = [order.checkAnswers(), order.checkChanges()].flatMap((problems) =>
@@ -76,23 +80,24 @@ class RevisionOrder {
   /** Checks each answer against the model's result at the answer's revision. */
   checkAnswers(): string[] {
     return this.#attempts.flatMap((attempt) => {
-      const { request, ending } = attempt
-      if (typeof ending === 'string' || !('revision' in ending)) return []
-      const problem = this.#problemOf(attempt, ending)
+      const { request, outcome } = attempt
+      if (typeof outcome === 'string' || !('revision' in outcome)) return []
+      const problem = this.#problemOf(attempt, outcome)
       if (problem === null) return []
-      return `${requestText(request)} has revision ${ending.revision}, ${problem}`
+      return `${requestText(request)} has revision ${outcome.revision}, ${problem}`
     })
   }
 
   #problemOf(
-    { request, floor }: Attempt,
+    { request, minRevision }: Attempt,
     result: StoreResult & { revision: number },
   ): string | null {
     const { revision } = result
     const isChange = hasChanged(result)
     if (isChange && this.#acknowledged.has(revision)) return 'like another change'
     if (isChange) this.#acknowledged.add(revision)
-    if (revision < (isChange ? floor + 1 : floor)) return `but ${floor} was in an answer before`
+    if (revision < (isChange ? minRevision + 1 : minRevision))
+      return `but ${minRevision} was in an answer before`
     if (this.#history === null || request.kind === 'history') return null
     const after = this.#history.at(revision)
     const before = isChange ? after?.before : after
@@ -107,8 +112,8 @@ class RevisionOrder {
   /** Checks that each unacknowledged change comes from a separate request of unknown outcome. */
   checkChanges(): string[] {
     const unknown = new Map<string, Attempt[]>()
-    for (const attempt of this.#attempts.filter(({ ending }) => ending === 'unknown')) {
-      const serial = serialOf(attempt.request)
+    for (const attempt of this.#attempts.filter(({ outcome }) => outcome === 'unknown')) {
+      const serial = firstValueOf(attempt.request)
       if (!unknown.has(serial)) unknown.set(serial, [])
       if (attempt.request.kind !== 'range') unknown.get(serial)?.push(attempt)
     }
@@ -120,7 +125,8 @@ class RevisionOrder {
       const serial = latin1Decode(change.value)
       const candidates = unknown.get(serial) ?? []
       const found = candidates.findIndex(
-        ({ request, floor }) => floor < after.revision && producesRevision(request, after),
+        ({ request, minRevision }) =>
+          minRevision < after.revision && producesRevision(request, after),
       )
       if (found === -1) {
         const what = serial === '' ? 'deletes' : `puts ${serial} to`
@@ -142,7 +148,7 @@ function producesRevision(request: StoreInput, { before, changes }: StoreState):
 }
 
 /** Returns the value of the request's first change, which is empty for a deletion. */
-function serialOf(request: StoreInput | undefined): string {
-  if (request?.kind === 'transaction') return serialOf(request.success[0])
+function firstValueOf(request: StoreInput | undefined): string {
+  if (request?.kind === 'transaction') return firstValueOf(request.success[0])
   return request?.kind === 'put' && request.value !== null ? latin1Decode(request.value) : ''
 }

@@ -83,7 +83,7 @@ export class KubernetesClients {
           .catch((error: Error) => report(`${name} got no valid answer: ${error.message}`))
         await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
       }
-      etcd.leave()
+      etcd.disconnect()
     }
     const pairs = Array.from({ length: clients }, (_, slot) => [
       repeat(`controller ${slot + 1}`, (actor) => this.#runController(actor)),
@@ -153,15 +153,15 @@ export class KubernetesClients {
     const { random, etcd } = actor
     const keys = random.pick([everyKey, keysWithPrefix(utf8Encode('store/'))])
     let page = await this.#read(actor, keys)
-    const listed = page?.revision ?? 0
+    const listRevision = page?.revision ?? 0
     while (page?.more && keys.kind === 'range') {
       await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
       const last = page.entries.slice(-1).map(({ key }) => key)
       const first = concatBytes([...last, Uint8Array.of(0)])
-      page = await this.#read(actor, { ...keys, first }, listed)
+      page = await this.#read(actor, { ...keys, first }, listRevision)
     }
     if (page === null) return
-    const informer: Informer = { keys, listed, revision: listed, checks: [] }
+    const informer: Informer = { keys, listRevision, revision: listRevision, checks: [] }
     this.counts.lists = this.informers.push(informer)
     while (informer.revision !== null && !this.#stopSignal.aborted) {
       const watch = { ...rangeFields(keys), start_revision: informer.revision + 1, prev_kv: true }

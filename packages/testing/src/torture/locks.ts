@@ -23,7 +23,7 @@ const stepsPerHold = 12
 const pauseMaxMs = 20_000
 
 /** A run must have a minimum of lock acquisitions, pauses and kills per period of this length. */
-const periodSeconds = 100
+const coveragePeriodSeconds = 100
 
 export function isLockKey(key: Uint8Array): boolean {
   return latin1Decode(key).startsWith(`${lockName}/`)
@@ -95,7 +95,7 @@ export class LockClients {
     const faults = [this.#pauseLong, this.#kill, this.#pauseShortly]
     for (let i = 0; i < processCount; i++) this.#start()
     for (let turn = 0; !over.aborted; turn++) {
-      const holder = await this.#holderAfter(random.integer(2, 5), over)
+      const holder = await this.#waitForHolder(random.integer(2, 5), over)
       if (holder !== null) await faults[turn % faults.length]?.call(this, holder, over)
     }
     await Promise.all([...this.#programs.keys()].map((program) => program.kill()))
@@ -113,9 +113,9 @@ export class LockClients {
     const program: Program = new Program(command, { name, hasGroup: true, onLine })
     this.#programs.set(program, null)
     const { pid } = program.child
-    if (pid !== undefined) warden.watch(pid)
+    if (pid !== undefined) warden.registerProcess(pid)
     void program.ended.then(() => {
-      if (pid !== undefined) warden.forget(pid)
+      if (pid !== undefined) warden.unregisterProcess(pid)
       if (program.death !== null) report(`${name} ended unexpectedly ${program.death}`)
     })
   }
@@ -134,7 +134,7 @@ export class LockClients {
   }
 
   /** Skips `passing` lock acquisitions. Resolves to the next holder, or null if the run ends. */
-  async #holderAfter(passing: number, over: AbortSignal): Promise<Program | null> {
+  async #waitForHolder(passing: number, over: AbortSignal): Promise<Program | null> {
     const last = this.#holdIntervals.length + passing
     for (; !over.aborted; await restUntil(over, stepMs)) {
       if (this.#holdIntervals.length <= last) continue
@@ -200,9 +200,9 @@ export function lockProblem(holdings: readonly HoldInterval[]): string | null {
 }
 
 /** Returns a problem if a long run had too little lock activity to be a meaningful test. */
-export function idleLockProblems(counts: LockCounts | null, workedMs: number): string[] {
+export function checkLockCoverage(counts: LockCounts | null, workedMs: number): string[] {
   const seconds = Math.round(workedMs / 1000)
-  const periods = Math.floor(seconds / periodSeconds)
+  const periods = Math.floor(seconds / coveragePeriodSeconds)
   if (counts === null) return []
   const { acquired, paused, overtaken, killed } = counts
   if (Math.min(acquired / 10, paused / 2, overtaken, killed) >= periods) return []

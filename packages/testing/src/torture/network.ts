@@ -11,14 +11,14 @@ type Caller = string | null
 
 interface LinkState {
   /** Whether data from the connecting side to the server is blocked. */
-  readonly inwardIsCut: boolean
+  readonly blocksInbound: boolean
   /** Whether data from the server back to the connecting side is blocked. */
-  readonly outwardIsCut: boolean
+  readonly blocksOutbound: boolean
   /** Delay of all data, in each direction. */
   readonly delayMs: number
 }
 
-const healthyLink: LinkState = { inwardIsCut: false, outwardIsCut: false, delayMs: 0 }
+const healthyLink: LinkState = { blocksInbound: false, blocksOutbound: false, delayMs: 0 }
 
 /** Returns the faults of a link, or null if it has none. */
 export type LinkFault = (caller: Caller, callee: string) => Partial<LinkState> | null
@@ -48,8 +48,8 @@ export class Network {
       const found = linkFault(caller, callee)
       if (found === null) continue
       state = {
-        inwardIsCut: state.inwardIsCut || found.inwardIsCut === true,
-        outwardIsCut: state.outwardIsCut || found.outwardIsCut === true,
+        blocksInbound: state.blocksInbound || found.blocksInbound === true,
+        blocksOutbound: state.blocksOutbound || found.blocksOutbound === true,
         delayMs: Math.max(state.delayMs, found.delayMs ?? 0),
       }
     }
@@ -57,7 +57,7 @@ export class Network {
   }
 }
 
-const cutBothWays: Partial<LinkState> = { inwardIsCut: true, outwardIsCut: true }
+const cutBothWays: Partial<LinkState> = { blocksInbound: true, blocksOutbound: true }
 
 /** Blocks all traffic between the servers inside and those outside. Clients reach both. */
 export function partition(inside: ReadonlySet<string>): LinkFault {
@@ -67,12 +67,12 @@ export function partition(inside: ReadonlySet<string>): LinkFault {
 
 /** Blocks what the other servers send to `server`. Its own messages arrive. */
 export function blockIncoming(server: string): LinkFault {
-  return (caller, callee) => (caller !== null && callee === server ? { inwardIsCut: true } : null)
+  return (caller, callee) => (caller !== null && callee === server ? { blocksInbound: true } : null)
 }
 
 /** Blocks what `server` sends to the others. Their messages arrive. */
 export function blockOutgoing(server: string): LinkFault {
-  return (caller) => (caller === server ? { inwardIsCut: true } : null)
+  return (caller) => (caller === server ? { blocksInbound: true } : null)
 }
 
 /** Blocks all traffic between the clients and `server`. */
@@ -82,7 +82,8 @@ export function blockClients(server: string): LinkFault {
 
 /** Blocks the answers of `server` to clients. Their requests arrive. */
 export function blockClientResponses(server: string): LinkFault {
-  return (caller, callee) => (caller === null && callee === server ? { outwardIsCut: true } : null)
+  return (caller, callee) =>
+    caller === null && callee === server ? { blocksOutbound: true } : null
 }
 
 /** Delays all links. */
@@ -111,12 +112,12 @@ class Link {
     this.#caller = caller
     this.#callee = callee
     this.#inward = new OneWayPipe(caller, callee, () => {
-      const { inwardIsCut, delayMs } = stateNow()
-      return { isCut: inwardIsCut, delayMs }
+      const { blocksInbound, delayMs } = stateNow()
+      return { isCut: blocksInbound, delayMs }
     })
     this.#outward = new OneWayPipe(callee, caller, () => {
-      const { outwardIsCut, delayMs } = stateNow()
-      return { isCut: outwardIsCut, delayMs }
+      const { blocksOutbound, delayMs } = stateNow()
+      return { isCut: blocksOutbound, delayMs }
     })
     let open = 2
     for (const end of [caller, callee]) {
@@ -280,7 +281,8 @@ export class LinkProxy {
     const link: Link = new Link(
       socket,
       connect(this.#targetPort, '127.0.0.1'),
-      () => (first.isKnown ? this.#network.stateOf(first.caller, this.callee) : unidentifiedLink),
+      () =>
+        first.isIdentified ? this.#network.stateOf(first.caller, this.callee) : unidentifiedLink,
       () => this.#links.delete(link),
     )
     this.#links.set(link, first)
@@ -288,7 +290,7 @@ export class LinkProxy {
 }
 
 /** The state of a link until the caller's name has been read: its data is held back. */
-const unidentifiedLink: LinkState = { inwardIsCut: true, outwardIsCut: false, delayMs: 0 }
+const unidentifiedLink: LinkState = { blocksInbound: true, blocksOutbound: false, delayMs: 0 }
 
 /**
  * This bit of the four-byte length marks a control frame of the transport (docs/internals/wire.md).
@@ -301,11 +303,11 @@ const controlFrameBit = 0x8000_0000
  */
 class FirstFrame {
   caller: Caller = null
-  isKnown = false
+  isIdentified = false
   #bytes = Buffer.alloc(0)
 
   add(bytes: Uint8Array): void {
-    if (this.isKnown) return
+    if (this.isIdentified) return
     this.#bytes = Buffer.concat([this.#bytes, bytes])
     if (this.#bytes.length < 4) return
     const header = this.#bytes.readUInt32BE(0)
@@ -321,7 +323,7 @@ class FirstFrame {
 
   /** Stops reading, because the caller was identified or the connection has ended. */
   end(): void {
-    this.isKnown = true
+    this.isIdentified = true
     this.#bytes = Buffer.alloc(0)
   }
 }

@@ -80,7 +80,7 @@ export class ClusterObservation {
 
   /** Returns the status of each server, or null for a server that does not answer. */
   fetchStatuses(): Promise<readonly (ServerStatus | null)[]> {
-    return Promise.all(this.#cluster.taken.map((slot) => this.#fetchStatus(slot)))
+    return Promise.all(this.#cluster.occupiedSlots.map((slot) => this.#fetchStatus(slot)))
   }
 
   async #fetchStatus(slot: number): Promise<ServerStatus | null> {

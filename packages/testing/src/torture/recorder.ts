@@ -28,8 +28,8 @@ export type Outcome = StoreOutput | 'notApplied' | 'unknown'
 export interface Attempt {
   readonly request: StoreInput
   /** The highest revision that any client had received when this request was sent. */
-  readonly floor: number
-  ending: Outcome
+  readonly minRevision: number
+  outcome: Outcome
 }
 
 /** A call or a return that is waiting to be written to the history. */
@@ -96,23 +96,23 @@ export class Recorder {
   }
 
   /** Records a call. Returns the function that records its outcome. */
-  call(process: string, request: StoreInput): (ending: Outcome) => void {
-    const attempt: Attempt = { request, floor: this.seen.revision, ending: 'unknown' }
+  call(process: string, request: StoreInput): (outcome: Outcome) => void {
+    const attempt: Attempt = { request, minRevision: this.seen.revision, outcome: 'unknown' }
     this.attempts.push(attempt)
     let id = 0
     this.#queueEvent(0, (timeMs) => {
       id = this.#writeCall(process, request, timeMs)
     })
-    return (ending) => {
-      attempt.ending = ending
-      const revision = typeof ending !== 'string' && 'revision' in ending ? ending.revision : 0
+    return (outcome) => {
+      attempt.outcome = outcome
+      const revision = typeof outcome !== 'string' && 'revision' in outcome ? outcome.revision : 0
       const isLast = request.kind === 'history'
       this.#queueEvent(isLast ? Infinity : revision, (timeMs) => {
         this.#writeEnd(process, id, attempt, timeMs)
       })
-      if (typeof ending === 'string') return
-      if (ending.kind !== 'history') this.seen.learn(ending)
-      if (!hasChanged(ending)) return
+      if (typeof outcome === 'string') return
+      if (outcome.kind !== 'history') this.seen.learn(outcome)
+      if (!hasChanged(outcome)) return
       this.changes += 1
       this.#longestGapMs = this.longestGapMs
       this.#lastChangeMs = this.nowMs
@@ -152,7 +152,7 @@ export class Recorder {
         const process = `lock ${change.modRevision}`
         const request = requestFor(change)
         const id = this.#writeCall(process, request, timeMs)
-        this.#writeEnd(process, id, { request, ending: 'unknown' }, timeMs)
+        this.#writeEnd(process, id, { request, outcome: 'unknown' }, timeMs)
       }
       write(timeMs)
       count += 1
@@ -165,16 +165,21 @@ export class Recorder {
     return this.#history.call(process, request, where)
   }
 
-  #writeEnd(process: string, id: number, attempt: Omit<Attempt, 'floor'>, timeMs: number): void {
-    const { request, ending } = attempt
-    if (typeof ending === 'string') {
-      this.#write(ending === 'unknown' ? 'unknown' : 'fail', process, {}, timeMs)
-      if (ending === 'unknown') this.#history.lose(id)
+  #writeEnd(
+    process: string,
+    id: number,
+    attempt: Omit<Attempt, 'minRevision'>,
+    timeMs: number,
+  ): void {
+    const { request, outcome } = attempt
+    if (typeof outcome === 'string') {
+      this.#write(outcome === 'unknown' ? 'unknown' : 'fail', process, {}, timeMs)
+      if (outcome === 'unknown') this.#history.lose(id)
       else this.#history.fail(id)
       return
     }
-    const fields = storeCodec.writeReturn(ending, request)
-    this.#history.return(id, ending, this.#write('return', process, fields, timeMs))
+    const fields = storeCodec.writeReturn(outcome, request)
+    this.#history.return(id, outcome, this.#write('return', process, fields, timeMs))
   }
 
   /** Writes an event to the history file. Returns its time as text, for use in error messages. */

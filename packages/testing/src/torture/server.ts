@@ -65,10 +65,10 @@ export class TortureServer {
     const program = this.#processes.launch(this.id, this.#options)
     this.#isKilled = this.isPaused = false
     const { pid } = program.child
-    if (pid !== undefined) this.#plan.warden.watch(pid)
+    if (pid !== undefined) this.#plan.warden.registerProcess(pid)
     program.type('start')
     void program.ended.then(() => {
-      if (pid !== undefined) this.#plan.warden.forget(pid)
+      if (pid !== undefined) this.#plan.warden.unregisterProcess(pid)
       this.#appendToLog(`ended ${program.death ?? 'by order'}`)
       // If the server ends before it listens, the error below reports that.
       if (this.isUp && program.death !== null) {

@@ -20,14 +20,14 @@ import {
   storeModel,
 } from '../linearizability/index.ts'
 import { orAborted, waitFor, waitUntil } from '../process/index.ts'
-import { Churn, type ChurnCounts, churnSpares, idleChurnProblems } from './churn.ts'
+import { Churn, type ChurnCounts, checkChurnCoverage, spareSlotCount } from './churn.ts'
 import { compactHistory, holdLeases, TortureClient } from './client.ts'
 import { TortureCluster } from './cluster.ts'
-import { type FaultCounts, plannedFaults, strike, type TortureFaultKind } from './faults.ts'
+import { type FaultCounts, injectFaults, plannedFaults, type TortureFaultKind } from './faults.ts'
 import type { FolderFlags, FolderRun } from './folder-test.ts'
 import { type Judgement, judge } from './judgement.ts'
 import { KubernetesClients, type KubernetesCounts } from './kubernetes.ts'
-import { idleLockProblems, LockClients, type LockCounts } from './locks.ts'
+import { checkLockCoverage, LockClients, type LockCounts } from './locks.ts'
 import { ClusterObservation, type LogBounds, type Observations } from './observation.ts'
 import { type Attempt, Recorder } from './recorder.ts'
 import { Warden } from './warden.ts'
@@ -113,7 +113,7 @@ export class Torture {
   constructor(options: TortureOptions, run: FolderRun) {
     this.#options = options
     this.#folderRun = run
-    if (!options.keep) this.#warden.sweep(run.folder)
+    if (!options.keep) this.#warden.registerFolder(run.folder)
     this.#recorder = new Recorder(
       join(run.folder, 'history.jsonl'),
       this.#hasLocks ? this.#watches[0] : undefined,
@@ -135,7 +135,7 @@ export class Torture {
       ...{ ...this.#folderRun, servers, program, warden: this.#warden },
       flags: churn ? shortLogFlags : [],
       etcd: this.#options.etcd === true,
-      spares: churn ? churnSpares : 0,
+      spares: churn ? spareSlotCount : 0,
       report: (problem) => this.#failRun(problem),
     })
     const observation = new ClusterObservation(cluster, churn ? shortLog : null, (problem) => {
@@ -151,8 +151,8 @@ export class Torture {
       await this.#waitUntilSettled(observation, 'after the start')
       const worked = await orAborted(this.#runClientsAndFaults(cluster), signal)
       // Checked before all servers are killed, which causes an additional change of leader.
-      const idle = idleChurnProblems(worked.churn, observation.sights, worked.workedMs)
-      idle.push(...idleLockProblems(worked.locks, worked.workedMs))
+      const idle = checkChurnCoverage(worked.churn, observation.sights, worked.workedMs)
+      idle.push(...checkLockCoverage(worked.locks, worked.workedMs))
       await this.#restartAndSettle(cluster, observation)
       const reports = await orAborted(this.#finish(cluster, watches), signal)
       const { attempts } = this.#recorder
@@ -205,7 +205,7 @@ export class Torture {
       .catch((error) => this.#failRun(reasonFor(error)))
     try {
       const plan = plannedFaults(new Random(`${seed}/faults`), cluster.size, faults, calm)
-      const counts = await strike(plan, cluster, this.#recorder, over)
+      const counts = await injectFaults(plan, cluster, this.#recorder, over)
       const workedMs = this.#recorder.nowMs - startedMs
       const { longestGapMs } = this.#recorder
       await churning
@@ -257,14 +257,14 @@ export class Torture {
       holdLeases(environment, random.fork('leases'), over),
       compactHistory(environment, over),
     ])
-    return { clientLives: clients.reduce((sum, { lives }) => sum + lives, 0), etcd: null }
+    return { clientLives: clients.reduce((sum, one) => sum + one.clientsOpened, 0), etcd: null }
   }
 
   /** Restarts all servers, so that only data on disk remains, and waits until they agree. */
   async #restartAndSettle(cluster: TortureCluster, observation: ClusterObservation): Promise<void> {
     if (this.#problems.length > 0) return
     await this.#waitUntilSettled(observation, 'after all faults had ended')
-    const slots = cluster.taken
+    const slots = cluster.occupiedSlots
     cluster.note('killing and restarting all servers')
     await Promise.all(slots.map((slot) => cluster.kill(slot)))
     await orAborted(Promise.all(slots.map((slot) => cluster.start(slot))), this.#folderRun.signal)

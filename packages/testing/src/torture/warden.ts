@@ -29,17 +29,17 @@ export class Warden {
   }
 
   /** Registers a process to kill when this one ends. */
-  watch(pid: number): void {
+  registerProcess(pid: number): void {
     this.#send('watch', pid)
   }
 
   /** Removes a process that has already ended. */
-  forget(pid: number): void {
+  unregisterProcess(pid: number): void {
     this.#send('forget', pid)
   }
 
   /** Registers a folder to delete when this process ends. */
-  sweep(folder: string): void {
+  registerFolder(folder: string): void {
     this.#send('sweep', folder)
   }
 

@@ -12,7 +12,7 @@ export const firstChangeRevision = 2
 /** The key that a run writes last. A watch ends when it reports this key. */
 export const lastKey: Uint8Array = utf8Encode('store/last')
 /** How often a watch switches to a new client. Only the first watch keeps its client. */
-const shortWatchMs = 3000
+const clientSwitchMs = 3000
 
 export interface WatchReport {
   readonly keys: KeyRange
@@ -22,7 +22,7 @@ export interface WatchReport {
 /** A watch through etcd's API that starts after listing the keys, like a Kubernetes informer. */
 export interface Informer {
   readonly keys: KeyRange
-  readonly listed: number
+  readonly listRevision: number
   /** Everything up to this revision was reported. Null after a compaction has ended the watch. */
   revision: number | null
   /** One check per received message. They run at the end, when the history is complete. */
@@ -53,7 +53,7 @@ export function watchStore(
     }
     return report
   }
-  return Promise.all(reports.map((report, at) => follow(report, at === 0 ? null : shortWatchMs)))
+  return Promise.all(reports.map((report, at) => follow(report, at === 0 ? null : clientSwitchMs)))
 }
 
 /** Continues a watch with a new client. Returns whether it has received the last change. */

@@ -9,7 +9,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { encodeHello } from '../../../kontiki/src/transport/handshake.ts'
 import type { TortureCluster } from '../../src/torture/cluster.ts'
-import { faultKinds, plannedFaults, strike, type Victim } from '../../src/torture/faults.ts'
+import { faultKinds, injectFaults, plannedFaults, type Victim } from '../../src/torture/faults.ts'
 import {
   blockClientResponses,
   blockClients,
@@ -21,10 +21,10 @@ import {
   partition,
 } from '../../src/torture/network.ts'
 
-const whole = { inwardIsCut: false, outwardIsCut: false, delayMs: 0 }
-const inward = { ...whole, inwardIsCut: true }
-const outward = { ...whole, outwardIsCut: true }
-const cut = { ...inward, outwardIsCut: true }
+const whole = { blocksInbound: false, blocksOutbound: false, delayMs: 0 }
+const inward = { ...whole, blocksInbound: true }
+const outward = { ...whole, blocksOutbound: true }
+const cut = { ...inward, blocksOutbound: true }
 
 describe('the faults of a link', () => {
   const links = [
@@ -249,7 +249,7 @@ describe('the plan of the faults', () => {
     const cluster = { isUp: () => true, idAt: () => 'a', reset: () => {}, struck }
     const fault = { kind: 'reset', victims: [0], forMs: 0, delayMs: 0 } as const
     const plan = Array.from({ length: 5 }, () => ({ afterMs: 0, fault }))
-    await strike(plan, cluster as unknown as TortureCluster, progress, over.signal)
+    await injectFaults(plan, cluster as unknown as TortureCluster, progress, over.signal)
     expect(changesAtFaults).toEqual([1, 10, 20])
   })
 

@@ -9,7 +9,7 @@ import { everyKey, type KeyValue, type Operation, wholeRange } from 'kontiki/int
 import { putOf } from 'kontiki/internal/store-api'
 import { describe, expect, test } from 'vitest'
 import { emptyStore, executeInModel, StoreHistory } from '../../src/linearizability/index.ts'
-import { idleChurnProblems } from '../../src/torture/churn.ts'
+import { checkChurnCoverage } from '../../src/torture/churn.ts'
 import { judge } from '../../src/torture/judgement.ts'
 import type { Attempt } from '../../src/torture/recorder.ts'
 import { whyUnsettled } from '../../src/torture/torture.ts'
@@ -27,10 +27,10 @@ describe('answers and changes', () => {
   ) {
     let state = emptyStore
     const attempts = requests.map((request): Attempt => {
-      const floor = state.revision
+      const minRevision = state.revision
       const next = executeInModel(state, request, 1)
       state = next.state
-      return { request, floor, ending: next.result }
+      return { request, minRevision, outcome: next.result }
     })
     const changes = new StoreHistory(state).revisions.flat()
     const second = [...changes]
@@ -46,8 +46,8 @@ describe('answers and changes', () => {
 
   test('pass if unknown requests took effect once or never', () => {
     const judgement = judged([put('1'), read, remove, put('2'), remove], (attempts) => {
-      for (const attempt of attempts.slice(2)) attempt.ending = 'unknown'
-      attempts.push({ request: put('3'), floor: 1, ending: 'unknown' })
+      for (const attempt of attempts.slice(2)) attempt.outcome = 'unknown'
+      attempts.push({ request: put('3'), minRevision: 1, outcome: 'unknown' })
     })
     expect(judgement).toEqual({ linearizable: 'ok', unknownApplied: 3, problems: [] })
   })
@@ -56,21 +56,26 @@ describe('answers and changes', () => {
   const nothing = { kind: 'range', revision: 2, entries: [], count: 0, more: false } as const
 
   test.each<[string, Operation, Partial<Attempt>, string]>([
-    ['an old read', read, { floor: 3 }, 'but 3 was in an answer before'],
-    ['a change before its request', put('2'), { floor: 3 }, 'but 3 was in an answer before'],
-    ['a wrong read', read, { ending: nothing }, 'its answer is wrong'],
-    ['a lost change', put('2'), { ending: answer(4) }, 'which no watch has reported'],
+    ['an old read', read, { minRevision: 3 }, 'but 3 was in an answer before'],
+    ['a change before its request', put('2'), { minRevision: 3 }, 'but 3 was in an answer before'],
+    ['a wrong read', read, { outcome: nothing }, 'its answer is wrong'],
+    ['a lost change', put('2'), { outcome: answer(4) }, 'which no watch has reported'],
     ['another change', put('2'), { request: put('3') }, 'a watch reports other changes'],
-    ['a revision that is used twice', put('2'), { ending: answer(2) }, 'like another change'],
-    ['a change that was denied', put('2'), { ending: 'notApplied' }, 'revision 3 puts 2 to k'],
-    ['a deletion that was denied', remove, { ending: 'notApplied' }, 'revision 3 deletes k'],
-    ['an early unknown change', put('2'), { ending: 'unknown', floor: 3 }, 'revision 3 puts 2'],
+    ['a revision that is used twice', put('2'), { outcome: answer(2) }, 'like another change'],
+    ['a change that was denied', put('2'), { outcome: 'notApplied' }, 'revision 3 puts 2 to k'],
+    ['a deletion that was denied', remove, { outcome: 'notApplied' }, 'revision 3 deletes k'],
+    [
+      'an early unknown change',
+      put('2'),
+      { outcome: 'unknown', minRevision: 3 },
+      'revision 3 puts 2',
+    ],
   ])('fail with %s', (_, request, fields, problem) => {
     const { linearizable, problems } = judged([put('1'), request], withLast(fields))
     expect([linearizable, problems[0]]).toEqual(['illegal', expect.stringContaining(problem)])
   })
 
-  test.each([{}, { ending: 'unknown' as const }])('fail with a second execution: %j', (fields) => {
+  test.each([{}, { outcome: 'unknown' as const }])('fail with a second execution: %j', (fields) => {
     const { problems } = judged([put('1'), put('1')], (attempts) => {
       attempts.pop()
       withLast(fields)(attempts)
@@ -94,7 +99,7 @@ describe('the changes of members', () => {
   const sights = { leaders: 2, snapshotsTaken: 1, snapshotsInstalled: 1, ...bytes }
 
   test('pass with some of each kind', () => {
-    expect(idleChurnProblems(churn, sights, 90_000)).toEqual([])
+    expect(checkChurnCoverage(churn, sights, 90_000)).toEqual([])
   })
 
   test.each([
@@ -106,9 +111,9 @@ describe('the changes of members', () => {
     [churn, { ...sights, leaders: 1 }, 'the leader never changed'],
     [churn, { ...sights, leaders: 0 }, 'the leader never changed'],
   ])('are reported after a minute if one kind is missing: %#', (counts, seen, what) => {
-    expect(idleChurnProblems(counts, seen, 59_999)).toEqual([`${what} within 60 s of churn`])
-    expect(idleChurnProblems(counts, seen, 59_000)).toEqual([])
-    expect(idleChurnProblems(null, seen, 59_999)).toEqual([])
+    expect(checkChurnCoverage(counts, seen, 59_999)).toEqual([`${what} within 60 s of churn`])
+    expect(checkChurnCoverage(counts, seen, 59_000)).toEqual([])
+    expect(checkChurnCoverage(null, seen, 59_999)).toEqual([])
   })
 })
 

@@ -8,7 +8,7 @@ import { Dialog } from '../shared/dialog.tsx'
 import { base64Of, bytesOf, isJson } from './bytes.ts'
 import { actionCount, call, isCurrent, post } from './connection.ts'
 import { sentence, size } from './format.ts'
-import { Name, Text } from './parts.tsx'
+import { KeyName, Text } from './parts.tsx'
 
 interface Action {
   /** The title of the dialog, and the text of its button. */
@@ -117,8 +117,8 @@ export function addKeyAction(key: string, value: Uint8Array, done: () => void): 
     warning: !isJson(value) && `The value is not JSON. ${notJsonWarning}`,
     effect: (
       <>
-        <Name of={key} /> is created with a value of {size(value.length)}, unless it exists already.
-        All clients see it at once.
+        <KeyName of={key} /> is created with a value of {size(value.length)}, unless it exists
+        already. All clients see it at once.
       </>
     ),
     isDestructive: false,
@@ -143,7 +143,7 @@ export function changeKeyAction(
     warning: endsJson && `The current value is JSON, and the new one is not. ${notJsonWarning}`,
     effect: (
       <>
-        <Name of={key} /> gets a new value of {size(value.length)}, unless it has changed since
+        <KeyName of={key} /> gets a new value of {size(value.length)}, unless it has changed since
         revision {modRevision}. All clients see it at once.
         {old.lease !== null && ' The key keeps its lease.'}
       </>
@@ -162,7 +162,7 @@ export function deleteKeyAction(key: string, { modRevision }: ShownEntry): Actio
     title: 'Delete the key',
     effect: (
       <>
-        <Name of={key} /> is deleted for all clients, unless it has changed since revision{' '}
+        <KeyName of={key} /> is deleted for all clients, unless it has changed since revision{' '}
         {modRevision}. The console cannot undo this.
       </>
     ),
@@ -186,7 +186,7 @@ export function releaseLockAction({ name, kind, holder, waiterCount }: LockRow):
     title: kind === 'election' ? 'End the leadership' : 'Release the lock',
     effect: (
       <>
-        The key <Name of={key} /> is deleted, so {client} loses <Name of={name} />.{' '}
+        The key <KeyName of={key} /> is deleted, so {client} loses <KeyName of={name} />.{' '}
         {waiterCount > 1 ? next : waiterCount === 1 && 'It passes to the waiting client.'} The
         former holder continues its work until it notices: only a check of the fencing token keeps
         the two apart.

@@ -5,7 +5,7 @@ import { type JSX, render } from 'preact'
 import { clusterHash } from '../shared/server.ts'
 import { ThemeButton } from '../shared/theme.tsx'
 import { Confirmations } from './actions.tsx'
-import { followHealth, hasPort, health, isCurrent, lostSince, refusal } from './connection.ts'
+import { hasPort, health, isCurrent, pollHealth, refusal, unreachableSince } from './connection.ts'
 import { Leases, Locks } from './coordination.tsx'
 import { time } from './format.ts'
 import { HealthLine, verdict } from './health.tsx'
@@ -26,7 +26,7 @@ function idOf(title: string): string {
 
 export function start(page: HTMLElement): void {
   render(<App />, page)
-  void followHealth()
+  void pollHealth()
   // A background tab gets no updates, so its title omits the health.
   const setTitle = (): void => {
     const { line } = verdict()
@@ -74,7 +74,7 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
   const chosen = all.find(([name]) => idOf(name) === place.value.view)
   const [title, View] = chosen ?? ['Overview', Overview]
   const { server, currentAt, isLimited } = health
-  const isOld = lostSince.value !== null || (title !== 'Overview' && !isCurrent.value)
+  const isOld = unreachableSince.value !== null || (title !== 'Overview' && !isCurrent.value)
   return (
     <>
       <div class="bar">
@@ -86,7 +86,7 @@ function Views({ health }: { readonly health: Health }): JSX.Element {
           ))}
         </nav>
       </div>
-      {isOld && lostSince.value === null && (
+      {isOld && unreachableSince.value === null && (
         <p class="outdated">
           Old data: this is the copy on {server}, which{' '}
           {currentAt === null ? 'has not caught up' : `was last current at ${time(currentAt)}`}.

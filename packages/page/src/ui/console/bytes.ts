@@ -74,7 +74,7 @@ const invisibleCharacters = /((?:(?![ \u200c\u200d])[\p{Cc}\p{Cf}\p{Z}])+)/u
  * Splits bytes into alternating parts: plain text, then escapes. Input that is not UTF-8 is shown
  * as ASCII with `\xNN`. With `hasLines`, line feeds and tabs are not escaped.
  */
-export function partsOf(given: Uint8Array | string, hasLines: boolean): string[] {
+export function splitEscapes(given: Uint8Array | string, hasLines: boolean): string[] {
   const text = typeof given === 'string' ? given : textOf(given)
   const parts =
     text?.split(invisibleCharacters) ?? atob(base64Of(given as Uint8Array)).split(/([^ -~]+)/)

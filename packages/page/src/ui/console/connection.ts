@@ -12,14 +12,14 @@ import { token } from '../shared/server.ts'
 export const health: Signal<Health | null> = signal(null)
 
 /** When the server stopped answering; null while it answers. */
-export const lostSince: Signal<number | null> = signal(null)
+export const unreachableSince: Signal<number | null> = signal(null)
 
 /** Why the server denied access. Requests then stop, as repeated wrong passwords block a user. */
 export const refusal: Signal<string | null> = signal(null)
 
 /** Whether the keys on the page are up to date. */
 export const isCurrent: ReadonlySignal<boolean> = computed(() => {
-  return lostSince.value === null && health.value?.currentAt === health.value?.at
+  return unreachableSince.value === null && health.value?.currentAt === health.value?.at
 })
 
 /** Whether the members have a network address, which the animation and a backup need. */
@@ -74,7 +74,7 @@ async function untilTabIsVisible(): Promise<void> {
 }
 
 /** Keeps `health` up to date. */
-export async function followHealth(): Promise<void> {
+export async function pollHealth(): Promise<void> {
   while (refusal.value === null) {
     const askedAt = Date.now()
     try {
@@ -82,10 +82,10 @@ export async function followHealth(): Promise<void> {
       const answer = await call('health', { after }, AbortSignal.timeout(healthTimeoutMs))
       batch(() => {
         health.value = answer
-        lostSince.value = null
+        unreachableSince.value = null
       })
     } catch {
-      lostSince.value ??= askedAt
+      unreachableSince.value ??= askedAt
       await sleep(refreshMs)
     }
     await untilTabIsVisible()

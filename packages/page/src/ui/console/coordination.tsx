@@ -5,18 +5,18 @@ import { useState } from 'preact/hooks'
 import { ActionButton, releaseLockAction } from './actions.tsx'
 import { health, useLive } from './connection.ts'
 import { count, duration } from './format.ts'
-import { InstanceName, Missing, Name, Table, ValueStart } from './parts.tsx'
+import { InstanceName, KeyName, Placeholder, Table, ValuePreview } from './parts.tsx'
 import { linkToKey } from './place.ts'
 
 export function Locks(): JSX.Element {
   const live = useLive('locks', {})
-  if (live.answer === null) return <Missing live={live} />
+  if (live.answer === null) return <Placeholder live={live} />
   const rows = live.answer.rows.map((lock) => ({
     id: lock.name,
     cells: {
       Name: (
         <b>
-          <Name of={lock.name} />
+          <KeyName of={lock.name} />
         </b>
       ),
       Kind: lock.kind,
@@ -52,11 +52,11 @@ function Candidate({ of }: { readonly of: LockCandidate }): JSX.Element {
   return (
     <a href={linkToKey(key)}>
       {lease === null ? (
-        <Name of={key} />
+        <KeyName of={key} />
       ) : instance !== null ? (
         <InstanceName of={instance} />
       ) : value.size > 0 ? (
-        <ValueStart of={value} />
+        <ValuePreview of={value} />
       ) : (
         <>
           lease <code>{lease}</code>
@@ -84,7 +84,7 @@ export function Leases(): JSX.Element {
   const rows = live.answer?.rows.map(({ id, ttlSeconds, remainingMs, keys, keyCount }) => {
     const links = keys.map((key) => (
       <a key={key} href={linkToKey(key)}>
-        <Name of={key} />
+        <KeyName of={key} />
       </a>
     ))
     const cells = {
@@ -97,7 +97,7 @@ export function Leases(): JSX.Element {
   })
   return (
     <>
-      {rows === undefined && <Missing live={live} />}
+      {rows === undefined && <Placeholder live={live} />}
       {rows?.length === 0 && <p class="box empty">There are no {skip > 0 && 'more '}leases.</p>}
       {rows !== undefined && rows.length > 0 && <Table name="Leases" rows={rows} />}
       <nav class="pages" aria-label="Pages">

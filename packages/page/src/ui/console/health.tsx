@@ -2,7 +2,7 @@
 import type { Health, ShownFinding } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
 import { ActionButton, releaseLockAction } from './actions.tsx'
-import { health, lostSince, refusal } from './connection.ts'
+import { health, refusal, unreachableSince } from './connection.ts'
 import { time } from './format.ts'
 import { linkTo, place } from './place.ts'
 
@@ -15,9 +15,9 @@ export interface Verdict {
 export function verdict(): Verdict {
   const known = health.value
   if (refusal.value !== null) return { level: 'unknown', line: 'No access', detail: refusal.value }
-  if (lostSince.value !== null) {
+  if (unreachableSince.value !== null) {
     const server = known?.server ?? 'The server'
-    const line = `${server} is unreachable since ${time(lostSince.value)}`
+    const line = `${server} is unreachable since ${time(unreachableSince.value)}`
     const old = known === null ? '' : ` All figures are old: they are from ${time(known.at)}.`
     const detail = `It serves this page, so the state of the cluster is unknown.${old}`
     return { level: 'unknown', line, detail }

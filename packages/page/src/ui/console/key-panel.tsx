@@ -6,7 +6,7 @@ import { ActionButton, changeKeyAction, deleteKeyAction } from './actions.tsx'
 import { bytesOf, bytesOfHex, hexOf, indentedJson, isJson, textOf } from './bytes.ts'
 import { isCurrent, useLive } from './connection.ts'
 import { size } from './format.ts'
-import { Missing, Name, Text, truncateUtf8, ValueStart } from './parts.tsx'
+import { KeyName, Placeholder, Text, truncateUtf8, ValuePreview } from './parts.tsx'
 import { linkTo, place } from './place.ts'
 
 /** A value longer than this is truncated for display, except in the editor. */
@@ -28,7 +28,7 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
     <section class="box key" aria-label="Key" ref={panel} tabIndex={-1}>
       <header>
         <h3>
-          <Name of={name} />
+          <KeyName of={name} />
         </h3>
         <a href={linkTo({ ...place.value, key: '' })} aria-label="Close the key">
           ✕
@@ -37,7 +37,7 @@ export function KeyPanel({ name }: { readonly name: string }): JSX.Element {
       {edited !== null ? (
         <Editor name={name} old={edited} now={entry} onEnd={() => setEdited(null)} />
       ) : entry === undefined ? (
-        <Missing live={live} />
+        <Placeholder live={live} />
       ) : entry === null ? (
         <p class="empty">This key does not exist.</p>
       ) : (
@@ -189,7 +189,7 @@ function History({ of, revision, onSelect }: HistoryProps): JSX.Element | null {
               <button type="button" aria-current={own === revision} onClick={() => onSelect(own)}>
                 <span class="soft">revision {one.revision}</span>
                 <span>
-                  <ValueStart of={one} />
+                  <ValuePreview of={one} />
                 </span>
                 <small>{at === 0 ? 'now' : `version ${one.version}`}</small>
               </button>

@@ -7,7 +7,7 @@ import { useLive } from './connection.ts'
 import { size } from './format.ts'
 import { KeyPanel } from './key-panel.tsx'
 import { NewKey } from './new-key.tsx'
-import { Missing, Name, ValueStart } from './parts.tsx'
+import { KeyName, Placeholder, ValuePreview } from './parts.tsx'
 import { linkTo, place } from './place.ts'
 
 export function Keys(): JSX.Element {
@@ -24,7 +24,7 @@ export function Keys(): JSX.Element {
     <div class={key === '' && !isAdding ? 'keys' : 'keys selected'}>
       <section class="list" aria-label="Keys" ref={list} tabIndex={-1}>
         <PrefixField onAdd={() => setAdding(true)} />
-        {live.answer === null ? <Missing live={live} /> : <Rows page={live.answer} />}
+        {live.answer === null ? <Placeholder live={live} /> : <Rows page={live.answer} />}
         {live.problem?.startsWith('permission denied') && (
           <p class="soft">Enter a prefix that your roles may read.</p>
         )}
@@ -99,9 +99,9 @@ function Rows({ page }: { readonly page: KeyPage }): JSX.Element {
             aria-current={value !== null && key === selected}
           >
             <span>
-              <Name of={btoa(atob(key).slice(folderLength)) || key} />
+              <KeyName of={btoa(atob(key).slice(folderLength)) || key} />
             </span>
-            <span class="soft">{value && <ValueStart of={value} />}</span>
+            <span class="soft">{value && <ValuePreview of={value} />}</span>
             <small>{value ? size(value.size) : '›'}</small>
           </a>
         </li>

@@ -5,7 +5,7 @@ import { ActionButton, backupAction, transferAction } from './actions.tsx'
 import { hasPort } from './connection.ts'
 import { count, date, duration, milliseconds, size, time } from './format.ts'
 import { Table } from './parts.tsx'
-import { minutesOf, Plot } from './plot.tsx'
+import { minutesCovered, Plot } from './plot.tsx'
 
 export function Overview({ health }: { readonly health: Health }): JSX.Element {
   const { members, store, events } = health
@@ -14,7 +14,7 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
     class: member.unreachableSince === null ? '' : 'unreachable',
     cells: cellsOf(member, health),
   }))
-  const minutes = minutesOf(health)
+  const minutes = minutesCovered(health)
   const last = health.points.at(-1)
   const [requests, writes] = [last?.requestsPerSecond ?? 0, last?.writesPerSecond ?? 0]
   const share = Math.round((100 * store.bytes) / store.quotaBytes)
@@ -39,10 +39,16 @@ export function Overview({ health }: { readonly health: Health }): JSX.Element {
             ? 'reads and writes'
             : `reads ${count(requests - writes)} · writes ${count(writes)}`}
         </Plot>
-        <Plot of={health} field="latencyMs" title="Latency" format={milliseconds} none="no answer">
+        <Plot
+          of={health}
+          field="latencyMs"
+          title="Latency"
+          format={milliseconds}
+          fallback="no answer"
+        >
           of a linearizable read
         </Plot>
-        <Plot of={health} field="syncMs" title="Syncs" format={milliseconds} none="none">
+        <Plot of={health} field="syncMs" title="Syncs" format={milliseconds} fallback="none">
           mean of the slowest member
         </Plot>
         <Plot of={health} field="bytes" title="Size" format={size} limit={store.quotaBytes}>

@@ -1,7 +1,7 @@
 /** Small components that several views use. Keys and values are rendered only as text nodes. */
 import type { Instance, Preview } from '@kontiki/server/internal/console/messages.js'
 import type { ComponentChildren, JSX } from 'preact'
-import { bytesOf, partsOf } from './bytes.ts'
+import { bytesOf, splitEscapes } from './bytes.ts'
 import type { Live } from './connection.ts'
 import { sentence } from './format.ts'
 
@@ -17,13 +17,13 @@ interface TextProps {
 export function Text({ of, hasLines = false }: TextProps): JSX.Element {
   return (
     <bdi class="text" dir="ltr">
-      {partsOf(of, hasLines).map((part, at) => (at % 2 === 0 ? part : <i key={at}>{part}</i>))}
+      {splitEscapes(of, hasLines).map((part, at) => (at % 2 === 0 ? part : <i key={at}>{part}</i>))}
     </bdi>
   )
 }
 
 /** Shows a key, which is passed in base64. */
-export function Name({ of }: { readonly of: string }): JSX.Element {
+export function KeyName({ of }: { readonly of: string }): JSX.Element {
   const bytes = bytesOf(of)
   const start = truncateUtf8(bytes, nameBytesMax)
   return (
@@ -41,11 +41,11 @@ export function truncateUtf8(bytes: Uint8Array, length: number): Uint8Array {
   return bytes.subarray(0, end)
 }
 
-export function ValueStart({ of }: { readonly of: Preview }): JSX.Element {
+export function ValuePreview({ of }: { readonly of: Preview }): JSX.Element {
   if (of.size === 0) return <small>(empty)</small>
   return (
     <>
-      <Name of={of.start} />
+      <KeyName of={of.start} />
       {atob(of.start).length < of.size && '…'}
     </>
   )
@@ -102,7 +102,7 @@ export function Table({ name, rows }: TableProps): JSX.Element {
 }
 
 /** The placeholder for an answer that is loading or has failed. */
-export function Missing({ live }: { readonly live: Live<unknown> }): JSX.Element {
+export function Placeholder({ live }: { readonly live: Live<unknown> }): JSX.Element {
   if (live.problem === null) return <p class="box empty">Loading…</p>
   return (
     <p class="box empty" role="alert">

@@ -10,14 +10,14 @@ interface PlotProps {
   readonly title: string
   readonly format: (value: number) => string
   /** The text to show if the latest value is missing. */
-  readonly none?: string
+  readonly fallback?: string
   /** The plot is highlighted when its latest value reaches 90 % of this limit. */
   readonly limit?: number
   readonly children: ComponentChildren
 }
 
 /** Returns how many minutes the plots cover: five, or fewer if the server has just started. */
-export function minutesOf({ points, at }: Health): number {
+export function minutesCovered({ points, at }: Health): number {
   return Math.min(5, Math.ceil((at - (points[0]?.at ?? at)) / 60_000)) || 1
 }
 
@@ -28,8 +28,8 @@ function axisTop(highest: number, unit = 1): number {
 }
 
 export function Plot(props: PlotProps): JSX.Element {
-  const { of, field, title, format, none = '–', limit = Infinity, children } = props
-  const minutes = minutesOf(of)
+  const { of, field, title, format, fallback = '–', limit = Infinity, children } = props
+  const minutes = minutesCovered(of)
   const values = of.points.map((point) => point[field])
   const highest = Math.max(0, ...values.map((value) => value ?? 0))
   const unit = field === 'bytes' ? 1024 ** Math.floor(Math.log2(Math.max(highest, 1)) / 10) : 1
@@ -49,7 +49,7 @@ export function Plot(props: PlotProps): JSX.Element {
     <figure class={(last ?? 0) >= 0.9 * limit ? 'box plot near' : 'box plot'}>
       <figcaption>
         <span>{title}</span>
-        <strong>{last === undefined ? '–' : last === null ? none : format(last)}</strong>
+        <strong>{last === undefined ? '–' : last === null ? fallback : format(last)}</strong>
       </figcaption>
       <small>{children}</small>
       <div class="chart">

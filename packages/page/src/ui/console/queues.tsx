@@ -5,12 +5,12 @@ import { useState } from 'preact/hooks'
 import { ActionButton, cancelJobAction, retryJobAction } from './actions.tsx'
 import { useLive } from './connection.ts'
 import { count, duration, time } from './format.ts'
-import { Missing, Table, Text, ValueStart } from './parts.tsx'
+import { Placeholder, Table, Text, ValuePreview } from './parts.tsx'
 
 export function Queues(): JSX.Element {
   const live = useLive('queues', {})
   const [chosen, choose] = useState('')
-  if (live.answer === null) return <Missing live={live} />
+  if (live.answer === null) return <Placeholder live={live} />
   const failing = live.answer.rows.filter(({ failed }) => failed > 0)
   const shown = failing.find(({ name }) => name === chosen) ?? failing[0]
   const rows = live.answer.rows.map((queue) => {
@@ -74,7 +74,7 @@ function FailedJobs({ of: { name, failed } }: { readonly of: QueueRow }): JSX.El
     cells: {
       Job: <Text of={id} />,
       Error: <Text of={error} hasLines />,
-      Input: <ValueStart of={input} />,
+      Input: <ValuePreview of={input} />,
       Attempts: attempt,
       'Failed at': failedAt && time(failedAt),
       '': (
@@ -90,7 +90,7 @@ function FailedJobs({ of: { name, failed } }: { readonly of: QueueRow }): JSX.El
       <h2 id="failed">
         Failed jobs of <Text of={name} />
       </h2>
-      {rows === undefined ? <Missing live={live} /> : <Table name="Failed jobs" rows={rows} />}
+      {rows === undefined ? <Placeholder live={live} /> : <Table name="Failed jobs" rows={rows} />}
       {failed > 50 && <p class="soft">Only the first 50 failed jobs are shown, by their ids.</p>}
     </>
   )

@@ -4,11 +4,11 @@ import type { JSX } from 'preact'
 import { ActionButton, runTaskAction } from './actions.tsx'
 import { health, isCurrent, useLive } from './connection.ts'
 import { count, duration, time } from './format.ts'
-import { InstanceName, Missing, Table, Text } from './parts.tsx'
+import { InstanceName, Placeholder, Table, Text } from './parts.tsx'
 
 export function Tasks(): JSX.Element {
   const live = useLive('tasks', {})
-  if (live.answer === null) return <Missing live={live} />
+  if (live.answer === null) return <Placeholder live={live} />
   const now = health.value?.at ?? 0
   const rows = live.answer.rows.map((task) => ({
     id: task.name,

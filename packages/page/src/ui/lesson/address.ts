@@ -10,7 +10,7 @@ import { openDialog } from './dialogs.tsx'
 import * as player from './player.ts'
 import {
   firstSeed,
-  isKnown,
+  isKnownSituation,
   linkTimeMaxMs,
   loadScenarios,
   open,
@@ -25,7 +25,7 @@ const scenarioPrefix = 'test/'
 /** The start of a URL hash that selects the real servers instead of a simulation. */
 const clusterPrefix = '#cluster'
 
-function textOf(run: Run, at: number | null): string {
+function hashOf(run: Run, at: number | null): string {
   const { situation, seed, isMistaken, timeouts, actions } = run
   const fields = new URLSearchParams()
   if (seed !== firstSeed) fields.set('seed', String(seed))
@@ -38,7 +38,7 @@ function textOf(run: Run, at: number | null): string {
 }
 
 /** Parses the URL hash. It does not check that the situation exists. */
-function parse(hash: string): { readonly run: Run; readonly at: number | null } {
+function parseHash(hash: string): { readonly run: Run; readonly at: number | null } {
   const [situation = '', ...rest] = hash.replace(/^#/, '').split('&')
   const fields = new URLSearchParams(rest.join('&'))
   const actions = fields.getAll('do').map((field) => {
@@ -63,38 +63,38 @@ function numberOf(text: string | null): number | null {
 }
 
 /** Returns a URL that reproduces the run and the time that are shown. */
-export function link(): string {
+export function shareableLink(): string {
   const { origin, pathname } = location
-  return `${origin}${pathname}#${textOf(run.value, player.time.value)}`
+  return `${origin}${pathname}#${hashOf(run.value, player.time.value)}`
 }
 
-function isOfCluster(hash: string): boolean {
+function selectsRealCluster(hash: string): boolean {
   return hasCluster && (hash === '' || hash.startsWith(clusterPrefix))
 }
 
 /** Redirects a demo's first visit to the lesson. Uses a cookie, as localStorage is per port. */
-function welcome(): void {
+function redirectFirstVisit(): void {
   if (!hasCluster || hasConsole || document.cookie.includes('kontiki-visited')) return
   // biome-ignore lint/suspicious/noDocumentCookie: not all browsers have the Cookie Store API
   document.cookie = 'kontiki-visited=1; max-age=31536000; samesite=strict'
   // Save the token in the tab's storage first, because the lesson's URL does not contain it.
   token()
-  if (isOfCluster(location.hash)) history.replaceState(null, '', `#${firstSituation.id}`)
+  if (selectsRealCluster(location.hash)) history.replaceState(null, '', `#${firstSituation.id}`)
 }
 
 /** Opens the run that the URL describes, and keeps the URL up to date. */
-export function followAddress(): void {
-  welcome()
+export function syncWithUrl(): void {
+  redirectFirstVisit()
   const show = async (): Promise<void> => {
     const { hash } = location
-    if (isOfCluster(hash)) {
+    if (selectsRealCluster(hash)) {
       openCluster()
       return
     }
-    const wanted = parse(hash)
+    const wanted = parseHash(hash)
     const { situation } = wanted.run
     if (situation.startsWith(scenarioPrefix)) await loadScenarios()
-    if (isKnown(situation)) {
+    if (isKnownSituation(situation)) {
       open(wanted.run, wanted.at)
       return
     }
@@ -115,7 +115,7 @@ export function followAddress(): void {
       return
     }
     // Omit the time, which changes with every frame. Only a copied link contains it.
-    const text = `#${textOf(run.value, null)}`
+    const text = `#${hashOf(run.value, null)}`
     // Keep the URL that opened the page until the run changes.
     const isOpened = isFirst && location.hash !== ''
     isFirst = false

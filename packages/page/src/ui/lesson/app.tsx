@@ -5,11 +5,11 @@ import { useEffect } from 'preact/hooks'
 import { clustersOf } from '../../engine/recording.ts'
 import { clusterHash, hasCluster, hasConsole } from '../shared/server.ts'
 import { ThemeButton } from '../shared/theme.tsx'
-import { followAddress, link } from './address.ts'
+import { shareableLink, syncWithUrl } from './address.ts'
 import { isConnected, openCluster, refusal } from './cluster.ts'
 import { type DialogName, Dialogs, openDialog } from './dialogs.tsx'
 import { Guide } from './guide.tsx'
-import { Branch, Introduction, Outcome } from './lesson.tsx'
+import { Introduction, Outcome, RestoreRunButton } from './lesson.tsx'
 import { Logs } from './logs.tsx'
 import * as player from './player.ts'
 import { ServerPanel } from './server-panel.tsx'
@@ -20,12 +20,12 @@ import { Timeline } from './timeline.tsx'
 import './style.css'
 
 /** The tabs of a narrow screen, which shows one part of the page at a time. */
-const parts = ['Cluster', 'Logs', 'Story'] as const
-const part: Signal<(typeof parts)[number]> = signal('Cluster')
+const tabs = ['Cluster', 'Logs', 'Story'] as const
+const activeTab: Signal<(typeof tabs)[number]> = signal('Cluster')
 
 export function start(page: HTMLElement): void {
   render(<App />, page)
-  followAddress()
+  syncWithUrl()
 }
 
 function App(): JSX.Element {
@@ -41,20 +41,20 @@ function App(): JSX.Element {
     <>
       <Header />
       <nav class="parts" aria-label="Parts of the page">
-        {parts.map((name) => (
+        {tabs.map((name) => (
           <button
             key={name}
             type="button"
-            aria-pressed={part.value === name}
+            aria-pressed={activeTab.value === name}
             onClick={() => {
-              part.value = name
+              activeTab.value = name
             }}
           >
             {name}
           </button>
         ))}
       </nav>
-      <main data-part={step.value === null ? part.value : 'Lesson'}>
+      <main data-part={step.value === null ? activeTab.value : 'Lesson'}>
         {step.value !== null && <Guide step={step.value} />}
         <section class="cluster">
           <h2>Cluster</h2>
@@ -64,7 +64,7 @@ function App(): JSX.Element {
         <section class="log">
           <h2>Logs</h2>
           {/* On a phone, the newest entries come into view when this part is opened. */}
-          <Logs key={part.value} />
+          <Logs key={activeTab.value} />
         </section>
         <div class="details">
           <ServerPanel />
@@ -81,7 +81,7 @@ function App(): JSX.Element {
       </main>
       <ErrorMessage />
       <Timeline after={player.isReal.value && <Now />}>
-        <Branch />
+        <RestoreRunButton />
       </Timeline>
       <Dialogs />
     </>
@@ -94,7 +94,7 @@ function Header(): JSX.Element {
       <h1 class="mark">
         Kon<i>tiki</i>
       </h1>
-      {hasCluster && <Sources />}
+      {hasCluster && <SourceSwitch />}
       {!player.isReal.value && <SituationButton />}
       <div class="right">
         {!player.isReal.value && (
@@ -115,7 +115,7 @@ function Header(): JSX.Element {
 }
 
 /** A switch between the real servers and the simulation. */
-function Sources(): JSX.Element {
+function SourceSwitch(): JSX.Element {
   const isReal = player.isReal.value
   return (
     <nav class="sources" aria-label="Servers">
@@ -174,10 +174,10 @@ function problemOfRun(): string | null {
 }
 
 function Now(): JSX.Element {
-  const { isFollowing } = player
+  const { isLiveView } = player
   return (
-    <button type="button" class="now" aria-pressed={isFollowing.value} onClick={player.follow}>
-      {isFollowing.value ? '● Live' : 'To now →'}
+    <button type="button" class="now" aria-pressed={isLiveView.value} onClick={player.showLiveView}>
+      {isLiveView.value ? '● Live' : 'To now →'}
     </button>
   )
 }
@@ -206,7 +206,7 @@ const isCopied: Signal<boolean> = signal(false)
 
 function CopyLink(): JSX.Element {
   const copy = async (): Promise<void> => {
-    const address = link()
+    const address = shareableLink()
     history.replaceState(null, '', address)
     try {
       await navigator.clipboard.writeText(address)
@@ -268,7 +268,7 @@ function onKey(event: KeyboardEvent): void {
   if (key === ' ' && element?.closest('button, summary, a') != null) return
   const direction = key === 'ArrowRight' ? 1 : key === 'ArrowLeft' ? -1 : null
   if (direction !== null) {
-    if (shiftKey) player.skip(direction)
+    if (shiftKey) player.skipToHeadline(direction)
     else player.step(direction)
   } else if (key === ' ') {
     if (player.isPlaying.value) player.pause()

@@ -4,7 +4,7 @@
  */
 import { batch, type Signal, signal } from '@preact/signals'
 import { type Report, Reports } from '../../engine/reports.ts'
-import { hasConsole, possible, token } from '../shared/server.ts'
+import { hasConsole, supportedCommands, token } from '../shared/server.ts'
 import * as player from './player.ts'
 
 /** Why the last action was rejected; null if it was not. */
@@ -31,7 +31,7 @@ const source: player.Source = {
 export function openCluster(): void {
   if (stream !== null) return
   player.pause()
-  player.playFrom(source)
+  player.setSource(source)
   stream = new EventSource(`events?token=${token()}`)
   let reports = new Reports([])
   // Reports are recorded in batches, because a new page receives minutes of history at once.
@@ -73,14 +73,14 @@ const serverCommands: Readonly<Record<string, string>> = {
 }
 
 /** Whether the real servers support a scenario command, such as `crash`. */
-export function canDo(command: string): boolean {
-  return possible.includes(serverCommands[command] ?? command)
+export function supportsCommand(command: string): boolean {
+  return supportedCommands.includes(serverCommands[command] ?? command)
 }
 
 /** Sends a command to the real servers, and switches the page to the live view. */
 async function act(text: string, onRejected?: () => void): Promise<void> {
   const [, word = '', server = '', command] = /^(\w+) (\S+)(?: "(.*)")?$/.exec(text) ?? []
-  player.follow()
+  player.showLiveView()
   try {
     const response = await fetch(`act?token=${token()}`, {
       method: 'POST',
@@ -96,7 +96,7 @@ async function act(text: string, onRejected?: () => void): Promise<void> {
 function begin(): void {
   batch(() => {
     player.clear()
-    player.follow()
+    player.showLiveView()
   })
 }
 

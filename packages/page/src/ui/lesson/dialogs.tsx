@@ -22,7 +22,7 @@ export function Dialogs(): JSX.Element | null {
     case 'messages':
       return <Messages />
     case 'keys':
-      return <Keys />
+      return <ShortcutList />
     case null:
       return null
   }
@@ -134,7 +134,7 @@ function Messages(): JSX.Element {
   )
 }
 
-const keys: readonly (readonly [key: string, what: string])[] = [
+const shortcuts: readonly (readonly [key: string, what: string])[] = [
   ['Space', 'play or pause'],
   ['← →', 'one event back or forward'],
   ['Shift + ← →', 'to the previous or next headline'],
@@ -143,7 +143,7 @@ const keys: readonly (readonly [key: string, what: string])[] = [
   ['?', 'this list'],
 ]
 
-const marks: readonly (readonly [mark: string, what: string])[] = [
+const legendEntries: readonly (readonly [mark: string, what: string])[] = [
   ['Filled disc', 'the leader. A double ring is a server that wrongly believes that it leads.'],
   ['Segments', 'the votes of a candidate'],
   ['Arc', 'what is left of the election timeout'],
@@ -152,10 +152,10 @@ const marks: readonly (readonly [mark: string, what: string])[] = [
   ['Triangle', 'where the selected leader continues with each follower (nextIndex)'],
 ]
 
-function Keys(): JSX.Element {
+function ShortcutList(): JSX.Element {
   return (
     <Dialog title="Keys and marks" onClose={close}>
-      {[keys, marks].map((list) => (
+      {[shortcuts, legendEntries].map((list) => (
         <dl key={list[0]?.[0]}>
           {list.map(([name, what]) => (
             <div key={name}>

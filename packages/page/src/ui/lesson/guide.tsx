@@ -22,9 +22,9 @@ const phase: ReadonlySignal<Phase> = computed(() => {
 
 export function Guide({ step }: { readonly step: number }): JSX.Element {
   const { title, text, result } = steps[step] as Step
-  const [label, move] = nextMove(step)
+  const [label, move] = mainButtonOf(step)
   const back = (): void => {
-    if (step > 0) go(step - 1)
+    if (step > 0) openStep(step - 1)
   }
   useEffect(() => {
     // Slow playback down during the lesson: a beginner needs more time to follow a message.
@@ -45,8 +45,8 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
       <div aria-live="polite">
         <h2>{`Step ${step + 1} of ${steps.length}`}</h2>
         <h3>{title}</h3>
-        <p class="rule">{withTerms(text)}</p>
-        {phase.value === 'after' && <p class="result">{withTerms(result)}</p>}
+        <p class="rule">{highlightTerms(text)}</p>
+        {phase.value === 'after' && <p class="result">{highlightTerms(result)}</p>}
         {phase.value === 'away' && (
           <p class="result">
             You have left the path of this step. The play button lets the cluster run from here.
@@ -72,7 +72,7 @@ export function Guide({ step }: { readonly step: number }): JSX.Element {
 }
 
 /** Returns the main button's label and action. Reusing one button keeps the keyboard focus. */
-function nextMove(step: number): [label: string, move: () => void] {
+function mainButtonOf(step: number): [label: string, move: () => void] {
   const finish = (): void => {
     player.pause()
     player.goTo(player.stopAt.value)
@@ -91,7 +91,9 @@ function nextMove(step: number): [label: string, move: () => void] {
     case 'during':
       return player.isPlaying.value ? ['Skip to the result', finish] : ['Continue', play]
     case 'after':
-      return step + 1 < steps.length ? ['Next', () => go(step + 1)] : ['Choose a situation', choose]
+      return step + 1 < steps.length
+        ? ['Next', () => openStep(step + 1)]
+        : ['Choose a situation', choose]
     case 'away':
       return ['Return to the step', () => openSituation(run.value.situation)]
   }
@@ -105,11 +107,11 @@ function unlessDoubleClick(move: () => void): (event: MouseEvent) => void {
 }
 
 /** Opens a step, as a new entry in the browser's history. */
-function go(step: number): void {
+function openStep(step: number): void {
   history.pushState(null, '')
   openSituation(firstLesson[step]?.id ?? '')
 }
 
-function withTerms(text: string): ComponentChildren {
+function highlightTerms(text: string): ComponentChildren {
   return text.split('*').map((part, i) => (i % 2 === 0 ? part : <dfn key={part}>{part}</dfn>))
 }

@@ -5,15 +5,15 @@ import { mistakes } from '../../lessons/mistakes.ts'
 import { situations } from '../../lessons/situations.ts'
 import { index, isOver, isReal, moment, moments, stopAt, time } from './player.ts'
 import {
-  branch,
-  correct,
+  abandonedRun,
   mistake,
   openSituation,
-  restoreBranch,
+  restartWith,
+  restartWithMistake,
+  restoreAbandonedRun,
   run,
   situation,
   step,
-  vary,
 } from './simulation.ts'
 
 /** Shows the situation's question, or the rule that the run deliberately breaks. */
@@ -27,8 +27,8 @@ export function Introduction(): JSX.Element | null {
         <p>
           The rule: {wrong.rule} <span class="section">§{wrong.section}</span>
         </p>
-        {isMistaken && <Change id={wrong.id} />}
-        <button type="button" class="quiet" onClick={() => correct(!isMistaken)}>
+        {isMistaken && <CodeChange id={wrong.id} />}
+        <button type="button" class="quiet" onClick={() => restartWithMistake(!isMistaken)}>
           {isMistaken ? 'Play the same with the right rule' : 'Break the rule again'}
         </button>
       </section>
@@ -63,7 +63,7 @@ export function Introduction(): JSX.Element | null {
 }
 
 /** The selectable election timeouts: the usual range, narrower ranges, and very short ones. */
-const timeouts: readonly (readonly [bounds: string, name: string])[] = [
+const timeoutChoices: readonly (readonly [bounds: string, name: string])[] = [
   ['150-300', '150 to 300 ms'],
   ['150-200', '150 to 200 ms'],
   ['150-155', '150 to 155 ms'],
@@ -79,17 +79,17 @@ function RandomnessControls(): JSX.Element {
         Election timeouts
         <select
           value={run.value.timeouts ?? ''}
-          onChange={({ currentTarget }) => vary({ timeouts: currentTarget.value || null })}
+          onChange={({ currentTarget }) => restartWith({ timeouts: currentTarget.value || null })}
         >
           <option value="">as given</option>
-          {timeouts.map(([bounds, name]) => (
+          {timeoutChoices.map(([bounds, name]) => (
             <option key={bounds} value={bounds}>
               {name}
             </option>
           ))}
         </select>
       </label>
-      <button type="button" class="quiet" onClick={() => vary({ seed: run.value.seed + 1 })}>
+      <button type="button" class="quiet" onClick={() => restartWith({ seed: run.value.seed + 1 })}>
         Other random numbers
       </button>
     </div>
@@ -97,7 +97,7 @@ function RandomnessControls(): JSX.Element {
 }
 
 /** Shows the lines of code that a deliberate bug changes. */
-function Change({ id }: { readonly id: string }): JSX.Element {
+function CodeChange({ id }: { readonly id: string }): JSX.Element {
   const { file = '', replace = '', by = '' } = changes[id] ?? {}
   return (
     <details>
@@ -118,7 +118,8 @@ export function Outcome(): JSX.Element | null {
   if (breach === null && isOver.value && index.value === moments.value.length - 1) {
     return <p class="card">The recording is full. Go back in time, or begin again.</p>
   }
-  if (breach === null) return time.value === stopAt.value && step.value === null ? <End /> : null
+  if (breach === null)
+    return time.value === stopAt.value && step.value === null ? <ScriptEnd /> : null
   return (
     <section class="card breach" role="alert">
       <h3>{breach.guarantee} is broken</h3>
@@ -128,7 +129,7 @@ export function Outcome(): JSX.Element | null {
   )
 }
 
-function End(): JSX.Element {
+function ScriptEnd(): JSX.Element {
   const next = situations[situations.findIndex(({ id }) => id === run.value.situation) + 1]
   return (
     <section class="card end">
@@ -143,13 +144,13 @@ function End(): JSX.Element {
 }
 
 /** A button that restores the run as it was before the user acted in the past. */
-export function Branch(): JSX.Element | null {
-  if (branch.value === null || isReal.value) return null
+export function RestoreRunButton(): JSX.Element | null {
+  if (abandonedRun.value === null || isReal.value) return null
   return (
     <button
       type="button"
       class="branch"
-      onClick={restoreBranch}
+      onClick={restoreAbandonedRun}
       onPointerDown={(event) => event.stopPropagation()}
     >
       ↶ Restore the earlier history

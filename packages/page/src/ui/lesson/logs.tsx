@@ -84,12 +84,12 @@ function Table({ servers }: Pick<Moment, 'servers'>): JSX.Element {
             key={server.id}
             server={server}
             indexes={indexes}
-            meant={meant.length === 0 || meant.includes(server.id) ? index : null}
+            highlightedIndex={meant.length === 0 || meant.includes(server.id) ? index : null}
             next={leader?.peers.find((peer) => peer.id === server.id)?.nextIndex ?? null}
           />
         ))}
       </tbody>
-      <Copies servers={servers} indexes={indexes} />
+      <ReplicaCounts servers={servers} indexes={indexes} />
     </table>
   )
 }
@@ -98,13 +98,13 @@ interface RowProps {
   readonly server: ServerView
   readonly indexes: readonly number[]
   /** The index of the highlighted entry; null if there is none. */
-  readonly meant: number | null
+  readonly highlightedIndex: number | null
   /** The selected leader's nextIndex for this server. */
   readonly next: number | null
 }
 
 /** One server's log. Preact redraws it only if its props or the selected server change. */
-function Row({ server, indexes, meant, next }: RowProps): JSX.Element {
+function Row({ server, indexes, highlightedIndex, next }: RowProps): JSX.Element {
   const { id, status, log, baseIndex, commitIndex, durableIndex } = server
   return (
     <tr class={status}>
@@ -124,11 +124,16 @@ function Row({ server, indexes, meant, next }: RowProps): JSX.Element {
         const marks = [
           index <= commitIndex ? 'committed' : '',
           index <= durableIndex ? '' : 'volatile',
-          index === meant ? 'meant' : '',
+          index === highlightedIndex ? 'meant' : '',
           index === next ? 'next' : '',
         ]
         return (
-          <Cell key={index} entry={entry} isCovered={index <= baseIndex} marks={marks.join(' ')} />
+          <Cell
+            key={index}
+            entry={entry}
+            isCompacted={index <= baseIndex}
+            marks={marks.join(' ')}
+          />
         )
       })}
     </tr>
@@ -140,14 +145,14 @@ const symbols: Readonly<Record<string, string>> = { noop: '·', configuration: '
 
 interface CellProps {
   readonly entry: EntryView | undefined
-  readonly isCovered: boolean
+  readonly isCompacted: boolean
   readonly marks: string
 }
 
-function Cell({ entry, isCovered, marks }: CellProps): JSX.Element {
+function Cell({ entry, isCompacted, marks }: CellProps): JSX.Element {
   if (entry === undefined) {
-    const title = isCovered ? 'in a snapshot' : undefined
-    return <td class={`${isCovered ? 'covered' : 'empty'} ${marks}`} title={title} />
+    const title = isCompacted ? 'in a snapshot' : undefined
+    return <td class={`${isCompacted ? 'covered' : 'empty'} ${marks}`} title={title} />
   }
   const { index, term, kind, text } = entry
   const what = kind === 'noop' ? 'an empty entry' : kind === 'command' ? text : `voters: ${text}`
@@ -169,7 +174,7 @@ function Cell({ entry, isCovered, marks }: CellProps): JSX.Element {
 }
 
 /** How many disks hold each entry of the latest leader. */
-function Copies({
+function ReplicaCounts({
   servers,
   indexes,
 }: {

@@ -3,7 +3,7 @@
  * recording, and extends it during playback.
  */
 import { batch, computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
-import { dropOf, type Flight, type Moment } from '../../engine/recording.ts'
+import { dropCommandFor, type Flight, type Moment } from '../../engine/recording.ts'
 
 /** The producer of a recording: a simulation or a real cluster. It adds moments with `record`. */
 export interface Source {
@@ -40,16 +40,16 @@ export const speeds: readonly (readonly [name: string, factor: number])[] = [
 ]
 
 /** How much faster time passes while no message is in flight. */
-const quietFactor = 6
+const idleSpeedFactor = 6
 
 /** How far the recording is computed ahead of playback, in real time. */
-const aheadMs = 400
+const lookaheadMs = 400
 
 /** How far the live view may lag behind real servers, whose events arrive in batches. */
-const behindMs = 200
+const liveLagMaxMs = 200
 
 /** How long a message of real servers is shown in the live view. Its real transit is shorter. */
-export const shownMs = 250
+export const liveMessageMs = 250
 
 export const moments: Signal<readonly Moment[]> = signal([emptyMoment])
 /** All messages by id. This is no signal, because it changes only when `moments` does. */
@@ -64,9 +64,9 @@ export const speed: Signal<number> = signal(1 / 50)
 export const stopAt: Signal<number> = signal(0)
 export const isOver: Signal<boolean> = signal(false)
 /** True while the source computes the effects of an action. Playback waits for that. */
-export const isHeld: Signal<boolean> = signal(false)
+export const isAwaitingAction: Signal<boolean> = signal(false)
 /** Whether the page is in the live view of real servers. */
-export const isFollowing: Signal<boolean> = signal(false)
+export const isLiveView: Signal<boolean> = signal(false)
 
 export const moment: ReadonlySignal<Moment> = computed(() => {
   return moments.value[Math.min(index.value, moments.value.length - 1)] as Moment
@@ -75,14 +75,14 @@ export const end: ReadonlySignal<number> = computed(() => (moments.value.at(-1) 
 
 /** The messages to draw. */
 export const shownFlights: ReadonlySignal<readonly number[]> = computed(() => {
-  if (!isFollowing.value) return moment.value.inFlight
+  if (!isLiveView.value) return moment.value.inFlight
   // Draw nothing if no server runs: time stands still, so the last messages would stay frozen.
   if (moment.value.servers.every(({ status }) => status !== 'running')) return []
   const shown = new Set<number>()
   const last = moment.value.time
   for (let at = index.value; at >= 0; at--) {
     const { time, inFlight } = moments.value[at] ?? emptyMoment
-    if (time < last - shownMs) break
+    if (time < last - liveMessageMs) break
     for (const id of inFlight) shown.add(id)
   }
   return [...shown].sort((one, other) => one - other)
@@ -92,7 +92,7 @@ const source: Signal<Source | null> = signal(null)
 export const isReal: ReadonlySignal<boolean> = computed(() => source.value?.isReal === true)
 let isExtending = false
 
-export function playFrom(next: Source): void {
+export function setSource(next: Source): void {
   const before = source.peek()
   if (before === next) return
   source.value = next
@@ -106,7 +106,7 @@ export function clear(): void {
     moments.value = [emptyMoment]
     stopAt.value = Number.POSITIVE_INFINITY
     isOver.value = false
-    isHeld.value = false
+    isAwaitingAction.value = false
     selected.value = null
     goTo(0)
   })
@@ -124,7 +124,7 @@ export function inFlight(): Flight[] {
 /** Drops a simulated message, if it is still in flight. */
 export function drop(id: number): void {
   const flight = inFlight().find((one) => one.id === id)
-  if (flight !== undefined && !isHeld.value) act(dropOf(flight, inFlight()))
+  if (flight !== undefined && !isAwaitingAction.value) act(dropCommandFor(flight, inFlight()))
 }
 
 /** Replaces the moments from the index `from` on, and updates the changed messages. */
@@ -171,7 +171,7 @@ export function step(events: number): void {
 }
 
 /** Goes to the next or previous event that has a headline in the story. */
-export function skip(direction: 1 | -1): void {
+export function skipToHeadline(direction: 1 | -1): void {
   pause()
   const all = moments.value
   for (let i = index.value + direction; i >= 0 && i < all.length; i += direction) {
@@ -192,7 +192,7 @@ export function play(): void {
   const frame = (at: number): void => {
     if (!isPlaying.value) return
     // Limit the step, so that playback does not jump after the browser has paused a hidden tab.
-    if (!isHeld.value) advance(Math.min(100, Math.max(0, at - before)))
+    if (!isAwaitingAction.value) advance(Math.min(100, Math.max(0, at - before)))
     before = at
     requestAnimationFrame(frame)
   }
@@ -202,27 +202,27 @@ export function play(): void {
 export function pause(): void {
   batch(() => {
     isPlaying.value = false
-    isFollowing.value = false
+    isLiveView.value = false
   })
 }
 
 /** Switches to the live view of the real servers. */
-export function follow(): void {
-  isFollowing.value = true
+export function showLiveView(): void {
+  isLiveView.value = true
   goTo(end.value)
   play()
 }
 
 function advance(passedMs: number): void {
-  if (isFollowing.value) {
-    goTo(Math.max(time.value + passedMs, end.value - behindMs))
+  if (isLiveView.value) {
+    goTo(Math.max(time.value + passedMs, end.value - liveLagMaxMs))
     return
   }
   const next = moments.value[index.value + 1]
   const isQuiet = moment.value.inFlight.length === 0 && next !== undefined
   const plain = time.value + passedMs * speed.value
   const wanted = isQuiet
-    ? Math.max(plain, Math.min(time.value + passedMs * speed.value * quietFactor, next.time))
+    ? Math.max(plain, Math.min(time.value + passedMs * speed.value * idleSpeedFactor, next.time))
     : plain
   if (time.value < stopAt.value && wanted >= stopAt.value) {
     goTo(stopAt.value)
@@ -231,7 +231,7 @@ function advance(passedMs: number): void {
   }
   if (isOver.value && wanted >= end.value) isPlaying.value = false
   goTo(wanted)
-  const ahead = aheadMs * speed.value
+  const ahead = lookaheadMs * speed.value
   if (wanted + ahead > end.value) requestExtension(wanted + 2 * ahead)
 }
 

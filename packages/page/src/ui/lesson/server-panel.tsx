@@ -1,7 +1,7 @@
 /** Shows the selected server's state, named as in Figure 3.1, and buttons that act on it. */
 import type { ComponentChildren, JSX } from 'preact'
-import { nameOf, ownId, protocolOf, type ServerView } from '../../engine/recording.ts'
-import { canDo } from './cluster.ts'
+import { bareId, nameOf, protocolOf, type ServerView } from '../../engine/recording.ts'
+import { supportsCommand } from './cluster.ts'
 import { act, isReal, moment, selected } from './player.ts'
 import { protocolNames } from './terms.ts'
 
@@ -33,7 +33,7 @@ export function ServerPanel(): JSX.Element | null {
     return protocol === 'alpo' ? (alpoNames[name] ?? name) : name
   }
   // Hide the state of a real store, whose commands the page cannot interpret.
-  const hasState = !isReal.value || canDo('propose')
+  const hasState = !isReal.value || supportsCommand('propose')
   const peersBy = (field: 'nextIndex' | 'matchIndex'): string =>
     peers.map((peer) => `${nameOf(peer.id)} ${peer[field]}`).join(' · ')
   return (
@@ -58,7 +58,7 @@ export function ServerPanel(): JSX.Element | null {
         )}
         {hasState && <Field name="state" value={stateOf(server)} isWide />}
       </dl>
-      {isReal.value ? <RealActions server={server} /> : <Actions server={server} />}
+      {isReal.value ? <RealServerActions server={server} /> : <Actions server={server} />}
     </section>
   )
 }
@@ -91,18 +91,18 @@ function stateOf({ log, lastApplied }: ServerView): string {
 
 function Actions({ server }: { readonly server: ServerView }): JSX.Element {
   const { status, role } = server
-  const id = ownId(server.id)
+  const id = bareId(server.id)
   const { cut, servers } = moment.value
   const isPair = protocolOf(server.id) !== null
-  const ids = new Set(servers.map((one) => ownId(one.id)))
+  const ids = new Set(servers.map((one) => bareId(one.id)))
   const others = [...ids].filter((one) => one !== id)
   const isCutOff = others.some((other) => cut.some((link) => plainLink(link) === `${id}→${other}`))
   const links = others.map((other) => `${isCutOff ? 'heal' : 'cut'} ${id}↔${other}`).join('; ')
   if (status === 'stopped') {
     return (
       <div class="actions">
-        <Act text={`restart ${id}`}>Start again</Act>
-        {!isPair && <Act text={`wipe ${id}`}>Lose its disk</Act>}
+        <ActButton text={`restart ${id}`}>Start again</ActButton>
+        {!isPair && <ActButton text={`wipe ${id}`}>Lose its disk</ActButton>}
       </div>
     )
   }
@@ -110,77 +110,79 @@ function Actions({ server }: { readonly server: ServerView }): JSX.Element {
   if (isPair) {
     return (
       <div class="actions">
-        <Act text={`crash ${id}`} isBad>
+        <ActButton text={`crash ${id}`} isDestructive>
           Stop in both
-        </Act>
-        <Act text={links}>{isCutOff ? 'Restore its links' : 'Cut its links'}</Act>
-        {role !== 'leader' && <Act text={`timeout ${id}`}>Time out now</Act>}
+        </ActButton>
+        <ActButton text={links}>{isCutOff ? 'Restore its links' : 'Cut its links'}</ActButton>
+        {role !== 'leader' && <ActButton text={`timeout ${id}`}>Time out now</ActButton>}
       </div>
     )
   }
   const leader = servers.find((one) => one.role === 'leader' && one.status === 'running')
   return (
     <div class="actions">
-      <Act text={`crash ${id}`} isBad>
+      <ActButton text={`crash ${id}`} isDestructive>
         Stop
-      </Act>
-      <Act text={`${isPaused ? 'resume' : 'suspend'} ${id}`}>{isPaused ? 'Continue' : 'Pause'}</Act>
-      <Act text={links}>{isCutOff ? 'Restore its links' : 'Cut its links'}</Act>
-      {!isPaused && role !== 'leader' && <Act text={`timeout ${id}`}>Time out now</Act>}
+      </ActButton>
+      <ActButton text={`${isPaused ? 'resume' : 'suspend'} ${id}`}>
+        {isPaused ? 'Continue' : 'Pause'}
+      </ActButton>
+      <ActButton text={links}>{isCutOff ? 'Restore its links' : 'Cut its links'}</ActButton>
+      {!isPaused && role !== 'leader' && <ActButton text={`timeout ${id}`}>Time out now</ActButton>}
       {!isPaused && role !== 'leader' && leader !== undefined && (
-        <Act text={`transfer ${id} at ${leader.id}`}>Make it the leader</Act>
+        <ActButton text={`transfer ${id} at ${leader.id}`}>Make it the leader</ActButton>
       )}
-      <Act text={`crash ${id}; wipe ${id}`}>Lose its disk</Act>
+      <ActButton text={`crash ${id}; wipe ${id}`}>Lose its disk</ActButton>
     </div>
   )
 }
 
 function plainLink(link: string): string {
-  return link.split('→').map(ownId).join('→')
+  return link.split('→').map(bareId).join('→')
 }
 
 /** The buttons that act on a real server. */
-function RealActions({ server }: { readonly server: ServerView }): JSX.Element {
+function RealServerActions({ server }: { readonly server: ServerView }): JSX.Element {
   const { id, status } = server
   const isPaused = status === 'paused'
   if (status === 'stopped' || status === 'unreachable') {
-    if (!canDo('restart')) return <div />
+    if (!supportsCommand('restart')) return <div />
     return (
       <div class="actions">
-        <Act text={`restart ${id}`}>Start again</Act>
+        <ActButton text={`restart ${id}`}>Start again</ActButton>
       </div>
     )
   }
   return (
     <div class="actions">
-      {canDo('crash') && (
-        <Act text={`crash ${id}`} isBad>
+      {supportsCommand('crash') && (
+        <ActButton text={`crash ${id}`} isDestructive>
           Stop
-        </Act>
+        </ActButton>
       )}
-      {canDo('suspend') && (
-        <Act text={`${isPaused ? 'resume' : 'suspend'} ${id}`}>
+      {supportsCommand('suspend') && (
+        <ActButton text={`${isPaused ? 'resume' : 'suspend'} ${id}`}>
           {isPaused ? 'Continue' : 'Pause'}
-        </Act>
+        </ActButton>
       )}
     </div>
   )
 }
 
-interface ActProps {
+interface ActButtonProps {
   readonly text: string
-  readonly isBad?: boolean
+  readonly isDestructive?: boolean
   readonly children: ComponentChildren
 }
 
-function Act({ text, isBad = false, children }: ActProps): JSX.Element {
+function ActButton({ text, isDestructive = false, children }: ActButtonProps): JSX.Element {
   const actHere = (): void => {
     // Keep this server selected, or a second click would stop the next leader instead.
     selected.value = shownServer()?.id ?? null
     act(text)
   }
   return (
-    <button type="button" class={isBad ? 'bad' : ''} onClick={actHere}>
+    <button type="button" class={isDestructive ? 'bad' : ''} onClick={actHere}>
       {children}
     </button>
   )

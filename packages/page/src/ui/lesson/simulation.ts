@@ -18,7 +18,7 @@ export interface Run {
 }
 
 /** A run that the user has abandoned by acting in the past, kept so that it can be restored. */
-interface Branch {
+interface AbandonedRun {
   readonly run: Run
   readonly time: number
 }
@@ -35,7 +35,7 @@ export const run: Signal<Run> = signal({
   timeouts: null,
   actions: [],
 })
-export const branch: Signal<Branch | null> = signal(null)
+export const abandonedRun: Signal<AbandonedRun | null> = signal(null)
 /** Why a link or an action was not understood; null if there was no problem. */
 export const problem: Signal<string | null> = signal(null)
 
@@ -51,7 +51,7 @@ function situationNamed(wanted: string): Situation | null {
 }
 
 /** Whether there is a situation or a mistake with this id. */
-export function isKnown(wanted: string): boolean {
+export function isKnownSituation(wanted: string): boolean {
   return situationNamed(wanted) !== null || mistakes.some(({ id }) => id === wanted)
 }
 
@@ -71,7 +71,7 @@ export const stepStart: Signal<number | null> = signal(null)
 
 const worker = new Worker(new URL('../../engine/worker.ts', import.meta.url), { type: 'module' })
 /** The time to jump to once the worker has sent the requested run. */
-let beginAt: number | null = null
+let pendingStartTime: number | null = null
 /** The number of `open` requests that the worker has not answered yet. */
 let pendingOpens = 0
 
@@ -83,7 +83,7 @@ worker.onmessage = ({ data }: MessageEvent<Progress | Problem>): void => {
   if (data.to === 'open') pendingOpens -= 1
   // Ignore responses for a run that has been replaced since.
   if (pendingOpens > 0 || player.isReal.value) return
-  if (data.to !== 'extend') player.isHeld.value = false
+  if (data.to !== 'extend') player.isAwaitingAction.value = false
   if ('problem' in data) {
     if (data.to === 'open') openSituation(firstSituation.id)
     problem.value = data.problem
@@ -106,7 +106,7 @@ function onRunOpened(scriptEnd: number): void {
   const all = player.moments.value
   const chapter = all.findLastIndex(({ news }) => news[0]?.weight === 'chapter')
   stepStart.value = step.value === null ? null : (all[chapter - 1]?.time ?? 0)
-  const at = beginAt ?? afterActions(scriptEnd) ?? stepStart.value
+  const at = pendingStartTime ?? timeAfterLastAction(scriptEnd) ?? stepStart.value
   player.stopAt.value = scriptEnd > 0 ? scriptEnd : Number.POSITIVE_INFINITY
   player.goTo(at ?? 0)
   player.selected.value = null
@@ -117,7 +117,7 @@ function onRunOpened(scriptEnd: number): void {
  * Returns the time at which the lesson resumes after a reload: just after the reader's last action,
  * but not before the script ends. Null if there is no action, or outside the lesson.
  */
-function afterActions(scriptEnd: number): number | null {
+function timeAfterLastAction(scriptEnd: number): number | null {
   const last = run.value.actions.findLast(({ time }) => time >= 0 && time <= linkTimeMaxMs)
   return step.value === null || last === undefined ? null : Math.max(last.time, scriptEnd) + 0.002
 }
@@ -136,16 +136,16 @@ const source: player.Source = {
 
 /** Shows a run from its beginning, or at a time. */
 export function open(next: Run, at: number | null = null): void {
-  branch.value = null
+  abandonedRun.value = null
   problem.value = null
   player.pause()
-  player.playFrom(source)
+  player.setSource(source)
   stepStart.value = null
   run.value = next
-  beginAt = at
+  pendingStartTime = at
   pendingOpens += 1
   player.flights.clear()
-  send({ kind: 'open', plan: planOf(next), until: at ?? afterActions(0) ?? 0 })
+  send({ kind: 'open', plan: planOf(next), until: at ?? timeAfterLastAction(0) ?? 0 })
 }
 
 export function openSituation(id: string): void {
@@ -153,7 +153,7 @@ export function openSituation(id: string): void {
 }
 
 /** Restarts the run with another seed or other election timeouts. */
-export function vary(change: Partial<Pick<Run, 'seed' | 'timeouts'>>): void {
+export function restartWith(change: Partial<Pick<Run, 'seed' | 'timeouts'>>): void {
   open({ ...run.value, actions: [], ...change })
 }
 
@@ -185,8 +185,8 @@ function act(text: string): void {
   // Never delay `drop #n`: later, n would refer to another of the messages in flight.
   const canWait = isLive && index.value > replayedEventsMax && !text.includes(' #')
   const at = canWait ? end.value : time.value
-  if (!isLive && isWorthKeeping(at)) branch.value = { run: run.value, time: at }
-  player.isHeld.value = true
+  if (!isLive && wouldDiscardHeadline(at)) abandonedRun.value = { run: run.value, time: at }
+  player.isAwaitingAction.value = true
   send({ kind: 'act', action: { time: Math.round(at * 1000) / 1000, text } })
 }
 
@@ -195,19 +195,19 @@ function isScripted(): boolean {
 }
 
 /** Whether an action at this time would discard an event that has a headline in the story. */
-function isWorthKeeping(at: number): boolean {
+function wouldDiscardHeadline(at: number): boolean {
   const next = player.indexAt(at) + 1
   return player.moments.value.slice(next).some(({ news }) => {
     return news.some(({ weight }) => weight === 'headline')
   })
 }
 
-export function restoreBranch(): void {
-  const left = branch.value
+export function restoreAbandonedRun(): void {
+  const left = abandonedRun.value
   if (left !== null) open(left.run, left.time)
 }
 
 /** Restarts the run with the deliberate bug, or with the correct rule. */
-export function correct(isMistaken: boolean): void {
+export function restartWithMistake(isMistaken: boolean): void {
   open({ ...run.value, isMistaken, actions: [] })
 }

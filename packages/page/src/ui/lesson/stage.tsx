@@ -12,11 +12,11 @@ import {
 import type { JSX, SVGAttributes, TargetedPointerEvent } from 'preact'
 import { useMemo } from 'preact/hooks'
 import {
+  bareId,
   clustersOf,
   type Flight,
   type Moment,
   nameOf,
-  ownId,
   protocolOf,
   type ServerView,
 } from '../../engine/recording.ts'
@@ -37,12 +37,12 @@ interface Point {
 }
 
 /** The height of the stage and the radius of each ring when two clusters are stacked. */
-const pairHeight = 640
-const pairRadius = 104
+const twoClusterHeight = 640
+const twoClusterRadius = 104
 
 interface Place extends Point {
   /** Whether the server's caption is drawn above the server. */
-  readonly isUp: boolean
+  readonly hasTopCaption: boolean
 }
 
 /** The layout of the servers on the stage. */
@@ -55,10 +55,10 @@ interface Ring {
 }
 
 /** A narrow screen has a flatter ring, so that the servers need not shrink. See style.css. */
-const narrow = matchMedia('(max-width: 900px)')
-const isNarrow: Signal<boolean> = signal(narrow.matches)
-narrow.addEventListener('change', () => {
-  isNarrow.value = narrow.matches
+const narrowScreenQuery = matchMedia('(max-width: 900px)')
+const isNarrow: Signal<boolean> = signal(narrowScreenQuery.matches)
+narrowScreenQuery.addEventListener('change', () => {
+  isNarrow.value = narrowScreenQuery.matches
 })
 
 const ids: ReadonlySignal<string> = computed(() => {
@@ -72,12 +72,12 @@ const ring: ReadonlySignal<Ring> = computed(() => {
   const isPair = clusters.length === 2
   const flatness = !isNarrow.value || all.length > 5 ? 1 : all.length > 3 ? 0.75 : 0.36
   const places = clusters.flatMap((cluster, nth) => {
-    const middle = isPair ? pairHeight * (0.25 + nth / 2) + 16 : center.y
-    const distance = cluster.length === 1 ? 0 : isPair ? pairRadius : ringRadius
+    const middle = isPair ? twoClusterHeight * (0.25 + nth / 2) + 16 : center.y
+    const distance = cluster.length === 1 ? 0 : isPair ? twoClusterRadius : ringRadius
     return cluster.map((id, i): [string, Place] => {
       const angle = -Math.PI / 2 + (i * 2 * Math.PI) / cluster.length
       const [x, y] = [center.x + distance * Math.cos(angle), distance * Math.sin(angle)]
-      return [id, { x, y: middle + y * flatness, isUp: y < 0 }]
+      return [id, { x, y: middle + y * flatness, hasTopCaption: y < 0 }]
     })
   })
   const { length } = all
@@ -90,7 +90,7 @@ export function Stage(): JSX.Element {
   const { places, radius, clusters } = ring.value
   const heights = [...places.values()].map(({ y }) => y)
   const top = Math.min(...heights) - marginY
-  const height = clusters.length === 2 ? pairHeight : Math.max(...heights) + marginY - top
+  const height = clusters.length === 2 ? twoClusterHeight : Math.max(...heights) + marginY - top
   return (
     <svg
       class="stage"
@@ -102,7 +102,7 @@ export function Stage(): JSX.Element {
       {clusters.map((cluster, nth) => (
         <g key={cluster[0]}>
           {clusters.length === 2 && (
-            <text class="protocol" x={0} y={(nth * pairHeight) / 2 + 18}>
+            <text class="protocol" x={0} y={(nth * twoClusterHeight) / 2 + 18}>
               {protocolNames[protocolOf(cluster[0] ?? '') ?? 'raft']}
             </text>
           )}
@@ -115,7 +115,7 @@ export function Stage(): JSX.Element {
         <Server
           key={server.id}
           server={server}
-          at={places.get(server.id) ?? { ...center, isUp: false }}
+          at={places.get(server.id) ?? { ...center, hasTopCaption: false }}
           radius={radius}
           isDeposed={isDeposed(server, servers)}
         />
@@ -154,7 +154,7 @@ function linksOf(cluster: readonly string[], places: Ring['places'], cut: readon
               <line
                 {...ends}
                 class="hit"
-                data-command={`${isCut ? 'heal' : 'cut'} ${ownId(a)}↔${ownId(b)}`}
+                data-command={`${isCut ? 'heal' : 'cut'} ${bareId(a)}↔${bareId(b)}`}
               >
                 <title>{`${isCut ? 'Restore' : 'Cut'} the link ${nameOf(a)}–${nameOf(b)}`}</title>
               </line>
@@ -193,7 +193,7 @@ function pathOf(id: number): JSX.Element | null {
 }
 
 /** The SVG element of each message in flight, by the message's id. */
-const elements = new Map<number, SVGGElement>()
+const messageElements = new Map<number, SVGGElement>()
 
 /**
  * The messages in flight. Each is drawn once, and then only moved, since there may be hundreds of
@@ -202,7 +202,7 @@ const elements = new Map<number, SVGGElement>()
 function Messages(): JSX.Element {
   useSignalEffect(() => {
     const now = time.value
-    for (const [id, element] of elements) {
+    for (const [id, element] of messageElements) {
       const flight = flights.get(id)
       if (flight !== undefined) element.setAttribute('transform', placeOf(flight, now))
     }
@@ -210,16 +210,16 @@ function Messages(): JSX.Element {
   return <g>{player.shownFlights.value.map(drawingOf)}</g>
 }
 
-const drawings = new WeakMap<Flight, JSX.Element>()
+const drawingCache = new WeakMap<Flight, JSX.Element>()
 
 /** Returns a message's element. It is cached, so that Preact does not diff it again. */
 function drawingOf(id: number): JSX.Element | null {
   const flight = flights.get(id)
   if (flight === undefined) return null
-  const known = drawings.get(flight)
+  const known = drawingCache.get(flight)
   if (known !== undefined) return known
   const drawing = <Message key={id} flight={flight} />
-  drawings.set(flight, drawing)
+  drawingCache.set(flight, drawing)
   return drawing
 }
 
@@ -227,10 +227,10 @@ function drawingOf(id: number): JSX.Element | null {
 function placeOf({ from, to, sentAt, dueAt, endedAt, isLost }: Flight, now: number): string {
   const { places, radius } = ring.peek()
   const [p, q] = [places.get(from) ?? center, places.get(to) ?? center]
-  const isNow = player.isFollowing.peek()
+  const isNow = player.isLiveView.peek()
   // Time a lost message by its due time, so that it disappears before it reaches the receiver.
   const arrival = Math.max(endedAt ?? dueAt, isLost ? dueAt : 0)
-  const whole = isNow ? player.shownMs : arrival - sentAt
+  const whole = isNow ? player.liveMessageMs : arrival - sentAt
   const passed = whole <= 0 ? 1 : (now - sentAt) / whole
   const share = Math.min(passed, endedAt === null && now > dueAt && !isNow ? 0.5 : 1)
   const distance = Math.hypot(q.x - p.x, q.y - p.y)
@@ -246,8 +246,8 @@ function Message({ flight }: { readonly flight: Flight }): JSX.Element {
   const color = termColor(term)
   const appears = (element: SVGGElement | null): void => {
     element?.setAttribute('transform', placeOf(flight, time.peek()))
-    if (element === null) elements.delete(id)
-    else elements.set(id, element)
+    if (element === null) messageElements.delete(id)
+    else messageElements.set(id, element)
   }
   return (
     <g data-id={id} ref={appears}>
@@ -339,7 +339,7 @@ function Server({ server, at, radius, isDeposed }: ServerProps): JSX.Element {
       <text class="term" x={at.x} y={at.y + radius * 0.45} font-size={termSize}>
         {`term ${currentTerm}`}
       </text>{' '}
-      <text class="caption" x={at.x} y={at.isUp ? at.y - radius - 18 : at.y + radius + 24}>
+      <text class="caption" x={at.x} y={at.hasTopCaption ? at.y - radius - 18 : at.y + radius + 24}>
         {caption}
       </text>
     </g>
@@ -387,7 +387,7 @@ function arc({ x, y }: Point, radius: number, from: number, to: number): string 
 
 const partitionLine: Signal<{ readonly from: Point; readonly to: Point } | null> = signal(null)
 /** The minimum length of a partition line. A shorter drag counts as a click. */
-const lineMin = 70
+const partitionLineLengthMin = 70
 
 function PartitionLine(): JSX.Element | null {
   const line = partitionLine.value
@@ -424,7 +424,7 @@ const pointerHandlers: SVGAttributes<SVGSVGElement> = {
     const line = partitionLine.value
     partitionLine.value = null
     if (line === null) return
-    if (Math.hypot(line.to.x - line.from.x, line.to.y - line.from.y) < lineMin) {
+    if (Math.hypot(line.to.x - line.from.x, line.to.y - line.from.y) < partitionLineLengthMin) {
       // Treat this as a click. A link's element holds the command that cuts or restores the link.
       const command = (event.target as Element).getAttribute('data-command')
       if (command !== null) act(command)
@@ -432,11 +432,11 @@ const pointerHandlers: SVGAttributes<SVGSVGElement> = {
     }
     // With two clusters, use the one in which the line was drawn. Both get the same partition.
     const { places, clusters } = ring.value
-    const isLower = (line.from.y + line.to.y) / 2 > pairHeight / 2
+    const isLower = (line.from.y + line.to.y) / 2 > twoClusterHeight / 2
     const cluster = clusters[isLower ? clusters.length - 1 : 0] ?? []
-    const isLeft = (id: string): boolean => side(line, places.get(id) ?? center) > 0
-    const left = cluster.filter(isLeft).map(ownId)
-    const right = cluster.filter((id) => !isLeft(id)).map(ownId)
+    const isLeft = (id: string): boolean => sideOfLine(line, places.get(id) ?? center) > 0
+    const left = cluster.filter(isLeft).map(bareId)
+    const right = cluster.filter((id) => !isLeft(id)).map(bareId)
     if (left.length === 0 || right.length === 0) return
     act(`partition ${left.join(' ')} | ${right.join(' ')}`)
   },
@@ -445,6 +445,6 @@ const pointerHandlers: SVGAttributes<SVGSVGElement> = {
   },
 }
 
-function side({ from, to }: { readonly from: Point; readonly to: Point }, at: Point): number {
+function sideOfLine({ from, to }: { readonly from: Point; readonly to: Point }, at: Point): number {
   return (to.x - from.x) * (at.y - from.y) - (to.y - from.y) * (at.x - from.x)
 }

@@ -5,7 +5,7 @@ import type { ComponentChildren, JSX } from 'preact'
 import { type News, namesOf } from '../../engine/recording.ts'
 import { rules } from '../../lessons/rules.ts'
 import { goTo, index, isPlaying, moment, moments, pause } from './player.ts'
-import { clock, protocolNames, termColor } from './terms.ts'
+import { formatClusterTime, protocolNames, termColor } from './terms.ts'
 
 /** A sentence of the story. If several servers do the same thing, one item covers them all. */
 interface Item {
@@ -17,35 +17,35 @@ interface Item {
 
 /** How many sentences are shown, and how far apart equal sentences can be and still be merged. */
 const itemsMax = 40
-const mergedMax = 5
+const mergeWindow = 5
 
 /** The story up to a moment, oldest first. */
-function storyTo(last: number): Item[] {
+function storyUpTo(last: number): Item[] {
   const items: Item[] = []
   for (let at = last; at >= 0 && items.length < itemsMax; at--) {
     const { news } = moments.value[at] ?? moment.value
     for (const one of [...news].reverse()) {
-      const same = items.slice(-mergedMax).findIndex(({ news: { ofMany, protocol } }) => {
-        return ofMany !== null && ofMany === one.ofMany && protocol === one.protocol
+      const same = items.slice(-mergeWindow).findIndex(({ news: { pluralText, protocol } }) => {
+        return pluralText !== null && pluralText === one.pluralText && protocol === one.protocol
       })
-      const place = Math.max(0, items.length - mergedMax) + same
+      const place = Math.max(0, items.length - mergeWindow) + same
       const known = items[place]
       if (same < 0 || known === undefined) items.push({ news: one, at, servers: one.servers })
       else items[place] = { ...known, servers: [...one.servers, ...known.servers] }
     }
   }
-  return withoutRepetitions(items.reverse())
+  return mergeProtocols(items.reverse())
 }
 
 /** The largest distance, in sentences, at which equal sentences of ALPO and Raft are merged. */
-const repeatedMax = 12
+const protocolMergeWindow = 12
 
 /** Merges each pair of equal sentences about ALPO and Raft into one. */
-function withoutRepetitions(items: readonly Item[]): Item[] {
+function mergeProtocols(items: readonly Item[]): Item[] {
   const result: Item[] = []
   for (const item of items) {
     const { protocol } = item.news
-    const known = result.slice(-repeatedMax).find((other) => {
+    const known = result.slice(-protocolMergeWindow).find((other) => {
       const isOther = other.news.protocol !== null && other.news.protocol !== protocol
       return isOther && protocol !== null && textOf(other) === textOf(item)
     })
@@ -56,20 +56,20 @@ function withoutRepetitions(items: readonly Item[]): Item[] {
 }
 
 function textOf({ news, servers }: Item): string {
-  if (news.ofMany === null || servers.length === 1) return news.text
-  return `${namesOf([...new Set(servers)].sort())} ${news.ofMany}`
+  if (news.pluralText === null || servers.length === 1) return news.text
+  return `${namesOf([...new Set(servers)].sort())} ${news.pluralText}`
 }
 
-const items: ReadonlySignal<readonly Item[]> = computed(() => storyTo(index.value))
+const items: ReadonlySignal<readonly Item[]> = computed(() => storyUpTo(index.value))
 
 /** The sentence that the viewer has chosen; null for the latest one. */
-const chosen: Signal<Item | null> = signal(null)
+const chosenItem: Signal<Item | null> = signal(null)
 effect(() => {
-  if (isPlaying.value) chosen.value = null
+  if (isPlaying.value) chosenItem.value = null
 })
 
-const explained: ReadonlySignal<Item | null> = computed(() => {
-  if (chosen.value !== null) return chosen.value
+const explainedItem: ReadonlySignal<Item | null> = computed(() => {
+  if (chosenItem.value !== null) return chosenItem.value
   return items.value.findLast(({ news }) => news.rule !== null && news.weight !== 'minor') ?? null
 })
 
@@ -82,8 +82,8 @@ interface Highlight {
 export const highlighted: ReadonlySignal<Highlight> = computed(() => {
   const { breach } = moment.value
   if (breach !== null) return breach
-  if (chosen.value === null) return { servers: [], index: null }
-  return { servers: chosen.value.servers, index: chosen.value.news.index }
+  if (chosenItem.value === null) return { servers: [], index: null }
+  return { servers: chosenItem.value.servers, index: chosenItem.value.news.index }
 })
 
 interface StoryProps {
@@ -113,11 +113,11 @@ function Sentence({ item }: { readonly item: Item }): JSX.Element {
   const { news, at } = item
   const { weight, term, rule, protocol } = news
   if (weight === 'chapter') return <li class="chapter">{news.text}</li>
-  const isNow = explained.value?.at === at && explained.value.news === news
+  const isNow = explainedItem.value?.at === at && explainedItem.value.news === news
   const show = (): void => {
     goTo(moments.value[at]?.time ?? 0)
     pause()
-    chosen.value = item
+    chosenItem.value = item
   }
   return (
     <li
@@ -125,7 +125,7 @@ function Sentence({ item }: { readonly item: Item }): JSX.Element {
       style={{ '--c': news.label === 'broken' ? 'var(--danger)' : termColor(term ?? 0) }}
     >
       <button type="button" onClick={show} aria-current={isNow}>
-        <time>{clock(moments.value[at]?.time ?? 0)}</time>
+        <time>{formatClusterTime(moments.value[at]?.time ?? 0)}</time>
         {protocol !== null && <b class="protocol">{protocolNames[protocol]} </b>}
         {textOf(item)}
         {rule !== null && weight !== 'minor' && <span> {sectionOf(rule)}</span>}
@@ -140,7 +140,7 @@ function sectionOf(rule: string): string {
 }
 
 function RuleExplanation(): JSX.Element | null {
-  const item = explained.value
+  const item = explainedItem.value
   const id = item?.news.rule ?? null
   const rule = id === null ? undefined : rules[id]
   if (item === null || id === null || rule === undefined) return null
@@ -167,19 +167,21 @@ function RuleExplanation(): JSX.Element | null {
 const showCodeChoice: Signal<boolean | null> = signal(null)
 
 const isCodeShown: ReadonlySignal<boolean> = computed(
-  () => showCodeChoice.value ?? chosen.value !== null,
+  () => showCodeChoice.value ?? chosenItem.value !== null,
 )
 
 /** Code with its comments in another colour. */
-function coloured(code: string): ComponentChildren {
-  return code.split(comments).map((text, i) => (i % 2 === 0 ? text : <i key={text}>{text}</i>))
+function colourComments(code: string): ComponentChildren {
+  return code
+    .split(commentPattern)
+    .map((text, i) => (i % 2 === 0 ? text : <i key={text}>{text}</i>))
 }
 
-const comments = /(\/\*.*?\*\/|\/\/[^\n]*)/s
+const commentPattern = /(\/\*.*?\*\/|\/\/[^\n]*)/s
 
 /** Shows the source of the function that applied the rule. */
 export function Code(): JSX.Element | null {
-  const id = explained.value?.news.rule ?? null
+  const id = explainedItem.value?.news.rule ?? null
   const rule = id === null ? undefined : rules[id]
   if (!isCodeShown.value || id === null || rule === undefined) return null
   return (
@@ -188,7 +190,7 @@ export function Code(): JSX.Element | null {
         {rule.title} · {sectionOf(id)}
       </h2>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls, also with the keyboard */}
-      <pre tabIndex={0}>{coloured(functions[id] ?? '')}</pre>
+      <pre tabIndex={0}>{colourComments(functions[id] ?? '')}</pre>
       <p class="file">{rule.file}</p>
     </section>
   )

@@ -2,11 +2,11 @@
 import { computed, type ReadonlySignal, type Signal, signal } from '@preact/signals'
 import type { ComponentChildren, JSX, TargetedPointerEvent } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
-import { clustersOf, type Moment, ownId, protocolOf } from '../../engine/recording.ts'
+import { bareId, clustersOf, type Moment, protocolOf } from '../../engine/recording.ts'
 import { hasCluster } from '../shared/server.ts'
-import { canDo } from './cluster.ts'
+import { supportsCommand } from './cluster.ts'
 import * as player from './player.ts'
-import { clock, termColor } from './terms.ts'
+import { formatClusterTime, termColor } from './terms.ts'
 
 interface TimelineProps {
   /** `children` is drawn on the time axis, and `after` is placed after the axis. */
@@ -17,18 +17,18 @@ interface TimelineProps {
 export function Timeline({ children, after }: TimelineProps): JSX.Element {
   return (
     <footer>
-      <Buttons />
-      <Line>{children}</Line>
+      <PlaybackButtons />
+      <TimeAxis>{children}</TimeAxis>
       <div class="after">
         {after}
-        {(!player.isReal.value || canDo('propose')) && <Send />}
+        {(!player.isReal.value || supportsCommand('propose')) && <CommandForm />}
       </div>
     </footer>
   )
 }
 
-function Buttons(): JSX.Element {
-  const { isPlaying, isFollowing, play, pause, step, speed, speeds } = player
+function PlaybackButtons(): JSX.Element {
+  const { isPlaying, isLiveView, play, pause, step, speed, speeds } = player
   return (
     <div class="play">
       <button type="button" aria-label="One event back" onClick={() => step(-1)}>
@@ -49,11 +49,11 @@ function Buttons(): JSX.Element {
       </button>
       <select
         aria-label="Speed"
-        value={String(isFollowing.value ? 1 : speed.value)}
+        value={String(isLiveView.value ? 1 : speed.value)}
         onChange={({ currentTarget }) => {
           speed.value = Number(currentTarget.value)
           // Leave the live view, so that the new speed applies from this moment on.
-          isFollowing.value = false
+          isLiveView.value = false
           // After a choice with the mouse, release the focus, so that the shortcuts work again.
           if (!currentTarget.matches(':focus-visible')) currentTarget.blur()
         }}
@@ -69,13 +69,13 @@ function Buttons(): JSX.Element {
 }
 
 /** The end of the time axis. It grows in steps, so that the marks do not move in every frame. */
-const span: ReadonlySignal<number> = computed(() => {
+const axisEnd: ReadonlySignal<number> = computed(() => {
   const needed = Math.max(100, player.end.value * 1.03)
   const unit = 10 ** Math.floor(Math.log10(needed))
-  return (steps.find((step) => step * unit >= needed) ?? 10) * unit
+  return (axisSteps.find((step) => step * unit >= needed) ?? 10) * unit
 })
 
-const steps = [1, 1.25, 1.5, 1.75, 2, 2.5, 3, 3.5, 4, 5, 6, 7, 8, 10]
+const axisSteps = [1, 1.25, 1.5, 1.75, 2, 2.5, 3, 3.5, 4, 5, 6, 7, 8, 10]
 
 /** A marker on the timeline, for a headline of the story or for a broken guarantee. */
 interface Mark {
@@ -86,19 +86,19 @@ interface Mark {
 }
 
 /** The cached marks, which are extended as the recording grows. */
-let marked: { readonly moments: readonly Moment[]; readonly marks: readonly Mark[] } = {
+let markCache: { readonly moments: readonly Moment[]; readonly marks: readonly Mark[] } = {
   moments: [],
   marks: [],
 }
 
 const marks: ReadonlySignal<readonly Mark[]> = computed(() => {
   const moments = player.moments.value
-  const { length } = marked.moments
-  const isContinued = length > 0 && moments[length - 1] === marked.moments[length - 1]
+  const { length } = markCache.moments
+  const isContinued = length > 0 && moments[length - 1] === markCache.moments[length - 1]
   const added = (isContinued ? moments.slice(length) : moments).flatMap(marksOf)
-  if (isContinued && added.length === 0) marked = { moments, marks: marked.marks }
-  else marked = { moments, marks: isContinued ? [...marked.marks, ...added] : added }
-  return marked.marks
+  if (isContinued && added.length === 0) markCache = { moments, marks: markCache.marks }
+  else markCache = { moments, marks: isContinued ? [...markCache.marks, ...added] : added }
+  return markCache.marks
 })
 
 function marksOf({ time, news, breach }: Moment): Mark[] {
@@ -115,7 +115,7 @@ const width: Signal<number> = signal(800)
 const labelWidth = 64
 
 /** Returns the marks that have room for their labels. */
-function labelled(all: readonly Mark[], scale: number): Set<Mark> {
+function marksWithRoomForLabel(all: readonly Mark[], scale: number): Set<Mark> {
   const shown = new Set<Mark>()
   let free = 0
   for (const mark of all) {
@@ -127,7 +127,7 @@ function labelled(all: readonly Mark[], scale: number): Set<Mark> {
   return shown
 }
 
-function Line({ children }: { readonly children: ComponentChildren }): JSX.Element {
+function TimeAxis({ children }: { readonly children: ComponentChildren }): JSX.Element {
   const box = useRef<HTMLDivElement>(null)
   useEffect(() => {
     const observer = new ResizeObserver(([entry]) => {
@@ -139,9 +139,9 @@ function Line({ children }: { readonly children: ComponentChildren }): JSX.Eleme
   const seek = (event: TargetedPointerEvent<HTMLDivElement>): void => {
     const { left } = event.currentTarget.getBoundingClientRect()
     player.pause()
-    player.goTo(((event.clientX - left) / width.value) * span.value)
+    player.goTo(((event.clientX - left) / width.value) * axisEnd.value)
   }
-  const scale = width.value / span.value
+  const scale = width.value / axisEnd.value
   return (
     <div
       class="line"
@@ -152,7 +152,7 @@ function Line({ children }: { readonly children: ComponentChildren }): JSX.Eleme
       aria-valuemin={0}
       aria-valuemax={Math.round(player.end.value)}
       aria-valuenow={Math.round(player.time.value)}
-      aria-valuetext={`${clock(player.time.value)}: ${player.moment.value.what}`}
+      aria-valuetext={`${formatClusterTime(player.time.value)}: ${player.moment.value.what}`}
       onPointerDown={(event) => {
         event.currentTarget.setPointerCapture(event.pointerId)
         seek(event)
@@ -165,7 +165,7 @@ function Line({ children }: { readonly children: ComponentChildren }): JSX.Eleme
         <line class="all" x1="0" x2="100%" y1="32" y2="32" />
         <line class="known" x1="0" x2={player.end.value * scale} y1="32" y2="32" />
         <Marks scale={scale} />
-        <Head scale={scale} />
+        <Playhead scale={scale} />
       </svg>
       {children}
     </div>
@@ -173,7 +173,7 @@ function Line({ children }: { readonly children: ComponentChildren }): JSX.Eleme
 }
 
 function Marks({ scale }: { readonly scale: number }): JSX.Element {
-  const withLabel = labelled(marks.value, scale)
+  const withLabel = marksWithRoomForLabel(marks.value, scale)
   return (
     <g>
       {marks.value.map((mark) => {
@@ -192,14 +192,14 @@ function Marks({ scale }: { readonly scale: number }): JSX.Element {
   )
 }
 
-function Head({ scale }: { readonly scale: number }): JSX.Element {
+function Playhead({ scale }: { readonly scale: number }): JSX.Element {
   const x = player.time.value * scale
   const side = x < 40 ? 'start' : x > width.value - 40 ? 'end' : 'middle'
   return (
     <g class="head" transform={`translate(${x.toFixed(1)} 0)`}>
       <line y1="21" y2="44" />
       <text y="58" style={{ textAnchor: side }}>
-        {clock(player.time.value)}
+        {formatClusterTime(player.time.value)}
       </text>
     </g>
   )
@@ -217,7 +217,7 @@ function latestLeaders(): string[] {
 }
 
 /** Sends a command to the latest leader. */
-function Send(): JSX.Element {
+function CommandForm(): JSX.Element {
   const leaders = latestLeaders()
   return (
     <form
@@ -228,7 +228,7 @@ function Send(): JSX.Element {
         if (leaders.length === 0 || text === '') return
         const commands = leaders.map((id) => {
           const protocol = protocolOf(id)
-          return `${protocol === null ? '' : `on ${protocol} `}propose ${ownId(id)} "${text}"`
+          return `${protocol === null ? '' : `on ${protocol} `}propose ${bareId(id)} "${text}"`
         })
         const next = nextCommand(text)
         command.value = next

@@ -10,7 +10,7 @@ export const hasCluster: boolean = cluster !== undefined
 export const hasConsole: boolean = console !== undefined
 
 /** The commands that the servers accept: see `words` in packages/server/src/page/server.ts. */
-export const possible: readonly string[] = cluster?.split(' ') ?? []
+export const supportedCommands: readonly string[] = cluster?.split(' ') ?? []
 
 /** Returns the access token. The tab stores it, because a simulation's URL does not contain it. */
 export function token(): string {
