@@ -41,8 +41,8 @@ export const mutantsOfDiscovery = [
   {
     name: 'voter-removed-without-successor',
     file: `${folder}/autopilot.ts`,
-    replace: 'isInTheWay || voters.length > size',
-    by: 'isInTheWay || voters.length >= size',
+    replace: 'blocksNewcomer || voters.length > size',
+    by: 'blocksNewcomer || voters.length >= size',
     bug: 'a silent voter is removed although no learner takes over its vote',
     overrides,
   },
@@ -105,8 +105,8 @@ export const mutantsOfDiscovery = [
   {
     name: 'addresses-never-forgotten',
     file: `${folder}/contacts.ts`,
-    replace: 'if (isListed) contact.listedAt = contact.calledAt',
-    by: 'contact.listedAt = contact.calledAt',
+    replace: 'if (isListed) contact.listedAt = contact.probeReceivedAt',
+    by: 'contact.listedAt = contact.probeReceivedAt',
     bug: 'instances that probe each other keep a stale address for ever',
     tests: ['packages/kontiki/test/discovery/search.test.ts'],
   },

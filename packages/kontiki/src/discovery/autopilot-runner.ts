@@ -13,16 +13,16 @@ interface AutopilotRunnerParts {
   readonly now: () => Milliseconds
   readonly instances: () => Pick<AutopilotInput, 'size' | 'replaceAfterMs' | 'running' | 'closed'>
   /** Probes an instance. Returns true once a probe that was sent after `since` has ended. */
-  readonly hasAsked: (address: string, since: Milliseconds) => boolean
+  readonly hasProbedSince: (address: string, since: Milliseconds) => boolean
   readonly decided: (text: string) => void
   /** Reports that a membership change remains blocked, with the reason. */
   readonly blocked: (text: string) => void
 }
 
 /** A membership change is reported as blocked after this time. */
-const blockedMaxMs: Milliseconds = 10_000
+const reportBlockedAfterMs: Milliseconds = 10_000
 
-/** Like `blockedMaxMs`, but longer, for a voter that has shut down cleanly and may restart. */
+/** A longer `reportBlockedAfterMs`, for a voter that has shut down cleanly and may restart. */
 const restartGraceMs: Milliseconds = 60_000
 
 export class AutopilotRunner {
@@ -76,8 +76,8 @@ export class AutopilotRunner {
 
   /** Whether the learner has answered after `since`, which shows that it is still running. */
   #hasAnsweredSince({ runsAt, silentMs }: MemberHealth, since: Milliseconds): boolean {
-    const { hasAsked, now } = this.#parts
-    return hasAsked(runsAt, since) && now() - (silentMs ?? Infinity) >= since
+    const { hasProbedSince, now } = this.#parts
+    return hasProbedSince(runsAt, since) && now() - (silentMs ?? Infinity) >= since
   }
 
   #reportBlocked(input: AutopilotInput): void {
@@ -85,7 +85,7 @@ export class AutopilotRunner {
     const texts = this.#refusal === null ? blockedSteps(input) : [this.#refusal]
     const delayOf = (text: string): Milliseconds => {
       return text === this.#refusal || blockedSteps(input, true).includes(text)
-        ? blockedMaxMs
+        ? reportBlockedAfterMs
         : restartGraceMs
     }
     const before = this.#blockedChanges

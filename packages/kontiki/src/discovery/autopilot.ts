@@ -53,7 +53,7 @@ export function nextDecision(input: AutopilotInput): Decision | null {
   // A lost voter may return. Remove it unreplaced only if it is surplus or blocks a newcomer.
   const useless = [
     ...learners.filter(({ gone }) => gone !== null),
-    ...lost.filter(({ isInTheWay }) => isInTheWay || voters.length > size),
+    ...lost.filter(({ blocksNewcomer }) => blocksNewcomer || voters.length > size),
   ]
   const removal =
     useless[0] && nextChange(view, { kind: 'remove', id: useless[0].id }, useless[0].gone)
@@ -101,7 +101,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
     // A surplus voter waits for its removal, because committing that change may need its vote.
     const isSurplus = voters.length > target && voters.some(isReliable)
     const steps = newcomers.length + Number(isSurplus)
-    const progress = candidates.reduce((sum, one) => sum + progressOf(one, view), steps)
+    const progress = candidates.reduce((sum, one) => sum + catchUpProgressOf(one, view), steps)
     const isLeading = info.id === view.leaderId && handOver(view, voters) !== null
     return { ...unsafe, progress, mayLeave: member.part === 'voter' && !progress && !isLeading }
   }
@@ -116,7 +116,7 @@ export function readinessFor(info: InstanceInfo, input: AutopilotInput): Readine
 }
 
 /** Returns a learner's progress: a positive number that changes while it catches up. */
-function progressOf({ catchUp, matchIndex }: MemberHealth, view: MembersAnswer): number {
+function catchUpProgressOf({ catchUp, matchIndex }: MemberHealth, view: MembersAnswer): number {
   if (catchUp?.isCaughtUp === true) return 1
   return 2 + matchIndex + (catchUp?.snapshot?.sentBytes ?? 0) + (view.preparedBytes ?? 0)
 }

@@ -19,7 +19,7 @@ export const probeValidMs: Milliseconds = 1000
 export const startupDelayMs: Milliseconds = 1.5 * probeValidMs
 
 /** An address that has refused connections for this long counts as having no instance. */
-const refusedMaxMs: Milliseconds = 5000
+const absentAfterMs: Milliseconds = 5000
 
 export const noLeader: string =
   'a cluster exists, but no leader of it answers; if a majority of its voters is lost, recover ' +
@@ -97,12 +97,12 @@ export function nextBootstrapStep(input: BootstrapInput): BootstrapStep {
 }
 
 /** Returns why some instance may still be undiscovered; null if all addresses are accounted for. */
-export function missingAnswer(
+export function whySearchIsIncomplete(
   input: Pick<BootstrapInput, 'lookUpProblem' | 'probes'>,
 ): string | null {
   const { lookUpProblem, probes } = input
   if (lookUpProblem !== null) return lookUpProblem
-  const silent = probes.find(({ info, refusedMs }) => info === null && refusedMs < refusedMaxMs)
+  const silent = probes.find(({ info, refusedMs }) => info === null && refusedMs < absentAfterMs)
   if (silent === undefined) return null
   const { address, problem } = silent
   return `${address} may belong to one, and has not answered${problem ? `: ${problem}` : ''}`
@@ -128,7 +128,7 @@ function stepWithoutLeader(input: BootstrapInput, infos: readonly InstanceInfo[]
     return wait(restored ? `${restored.id} will bootstrap one from its backup` : noLeader)
   }
   if (infos.some(({ clusterId }) => clusterId !== '')) return wait(noLeader)
-  const missing = missingAnswer(input)
+  const missing = whySearchIsIncomplete(input)
   if (missing !== null) return wait(missing)
   const unreachable = infos.find((one) => {
     const there = probes.find(({ address }) => address === one.address)?.info

@@ -8,9 +8,9 @@
 import { type Configuration, type Milliseconds, serversOf } from '../raft/index.ts'
 import {
   type BootstrapInput,
-  missingAnswer,
   type ProbeResult,
   startupDelayMs,
+  whySearchIsIncomplete,
 } from './bootstrap.ts'
 import { compareNames } from './cluster-names.ts'
 import type { InstanceInfo, ProbeResponse } from './messages.ts'
@@ -73,7 +73,7 @@ export function whyHeld(input: CloneSearchInput): string | null {
   if (search === 'once') return null
   // Ignore addresses that others report: a learner may report the voter's old address for ever.
   const required = probes.filter(({ isListed, isRemembered }) => isListed || isRemembered)
-  const missing = missingAnswer({ ...input, probes: required })
+  const missing = whySearchIsIncomplete({ ...input, probes: required })
   return missing ?? (uptimeMs < startupDelayMs ? 'it has just started' : null)
 }
 

@@ -36,11 +36,11 @@ export class Contact {
   /** When the instance last confirmed `answer.info`, in a response or in a probe of its own. */
   confirmedAt: Milliseconds = never
   /** When the instance at this address last sent a probe to this instance. */
-  calledAt: Milliseconds = never
+  probeReceivedAt: Milliseconds = never
   /** When our look-up last listed this address, or its instance's look-up listed ours. */
   listedAt: Milliseconds = never
-  askedAt: Milliseconds = never
-  isAsked = false
+  probeSentAt: Milliseconds = never
+  isProbing = false
   /** Whether the server at this address runs without discovery. */
   isPlain = false
   /** Why the last probe failed; null if it did not fail. */
@@ -87,17 +87,17 @@ export class Contacts {
   }
 
   probeResult(address: string): ProbeResult {
-    const { answer, answeredAt, askedAt, listedAt, problem, refusedSince } =
+    const { answer, answeredAt, probeSentAt, listedAt, problem, refusedSince } =
       this.at(address) ?? new Contact(address)
     const now = this.#parts.now()
-    const isRefused = refusedSince !== null && now - askedAt <= probeValidMs
+    const isRefused = refusedSince !== null && now - probeSentAt <= probeValidMs
     return {
       address,
       info: now - answeredAt <= probeValidMs ? (answer?.info ?? null) : null,
       members: answer?.directory.members ?? 0,
       problem,
       refusedMs: isRefused ? now - refusedSince : 0,
-      pendingMs: answer === null && problem === null ? now - askedAt : null,
+      pendingMs: answer === null && problem === null ? now - probeSentAt : null,
       isListed: this.#parts.isListed(address),
       isRemembered: this.#isRecent(listedAt),
     }
@@ -107,10 +107,10 @@ export class Contacts {
   called({ info, isListed }: Probe): boolean {
     if (this.#contacts.size >= contactsMax && !this.#contacts.has(info.address)) return false
     const contact = this.#contactAt(info.address)
-    contact.calledAt = this.#parts.now()
-    if (isListed) contact.listedAt = contact.calledAt
+    contact.probeReceivedAt = this.#parts.now()
+    if (isListed) contact.listedAt = contact.probeReceivedAt
     const isKnown = JSON.stringify(contact.answer?.info) === JSON.stringify(info)
-    if (isKnown) contact.confirmedAt = contact.calledAt
+    if (isKnown) contact.confirmedAt = contact.probeReceivedAt
     else contact.refusedSince = null
     if (!isKnown || contact.problem !== null) this.ask(info.address, 0)
     return isKnown
@@ -128,30 +128,30 @@ export class Contacts {
   ask(address: string, everyMs: Milliseconds): void {
     const contact = this.#contactAt(address)
     const now = this.#parts.now()
-    if (contact.isAsked || now - contact.askedAt < everyMs) return
-    contact.askedAt = now
-    contact.isAsked = true
+    if (contact.isProbing || now - contact.probeSentAt < everyMs) return
+    contact.probeSentAt = now
+    contact.isProbing = true
     contact.channel ??= this.#open(contact)
     const probe = { info: this.#parts.ownInfo(), isListed: this.#parts.isListed(address) }
     contact.channel.send(requestOf('admin', 1, { json: encodeProbe(probe) }))
   }
 
   /** Ensures that a probe was sent to `address` since `since`. Returns whether it has ended. */
-  hasAsked(address: string, since: Milliseconds): boolean {
+  hasProbedSince(address: string, since: Milliseconds): boolean {
     const contact = this.#contactAt(address)
-    if (contact.askedAt < since) this.ask(address, 0)
-    return !contact.isAsked
+    if (contact.probeSentAt < since) this.ask(address, 0)
+    return !contact.isProbing
   }
 
   /** Fails overdue probes, closes idle connections, and drops old contacts unless `isKept`. */
   sweep(isKept: (info: InstanceInfo) => boolean): void {
     const now = this.#parts.now()
     for (const contact of this.all) {
-      const { askedAt, calledAt, confirmedAt, answer } = contact
-      if (now - askedAt < probeTimeoutMs) continue
-      if (contact.isAsked) this.#onError(contact, `no answer within ${probeTimeoutMs / 1000} s`)
+      const { probeSentAt, probeReceivedAt, confirmedAt, answer } = contact
+      if (now - probeSentAt < probeTimeoutMs) continue
+      if (contact.isProbing) this.#onError(contact, `no answer within ${probeTimeoutMs / 1000} s`)
       this.#disconnect(contact)
-      if (this.#isRecent(Math.max(askedAt, calledAt, confirmedAt))) continue
+      if (this.#isRecent(Math.max(probeSentAt, probeReceivedAt, confirmedAt))) continue
       if (answer === null || !isKept(answer.info)) this.#contacts.delete(contact.address)
     }
   }
@@ -187,17 +187,17 @@ export class Contacts {
 
   #onMessage(contact: Contact, message: ClientResponseMessage): void {
     const isOk = message.kind === 'adminResponse' && message.status === 'ok'
-    const answer = isOk && contact.isAsked ? parseProbeResponse(message.json) : null
+    const answer = isOk && contact.isProbing ? parseProbeResponse(message.json) : null
     contact.isPlain = message.status === 'badRequest' || message.status === 'denied'
     if (answer === null) {
       this.#onError(contact, contact.isPlain ? 'it runs without discover' : 'an invalid answer')
       return
     }
-    contact.isAsked = false
+    contact.isProbing = false
     contact.problem = null
     contact.refusedSince = null
     contact.answer = answer
-    contact.answeredAt = contact.askedAt
+    contact.answeredAt = contact.probeSentAt
     contact.confirmedAt = this.#parts.now()
     if (this.#parts.isListed(contact.address)) contact.listedAt = contact.confirmedAt
     this.#forgetClosed(answer.info)
@@ -224,7 +224,7 @@ export class Contacts {
   #disconnect(contact: Contact): void {
     const { channel } = contact
     contact.channel = null
-    contact.isAsked = false
+    contact.isProbing = false
     channel?.close()
   }
 }

@@ -88,10 +88,10 @@ const reportEveryMs = 1000
 export const runningMs: Milliseconds = 3 * reportEveryMs
 
 /** The intervals of address look-ups: while no leader is known, and on the leader. */
-const [searchMs, scanMs] = [1000, 5000]
+const [leaderlessLookUpMs, leaderLookUpMs] = [1000, 5000]
 
 /** The reason why the instance is waiting is logged once it has lasted this long. */
-const logAfterMs = 2000
+const waitLogDelayMs = 2000
 
 /** The number of recent decisions that the status keeps: about one screen. */
 const decisionsMax = 32
@@ -112,7 +112,7 @@ export class Discovery {
   #firstAnswerAt: Milliseconds | null = null
   /** True if the data directory turned out to be a copy. The instance then only answers probes. */
   #hasWithdrawn = false
-  #hasReportedEntry = false
+  #hasLoggedJoinOrBootstrap = false
   #waitReason = { line: '', since: 0, isLogged: true }
   /** The last report of the leader, and when it was requested. */
   #readiness: (Readiness & { readonly at: Milliseconds }) | null = null
@@ -133,7 +133,7 @@ export class Discovery {
     this.#member = member
     this.#startedAt = now()
     this.#startId = member.presence.start?.startId ?? 1
-    this.#waitReason.line = this.#searchText('it has just started')
+    this.#waitReason.line = this.#searchStatusText('it has just started')
     member.hold()
     const found = (): void => this.#ownAddress.lookedUp(this.#search.listed)
     this.#search = new AddressSearch({ now, lookUp, found })
@@ -157,7 +157,7 @@ export class Discovery {
     this.#autopilot = new AutopilotRunner({
       now,
       instances: () => ({ size, replaceAfterMs, ...this.#instances() }),
-      hasAsked: (address, since) => this.#contacts.hasAsked(address, since),
+      hasProbedSince: (address, since) => this.#contacts.hasProbedSince(address, since),
       decided: (text) => this.#recordDecision(text),
       blocked: (text) => {
         this.#recordDecision(text)
@@ -347,7 +347,7 @@ export class Discovery {
     const why = whyHeld({ ...this.#collectProbeResults(), search, hasLookedUp, sinceFirstAnswerMs })
     if (why !== null) {
       this.#setWaitReason(
-        this.#searchText(`it must rule out that its data directory is a copy, but ${why}`),
+        this.#searchStatusText(`it must rule out that its data directory is a copy, but ${why}`),
       )
       return
     }
@@ -373,7 +373,7 @@ export class Discovery {
     const input = this.#collectProbeResults()
     const step = nextBootstrapStep(input)
     if (step.kind === 'wait') {
-      this.#setWaitReason(this.#searchText(step.why))
+      this.#setWaitReason(this.#searchStatusText(step.why))
     } else if (step.kind === 'bootstrap') {
       const { founders } = step
       assert(!input.own.hasMetCluster, 'an instance that has met a cluster bootstraps no other')
@@ -386,35 +386,35 @@ export class Discovery {
       const { idPrefix = '' } = input
       const clusterId = idPrefix + clusterIdOf(founders, this.#parts.hash).slice(idPrefix.length)
       this.#member.enter({ clusterId, founders }, false)
-      this.#reportEntered(
+      this.#logJoinOrBootstrap(
         `bootstraps cluster ${clusterId} of ${founders.map(({ id }) => id).join(', ')}`,
       )
       for (const { address, info } of input.probes) if (info) this.#contacts.ask(address, 0)
     } else {
       const { record, through } = step
       this.#member.enter(record, through.isMigrated)
-      this.#reportEntered(`joins cluster ${record.clusterId}: ${through.id} belongs to it`)
+      this.#logJoinOrBootstrap(`joins cluster ${record.clusterId}: ${through.id} belongs to it`)
       this.#contacts.ask(through.address, 0)
     }
   }
 
   /** Logs the decision to join or bootstrap only once, even if it takes several attempts. */
-  #reportEntered(text: string): void {
-    if (!this.#hasReportedEntry) this.#recordDecision(text)
-    this.#hasReportedEntry = true
+  #logJoinOrBootstrap(text: string): void {
+    if (!this.#hasLoggedJoinOrBootstrap) this.#recordDecision(text)
+    this.#hasLoggedJoinOrBootstrap = true
   }
 
-  #searchText(why: string): string {
+  #searchStatusText(why: string): string {
     return `server ${this.#member.id} looks for a cluster: ${why}`
   }
 
-  /** Logs why the instance is waiting, once the reason has lasted `logAfterMs`. Null clears it. */
+  /** Logs why the instance waits, once the reason has lasted `waitLogDelayMs`. Null clears it. */
   #setWaitReason(line: string | null): void {
     const now = this.#parts.now()
     if (line === null) this.#waitReason = { line: '', since: now, isLogged: true }
     else if (line !== this.#waitReason.line)
       this.#waitReason = { line, since: now, isLogged: false }
-    if (this.#waitReason.isLogged || now - this.#waitReason.since < logAfterMs) return
+    if (this.#waitReason.isLogged || now - this.#waitReason.since < waitLogDelayMs) return
     this.#waitReason.isLogged = true
     this.#parts.warn('WAITING', this.#waitReason.line)
   }
@@ -430,9 +430,9 @@ export class Discovery {
       if (info?.isLeader) for (const other of others) this.#contacts.ask(other, reportEveryMs)
     }
     const heardAt = this.#readiness?.at ?? never
-    if (this.#parts.now() - heardAt > runningMs) this.#probeAll(searchMs)
+    if (this.#parts.now() - heardAt > runningMs) this.#probeAll(leaderlessLookUpMs)
     // Repeat a failed look-up, because only a look-up gives the cluster's full DNS name.
-    else if (this.#search.problem !== null) this.#search.lookUpEvery(scanMs)
+    else if (this.#search.problem !== null) this.#search.lookUpEvery(leaderLookUpMs)
     if (this.#leaving === null) this.#setWaitReason(this.#whyFollowerWaits(leaders[0]))
   }
 
@@ -443,7 +443,7 @@ export class Discovery {
     if (!this.#wasAdded) {
       const isHeard = Number.isFinite(leaderContactAt)
       const next = isHeard ? 'sends it the data' : `has not added it yet at ${address}`
-      return this.#searchText(leader ? `${leader.id} leads, and ${next}` : noLeader)
+      return this.#searchStatusText(leader ? `${leader.id} leads, and ${next}` : noLeader)
     }
     if (leader?.size === 0 && this.#lacksVoters) {
       const why = `${leader.id} leads with an earlier release, and its own size decides`
@@ -460,9 +460,9 @@ export class Discovery {
   #tickAsLeader(leader: Replica): boolean {
     const own = this.#ownInfo
     this.#setWaitReason(null)
-    this.#search.lookUpEvery(scanMs)
+    this.#search.lookUpEvery(leaderLookUpMs)
     for (const address of this.#search.listed) {
-      if (address !== own.address) this.#contacts.ask(address, scanMs)
+      if (address !== own.address) this.#contacts.ask(address, leaderLookUpMs)
     }
     const readiness = this.#autopilot.readinessFor(own, leader)
     if (readiness !== null) this.#readiness = { ...readiness, at: this.#parts.now() }
@@ -471,7 +471,7 @@ export class Discovery {
 
   /** Probes each address at which an instance may run, and returns these addresses. */
   #probeAll(everyMs: Milliseconds): string[] {
-    this.#search.lookUpEvery(searchMs)
+    this.#search.lookUpEvery(leaderlessLookUpMs)
     const members = this.#state?.configuration.addresses.values() ?? []
     const addresses = this.#search.addresses(this.#ownInfo, members, this.#contacts)
     for (const address of addresses) this.#contacts.ask(address, everyMs)
@@ -571,7 +571,7 @@ export class Discovery {
     if (own.clusterId === '' || own.isHeld) return
     const before = this.#otherClusters
     this.#otherClusters = new Map()
-    for (const info of this.#confirmedInstances(2 * scanMs)) {
+    for (const info of this.#confirmedInstances(2 * leaderLookUpMs)) {
       const { address, clusterId, isHeld } = info
       if (clusterId === '' || clusterId === own.clusterId || isHeld) continue
       if (this.#otherClusters.has(clusterId) || compareNames(own, info) === 'other') continue

@@ -25,7 +25,7 @@ export interface MemberHealth extends Member {
   /** The address at which the member runs now, or else its address in the configuration. */
   readonly runsAt: string
   /** The member is silent, and a new instance with its name or address waits for its removal. */
-  readonly isInTheWay: boolean
+  readonly blocksNewcomer: boolean
   /** The member is closing or has closed, perhaps only for a restart. */
   readonly hasLeft: boolean
   /** Why the member should be replaced; null if there is no reason. */
@@ -56,7 +56,7 @@ export function assessCluster(input: AutopilotInput): Assessment {
     const what = rival.id === member.id ? 'name' : 'address'
     const taken = `another instance has the ${what} of ${member.id}`
     const hasClosed = input.closed.some((info) => isSameServer(info, member, input))
-    return { ...member, isInTheWay: true, gone: hasClosed ? member.gone : taken }
+    return { ...member, blocksNewcomer: true, gone: hasClosed ? member.gone : taken }
   })
   // Use the largest `size` setting. Otherwise an instance with a larger one would never be ready.
   const sizes = staying.map(({ size }) => size || input.size)
@@ -90,7 +90,7 @@ function assessMember(member: Member, input: AutopilotInput): MemberHealth {
   ]
   const gone = reasons.find((reason) => reason !== false) ?? null
   const runsAt = (isLive ? movedTo : null) ?? own?.address ?? address
-  return { ...member, isLive, isSilent, hasLeft, runsAt, isInTheWay: false, gone }
+  return { ...member, isLive, isSilent, hasLeft, runsAt, blocksNewcomer: false, gone }
 }
 
 /** Returns the member that prevents the addition of a newcomer; undefined if there is none. */

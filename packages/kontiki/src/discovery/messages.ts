@@ -138,10 +138,10 @@ function parseInfo(value: unknown): InstanceInfo | null {
   const fields = fieldsOf(value)
   const { clusterId, founders, hasMetCluster, isMigrated, isLeader, isLeaving } = fields
   const { clusterName = '', dnsName = '' } = fields
-  if (!isInstance(value) || typeof clusterId !== 'string' || !isName(clusterId)) return null
-  if (founders !== null && !isListOf(founders, isInstance)) return null
-  if (!isFlag(hasMetCluster) || !isFlag(isMigrated) || !isFlag(isLeader)) return null
-  if (!isFlag(isLeaving) || !isNameOrEmpty(clusterName) || !isNameOrEmpty(dnsName)) return null
+  if (!isInitialMember(value) || typeof clusterId !== 'string' || !isName(clusterId)) return null
+  if (founders !== null && !isListOf(founders, isInitialMember)) return null
+  if (!isBoolean(hasMetCluster) || !isBoolean(isMigrated) || !isBoolean(isLeader)) return null
+  if (!isBoolean(isLeaving) || !isNameOrEmpty(clusterName) || !isNameOrEmpty(dnsName)) return null
   const { id, incarnation, address } = value
   return {
     ...{ id, incarnation, address, clusterId, founders, clusterName, dnsName },
@@ -152,7 +152,7 @@ function parseInfo(value: unknown): InstanceInfo | null {
   }
 }
 
-function isInstance(value: unknown): value is InitialMember {
+function isInitialMember(value: unknown): value is InitialMember {
   const { id, incarnation, address } = fieldsOf(value)
   return (
     typeof id === 'string' && isServerName(id) && countOrZero(incarnation) > 0 && isAddress(address)
@@ -164,7 +164,7 @@ function countOrZero(value: unknown): number {
   return Number.isSafeInteger(value) ? Math.max(0, value as number) : 0
 }
 
-function isFlag(value: unknown): value is boolean {
+function isBoolean(value: unknown): value is boolean {
   return typeof value === 'boolean'
 }
 

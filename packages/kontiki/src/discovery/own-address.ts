@@ -38,7 +38,7 @@ export class OwnAddress {
     const isBetter = !this.#wasListed && (isListed || !this.#wasReached)
     // Switch only to a new best candidate, so that an unreachable address is not chosen again.
     if (isBetter && best !== this.#bestCandidate) {
-      this.#move(best, isListed ? 'discover lists it' : 'it is nearest to the listed addresses')
+      this.#switchTo(best, isListed ? 'discover lists it' : 'it is nearest to the listed addresses')
       this.#wasListed = isListed
     }
     this.#bestCandidate = best
@@ -53,10 +53,10 @@ export class OwnAddress {
     if (this.#failingSince === null || now - this.#failingSince < unreachableMaxMs) return
     const candidates = this.#parts.candidates()
     const next = candidates[(candidates.indexOf(address) + 1) % candidates.length]
-    if (next !== undefined) this.#move(next, `the others do not reach it at ${address}`)
+    if (next !== undefined) this.#switchTo(next, `the others do not reach it at ${address}`)
   }
 
-  #move(address: string, why: string): void {
+  #switchTo(address: string, why: string): void {
     if (address === this.#parts.current()) return
     this.#wasListed = false
     this.#wasReached = false

@@ -10,7 +10,7 @@ export function removeAbandoned(folder: string, pidIn: (name: string) => string 
   ignoringErrors(() => {
     for (const name of readdirSync(folder)) {
       const pid = pidIn(name)
-      if (pid === undefined || isOtherProcess(Number(pid))) continue
+      if (pid === undefined || isOtherLiveProcess(Number(pid))) continue
       ignoringErrors(() => rmSync(join(folder, name), { recursive: true }))
     }
   })
@@ -24,7 +24,7 @@ function ignoringErrors(action: () => void): void {
   }
 }
 
-function isOtherProcess(pid: number): boolean {
+function isOtherLiveProcess(pid: number): boolean {
   try {
     // A file with this process's own id is from an earlier run: in a container, ids repeat.
     return pid !== process.pid && process.kill(pid, 0)

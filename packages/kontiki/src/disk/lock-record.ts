@@ -10,7 +10,7 @@ import { DirectoryError } from './directory-errors.ts'
 import { sharedSystem } from './durable-names.ts'
 import { fileMode } from './node-file.ts'
 import { lacksDescriptors } from './spare-descriptors.ts'
-import { hasCode, type Mount, textIn } from './system.ts'
+import { hasCode, type Mount, readTextOrEmpty } from './system.ts'
 
 /** The timing of the lock protocol. It must be equal on all hosts, so only tests change it. */
 export interface LockTimes {
@@ -36,9 +36,9 @@ export const suffixes = {
 } as const
 
 /** The record begins with a random token, which the holder renews when a probe writes `?` on it. */
-const answerBytes = 8
+const tokenBytes = 8
 const probeMark = '?'
-const randomAnswer = (): string => randomBytes(answerBytes / 2).toString('hex')
+const randomToken = (): string => randomBytes(tokenBytes / 2).toString('hex')
 
 export class LockRecord {
   readonly #lock: string
@@ -54,7 +54,7 @@ export class LockRecord {
     this.#isLocal = mount.isLocal
     this.#leaseMs = leaseMs
     try {
-      const text = `${randomAnswer()} ${JSON.stringify(mount)}\n`
+      const text = `${randomToken()} ${JSON.stringify(mount)}\n`
       fs.writeFileSync(lock + suffixes.record, text, { mode: fileMode })
     } catch (error) {
       fs.rmSync(lock + suffixes.record, { force: true })
@@ -94,7 +94,7 @@ export class LockRecord {
 
   #answerProbe(): void {
     try {
-      withRecord(this.#lock, 'r+', (_, write) => write(randomAnswer()))
+      withRecord(this.#lock, 'r+', (_, write) => write(randomToken()))
     } catch {
       // The disk may be full. The next reading tries again, or finds that the lock was revoked.
     }
@@ -105,7 +105,7 @@ function revocationOf(lock: string): DirectoryError | null {
   // Check `.revoked` first, because it may be renamed to `.fenced` at any moment.
   const path = [lock + suffixes.revoked, lock + suffixes.fenced].find((one) => fs.existsSync(one))
   if (path === undefined) return null
-  const taker = textIn(path) || 'another host'
+  const taker = readTextOrEmpty(path) || 'another host'
   const problem = `the data directory ${dirname(lock)} was taken over by ${taker}`
   return new DirectoryError('LOCKED', `${problem}, because this process did not answer`, null)
 }
@@ -126,7 +126,7 @@ export function askHolder(lock: string): string | null {
 /** Returns the host and mount in the lock's record file; null if the file is unreadable. */
 export function mountOfHolder(lock: string): Mount | null {
   try {
-    const mount = JSON.parse(textIn(lock + suffixes.record).slice(answerBytes))
+    const mount = JSON.parse(readTextOrEmpty(lock + suffixes.record).slice(tokenBytes))
     return typeof mount.host === 'string' ? mount : null
   } catch {
     return null
@@ -141,8 +141,8 @@ function withRecord<Result>(
 ): Result {
   const descriptor = sharedSystem.openSync(lock + suffixes.record, flags)
   try {
-    const head = Buffer.alloc(answerBytes)
-    fs.readSync(descriptor, head, 0, answerBytes, 0)
+    const head = Buffer.alloc(tokenBytes)
+    fs.readSync(descriptor, head, 0, tokenBytes, 0)
     return use(head.toString(), (text) => fs.writeSync(descriptor, text, 0))
   } finally {
     sharedSystem.closeSync(descriptor)

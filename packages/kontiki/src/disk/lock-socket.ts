@@ -18,7 +18,7 @@ const socketPathBytesMax = 103
 const noSocketCodes: readonly string[] = ['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'ENOSYS', 'EINVAL']
 
 /** The name of a listening socket, with the process id of its holder. */
-const lockName = /^lock\.(\d+)\.[0-9a-f]{8}$/
+const lockNamePattern = /^lock\.(\d+)\.[0-9a-f]{8}$/
 
 /** The write and search bits for group and others. Other users need both to connect to a socket. */
 const [othersWrite, othersEnter] = [0o022, 0o011]
@@ -99,7 +99,7 @@ export async function listenOnAbstractSocket(path: string): Promise<net.Server> 
 /** Lists the lock sockets in a directory. The processes that created them may have ended. */
 export function lockSockets(path: string): { readonly name: string; readonly pid: number }[] {
   return fs.readdirSync(path).flatMap((name) => {
-    const match = lockName.exec(name)
+    const match = lockNamePattern.exec(name)
     return match === null ? [] : [{ name, pid: Number(match[1]) }]
   })
 }

@@ -72,7 +72,7 @@ export class NodeFile implements DiskFile {
   readonly #durableDescriptor: number | null
   #pendingCalls = 0
   #isClosing = false
-  #closedSize = 0
+  #sizeAtClose = 0
 
   constructor(
     system: FileSystem,
@@ -114,7 +114,7 @@ export class NodeFile implements DiskFile {
   close(size: number = 0): void {
     assert(!this.#isClosing, 'a file is closed once')
     this.#isClosing = true
-    this.#closedSize = size
+    this.#sizeAtClose = size
     this.#closeWhenIdle()
   }
 
@@ -142,7 +142,7 @@ export class NodeFile implements DiskFile {
 
   #closeWhenIdle(): void {
     if (!this.#isClosing || this.#pendingCalls > 0) return
-    closeFile(this.#system, this.#descriptor, this.#closedSize)
+    closeFile(this.#system, this.#descriptor, this.#sizeAtClose)
     if (this.#durableDescriptor !== null) this.#system.closeSync(this.#durableDescriptor)
   }
 }

@@ -43,7 +43,7 @@ export function inodeOf(directory: string): bigint {
 export function mountOf(directory: string): Mount {
   const isLinux = process.platform === 'linux'
   const type = isLinux ? fs.statfsSync(directory).type >>> 0 : 0
-  const boot = isLinux ? textIn('/proc/sys/kernel/random/boot_id').trim() : ''
+  const boot = isLinux ? readTextOrEmpty('/proc/sys/kernel/random/boot_id').trim() : ''
   // On Windows the inode is part of the id, because the name of the lock's pipe depends on it.
   const scope = isWindows() ? inodeOf(directory) : boot
   return {
@@ -87,7 +87,7 @@ export async function mayHaveFullBacklog(pid: number, socket: string): Promise<b
 }
 
 /** Returns the lowest memory limit of the cgroups of this process and above it, or Infinity. */
-export function cgroupBytes(read: (path: string) => string = textIn): number {
+export function cgroupBytes(read: (path: string) => string = readTextOrEmpty): number {
   const groups = read('/proc/self/cgroup')
   const inVersion1 = /^\d+:memory:(.*)/m.exec(groups)
   const names = (inVersion1 ?? /^0::(.*)/m.exec(groups))?.[1]?.split('/') ?? []
@@ -100,7 +100,7 @@ export function cgroupBytes(read: (path: string) => string = textIn): number {
 }
 
 /** Returns the text of a file, or '' if it cannot be read. */
-export function textIn(path: string): string {
+export function readTextOrEmpty(path: string): string {
   try {
     return fs.readFileSync(path, 'utf8')
   } catch {

@@ -19,14 +19,14 @@ export interface WaitOptions extends LockTimes {
 const fencedKeptMs = 30 * 24 * 3600 * 1000
 
 /** The segments that a log may have open: the current, the previous, and the preallocated next. */
-const openSegments = 3
+const openSegmentsMax = 3
 
 /** Waits until the holder of a lock answers, releases the lock, or is silent for too long. */
 export async function observeHolder(
   lock: string,
   { pollMs, silenceMs, signal }: WaitOptions,
 ): Promise<'running' | 'released' | 'silent'> {
-  const look = canProbeHolder(lock) ? askHolder : latestWrite
+  const look = canProbeHolder(lock) ? askHolder : writeFingerprint
   const first = look(lock)
   const stepMs = pollMs / 5
   // Count steps, not clock time, so that a pause of this process is not taken for silence.
@@ -49,7 +49,7 @@ function canProbeHolder(lock: string): boolean {
 }
 
 /** Returns a fingerprint of the holder's latest writes, for a holder that cannot be probed. */
-function latestWrite(lock: string): string | null {
+function writeFingerprint(lock: string): string | null {
   if (!fs.existsSync(lock) && !fs.existsSync(lock + suffixes.record)) return null
   return [lock + suffixes.record, ...lastSegments(dirname(lock))].map(fileVersionOf).join()
 }
@@ -133,7 +133,7 @@ function fileVersionOf(path: string): string {
 }
 
 function lastSegments(directory: string): string[] {
-  return pathsIn(directory, /^segment-\d+\.log$/).slice(-openSegments)
+  return pathsIn(directory, /^segment-\d+\.log$/).slice(-openSegmentsMax)
 }
 
 function filesBelow(path: string): string[] {

@@ -57,7 +57,7 @@ export class Activator {
   #pause: WritePause | null = null
   #nextCheckAt = -Infinity
   /** The term in which this leader is known to have applied all activations in its log. */
-  #settledTerm: Term | null = null
+  #fullyAppliedTerm: Term | null = null
   #isRelayingQuery = false
 
   constructor(host: ActivatingHost, trials: MigrationTrials, parts: HostParts) {
@@ -149,7 +149,7 @@ export class Activator {
     if (lacked.some((name) => features.isUnwanted(name))) return true
     // Until the leader has applied its whole log, it cannot tell whether a feature is unused.
     const term = this.#leader?.state.currentTerm
-    return term !== undefined && term !== this.#settledTerm && !this.#hasBootstrapped
+    return term !== undefined && term !== this.#fullyAppliedTerm && !this.#hasBootstrapped
   }
 
   /** Sends the leader a query that needs an inactive feature, so that the leader activates it. */
@@ -219,7 +219,7 @@ export class Activator {
       this.#parts.defer(() => {
         if (!this.#pauseContinues(pause)) return
         if (status !== 'ok') return this.release()
-        this.#settledTerm = pause.term
+        this.#fullyAppliedTerm = pause.term
         done()
       })
     })
@@ -248,7 +248,7 @@ export class Activator {
     const isFirstProgram = this.#hasBootstrapped
     const activation = features && activationOf(features, { answers, agreed, used, isFirstProgram })
     if (!activation) return false
-    this.#settledTerm = null
+    this.#fullyAppliedTerm = null
     replica.activateFeatures(activation)
     return true
   }

@@ -7,12 +7,12 @@ export const toleranceMs: Milliseconds = 500
 /** How far a member's clock is ahead of this server's, as a range one round trip wide. */
 export interface ClockReading {
   readonly id: ServerId
-  readonly leastMs: Milliseconds
-  readonly mostMs: Milliseconds
+  readonly minMs: Milliseconds
+  readonly maxMs: Milliseconds
 }
 
 export function distanceOf(one: ClockReading, other: ClockReading): Milliseconds {
-  return Math.max(0, one.leastMs - other.mostMs, other.leastMs - one.mostMs)
+  return Math.max(0, one.minMs - other.maxMs, other.minMs - one.maxMs)
 }
 
 /** Among the clocks with which a quorum agrees, returns the most precisely measured one. */
@@ -24,7 +24,7 @@ export function clockOfQuorum(
     const agreeing = clocks.filter((other) => distanceOf(one, other) <= toleranceMs)
     return isQuorum(new Set(agreeing.map(({ id }) => id)))
   })
-  return minClockBy(agreed, ({ leastMs, mostMs }) => mostMs - leastMs)
+  return minClockBy(agreed, ({ minMs, maxMs }) => maxMs - minMs)
 }
 
 /**
@@ -36,9 +36,9 @@ export function clockWithoutQuorum(
   earlierMs: Milliseconds | null,
   loggedMs: Milliseconds,
 ): ClockReading | undefined {
-  if (earlierMs !== null) return minClockBy(clocks, ({ leastMs }) => Math.abs(leastMs - earlierMs))
-  const possible = clocks.filter(({ mostMs }) => mostMs + toleranceMs >= loggedMs)
-  return minClockBy(possible.length > 0 ? possible : clocks, ({ mostMs }) => mostMs)
+  if (earlierMs !== null) return minClockBy(clocks, ({ minMs }) => Math.abs(minMs - earlierMs))
+  const possible = clocks.filter(({ maxMs }) => maxMs + toleranceMs >= loggedMs)
+  return minClockBy(possible.length > 0 ? possible : clocks, ({ maxMs }) => maxMs)
 }
 
 function minClockBy(clocks: readonly ClockReading[], rank: (clock: ClockReading) => number) {
@@ -48,7 +48,7 @@ function minClockBy(clocks: readonly ClockReading[], rank: (clock: ClockReading)
 /** Returns the text of the warning about a clock that differs from the chosen one. */
 export function skewWarning(wrong: ClockReading, chosen: ClockReading, hasQuorum: boolean): string {
   const seconds = Math.round(distanceOf(wrong, chosen) / 1000)
-  const side = wrong.leastMs > chosen.leastMs ? 'ahead of' : 'behind'
+  const side = wrong.minMs > chosen.minMs ? 'ahead of' : 'behind'
   const rest = hasQuorum
     ? `the majority, by whose time keys expire; set the clock of ${wrong.id}`
     : `that of ${chosen.id}, by which keys expire until a majority agrees; set both clocks`

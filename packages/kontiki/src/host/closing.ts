@@ -15,7 +15,7 @@ interface ClosingHost {
 }
 
 /** The longest wait for the snapshot on close. Giving up loses nothing: the log is complete. */
-const snapshotMsMax = 2000
+const snapshotTimeoutMs = 2000
 const snapshotPollMs = 10
 
 /** Calls `done` when the member can be closed. */
@@ -64,7 +64,7 @@ function takeSnapshot({ member, workers }: ClosingHost, parts: HostParts, done: 
   const isPresent = (id: string): boolean => id === member.id || !!member.transport.connectedAs(id)
   const isUseful = workers?.hasSuccessor !== true && membersOf(member).every(isPresent)
   const isTaking = isUseful ? member.replica?.snapshotForRestart() : undefined
-  const deadline = parts.clock.now() + snapshotMsMax
+  const deadline = parts.clock.now() + snapshotTimeoutMs
   const look = (): void => {
     if (isTaking?.() && parts.clock.now() < deadline) parts.dialer.later(snapshotPollMs, look)
     else done()

@@ -25,7 +25,7 @@ const requestMs = 1000
 const answerAgeMsMax = 5000
 
 /** The limits for holding requests until the clocks are compared: the time, and their number. */
-const holdMsMax = 1500
+const holdTimeoutMs = 1500
 const heldRequestsMax = 10_000
 
 /** The state machine that uses the wall-clock time. Timestamps are in milliseconds since 1970. */
@@ -70,7 +70,7 @@ export class ClusterClock {
   #hadQuorum = false
   #hasCompared = false
   /** The term in which requests gave up waiting for a clock comparison, and so wait no more. */
-  #waitedInTerm: Term | null = null
+  #timedOutTerm: Term | null = null
   #cancelHold = (): void => {}
 
   constructor(host: ClockHost, parts: HostParts) {
@@ -121,7 +121,7 @@ export class ClusterClock {
     if (!isQuery && request.kind !== 'clientRequest') return false
     if (this.#heldRequests.length === 0) {
       if (!this.#mustWait(request)) return false
-      this.#cancelHold = this.#parts.dialer.later(holdMsMax, () => this.release())
+      this.#cancelHold = this.#parts.dialer.later(holdTimeoutMs, () => this.release())
       this.#parts.defer(() => this.#requestClocks())
     }
     if (this.#heldRequests.push([request, reply]) === heldRequestsMax) this.release()
@@ -132,7 +132,7 @@ export class ClusterClock {
   release(): void {
     const { member } = this.#host
     this.#cancelHold()
-    this.#waitedInTerm = this.#hasCompared ? null : (member.replica?.state.currentTerm ?? null)
+    this.#timedOutTerm = this.#hasCompared ? null : (member.replica?.state.currentTerm ?? null)
     for (const [request, reply] of this.#heldRequests.splice(0)) member.handleClient(request, reply)
   }
 
@@ -141,7 +141,7 @@ export class ClusterClock {
     const command = request.kind === 'clientRequest' ? request.command : null
     if (state === undefined || this.#clockUser?.needsTimestamp(command) !== true) return false
     this.#ownWallClock()
-    if (this.#hasCompared || this.#waitedInTerm === state.currentTerm) return false
+    if (this.#hasCompared || this.#timedOutTerm === state.currentTerm) return false
     // A follower needs the wall-clock time only for local reads of its own program.
     const isLocalRead = 'query' in request && request.query === readBarrier
     if (state.role.kind !== 'leader' && !isLocalRead) return false
@@ -160,7 +160,7 @@ export class ClusterClock {
       this.#silentMembers.clear()
       this.#awaitedMembers = new Set()
       this.#hasCompared = false
-      this.#waitedInTerm = null
+      this.#timedOutTerm = null
     }
     return dateMs
   }
@@ -206,7 +206,7 @@ export class ClusterClock {
       if (askedAtMs < oldestMs || !others.includes(id)) this.#answers.delete(id)
     }
     const answers = [...this.#answers.values()]
-    const own = { id: this.#host.id, leastMs: 0, mostMs: 0 }
+    const own = { id: this.#host.id, minMs: 0, maxMs: 0 }
     const clocks = [own, ...answers.flatMap(({ clock }) => clock ?? [])]
     const agreed = configuration && clockOfQuorum(clocks, (ids) => hasQuorum(configuration, ids))
     const reported = answers.find(({ correctionMs }) => correctionMs !== null)?.correctionMs
@@ -216,8 +216,8 @@ export class ClusterClock {
     const isComplete = (configuration?.voters.length ?? 0) > 0 && answers.length === others.length
     if (agreed || isComplete || clocks.length > 1 || !this.#hadQuorum) {
       // Keep the current correction if it lies within the measurement's error bounds.
-      const isWithin = chosen.leastMs <= this.#correctionMs && this.#correctionMs <= chosen.mostMs
-      if (!isWithin) this.#correctionMs = chosen.leastMs
+      const isWithin = chosen.minMs <= this.#correctionMs && this.#correctionMs <= chosen.maxMs
+      if (!isWithin) this.#correctionMs = chosen.minMs
     }
     this.#hadQuorum ||= agreed !== undefined
     // Members of earlier releases report no clock, so in a deploy a quorum may be impossible.
@@ -235,8 +235,8 @@ function readClock(id: ServerId, json: string, askedAt: number, answeredAt: numb
   try {
     const { dateMs, aheadMs } = JSON.parse(json).clock ?? {}
     if (!Number.isFinite(dateMs)) return none
-    const clock = { id, leastMs: dateMs - answeredAt, mostMs: dateMs - askedAt }
-    return { clock, correctionMs: Number.isFinite(aheadMs) ? clock.leastMs - aheadMs : null }
+    const clock = { id, minMs: dateMs - answeredAt, maxMs: dateMs - askedAt }
+    return { clock, correctionMs: Number.isFinite(aheadMs) ? clock.minMs - aheadMs : null }
   } catch {
     return none
   }

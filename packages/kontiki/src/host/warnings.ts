@@ -10,7 +10,7 @@ import type { HostParts } from './parts.ts'
 const repeatIntervalMs = 10_000
 
 /** A server warns when it has had no leader for this time. */
-const leaderlessMs = 10_000
+const leaderlessWarningMs = 10_000
 
 /** The interval of checks for damaged database pages. A repair usually begins within it. */
 const pagesCheckMs = 5000
@@ -18,7 +18,7 @@ const pagesCheckMs = 5000
 export class Warnings {
   readonly #parts: HostParts
   /** For each code: the time before which it is not repeated. */
-  readonly #quietUntil = new Map<string, Milliseconds>()
+  readonly #suppressedUntil = new Map<string, Milliseconds>()
   /** When to warn that there is no leader. Infinity after the warning, until there is a leader. */
   #leaderExpectedBy: Milliseconds
   #pagesCheckAt: Milliseconds = 0
@@ -27,7 +27,7 @@ export class Warnings {
 
   constructor(parts: HostParts) {
     this.#parts = parts
-    this.#leaderExpectedBy = parts.clock.now() + leaderlessMs
+    this.#leaderExpectedBy = parts.clock.now() + leaderlessWarningMs
   }
 
   noticed(notice: Notice): void {
@@ -67,7 +67,7 @@ export class Warnings {
   checkLeader(member: ClusterMember, hasLeader: boolean): void {
     const now = this.#parts.clock.now()
     if (hasLeader) {
-      this.#leaderExpectedBy = now + leaderlessMs
+      this.#leaderExpectedBy = now + leaderlessWarningMs
     } else if (now >= this.#leaderExpectedBy) {
       this.#leaderExpectedBy = Infinity
       const { cluster, addresses } = member.status()
@@ -90,8 +90,8 @@ export class Warnings {
 
   #mayWarnAgain(code: string): boolean {
     const now = this.#parts.clock.now()
-    if (now < (this.#quietUntil.get(code) ?? now)) return false
-    this.#quietUntil.set(code, now + repeatIntervalMs)
+    if (now < (this.#suppressedUntil.get(code) ?? now)) return false
+    this.#suppressedUntil.set(code, now + repeatIntervalMs)
     return true
   }
 

@@ -35,7 +35,7 @@ export interface AttachmentParts {
  */
 type State = 'takingOver' | 'attached' | 'holding' | 'closed'
 
-const nextStates: Readonly<Record<State, readonly State[]>> = {
+const transitions: Readonly<Record<State, readonly State[]>> = {
   takingOver: ['attached', 'holding', 'closed'],
   attached: ['takingOver', 'closed'],
   holding: ['closed'],
@@ -101,7 +101,7 @@ export class Attachment {
   }
 
   #setState(state: State): void {
-    assert(nextStates[this.#state].includes(state), `a worker is ${state} after ${this.#state}`)
+    assert(transitions[this.#state].includes(state), `a worker is ${state} after ${this.#state}`)
     this.#state = state
   }
 

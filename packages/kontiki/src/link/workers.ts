@@ -49,7 +49,7 @@ interface WorkersParts extends Sharing {
 const reportEveryMs = 1000
 
 /** For this long after a takeover, the previous holder's workers still limit the features. */
-const reattachMs = 5000
+const reattachGraceMs = 5000
 
 export class Workers {
   readonly #host: SharedHost
@@ -156,7 +156,7 @@ export class Workers {
   #expectWorker(features: Features | null = null): void {
     if (features === null) return
     const forget = (): void => void this.#expectedWorkers.delete(features)
-    this.#expectedWorkers.set(features, this.#parts.later(reattachMs, forget))
+    this.#expectedWorkers.set(features, this.#parts.later(reattachGraceMs, forget))
   }
 
   #handleRequest(connection: Connection, request: WorkerRequest): Partial<ConnectionHandlers> {

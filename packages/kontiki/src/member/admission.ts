@@ -27,7 +27,7 @@ export function refusalOf(
     return ['OTHER_VERSION', text]
   }
   if (areKnownAndDifferent(from.clusterId, us.clusterId)) {
-    return otherCluster(from.serverId, from.clusterId, us)
+    return otherClusterObjection(from.serverId, from.clusterId, us)
   }
   if (to !== us.serverId) return ['OTHER_SERVER', `this is ${us.serverId}, not ${to}`]
   if (from.serverId === us.serverId) return ['SAME_SERVER', `both servers are named ${to}`]
@@ -43,7 +43,7 @@ export function refusalOf(
 }
 
 /** Returns the refusal for a server that belongs to another cluster. */
-function otherCluster(id: ServerId, clusterId: string, us: ServerIdentity): Objection {
+function otherClusterObjection(id: ServerId, clusterId: string, us: ServerIdentity): Objection {
   const text =
     `${id} belongs to cluster ${clusterId}, and ${us.serverId} to cluster ${us.clusterId}; to ` +
     'move one of them, empty its data directory, start it with --join, and run kontiki member add'
@@ -57,7 +57,7 @@ export function objectionTo(
   us: ServerIdentity,
 ): Objection | null {
   if (areKnownAndDifferent(identity.clusterId, wanted.clusterId)) {
-    return otherCluster(wanted.serverId, identity.clusterId, us)
+    return otherClusterObjection(wanted.serverId, identity.clusterId, us)
   }
   if (identity.serverId !== wanted.serverId) {
     const text = `${identity.serverId} answered in place of ${wanted.serverId}`
@@ -85,7 +85,7 @@ const identityRefusalCodes: readonly string[] = [
 ]
 
 /** Whether an operator has to act on a refusal with this code, since a retry would not help. */
-export function isAboutIdentity(code: string): boolean {
+export function needsOperator(code: string): boolean {
   return identityRefusalCodes.includes(code)
 }
 

@@ -26,7 +26,7 @@ import {
 import type { ClusterRecord, InitialMember } from '../storage/index.ts'
 
 /** The settings and stored data from which a starting server determines its cluster. */
-interface ClusterStart {
+interface ClusterIdentityInput {
   readonly serverId: ServerId
   readonly incarnation: number
   /** The configured id of the cluster; '' if there is none. */
@@ -49,7 +49,7 @@ interface ClusterStart {
 }
 
 /** Whether another server is listed in the configurations of this server's log. */
-export interface PeerPlace {
+export interface PeerMembership {
   /** The newest configuration has the server with its current data directory. */
   readonly isExpected: boolean
   /** The server is in the newest configuration, or in the one before. */
@@ -80,7 +80,7 @@ export class ClusterIdentity {
   #knowsMembers = false
   #bootRecord: BootRecord = noBoot
 
-  constructor(start: ClusterStart) {
+  constructor(start: ClusterIdentityInput) {
     const { serverId, incarnation, clusterId, record, founders, backup, hash } = start
     this.#hash = hash
     this.#isMigrated = start.isMigrated ?? (() => false)
@@ -149,7 +149,7 @@ export class ClusterIdentity {
    * Returns why a connection with the server `peer` is refused; null if it is accepted. `wanted` is
    * the incarnation of this server that the peer expects; null if this server made the connection.
    */
-  objection(peer: ServerIdentity, wanted: number | null, place: PeerPlace): Objection | null {
+  objection(peer: ServerIdentity, wanted: number | null, place: PeerMembership): Objection | null {
     const isJoining = this.#standing === 'joining' || peer.standing === 'joining'
     if (!isJoining && this.#isMigrated() !== (peer.isMigrated === true)) {
       const [id, other] = [this.#serverId, peer.serverId]
@@ -183,7 +183,7 @@ export class ClusterIdentity {
    * later configuration, since they may have been added while this server was away. A server
    * without a configuration accepts every member of its cluster.
    */
-  #mayConnect(peer: ServerIdentity, { isMember }: PeerPlace): boolean {
+  #mayConnect(peer: ServerIdentity, { isMember }: PeerMembership): boolean {
     const { standing, clusterId, incarnation } = peer
     if (incarnation === 0) return false
     if (this.#standing === 'joining') return standing === 'member' && clusterId !== ''

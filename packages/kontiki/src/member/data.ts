@@ -89,7 +89,7 @@ export function openData(
   if (plan.rebuild) directory.mended.push(...repairSmallFiles(disk, parts.checksum))
   prepare(files, directory.mended)
   if (!isUnused(disk)) return openMemberData(files, directory, plan, parts)
-  requireStart(plan, disk.path)
+  requireStartMode(plan, disk.path)
   const before = disk.list()
   try {
     // Remove an earlier log's `cluster.copy`, so that no repair restores it for the new log.
@@ -115,7 +115,7 @@ function openMemberData(
   let record: ClusterRecord | null
   let start: StartRecord
   try {
-    record = recordOf(disk, logId, log?.isBlank === true, plan, checksum)
+    record = clusterRecordOf(disk, logId, log?.isBlank === true, plan, checksum)
     start = log === null ? { start: 0, startId: directory.startId } : directory.begin(log)
   } catch (error) {
     log?.close()
@@ -148,7 +148,7 @@ export function withStorage<Data extends MemberData>(
   return { ...data, storage: data.damage === null ? wrap(data.storage) : data.storage, wrapStorage }
 }
 
-function recordOf(
+function clusterRecordOf(
   disk: Disk,
   logId: string,
   isBlank: boolean,
@@ -158,7 +158,7 @@ function recordOf(
   const record = readClusterRecord(disk, logId, checksum)
   if (record === null) {
     if (!isBlank) throw lostDataError(`${disk.path} has a log, but no matching cluster.json`)
-    requireStart(plan, disk.path)
+    requireStartMode(plan, disk.path)
     return null
   }
   if (record.backup !== undefined) {
@@ -173,7 +173,7 @@ function recordOf(
   )
 }
 
-function requireStart({ id, start }: DataPlan, path: string): void {
+function requireStartMode({ id, start }: DataPlan, path: string): void {
   if (start !== null) return
   throw new OptionError(
     'bootstrap',

@@ -52,7 +52,7 @@ import {
   termBoundName,
   writeCommitted,
 } from '../storage/index.ts'
-import { planRepair, usualFacts } from './repair-plan.ts'
+import { defaultFacts, planRepair } from './repair-plan.ts'
 
 /** The options that determine how the log is opened. */
 export interface DirectoryPlan {
@@ -116,7 +116,7 @@ export class DataDirectory {
   #log: SegmentedLog | null = null
   #logId = ''
   /** The start count that this process has written to disk; Infinity until then. */
-  #start = Number.POSITIVE_INFINITY
+  #startCount = Number.POSITIVE_INFINITY
   #termLimit: TermLimit | null = null
   #isClosed = false
   /** Whether the directory was marked as stale. The marker file may not fit on a full disk. */
@@ -178,7 +178,7 @@ export class DataDirectory {
         isDamage(error) && [termBoundName, staleMarkerName].includes(error.file ?? '')
       if (!isOfMarks && !isUnusableLog(error)) throw error
       const damage = error as StorageError
-      const facts = { ...usualFacts, rebuild, voters: hasOthers ? 'others' : 'onlySelf' } as const
+      const facts = { ...defaultFacts, rebuild, voters: hasOthers ? 'others' : 'onlySelf' } as const
       const plan = planRepair({ kind: 'log', problem: problemOf(damage) }, facts)
       if (plan !== 'stop') return { damage, logId }
       throw rebuild ? noOtherMembersError(damage) : damage
@@ -224,7 +224,7 @@ export class DataDirectory {
   /** Increases the start count, and sets up the file checks. Call it once the log is accepted. */
   begin(log: SegmentedLog, startMin = 1): StartRecord {
     const start = countStart(this.#disk, log.logId, this.startId, this.#parts.checksum, startMin)
-    this.#start = start.start
+    this.#startCount = start.start
     this.#disk.remember()
     this.#log = log
     this.truncated = log.notes
@@ -411,7 +411,7 @@ export class DataDirectory {
   /** Returns an error if another process has opened the directory despite the lock; else null. */
   #otherProcessError(): StorageError | null {
     const found = readStartRecord(this.#disk, this.#logId, this.#parts.checksum)
-    if (found === null || found.start < this.#start) return null
+    if (found === null || found.start < this.#startCount) return null
     if (found.startId === 0 || found.startId === this.startId) return null
     const problem = `another process has started with ${this.#disk.path} while the server ran`
     return new StorageError('IDENTITY_MISMATCH', `${problem}; run only one of them`)

@@ -10,7 +10,7 @@ import { incarnationOf, leaderIdOf, type Milliseconds, type RaftState } from '..
 type Hash = (text: string) => string
 
 /** On a joining server: returns a refusal if a member expects a join token that it lacks. */
-export function missingToken(
+export function joinTokenObjection(
   us: ServerIdentity,
   peer: ServerIdentity,
   wanted: number,

@@ -211,7 +211,7 @@ export class ClusterMember {
 
   /** Changes the address that this server reports for itself. */
   moveTo(address: string): void {
-    this.#addresses.moveOwn(address)
+    this.#addresses.setOwnAddress(address)
   }
 
   /** Stops the server for a reason that discovery has found. */
@@ -394,7 +394,7 @@ export class ClusterMember {
   #onPeerIdentified(peer: ServerIdentity, address: string, by: 'us' | 'peer'): void {
     const { serverId: id } = peer
     this.#gate.accepted(id, by)
-    const isKnown = this.#parts.servers.has(id) || this.#gate.placeOf(peer).isMember
+    const isKnown = this.#parts.servers.has(id) || this.#gate.membershipOf(peer).isMember
     // While bootstrapping, ignore reported addresses: initial members keep their listed ones.
     const isBelieved = isKnown && this.#identity.standing !== 'founding'
     if (hostAndPort(address) !== null) this.#addresses.declared(id, address, isBelieved)

@@ -35,7 +35,7 @@ export class PeerAddresses {
   }
 
   /** Changes the address of this server. */
-  moveOwn(address: string): void {
+  setOwnAddress(address: string): void {
     this.#addresses.set(this.#ownId, address)
   }
 

@@ -6,8 +6,8 @@ import type { Objection, ServerIdentity } from '../ports/index.ts'
 import { acknowledgedBy, incarnationOf, serversOf } from '../raft/index.ts'
 import { StaleCopyDetector } from './admission.ts'
 import type { Bootstrap } from './bootstrap.ts'
-import type { ClusterIdentity, PeerPlace } from './cluster-identity.ts'
-import { hasValidToken, missingToken, waitsForLog } from './joining.ts'
+import type { ClusterIdentity, PeerMembership } from './cluster-identity.ts'
+import { hasValidToken, joinTokenObjection, waitsForLog } from './joining.ts'
 import type { MemberParts } from './parts.ts'
 import type { PeerTransport, RefusedServer } from './peer-transport.ts'
 import type { MemberPhase } from './phase.ts'
@@ -46,7 +46,7 @@ export class PeerGate {
   /** Returns why a connection is refused; null if it is accepted. */
   objection(peer: ServerIdentity, wanted: number | null): Objection | null {
     const objection =
-      this.#member.identity.objection(peer, wanted, this.placeOf(peer)) ??
+      this.#member.identity.objection(peer, wanted, this.membershipOf(peer)) ??
       this.#checkJoining(peer, wanted)
     // Check for a stale directory only on incoming connections. The peer of an outgoing one is
     // checked later, when it connects or sends a message.
@@ -56,7 +56,7 @@ export class PeerGate {
     return this.#staleCopyDetector.admit(peer, running)
   }
 
-  placeOf({ serverId, incarnation }: ServerIdentity): PeerPlace {
+  membershipOf({ serverId, incarnation }: ServerIdentity): PeerMembership {
     const { current, replica } = this.#phase
     if (replica === null) {
       const isKnown =
@@ -119,7 +119,7 @@ export class PeerGate {
     // With discovery, refuse peers until there is a cluster: a hello cannot show who bootstraps it.
     if (replica === null && this.#discovers) return ['NOT_ADDED', `${plan.id} has no cluster yet`]
     if (replica === null || !waitsForLog(replica.state, own, peer, clock.now())) {
-      return missingToken(own, peer, wanted ?? 0, plan.joinToken, hash)
+      return joinTokenObjection(own, peer, wanted ?? 0, plan.joinToken, hash)
     }
     if (hasValidToken(replica.state, peer, hash)) replica.admit(peer.serverId, peer.incarnation)
     return ['NOT_ADDED', `the log of ${plan.id} does not list this server ${peer.serverId} yet`]

@@ -34,7 +34,7 @@ interface LinkOwner {
   readonly backoff: Backoff
   readonly dialer: ServerDialer
   /** The address at which the peer last answered, on either lane; '' if it never did. */
-  provenAddress: string
+  lastWorkingAddress: string
   /** Returns a hello with the current identities of this server and the peer. */
   hello(lane: Lane): Hello
   /** Returns why the server that answered is not the expected peer; null if it is. */
@@ -53,7 +53,7 @@ export class PeerLink {
   readonly #owner: LinkOwner
   #address = ''
   /** Whether the next attempt uses the peer's last working address. The new one may be wrong. */
-  #usesProvenAddress = false
+  #usesLastWorkingAddress = false
   #state: LinkState = 'idle'
   #connection: ServerConnection | null = null
   /** Cancels the next attempt; null if none is scheduled. */
@@ -84,7 +84,7 @@ export class PeerLink {
 
   /** The address at which the peer answers; null while there is no connection. */
   get openAddress(): string | null {
-    return this.#state === 'open' ? this.#owner.provenAddress : null
+    return this.#state === 'open' ? this.#owner.lastWorkingAddress : null
   }
 
   /** Bytes that wait to be sent. */
@@ -97,14 +97,14 @@ export class PeerLink {
     if (this.#state === 'stopped') return
     if (address === this.#address && this.#connection !== null) return
     this.#address = address
-    this.#usesProvenAddress = false
+    this.#usesLastWorkingAddress = false
     this.#attempts = 0
     this.#dropConnection()
     this.#dial()
   }
 
   /** Retries at once. Called when the peer has connected to this server, and so must be running. */
-  hurry(): void {
+  retryNow(): void {
     this.#attempts = 0
     if (this.#cancelRetry !== null) this.#dial()
   }
@@ -157,14 +157,14 @@ export class PeerLink {
     this.#cancelRetry = null
     assert(this.#connection === null, 'a link has one connection at a time')
     if (this.#address === '') return
-    const { dialer, provenAddress } = this.#owner
-    const address = this.#usesProvenAddress ? provenAddress : this.#address
+    const { dialer, lastWorkingAddress } = this.#owner
+    const address = this.#usesLastWorkingAddress ? lastWorkingAddress : this.#address
     this.#state = 'connecting'
     const connection = dialer.connectToServer(address, this.#owner.hello(this.#lane), {
       answered: (answer) => {
         this.#onAnswer(connection, answer)
         if (connection === this.#connection && this.#state === 'open') {
-          this.#owner.provenAddress = address
+          this.#owner.lastWorkingAddress = address
         }
       },
       frame: (bytes) => this.#onFrame(connection, bytes),
@@ -228,9 +228,9 @@ export class PeerLink {
     const longest = isRefused
       ? backoffMaxMs
       : Math.min(backoffMaxMs, backoffMinMs * 2 ** this.#attempts)
-    const { provenAddress } = this.#owner
-    const isElsewhere = provenAddress !== '' && provenAddress !== this.#address
-    this.#usesProvenAddress = isElsewhere && !this.#usesProvenAddress
+    const { lastWorkingAddress } = this.#owner
+    const isElsewhere = lastWorkingAddress !== '' && lastWorkingAddress !== this.#address
+    this.#usesLastWorkingAddress = isElsewhere && !this.#usesLastWorkingAddress
     if (longest < backoffMaxMs) this.#attempts++
     this.#state = isRefused ? 'refused' : 'waiting'
     this.#cancelRetry = dialer.later(longest * (0.5 + random() / 2), () => this.#dial())

@@ -28,7 +28,7 @@ import type {
   Source,
   Transport,
 } from '../ports/index.ts'
-import { isAboutIdentity, objectionTo, refusalOf } from './admission.ts'
+import { needsOperator, objectionTo, refusalOf } from './admission.ts'
 import { type Backoff, type LinkState, PeerLink } from './peer-link.ts'
 
 const lanes: readonly Lane[] = ['normal', 'bulk']
@@ -404,7 +404,7 @@ export class PeerTransport implements Transport {
   #handlePeerHello({ from, address }: Hello): boolean {
     const known = this.#peers.get(from.serverId)
     if (known === undefined) return false
-    if (known.peer.address !== '') for (const lane of lanes) known.links[lane].hurry()
+    if (known.peer.address !== '') for (const lane of lanes) known.links[lane].retryNow()
     else if (hostAndPort(address) !== null) this.setAddress(from.serverId, address)
     return known.peer.address !== ''
   }
@@ -450,7 +450,7 @@ export class PeerTransport implements Transport {
     const owner = {
       backoff: this.#options,
       dialer: this.#dialer,
-      provenAddress: '',
+      lastWorkingAddress: '',
       hello: (lane: Lane): Hello => ({
         kind: 'hello',
         lane,
@@ -505,7 +505,7 @@ export class PeerTransport implements Transport {
     if (lane === 'normal') this.#outages.failed(id, problem.message)
     const remote = this.#peers.get(id)?.peer.address ?? ''
     const { code, message: text } = problem
-    if (!isAboutIdentity(code)) return
+    if (!needsOperator(code)) return
     this.#reportRefusal({ by: 'peer', peer: id, remote, code, text, formerCluster: null })
   }
 

@@ -15,7 +15,7 @@ type Phase =
   | { readonly kind: 'damaged'; readonly members: Configuration }
   | { readonly kind: 'closed'; readonly replica: Replica | null }
 
-const nextPhases: Readonly<Record<Phase['kind'], readonly Phase['kind'][]>> = {
+const transitions: Readonly<Record<Phase['kind'], readonly Phase['kind'][]>> = {
   waiting: ['loaded', 'damaged', 'closed'],
   loaded: ['running', 'damaged', 'closed'],
   running: ['outdated', 'damaged', 'closed'],
@@ -33,7 +33,7 @@ export class MemberPhase {
 
   enter(next: Phase): void {
     const { kind } = this.#current
-    assert(nextPhases[kind].includes(next.kind), `a ${kind} member may become ${next.kind}`)
+    assert(transitions[kind].includes(next.kind), `a ${kind} member may become ${next.kind}`)
     this.#current = next
   }
 

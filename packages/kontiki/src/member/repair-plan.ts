@@ -45,7 +45,7 @@ export interface RepairFacts {
 }
 
 /** The facts for the usual case: a member with other voters, and without earlier damage. */
-export const usualFacts: RepairFacts = {
+export const defaultFacts: RepairFacts = {
   rebuild: true,
   voters: 'others',
   state: 'intact',

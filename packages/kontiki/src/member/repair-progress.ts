@@ -25,7 +25,7 @@ type Step =
   /** The member participates again, and fetches the state or the entries that it lacks. */
   | { readonly kind: 'catchingUp'; readonly repair: Repair }
 
-const nextSteps: Readonly<Record<Step['kind'], readonly Step['kind'][]>> = {
+const transitions: Readonly<Record<Step['kind'], readonly Step['kind'][]>> = {
   none: ['closingFiles', 'awaitingLeader', 'catchingUp'],
   closingFiles: ['awaitingLeader', 'swappingFiles', 'catchingUp'],
   awaitingLeader: ['closingFiles', 'swappingFiles', 'catchingUp'],
@@ -65,7 +65,7 @@ export class RepairProgress {
 
   enter(next: Step): void {
     const { kind } = this.#step
-    assert(nextSteps[kind].includes(next.kind), `a repair may go from ${kind} to ${next.kind}`)
+    assert(transitions[kind].includes(next.kind), `a repair may go from ${kind} to ${next.kind}`)
     if (next.kind !== 'none') {
       const { plan } = next.repair
       assert(plansByStep[next.kind].includes(plan), `the plan ${plan} has the step ${next.kind}`)

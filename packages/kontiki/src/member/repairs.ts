@@ -97,7 +97,7 @@ export class Repairs {
         'an intact directory, or restore a backup'
       )
     }
-    if (this.#member.replica()?.fetch) return this.#fetchingLine
+    if (this.#member.replica()?.fetch) return this.#fetchingMessage
     if (!this.#isRebuilding) return null
     return `server ${id} is rebuilding its log from the others; it cannot vote until then`
   }
@@ -275,7 +275,7 @@ export class Repairs {
     this.#progress.enter({ kind: 'closingFiles', repair })
     if (!keepsLog) this.#reportWait(repair)
     else if (this.#machineState === 'intact')
-      this.#reportRepair('REBUILD', problem, this.#fetchingLine)
+      this.#reportRepair('REBUILD', problem, this.#fetchingMessage)
     if (kind === 'diverged') {
       // Record the divergence on disk. After a restart, a fetched snapshot's digest would hide it.
       this.#directory.noteDivergence('pending')
@@ -427,7 +427,7 @@ export class Repairs {
       : { code: 'SNAPSHOT_FAILED', text: `${id} cannot store ${purpose}: ${textOf(failure.error)}` }
   }
 
-  get #fetchingLine(): string {
+  get #fetchingMessage(): string {
     const remedy = this.#fetchFailure?.text ?? 'if no member has an intact state, restore a backup'
     return (
       `server ${this.#parts.plan.id} keeps its log, and serves no clients until it has the state ` +
@@ -508,7 +508,7 @@ export class Repairs {
         replica?.fail(new UnusableFiles('unfetchableState', lost))
       }
     } catch (error) {
-      if (this.#awaitsLog(error as Error)) machineFiles?.abandon()
+      if (this.#mustAwaitLogRewrite(error as Error)) machineFiles?.abandon()
       else replica?.fail(error as Error)
     }
   }
@@ -519,7 +519,7 @@ export class Repairs {
   }
 
   /** Whether the repair of the state machines must wait, because the log is being rewritten. */
-  #awaitsLog(damage: Error): boolean {
+  #mustAwaitLogRewrite(damage: Error): boolean {
     const { rewrite } = this.#progress
     const isRewriting = rewrite !== null && rewrite.checks <= eagerSnapshotChecks
     return isRewriting && this.#machineState === 'intact' && this.repairFor(damage) !== null

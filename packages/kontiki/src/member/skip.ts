@@ -32,7 +32,7 @@ export function backupMark(hash: string, bump: number | null, index: number): st
   return `${hash}+${bump ?? 'time'} skipped@${index}`
 }
 
-const markPattern = /^(\w+\+(\w+) skipped)@\d+$/
+const backupMarkPattern = /^(\w+\+(\w+) skipped)@\d+$/
 
 interface SkipParts {
   readonly data: MemberData
@@ -56,7 +56,7 @@ export class Skip {
 
   constructor(parts: SkipParts) {
     const { storage, backup, incarnation } = parts.data
-    const [, compared, bump] = markPattern.exec(backup ?? '') ?? []
+    const [, compared, bump] = backupMarkPattern.exec(backup ?? '') ?? []
     this.#parts = parts
     this.backup = compared ?? backup
     this.#skipsRevisions = bump === 'time'
@@ -89,7 +89,7 @@ export class Skip {
     }
     this.#runStep(ended, () => {
       if (this.backup === null) this.#applyLog(ended)
-      else if (founders === null) ended(this.#followerProblem())
+      else if (founders === null) ended(this.#joinProblem())
       else this.#moveSnapshot(Math.max(...founders.map((one) => one.incarnation)), ended)
     })
   }
@@ -98,7 +98,7 @@ export class Skip {
    * Returns why this restored server cannot join an existing cluster; null if it can. Its snapshot
    * must still have the backup's low index, so that the leader replaces it with a newer snapshot.
    */
-  #followerProblem(): Error | null {
+  #joinProblem(): Error | null {
     const isEarlier = (this.#recovered?.snapshot?.lastIndex ?? 0) < this.#parts.data.incarnation
     return isEarlier ? null : new Error('a cluster has its backup already, so empty its directory')
   }

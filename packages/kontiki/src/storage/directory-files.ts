@@ -256,7 +256,7 @@ export const startCountName = 'starts'
 export const startRecordName = 'starts.json'
 
 /** How far the count in `starts.json` is ahead of the real count. */
-const startMargin = 2 ** 20
+const legacyStartCountMargin = 2 ** 20
 
 /**
  * Increases the start count durably, to at least `startMin`. A directory without a count, new or
@@ -293,7 +293,7 @@ export function countStart(
   }
   const bound = readStartCount(disk, startRecordName, logId, checksum)
   if (bound?.startId !== 0 || bound.start <= start) {
-    write(startRecordName, { start: start + startMargin, startId: 0 })
+    write(startRecordName, { start: start + legacyStartCountMargin, startId: 0 })
   }
   return record
 }

@@ -14,11 +14,11 @@ interface LogSpaceParts {
   readonly reserve: Reserve
   readonly roomBytes: () => number
   /** Makes the next segment if it is missing. `made` receives whether it exists. */
-  readonly makeNext: (made: (isThere: boolean) => void) => void
+  readonly createNextSegment: (made: (isThere: boolean) => void) => void
   /** Returns true while a snapshot is being written. The reserve is not recreated meanwhile. */
-  readonly isWanted: () => boolean
+  readonly isWritingSnapshot: () => boolean
   /** Called when no disk operation of this class is in progress any more. */
-  readonly whenQuiet: () => void
+  readonly onIdle: () => void
 }
 
 /** A save that waits for space. */
@@ -59,7 +59,7 @@ export class LogSpace implements Space {
   }
 
   /** Records that a background write has found the disk full. */
-  lacking(): void {
+  onDiskFull(): void {
     this.#setFull(true)
   }
 
@@ -97,9 +97,9 @@ export class LogSpace implements Space {
       this.#retryBlockedSave()
       return
     }
-    if (this.#parts.isWanted()) return
+    if (this.#parts.isWritingSnapshot()) return
     this.#isChecking = true
-    this.#parts.makeNext((isThere) => {
+    this.#parts.createNextSegment((isThere) => {
       // Recreate the reserve, unless the log is closed or a waiting save needs the space.
       if (isThere && !this.#isClosed && this.#blockedSave === null) {
         this.#parts.reserve.make((isWhole) => this.#onSpaceChecked(isWhole))
@@ -126,7 +126,7 @@ export class LogSpace implements Space {
     const waiting = this.#blockedSave
     this.#blockedSave = null
     waiting?.again()
-    this.#parts.whenQuiet()
+    this.#parts.onIdle()
   }
 
   #setFull(isFull: boolean): void {

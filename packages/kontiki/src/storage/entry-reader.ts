@@ -133,7 +133,7 @@ export class EntryReader {
     const { disk, checksum } = this.#parts
     const entries: Entry[] = []
     let mayBeLater = false
-    const end = eachRecord(segment, checksum, (record) => {
+    const end = visitRecords(segment, checksum, (record) => {
       if (record.kind === 'start') mayBeLater = record.lastIndex >= first.index
       if (record.kind !== 'entry') return true
       const { index, term } = record.entry
@@ -152,7 +152,7 @@ export class EntryReader {
  * Visits the records of the undamaged frames at the beginning of a segment, until `visit` returns
  * false. Returns the position of the frame at which the visits ended.
  */
-function eachRecord(
+function visitRecords(
   { bytes, view, header: { salt } }: Segment,
   checksum: Checksum,
   visit: (record: LogRecord) => boolean,

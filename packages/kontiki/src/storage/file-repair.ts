@@ -29,7 +29,7 @@ export class FileRepair {
   /** The problems that were found since the last step, one line each. */
   #problems: string[] = []
   /** Segments up to this number must be removed, because one of them is damaged. */
-  #removedThrough = 0
+  #removeThroughSegment = 0
   /** The damaged segment that the log must leave for a later one; 0 if there is none. */
   #segmentToLeave = 0
   /** The small files that wait for space. */
@@ -103,9 +103,9 @@ export class FileRepair {
   #markSegmentDamaged(number: number): boolean {
     const { kept, active } = this.#log.extent
     const isKept = kept.some((segment) => segment.number === number)
-    const mustRemove = isKept && number > this.#removedThrough
+    const mustRemove = isKept && number > this.#removeThroughSegment
     const mustLeave = number >= active.number && this.#segmentToLeave < active.number
-    if (mustRemove) this.#removedThrough = number
+    if (mustRemove) this.#removeThroughSegment = number
     if (mustLeave) {
       this.#segmentToLeave = active.number
       this.#log.leaveSegment()
@@ -118,7 +118,7 @@ export class FileRepair {
     const { kept } = extent
     const covered = snapshots.latest?.lastIndex ?? 0
     const save = this.#segmentToLeave > 0 && (kept.at(-1)?.number ?? 0) <= this.#segmentToLeave
-    const doomed = kept.filter(({ number }) => number <= this.#removedThrough).length
+    const doomed = kept.filter(({ number }) => number <= this.#removeThroughSegment).length
     // The first segment can be removed only if there is a snapshot, hence an index of at least 1.
     const starts = kept.slice(1, doomed + 1).map(({ startIndex }) => Math.max(1, startIndex))
     const needed = Math.max(0, ...starts)

@@ -295,10 +295,10 @@ export class RecordReader {
     const b = getUint64(this.#view, at + 16)
     if (!Number.isSafeInteger(a) || !Number.isSafeInteger(b)) return 'a number is above 2^53 - 1'
     this.position = payloadAt + payloadBytes
-    return this.#record(head, a, b, payloadAt, payloadBytes)
+    return this.#decodeRecord(head, a, b, payloadAt, payloadBytes)
   }
 
-  #record(head: number, a: number, b: number, at: number, bytes: number): LogRecord | string {
+  #decodeRecord(head: number, a: number, b: number, at: number, bytes: number): LogRecord | string {
     const type = head & 0xff
     const detail = head >>> 8
     if (type === entryType) {
@@ -306,7 +306,7 @@ export class RecordReader {
       if (kind === null) return `an entry is of the unknown kind ${detail}`
       return { kind: 'entry', entry: entry(a, b, kind, this.#bytes.subarray(at, at + bytes)) }
     }
-    if (type === hardStateType) return this.#hardState(detail, a, b, at, bytes)
+    if (type === hardStateType) return this.#decodeHardState(detail, a, b, at, bytes)
     if (type !== truncateType && type !== startType && type !== replaceType) {
       return `a record is of the unknown type ${type}`
     }
@@ -316,7 +316,7 @@ export class RecordReader {
     return b === 0 ? { kind: 'truncate', from: a } : 'a record of type 2 has unexpected content'
   }
 
-  #hardState(
+  #decodeHardState(
     detail: number,
     currentTerm: number,
     zero: number,

@@ -42,7 +42,7 @@ export interface Inspection {
   readonly starts: Part<StartRecord>
   /** The bound on the log's terms, and whether the log is being rebuilt. */
   readonly terms: Part<TermBound>
-  readonly segments: readonly SegmentPart[]
+  readonly segments: readonly SegmentFile[]
 }
 
 export interface InspectedLog {
@@ -58,7 +58,7 @@ export interface InspectedLog {
   readonly notes: readonly string[]
 }
 
-interface SegmentPart {
+interface SegmentFile {
   readonly name: string
   readonly bytes: number
 }
@@ -79,7 +79,7 @@ export function inspectDirectory(disk: ReadableDisk, checksum: Checksum): Inspec
     if (identity.value !== null) return identity.value.logId
     return first === undefined ? null : readSegment(disk, first, null, checksum).header.logId
   })
-  const segments = numbers.map((number) => segmentPart(disk, number))
+  const segments = numbers.map((number) => segmentFileOf(disk, number))
   if (logId.value === null) {
     const log = { value: null, problem: logId.problem }
     const rest = { cluster: absent, snapshot: absent, starts: absent, terms: absent }
@@ -93,11 +93,11 @@ export function inspectDirectory(disk: ReadableDisk, checksum: Checksum): Inspec
     if (missing !== null) {
       throw new StorageError('LOST', `${disk.path}/${missing} is missing`, missing)
     }
-    return logFrom(disk, recoverLog(disk, numbers, options.logId, checksum), snapshot)
+    return inspectLog(disk, recoverLog(disk, numbers, options.logId, checksum), snapshot)
   })
   const cluster = readPart(disk, () => {
     const record = readClusterRecord(disk, logId.value, checksum)
-    if (record === null) requireBlank(disk, names, log.value)
+    if (record === null) requireEmptyLog(disk, names, log.value)
     return record
   })
   const starts = readPart(disk, () => readStartRecord(disk, logId.value, checksum))
@@ -135,7 +135,7 @@ function readPart<T>(disk: ReadableDisk, read: () => T | null): Part<T> {
   }
 }
 
-function segmentPart(disk: ReadableDisk, number: number): SegmentPart {
+function segmentFileOf(disk: ReadableDisk, number: number): SegmentFile {
   const name = segmentName(number)
   const file = disk.openToRead(name)
   file.close()
@@ -146,7 +146,7 @@ function segmentPart(disk: ReadableDisk, number: number): SegmentPart {
  * Called if there is no `cluster.json`: throws unless the log is empty. Only servers that count
  * their starts are checked, since they write that file before their first save.
  */
-function requireBlank(
+function requireEmptyLog(
   disk: ReadableDisk,
   names: readonly string[],
   log: InspectedLog | null,
@@ -162,7 +162,7 @@ function lostLogError(disk: ReadableDisk): StorageError {
 }
 
 /** Returns the state of the log. If the snapshot is damaged, only the log itself is used. */
-function logFrom(disk: ReadableDisk, log: RecoveredLog, snapshot: Part<Snapshot>): InspectedLog {
+function inspectLog(disk: ReadableDisk, log: RecoveredLog, snapshot: Part<Snapshot>): InspectedLog {
   const { state, notes } = log
   const { currentTerm, votedFor, entries } =
     snapshot.problem === null

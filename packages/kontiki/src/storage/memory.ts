@@ -31,7 +31,7 @@ export class MemoryStorage implements Storage {
   #entries: Entry[] = []
   readonly snapshots: MemorySnapshots
   #isSaving = false
-  #closed: ((error: Error | null) => void) | null = null
+  #onClosed: ((error: Error | null) => void) | null = null
 
   constructor(soon: (callback: () => void) => void) {
     this.#soon = soon
@@ -46,7 +46,7 @@ export class MemoryStorage implements Storage {
    */
   recover(): Recovered {
     assert(!this.#isSaving, 'nothing is recovered while a save is under way')
-    this.#closed = null
+    this.#onClosed = null
     const { currentTerm, votedFor } = this.#state
     const snapshot = this.snapshots.latest
     const covered = snapshot?.lastIndex ?? 0
@@ -56,24 +56,24 @@ export class MemoryStorage implements Storage {
 
   save(batches: readonly SaveBatch[], done: (error: Error | null) => void): void {
     assert(!this.#isSaving, 'one save is under way at a time')
-    assert(this.#closed === null, 'nothing is saved after close')
+    assert(this.#onClosed === null, 'nothing is saved after close')
     this.#isSaving = true
     for (const batch of batches) this.#apply(batch)
     this.#soon(() => {
       this.#isSaving = false
       done(null)
-      this.#closeWhenQuiet()
+      this.#closeWhenIdle()
     })
   }
 
   close(closed: (error: Error | null) => void = () => {}): void {
-    assert(this.#closed === null, 'a storage is closed once')
-    this.#closed = closed
-    this.#closeWhenQuiet()
+    assert(this.#onClosed === null, 'a storage is closed once')
+    this.#onClosed = closed
+    this.#closeWhenIdle()
   }
 
-  #closeWhenQuiet(): void {
-    const closed = this.#closed
+  #closeWhenIdle(): void {
+    const closed = this.#onClosed
     if (closed !== null && !this.#isSaving) this.#soon(() => closed(null))
   }
 

@@ -166,14 +166,14 @@ class Replay {
 
   /** Returns true if the next frame is the first of this segment. */
   continuesIn(segment: Segment): boolean {
-    return this.#frameAt(segment, sectorBytes) !== null
+    return this.#intactFrameLength(segment, sectorBytes) !== null
   }
 
   segment(segment: Segment): void {
     this.position = sectorBytes
     this.lastFrameAt = 0
     for (;;) {
-      const length = this.#frameAt(segment, this.position)
+      const length = this.#intactFrameLength(segment, this.position)
       if (length === null) break
       if (this.lastFrameAt === 0) {
         this.kept.push({ number: segment.header.number, startIndex: this.state.lastIndex })
@@ -188,7 +188,7 @@ class Replay {
   }
 
   /** Returns the length of the next frame if it is intact at `position`, otherwise null. */
-  #frameAt({ bytes, view, header }: Segment, position: number): number | null {
+  #intactFrameLength({ bytes, view, header }: Segment, position: number): number | null {
     const mark = readMark(bytes, view, position, header.salt, this.#checksum)
     if (mark === null || mark.kind !== 'frame' || mark.sequence !== this.sequence) return null
     return isFrameIntact(bytes, position, mark, header.salt, this.#checksum) ? mark.length : null
@@ -281,9 +281,9 @@ interface Tail {
   /** An intact seal follows the last frame. */
   readonly sealed: boolean
   /** The end of the unfinished write to erase; the end of the last frame if there is none. */
-  readonly cutTo: number
+  readonly tornEnd: number
   /** The end of the unfinished write to erase in the next segment. */
-  readonly nextCutTo: number
+  readonly nextTornEnd: number
 }
 
 /** The end of the intact frames, and the sequence number of the frame that is missing there. */
@@ -306,39 +306,40 @@ function examineTail(
 ): Tail {
   const end: FrameGap = { path, segment, position, sequence, checksum }
   const here = examineLastSegment(end)
-  const nextCutTo = next === null ? sectorBytes : examineNextSegment(end, next)
-  if (here.cutTo > position && nextCutTo > sectorBytes) {
+  const nextTornEnd = next === null ? sectorBytes : examineNextSegment(end, next)
+  if (here.tornEnd > position && nextTornEnd > sectorBytes) {
     const at = next?.name ?? ''
     throw damageError(end, `something was written to ${at}, which comes after it`)
   }
-  return { sealed: here.sealed, cutTo: here.cutTo, nextCutTo }
+  return { sealed: here.sealed, tornEnd: here.tornEnd, nextTornEnd }
 }
 
-function examineLastSegment(end: FrameGap): { sealed: boolean; cutTo: number } {
+function examineLastSegment(end: FrameGap): { sealed: boolean; tornEnd: number } {
   const { path, segment, position, sequence } = end
   const mark = markAt(end, segment, position)
-  const cutTo = endOfNonZero(segment.bytes, position)
-  requireNoLaterMarks(end, segment, mark === null ? position : position + sectorBytes, cutTo)
-  if (mark === null) return { sealed: false, cutTo: isPartOfSeal(end, cutTo) ? position : cutTo }
+  const tornEnd = endOfNonZero(segment.bytes, position)
+  requireNoLaterMarks(end, segment, mark === null ? position : position + sectorBytes, tornEnd)
+  if (mark === null)
+    return { sealed: false, tornEnd: isPartOfSeal(end, tornEnd) ? position : tornEnd }
   if (mark.sequence !== sequence) {
     throw damageError(end, `a mark of frame ${mark.sequence} stands in its place`)
   }
   if (mark.kind === 'continued') throw missingNextFrameError(end)
   if (mark.kind === 'seal') {
-    return { sealed: true, cutTo: cutTo === position + sectorBytes ? position : cutTo }
+    return { sealed: true, tornEnd: tornEnd === position + sectorBytes ? position : tornEnd }
   }
   requireZeros(path, segment, position, mark)
-  return { sealed: false, cutTo }
+  return { sealed: false, tornEnd }
 }
 
 /** Examines the next segment, which may be empty or hold a part of its first frame. */
 function examineNextSegment(end: FrameGap, next: Segment): number {
   const mark = markAt(end, next, sectorBytes)
   const isDue = mark !== null && mark.kind === 'frame' && mark.sequence === end.sequence
-  const cutTo = endOfNonZero(next.bytes, sectorBytes)
-  requireNoLaterMarks(end, next, isDue ? 2 * sectorBytes : sectorBytes, cutTo)
+  const tornEnd = endOfNonZero(next.bytes, sectorBytes)
+  requireNoLaterMarks(end, next, isDue ? 2 * sectorBytes : sectorBytes, tornEnd)
   if (isDue) requireZeros(end.path, next, sectorBytes, mark)
-  return cutTo
+  return tornEnd
 }
 
 function markAt({ checksum }: FrameGap, { bytes, view, header }: Segment, at: number): Mark | null {
@@ -368,8 +369,11 @@ function requireZeros(path: string, segment: Segment, position: number, mark: Ma
  * Returns true if the sector holds a part of a seal. A seal is written without a sync, so a crash
  * may leave any part of it.
  */
-function isPartOfSeal({ segment, position, sequence, checksum }: FrameGap, cutTo: number): boolean {
-  if (cutTo !== position + sectorBytes) return false
+function isPartOfSeal(
+  { segment, position, sequence, checksum }: FrameGap,
+  tornEnd: number,
+): boolean {
+  if (tornEnd !== position + sectorBytes) return false
   const seal = encodeSeal('seal', sequence, segment.header.salt, checksum)
   return seal.every((byte, i) => {
     const found = segment.bytes[position + i]
@@ -432,22 +436,23 @@ function planRepairs(
   const { position, tail } = end
   const repairs: Repair[] = []
   const notes: string[] = []
-  repairs.push(...repairEnd(segment, end, checksum))
-  if (tail.cutTo > position) notes.push(truncationWarning(path, segment.name, position, tail.cutTo))
-  if (next !== null && tail.nextCutTo > sectorBytes) {
-    const bytes = new Uint8Array(tail.nextCutTo - sectorBytes)
+  repairs.push(...repairsOfLogEnd(segment, end, checksum))
+  if (tail.tornEnd > position)
+    notes.push(truncationWarning(path, segment.name, position, tail.tornEnd))
+  if (next !== null && tail.nextTornEnd > sectorBytes) {
+    const bytes = new Uint8Array(tail.nextTornEnd - sectorBytes)
     repairs.push({ name: next.name, position: sectorBytes, bytes })
-    notes.push(truncationWarning(path, next.name, sectorBytes, tail.nextCutTo))
+    notes.push(truncationWarning(path, next.name, sectorBytes, tail.nextTornEnd))
   }
   return { repairs, notes }
 }
 
 /** Returns the repairs in their order. Each has to be durable before the next. */
-function repairEnd(segment: Segment, end: LogEnd, checksum: Checksum): Repair[] {
+function repairsOfLogEnd(segment: Segment, end: LogEnd, checksum: Checksum): Repair[] {
   const { position, sequence, lastFrameAt, tail } = end
   const { name, header } = segment
   const intactEnd = tail.sealed ? position + sectorBytes : position
-  const zeros = new Uint8Array(Math.max(0, tail.cutTo - intactEnd))
+  const zeros = new Uint8Array(Math.max(0, tail.tornEnd - intactEnd))
   if (tail.sealed || lastFrameAt === 0) {
     return zeros.length === 0 ? [] : [{ name, position: intactEnd, bytes: zeros }]
   }

@@ -61,7 +61,7 @@ export class SegmentedLog implements Storage {
   #failure: StorageError | null = null
   #isSaving = false
   #mustSwitchSegment = false
-  #closed: Done | null = null
+  #onClosed: Done | null = null
   #isReleased = false
 
   constructor(
@@ -76,30 +76,30 @@ export class SegmentedLog implements Storage {
     this.#path = disk.path
     this.#options = options
     this.#activeSegment = files.active
-    const whenQuiet = (): void => this.#releaseWhenQuiet()
+    const onIdle = (): void => this.#releaseWhenIdle()
     this.space = new LogSpace({
       soon: options.soon,
       reserve: files.reserve,
       roomBytes: () => this.#supply.roomBytes(this.#activeSegment),
-      makeNext: (made) => this.#supply.makeNext(this.#activeSegment, made),
-      isWanted: () => snapshots.isWriting,
-      whenQuiet,
+      createNextSegment: (made) => this.#supply.createNextSegment(this.#activeSegment, made),
+      isWritingSnapshot: () => snapshots.isWriting,
+      onIdle,
     })
     this.#supply = new SegmentSupply(disk, options, files.spare, this.space)
     this.#markWriter = new MarkWriter({
       path: disk.path,
       checksum: options.checksum,
-      broke: (failure) => this.#failInBackground(failure),
-      lacking: () => this.space.lacking(),
-      whenQuiet,
+      onFailure: (failure) => this.#failInBackground(failure),
+      onDiskFull: () => this.space.onDiskFull(),
+      onIdle,
     })
     this.#encoder = new SaveEncoder(log.state, replacedBy)
-    this.#keptSegments = new KeptSegments(disk, log.kept, whenQuiet)
+    this.#keptSegments = new KeptSegments(disk, log.kept, onIdle)
     this.snapshots = snapshots
     snapshots.discard = (index) => this.#keptSegments.discard(index)
-    snapshots.whenQuiet = whenQuiet
+    snapshots.onIdle = onIdle
     snapshots.makeRoom = () => this.space.makeRoom()
-    snapshots.lacking = () => this.space.lacking()
+    snapshots.onDiskFull = () => this.space.onDiskFull()
     const damaged = (error: StorageError): void => this.onDamage(error)
     const reader = new EntryReader({ ...options, disk, kept: this.#keptSegments, damaged })
     const { tailBytes } = options
@@ -145,7 +145,7 @@ export class SegmentedLog implements Storage {
 
   save(batches: readonly SaveBatch[], done: Done): void {
     assert(!this.#isSaving, 'one save is under way at a time')
-    assert(this.#closed === null, 'nothing is saved after close')
+    assert(this.#onClosed === null, 'nothing is saved after close')
     assert(this.#recovered === null, 'recover is called before the first save')
     this.#isSaving = true
     const failure = this.#failure ?? tooLargeError(this.#path, batches)
@@ -153,18 +153,18 @@ export class SegmentedLog implements Storage {
       this.#options.soon(() => this.#fail(failure, done))
       return
     }
-    this.#boundTerms(batches, done)
+    this.#raiseTermBound(batches, done)
   }
 
   /** Raises the bound on terms durably before a save reaches it: see directory-files.ts. */
-  #boundTerms(batches: readonly SaveBatch[], done: Done): void {
+  #raiseTermBound(batches: readonly SaveBatch[], done: Done): void {
     const { limit } = this.#options
     const { currentTerm = 0 } = batches.at(-1) ?? {}
     if (!limit?.isReachedBy(currentTerm)) this.#saveBatches(batches, done)
     else {
       limit.raise(currentTerm, (error) => {
         if (error === null) this.#saveBatches(batches, done)
-        else this.#retryIfFull(error, done, () => this.#boundTerms(batches, done))
+        else this.#retryIfFull(error, done, () => this.#raiseTermBound(batches, done))
       })
     }
   }
@@ -190,11 +190,11 @@ export class SegmentedLog implements Storage {
   }
 
   close(closed: Done = () => {}): void {
-    assert(this.#closed === null, 'a storage is closed once')
-    this.#closed = closed
+    assert(this.#onClosed === null, 'a storage is closed once')
+    this.#onClosed = closed
     this.snapshots.close()
     this.space.close()
-    this.#releaseWhenQuiet()
+    this.#releaseWhenIdle()
   }
 
   /** Writes the frame after the last one if it fits, otherwise at the start of a new segment. */
@@ -278,7 +278,7 @@ export class SegmentedLog implements Storage {
       this.#sequence = sequence + 1
       this.#onFrameDurable(save, segment.header.number)
       if (left !== null) this.#markWriter.leave(left, sequence)
-      this.#supply.prepare(segment.header.number + 1, () => this.#releaseWhenQuiet())
+      this.#supply.prepare(segment.header.number + 1, () => this.#releaseWhenIdle())
       this.#finishSave(done)
     })
   }
@@ -315,14 +315,14 @@ export class SegmentedLog implements Storage {
     this.#isSaving = false
     done(null)
     this.#sealLater()
-    this.#releaseWhenQuiet()
+    this.#releaseWhenIdle()
   }
 
   #fail(failure: StorageError, done: Done): void {
     this.#failure = failure
     this.#isSaving = false
     done(failure)
-    this.#releaseWhenQuiet()
+    this.#releaseWhenIdle()
   }
 
   /**
@@ -342,17 +342,17 @@ export class SegmentedLog implements Storage {
 
   #sealIfIdle(sequence: number): void {
     const isBusy = this.#isSaving || this.#markWriter.isSealing
-    const isOver = this.#failure !== null || this.#closed !== null
+    const isOver = this.#failure !== null || this.#onClosed !== null
     if (isBusy || isOver || this.#sealedSequence === sequence) return
     this.#sealedSequence = sequence
     this.#markWriter.seal(this.#activeSegment, sequence)
   }
 
   /** Closes the files once no operation is in progress, after a last seal, which is synced. */
-  #releaseWhenQuiet(): void {
+  #releaseWhenIdle(): void {
     const isWriting = this.#isSaving || this.#markWriter.isWriting || this.space.isBusy
     const isQuiet = !isWriting && !this.#keptSegments.isRemoving && !this.snapshots.isBusy
-    if (this.#closed === null || this.#isReleased || !isQuiet || this.#supply.isMaking) return
+    if (this.#onClosed === null || this.#isReleased || !isQuiet || this.#supply.isCreating) return
     this.#isReleased = true
     if (this.#failure !== null || this.#activeSegment.position === sectorBytes) {
       this.#options.soon(() => this.#closeFiles(this.#failure))
@@ -366,7 +366,7 @@ export class SegmentedLog implements Storage {
   #closeFiles(error: Error | null): void {
     if (!this.#isActiveClosed) this.#activeSegment.file.close()
     this.#supply.close()
-    this.#closed?.(error)
+    this.#onClosed?.(error)
   }
 }
 
@@ -448,16 +448,16 @@ class SaveEncoder {
   readonly body: RecordBuffer = new RecordBuffer(markBytes)
   readonly #state: ReplayState
   /** A snapshot that is later than the log on disk. The next save replaces the log with it. */
-  #dueSnapshot: Snapshot | null
+  #pendingSnapshot: Snapshot | null
 
   constructor(state: ReplayState, due: Snapshot | null) {
     this.#state = state
-    this.#dueSnapshot = due
+    this.#pendingSnapshot = due
   }
 
   encode(batches: readonly SaveBatch[]): EncodedSave {
     const { currentTerm, votedFor, lastIndex, lastTerm } = this.#state
-    let replaces = this.#dueSnapshot
+    let replaces = this.#pendingSnapshot
     this.body.clear()
     for (const batch of batches) {
       this.#encodeBatch(batch)
@@ -479,8 +479,8 @@ class SaveEncoder {
       assertValid(state.setHardState(currentTerm, votedFor))
       this.body.hardState(currentTerm, votedFor)
     }
-    const due = this.#dueSnapshot
-    this.#dueSnapshot = null
+    const due = this.#pendingSnapshot
+    this.#pendingSnapshot = null
     if (due !== null) this.#replace(due)
     if (batch.snapshot != null) this.#replace(batch.snapshot)
     if (truncateFrom !== null && truncateFrom <= state.lastIndex) {
@@ -520,11 +520,11 @@ interface MarkWriterParts {
   readonly path: string
   readonly checksum: Checksum
   /** Called if a mark could not be written. The content of the disk is then unknown. */
-  readonly broke: (failure: StorageError) => void
+  readonly onFailure: (failure: StorageError) => void
   /** Called if the disk was too full to write a seal or a `continued` mark. */
-  readonly lacking: () => void
+  readonly onDiskFull: () => void
   /** Called when a write has ended. */
-  readonly whenQuiet: () => void
+  readonly onIdle: () => void
 }
 
 class MarkWriter {
@@ -533,7 +533,7 @@ class MarkWriter {
   /** The number of segments in which a `continued` mark is being written. */
   #marksInProgress = 0
   /** The frame write that waits until the seal is written, since both have the same offset. */
-  #afterSeal: (() => void) | null = null
+  #deferredWrite: (() => void) | null = null
 
   constructor(parts: MarkWriterParts) {
     this.#parts = parts
@@ -549,7 +549,7 @@ class MarkWriter {
 
   /** Calls `then` once no seal is being written. */
   afterSeal(then: () => void): void {
-    if (this.#isSealing) this.#afterSeal = then
+    if (this.#isSealing) this.#deferredWrite = then
     else then()
   }
 
@@ -559,10 +559,10 @@ class MarkWriter {
     segment.file.write([this.#encodeMark('seal', segment, sequence)], segment.position, (cause) => {
       this.#isSealing = false
       if (cause !== null) this.#failed(segment, cause)
-      const afterSeal = this.#afterSeal
-      this.#afterSeal = null
+      const afterSeal = this.#deferredWrite
+      this.#deferredWrite = null
       afterSeal?.()
-      this.#parts.whenQuiet()
+      this.#parts.onIdle()
     })
   }
 
@@ -574,7 +574,7 @@ class MarkWriter {
       this.#marksInProgress -= 1
       segment.file.close()
       if (cause !== null) this.#failed(segment, cause)
-      this.#parts.whenQuiet()
+      this.#parts.onIdle()
     })
   }
 
@@ -591,8 +591,8 @@ class MarkWriter {
   }
 
   #failed(segment: OpenSegment, cause: Error): void {
-    if (isFull(cause)) this.#parts.lacking()
-    else this.#parts.broke(this.#failure(segment, cause))
+    if (isFull(cause)) this.#parts.onDiskFull()
+    else this.#parts.onFailure(this.#failure(segment, cause))
   }
 
   #failure({ name, position }: OpenSegment, cause: Error): StorageError {

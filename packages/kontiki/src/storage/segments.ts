@@ -210,7 +210,7 @@ const largeFrameBytes = 32 * 1024
 
 /** The callbacks for a full disk: see disk-full.ts. */
 interface DiskFullCallbacks {
-  lacking(): void
+  onDiskFull(): void
   wait(waiting: { again(): void; giveUp(): void }): void
 }
 
@@ -226,12 +226,12 @@ export class SegmentSupply {
   readonly #options: SegmentSupplyOptions
   readonly #space: DiskFullCallbacks
   #spareSegment: NewSegment | null
-  #isMaking = false
+  #isCreating = false
   /** Whether creating the next segment in the background has failed. `prepare` does not retry. */
   #hasFailed = false
   #onCreated: (() => void) | null = null
   /** The average size of the latest frames. */
-  #frameBytes = 0
+  #averageFrameBytes = 0
 
   constructor(
     disk: Disk,
@@ -245,8 +245,8 @@ export class SegmentSupply {
     this.#spareSegment = spare
   }
 
-  get isMaking(): boolean {
-    return this.#isMaking
+  get isCreating(): boolean {
+    return this.#isCreating
   }
 
   /** The header of the next segment, if that segment has been created. */
@@ -269,25 +269,25 @@ export class SegmentSupply {
 
   /** Records the size of a frame that was written. */
   wrote(frameBytes: number): void {
-    this.#frameBytes += (frameBytes - this.#frameBytes) / 16
+    this.#averageFrameBytes += (frameBytes - this.#averageFrameBytes) / 16
   }
 
   /** Creates segment `number` in the background, unless that is done, running, or has failed. */
   prepare(number: number, made: () => void): void {
-    if (this.#spareSegment !== null || this.#isMaking || this.#hasFailed) return
+    if (this.#spareSegment !== null || this.#isCreating || this.#hasFailed) return
     this.#createSegment(number, this.#options.segmentBytes, (error) => {
       this.#hasFailed = error !== null
-      if (error?.code === 'FULL') this.#space.lacking()
+      if (error?.code === 'FULL') this.#space.onDiskFull()
       made()
     })
   }
 
   /** Creates the next segment, even after a failure. `made` receives whether it exists. */
-  makeNext({ header, position }: OpenSegment, made: (isThere: boolean) => void): void {
+  createNextSegment({ header, position }: OpenSegment, made: (isThere: boolean) => void): void {
     this.#hasFailed = false
     // While the current segment is still empty, no next segment is needed.
     if (position === sectorBytes || this.#spareSegment !== null) made(true)
-    else if (this.#isMaking) made(false)
+    else if (this.#isCreating) made(false)
     else this.prepare(header.number + 1, () => made(this.#spareSegment !== null))
   }
 
@@ -296,7 +296,7 @@ export class SegmentSupply {
    * disk it calls `taken` once there is space, or with an error if the log is closed before that.
    */
   take(number: number, bytes: number, taken: SegmentCallback): void {
-    if (this.#isMaking) {
+    if (this.#isCreating) {
       assert(this.#onCreated === null, 'one segment is taken at a time')
       this.#onCreated = () => this.take(number, bytes, taken)
       return
@@ -322,7 +322,7 @@ export class SegmentSupply {
   }
 
   close(): void {
-    assert(!this.#isMaking, 'no segment is being created at close')
+    assert(!this.#isCreating, 'no segment is being created at close')
     this.dropSpare()
   }
 
@@ -338,16 +338,16 @@ export class SegmentSupply {
     const { checksum, random, logId } = this.#options
     const header = { number, logId, salt: random.uint32(), size }
     const name = segmentName(number)
-    this.#isMaking = true
+    this.#isCreating = true
     const created = (cause: Error | null, file: DiskFile | null): void => {
-      this.#isMaking = false
+      this.#isCreating = false
       if (file !== null) this.#spareSegment = { name, header, file }
       made(cause === null ? null : diskFailed(this.#disk.path, 'make', name, null, cause))
       const whenMade = this.#onCreated
       this.#onCreated = null
       whenMade?.()
     }
-    const mayBeSparse = this.#frameBytes >= largeFrameBytes
+    const mayBeSparse = this.#averageFrameBytes >= largeFrameBytes
     this.#disk.createLater(name, encodeHeader(header, checksum), size, created, mayBeSparse)
   }
 }
@@ -372,12 +372,12 @@ export class KeptSegments {
   readonly #segments: KeptSegment[]
   #isRemoving = false
   #coveredIndex: LogIndex = 0
-  #whenQuiet: () => void = () => {}
+  #onIdle: () => void = () => {}
 
-  constructor(disk: Disk, segments: readonly KeptSegment[], whenQuiet: () => void) {
+  constructor(disk: Disk, segments: readonly KeptSegment[], onIdle: () => void) {
     this.#disk = disk
     this.#segments = segments.map(({ number, startIndex }) => ({ number, startIndex }))
-    this.#whenQuiet = whenQuiet
+    this.#onIdle = onIdle
   }
 
   get isRemoving(): boolean {
@@ -426,7 +426,7 @@ export class KeptSegments {
         this.#segments.shift()
         this.#removeNext()
       }
-      this.#whenQuiet()
+      this.#onIdle()
     })
   }
 }

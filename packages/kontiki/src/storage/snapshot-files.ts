@@ -34,15 +34,15 @@ interface SnapshotFilesOptions {
 }
 
 /** The prefix of a snapshot's temporary file name. `own` or `received` follows. */
-const purposePrefix = 'snapshot-'
+const temporaryPrefix = 'snapshot-'
 
 function temporaryName(purpose: 'own' | 'received'): string {
-  return `${purposePrefix}${purpose}${temporarySuffix}`
+  return `${temporaryPrefix}${purpose}${temporarySuffix}`
 }
 
 /** Returns true for the temporary name of a snapshot. After a crash, such a file is a leftover. */
 export function isTemporarySnapshot(name: string): boolean {
-  return name.startsWith(purposePrefix) && name.endsWith(temporarySuffix)
+  return name.startsWith(temporaryPrefix) && name.endsWith(temporarySuffix)
 }
 
 export class SnapshotFiles implements SnapshotStore {
@@ -54,11 +54,11 @@ export class SnapshotFiles implements SnapshotStore {
   /** Set by the log: removes the segments whose entries are all at or below `index`. */
   discard: (index: LogIndex) => void = () => {}
   /** Called when the disk has nothing more to do for snapshots. */
-  whenQuiet: () => void = () => {}
+  onIdle: () => void = () => {}
   /** Called before a snapshot is written. If the disk is full, the log then deletes its reserve. */
   makeRoom: () => void = () => {}
   /** Called when there was no room for a snapshot from the leader. */
-  lacking: () => void = () => {}
+  onDiskFull: () => void = () => {}
   /** Called when a snapshot was found damaged; null if nothing repairs it. */
   onDamage: ((damage: StorageError) => void) | null = null
   /** Called with the name of a new latest snapshot. */
@@ -179,8 +179,8 @@ export class SnapshotFiles implements SnapshotStore {
       soon,
       published: (snapshot) => this.#updateLatest(snapshot),
       // Report a full disk only for the leader's snapshot. A local snapshot is retried later.
-      lacking: () => {
-        if (purpose === 'received') this.lacking()
+      onDiskFull: () => {
+        if (purpose === 'received') this.onDiskFull()
       },
       began: () => this.#onCallBegan(),
       ended: () => this.#onCallEnded(),
@@ -194,7 +194,7 @@ export class SnapshotFiles implements SnapshotStore {
   #onCallEnded(): void {
     this.#callsInProgress--
     // Report in a later turn, since the callbacks of this disk call may start another call.
-    if (this.#callsInProgress === 0) this.#options.soon(() => this.whenQuiet())
+    if (this.#callsInProgress === 0) this.#options.soon(() => this.onIdle())
   }
 
   #updateLatest(snapshot: Snapshot): void {

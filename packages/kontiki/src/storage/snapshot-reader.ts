@@ -56,12 +56,12 @@ export class SnapshotFileReader implements SnapshotReader {
         return
       }
       const checksum = from === 0 ? 0 : viewOf(bytes).getUint32(0, true)
-      this.#chunk(bytes.subarray(before), from, checksum, offset, length, done)
+      this.#extractChunk(bytes.subarray(before), from, checksum, offset, length, done)
     })
   }
 
   /** Checks the blocks and copies the chunk out of them. */
-  #chunk(
+  #extractChunk(
     bytes: Uint8Array,
     from: number,
     before: number,

@@ -38,7 +38,7 @@ export interface SnapshotWriterOwner {
   /** Called when the file is durable under its final name. */
   readonly published: (snapshot: Snapshot) => void
   /** Called when there was no room for the file. */
-  readonly lacking: () => void
+  readonly onDiskFull: () => void
   /** Called before and after each disk call. */
   readonly began: () => void
   readonly ended: () => void
@@ -232,7 +232,7 @@ export class SnapshotFileWriter implements SnapshotWriter {
   }
 
   #failure(error: Error): Error {
-    if (isFull(error)) this.#owner.lacking()
+    if (isFull(error)) this.#owner.onDiskFull()
     return diskFailed(this.#owner.path, 'write', this.#name, sectorBytes, error)
   }
 }

@@ -22,7 +22,7 @@ export function certificateBlocks(text: string): string[] {
  * Returns the option `ca` of `node:tls` that trusts each of these certificates. OpenSSL trusts an
  * intermediate authority without its root only as a TRUSTED CERTIFICATE that lists its purposes.
  */
-export function trustedText(text: string, authorities: readonly X509Certificate[]): string {
+export function trustedPem(text: string, authorities: readonly X509Certificate[]): string {
   const sequenceOf = (content: Buffer) => Buffer.concat([Buffer.of(0x30, content.length), content])
   const marked = authorities.flatMap(({ raw, subject, issuer, keyUsage }) => {
     const purposes = [...encodedPurposes].filter(([name]) => keyUsage?.includes(name) ?? true)
@@ -38,35 +38,35 @@ export function trustedText(text: string, authorities: readonly X509Certificate[
 }
 
 /** Where Debian, Red Hat, SUSE, Alpine and the BSDs collect their authorities. */
-const systemFiles = [
+const caFiles = [
   '/etc/ssl/certs/ca-certificates.crt',
   '/etc/pki/tls/certs/ca-bundle.crt',
   '/etc/ssl/ca-bundle.pem',
   '/etc/ssl/cert.pem',
 ]
-const systemFolders = ['/etc/ssl/certs', '/etc/pki/tls/certs']
+const caFolders = ['/etc/ssl/certs', '/etc/pki/tls/certs']
 
-let systemCache: string | undefined
+let cachedSystemAuthorities: string | undefined
 
 /**
- * Returns the authorities of the system, as {@link trustedText} does; '' if it has none. They are
+ * Returns the authorities of the system, as {@link trustedPem} does; '' if it has none. They are
  * read once. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the usual places, as in OpenSSL and Go.
  */
 export function systemAuthorities(): string {
-  if (systemCache !== undefined) return systemCache
+  if (cachedSystemAuthorities !== undefined) return cachedSystemAuthorities
   const { SSL_CERT_FILE, SSL_CERT_DIR, NODE_EXTRA_CA_CERTS } = process.env
-  const inFolders = (SSL_CERT_DIR ? SSL_CERT_DIR.split(delimiter) : systemFolders).flatMap((path) =>
+  const inFolders = (SSL_CERT_DIR ? SSL_CERT_DIR.split(delimiter) : caFolders).flatMap((path) =>
     emptyIfThrows(() => readdirSync(path).map((name) => join(path, name))),
   )
   const blocksIn = (path: string) =>
     emptyIfThrows(() => certificateBlocks(readFileSync(path, 'latin1')))
-  const found = [...(SSL_CERT_FILE ? [SSL_CERT_FILE] : systemFiles), ...inFolders].flatMap(blocksIn)
+  const found = [...(SSL_CERT_FILE ? [SSL_CERT_FILE] : caFiles), ...inFolders].flatMap(blocksIn)
   if (found.length > 0 && NODE_EXTRA_CA_CERTS) found.push(...blocksIn(NODE_EXTRA_CA_CERTS))
   const authorities = [...new Set(found)].flatMap((one) =>
     emptyIfThrows(() => [new X509Certificate(one)]),
   )
-  systemCache = trustedText(authorities.join(''), authorities)
-  return systemCache
+  cachedSystemAuthorities = trustedPem(authorities.join(''), authorities)
+  return cachedSystemAuthorities
 }
 
 /** Returns [] if `read` throws: the usual paths may be missing, or contain other files. */

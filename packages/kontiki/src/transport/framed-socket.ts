@@ -46,7 +46,7 @@ export interface SharedByConnections {
   readonly turns: Turns
 }
 
-export class FramedSocket implements ServerConnection, Swept {
+export class FramedSocket implements ServerConnection, Sweepable {
   readonly remote: string
   /** The number of frames that `send` rejected. */
   framesNotTaken = 0
@@ -223,9 +223,9 @@ export class FramedSocket implements ServerConnection, Swept {
   }
 
   sweep(): void {
-    const { frames, isMidFrame, partBytes } = this.#reader
+    const { frames, isMidFrame, partialFrameBytes } = this.#reader
     const waiting = this.sendBufferBytes
-    this.#timeoutWatch.received(partBytes)
+    this.#timeoutWatch.received(partialFrameBytes)
     const finding = this.#timeoutWatch.sweep(this.#limits, frames, isMidFrame, waiting)
     if (finding === null) return
     if (finding === 'pingDue') this.#sendPing()
@@ -450,7 +450,7 @@ export class ConnectionWatch {
   #hasWritten = false
   #frameCount = 0
   /** The number of complete parts (`framePartBytes`) of the current frame that have arrived. */
-  #frameParts = 0
+  #receivedFrameParts = 0
   /** The number of sweeps since the current frame began, and since bytes were last written. */
   #sweepsInFrame = 0
   #sweepsStalled = 0
@@ -471,10 +471,10 @@ export class ConnectionWatch {
   }
 
   /** Records how much of the incomplete frame has arrived. */
-  received(partBytes: number): void {
-    const parts = Math.floor(partBytes / framePartBytes)
-    if (parts > this.#frameParts) this.#sweepsInFrame = 0
-    this.#frameParts = parts
+  received(partialFrameBytes: number): void {
+    const parts = Math.floor(partialFrameBytes / framePartBytes)
+    if (parts > this.#receivedFrameParts) this.#sweepsInFrame = 0
+    this.#receivedFrameParts = parts
   }
 
   /** Records that the operating system has accepted output, or the other end has confirmed it. */
@@ -536,20 +536,20 @@ export class ConnectionWatch {
  */
 
 /** An object that a {@link Sweeper} checks regularly. */
-export interface Swept {
+export interface Sweepable {
   sweep(): void
 }
 
 /** One timer for each interval. All sweepers share them, because each timer wakes the process. */
 const timersByInterval = new Map<
   number,
-  { readonly swept: Set<Swept>; readonly timer: NodeJS.Timeout }
+  { readonly swept: Set<Sweepable>; readonly timer: NodeJS.Timeout }
 >()
 
 /** Calls `sweep` of all its objects at a fixed interval. */
 export class Sweeper {
   readonly sweepMs: number
-  readonly #connections = new Set<Swept>()
+  readonly #connections = new Set<Sweepable>()
 
   constructor(sweepMs: number) {
     this.sweepMs = sweepMs
@@ -568,10 +568,10 @@ export class Sweeper {
     return Math.ceil(ms / this.sweepMs) + 1
   }
 
-  add(swept: Swept): void {
+  add(swept: Sweepable): void {
     this.#connections.add(swept)
     if (!timersByInterval.has(this.sweepMs)) {
-      const all = new Set<Swept>()
+      const all = new Set<Sweepable>()
       const timer = setInterval(() => {
         for (const one of all) one.sweep()
       }, this.sweepMs)
@@ -580,7 +580,7 @@ export class Sweeper {
     timersByInterval.get(this.sweepMs)?.swept.add(swept)
   }
 
-  delete(swept: Swept): void {
+  delete(swept: Sweepable): void {
     this.#connections.delete(swept)
     const round = timersByInterval.get(this.sweepMs)
     if (round?.swept.delete(swept) !== true || round.swept.size > 0) return

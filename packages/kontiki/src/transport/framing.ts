@@ -29,7 +29,7 @@ export type FrameProblem = 'frameTooLarge' | 'noRoom'
  * Receives every complete frame. The bytes are a view of the received chunk, or a buffer of their
  * own.
  */
-export type TakeFrame = (frame: Uint8Array, isControl: boolean) => void
+export type FrameHandler = (frame: Uint8Array, isControl: boolean) => void
 
 /** Reads frames from the chunks of one connection. */
 export class FrameReader {
@@ -37,7 +37,7 @@ export class FrameReader {
   frameBytesMax: number
   /** The number of complete frames so far. */
   frames = 0
-  readonly #onFrame: TakeFrame
+  readonly #onFrame: FrameHandler
   readonly #budget: Budget
   /** The frame's header, decoded from the bytes that have been received so far. */
   #header = 0
@@ -52,7 +52,7 @@ export class FrameReader {
   #pausedBytes: Uint8Array | null = null
   #isPausing = false
 
-  constructor(frameBytesMax: number, budget: Budget, take: TakeFrame) {
+  constructor(frameBytesMax: number, budget: Budget, take: FrameHandler) {
     this.frameBytesMax = frameBytesMax
     this.#budget = budget
     this.#onFrame = take
@@ -64,7 +64,7 @@ export class FrameReader {
   }
 
   /** The number of bytes of the incomplete frame that have arrived. */
-  get partBytes(): number {
+  get partialFrameBytes(): number {
     return this.#partialFrame === null ? 0 : this.#partialFrameBytes
   }
 

@@ -15,14 +15,14 @@ export interface Resolvers {
   /** Looks a name up with `dns.lookup`, in libuv's thread pool. */
   inPool(name: string): Promise<Addresses>
   /** Looks a name up in a child process. Resolves with no address after any failure. */
-  inProcess(name: string): Promise<Addresses>
+  inChildProcess(name: string): Promise<Addresses>
 }
 
 /** A DNS look-up counts as slow after this time. Callers then use the cached addresses, if any. */
 export const slowLookupMs = 100
 
 /** The size of the cache of host names. The oldest name is dropped first. */
-const namesMax = 1000
+const cacheSizeMax = 1000
 
 interface HostNameEntry {
   /** The cached addresses; null before the first answer, and after the name has ceased to exist. */
@@ -46,7 +46,8 @@ export class HostNames {
   addressesOf(host: string): Promise<Addresses> {
     const name = this.#names.get(host) ?? { known: null, wasSlow: false, running: null }
     this.#names.set(host, name)
-    if (this.#names.size > namesMax) this.#names.delete(this.#names.keys().next().value as string)
+    if (this.#names.size > cacheSizeMax)
+      this.#names.delete(this.#names.keys().next().value as string)
     name.running ??= { answer: this.#refresh(host, name), late: slowLookupTimeout() }
     const { answer, late } = name.running
     return Promise.race([answer, late.then(() => name.known ?? answer)])
@@ -76,7 +77,7 @@ export class HostNames {
     const inPool = (): Promise<Addresses> => timed(this.#resolvers.inPool(host))
     const early = name.wasSlow ? null : await this.#enqueueLookUp(inPool, slowLookupTimeout())
     if (early !== null) return early
-    const addresses = await timed(this.#resolvers.inProcess(host))
+    const addresses = await timed(this.#resolvers.inChildProcess(host))
     if (addresses.length > 0) return addresses
     if (name.wasSlow) throw Object.assign(new Error(`no answer for ${host}`), { code: 'EAI_AGAIN' })
     // Either the name does not exist, or the child process failed. `dns.lookup` shows which.
@@ -111,7 +112,7 @@ const systemHostNames = new HostNames({
         return error ? reject(error) : resolve(found)
       })
     }),
-  inProcess: (name) =>
+  inChildProcess: (name) =>
     new Promise<Addresses>((resolve) => {
       if (process.platform !== 'linux' || name.startsWith('-')) return resolve([])
       execFile('getent', ['ahosts', name], (_, output) => resolve(addressesIn(output)))

@@ -25,7 +25,7 @@ import {
 } from 'node:tls'
 import { readTextFile } from '../disk/index.ts'
 import { formatAddress, plainAddress } from './addresses.ts'
-import { certificateBlocks, serverAuth, systemAuthorities, trustedText } from './authorities.ts'
+import { certificateBlocks, serverAuth, systemAuthorities, trustedPem } from './authorities.ts'
 import { systemCode, TransportError } from './errors.ts'
 import { lookup } from './host-names.ts'
 
@@ -68,7 +68,7 @@ export interface TlsRules {
 }
 
 /** The minimum interval at which new connections cause the files to be read again. */
-const reloadMs = 1000
+const reloadIntervalMs = 1000
 
 /** Restricts a certificate to one cluster: its organizational unit is this prefix and the id. */
 export const clusterUnit = 'kontiki-cluster:'
@@ -268,7 +268,7 @@ export class Credentials {
   }
 
   get #currentFiles(): LoadedFiles {
-    if (performance.now() >= this.#filesReadAt + reloadMs) this.#reload()
+    if (performance.now() >= this.#filesReadAt + reloadIntervalMs) this.#reload()
     return this.#loadedFiles as LoadedFiles
   }
 
@@ -297,7 +297,7 @@ export class Credentials {
     if (content === this.#loadedFiles?.content) return
     const authorities = texts.ca === undefined ? [] : parseCertificates(caFile, texts.ca)
     if (this.provesNames) this.#checkClusterCertificate(chain, authorities)
-    const ca = texts.ca && trustedText(texts.ca, authorities)
+    const ca = texts.ca && trustedPem(texts.ca, authorities)
     const options = { ...texts, ca, ...strict, ...rules?.options }
     const needed = [
       ...chain.map((one) => [certFile, one] as const),

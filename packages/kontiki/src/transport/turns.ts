@@ -7,7 +7,7 @@
 import { performance } from 'node:perf_hooks'
 
 /** The time for all connections in one turn: well below a heartbeat interval. */
-const turnMs = 10
+const turnBudgetMs = 10
 
 /** The time for one connection, before the next one is served. */
 const timeSliceMs = 5
@@ -22,7 +22,7 @@ export class Turns {
   /** Starts a connection's time slice in this turn. Returns the current time. */
   begin(): number {
     const now = performance.now()
-    this.#turnEndsAt ??= now + turnMs
+    this.#turnEndsAt ??= now + turnBudgetMs
     this.#sliceEndsAt = Math.min(this.#turnEndsAt, now + timeSliceMs)
     this.#immediate ??= setImmediate(this.#onTurn)
     return now
@@ -41,7 +41,7 @@ export class Turns {
 
   #runNextTurn(): void {
     this.#immediate = null
-    this.#turnEndsAt = performance.now() + turnMs
+    this.#turnEndsAt = performance.now() + turnBudgetMs
     const waiting = this.#waitingCallbacks
     this.#waitingCallbacks = []
     let served = 0

@@ -38,7 +38,7 @@ test.for([
       running: [...voters, learner],
       closed: [],
     }),
-    hasAsked: () => true,
+    hasProbedSince: () => true,
     decided: () => {},
     blocked: () => {},
   })

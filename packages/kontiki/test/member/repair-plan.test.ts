@@ -3,14 +3,14 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import {
   type DamageKind,
+  defaultFacts,
   planRepair,
   type RepairFacts,
   type RepairPlan,
-  usualFacts,
 } from '../../src/member/repair-plan.ts'
 
 const planOf = (kind: DamageKind, facts: Partial<RepairFacts> = {}): RepairPlan =>
-  planRepair({ kind, problem: '' }, { ...usualFacts, ...facts })
+  planRepair({ kind, problem: '' }, { ...defaultFacts, ...facts })
 
 type Case = readonly [plan: RepairPlan, kind: DamageKind, facts?: Partial<RepairFacts>]
 

@@ -28,7 +28,7 @@ function system({ hasProcess = true } = {}) {
   }
   const names = new HostNames({
     inPool: (name) => ask('pool', name),
-    inProcess: async (name) => (hasProcess ? ask('process', name).catch(() => []) : []),
+    inChildProcess: async (name) => (hasProcess ? ask('process', name).catch(() => []) : []),
   })
   /** Returns the address or the code of the error after this time; 'waiting' if there is none. */
   const after = async (ms: number, name: string): Promise<string> => {
