@@ -1,7 +1,7 @@
 /** A queue whose operations take the same time however long it is. */
 
 /** The array is compacted only when it starts with at least this many free slots. */
-const freeSlotsMax = 1024
+const compactionThreshold = 1024
 
 export class Fifo<Item> {
   #items: (Item | undefined)[] = []
@@ -30,7 +30,7 @@ export class Fifo<Item> {
     if (this.#head === this.#items.length) {
       this.#items = []
       this.#head = 0
-    } else if (this.#head >= freeSlotsMax && this.#head * 2 >= this.#items.length) {
+    } else if (this.#head >= compactionThreshold && this.#head * 2 >= this.#items.length) {
       this.#items.splice(0, this.#head)
       this.#head = 0
     }

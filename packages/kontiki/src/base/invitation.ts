@@ -6,7 +6,7 @@
  */
 
 /** Incarnations are below 2^52. Numbers from 2^52 up are invitations (hashes of join tokens). */
-const firstInvitation = 2 ** 52
+const invitationMin = 2 ** 52
 
 /** The number of random bytes in a token, which is written in hexadecimal. */
 export const joinTokenBytes = 16
@@ -16,12 +16,12 @@ export function isJoinToken(text: unknown): text is string {
 }
 
 export function isInvitation(incarnation: number): boolean {
-  return incarnation >= firstInvitation
+  return incarnation >= invitationMin
 }
 
 /** Returns the invitation for a token. `hash` returns a SHA-256 in hexadecimal. */
 export function invitationFor(token: string, hash: (text: string) => string): number {
-  return firstInvitation + Number.parseInt(hash(token).slice(0, 13), 16)
+  return invitationMin + Number.parseInt(hash(token).slice(0, 13), 16)
 }
 
 /**
@@ -29,5 +29,5 @@ export function invitationFor(token: string, hash: (text: string) => string): nu
  * token, and too few to search for a matching token.
  */
 export function hintOf(invitation: number): number {
-  return firstInvitation + (invitation % 2 ** 16)
+  return invitationMin + (invitation % 2 ** 16)
 }

@@ -102,7 +102,7 @@ export function parseAddress(text: string): ServerAddress {
 /** Returns an error message that begins with the address; null if the address is valid. */
 export function addressProblem(text: string): string | null {
   const isLong = !isName(text)
-  const problem = problemWith(text) ?? (isLong ? `it has more than ${nameBytesMax} bytes` : null)
+  const problem = syntaxProblem(text) ?? (isLong ? `it has more than ${nameBytesMax} bytes` : null)
   return problem === null ? null : `${addressForMessage(text)}: ${problem}`
 }
 
@@ -112,7 +112,7 @@ function addressForMessage(text: string): string {
   return text.length > hostCharactersMax || /\p{Cc}/u.test(text) ? quoted(text) : text
 }
 
-function problemWith(text: string): string | null {
+function syntaxProblem(text: string): string | null {
   if (/^https:\/\//i.test(text)) return 'write host:port, and turn on TLS with the option tls'
   const colon = text.lastIndexOf(':')
   if (colon === -1) return 'an address has the form host:port'

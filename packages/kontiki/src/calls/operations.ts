@@ -104,13 +104,13 @@ export function codecsOf<Command, Query, Result, Answer>(
     answer: codecFor('result', given.answer),
   }
   for (const name of ['result', 'answer'] as const) {
-    if (given[name] !== undefined && given[name] !== bytesCodec) givenCodecs.add(codecs[name])
+    if (given[name] !== undefined && given[name] !== bytesCodec) userCodecs.add(codecs[name])
   }
   return codecs
 }
 
 /** The codecs that the program has supplied. Decoding with them may run the program's code. */
-export const givenCodecs: WeakSet<object> = new WeakSet()
+export const userCodecs: WeakSet<object> = new WeakSet()
 
 /**
  * Codecs for state machines that use `Uint8Array` for all values, and for their clients. They
@@ -259,7 +259,7 @@ export function promised<Result extends { readonly error: KontikiError | null }>
 ): Promise<Result> {
   return new Promise((resolve) => {
     startAbortable<Result>(start, signal, (result) => {
-      resolve(result.error === null ? (result as Result) : rejectionFor(result.error))
+      resolve(result.error === null ? (result as Result) : rejectWithCallerStack(result.error))
     })
   })
 }
@@ -299,7 +299,7 @@ function settleWithResult<T>(
   resolve: (value: T | Promise<T>) => void,
 ): void {
   if (result.error !== null) {
-    resolve(rejectionFor(result.error))
+    resolve(rejectWithCallerStack(result.error))
     return
   }
   let value: T
@@ -307,7 +307,7 @@ function settleWithResult<T>(
     value = codec.decode(result.response)
   } catch (error) {
     const problem = `the answer cannot be decoded: ${messageOf(error)}`
-    resolve(rejectionFor(new KontikiError('BAD_ANSWER', undecodable, problem, error)))
+    resolve(rejectWithCallerStack(new KontikiError('BAD_ANSWER', undecodable, problem, error)))
     return
   }
   resolve(value)
@@ -318,7 +318,7 @@ function settleWithResult<T>(
  * original comes from a timer or a socket, so its stack has no frame of the caller. V8 finds those
  * frames through the chain of promises, which is complete after two turns of the microtask queue.
  */
-export function rejectionFor(error: Error): Promise<never> {
+export function rejectWithCallerStack(error: Error): Promise<never> {
   return Promise.resolve()
     .then()
     .then(() => Promise.reject(copyError(error)))

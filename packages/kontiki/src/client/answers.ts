@@ -15,7 +15,7 @@ import {
 import { refusalText } from './errors.ts'
 import type { LeaderSearch, Servers } from './leader-search.ts'
 import type { ClientOperation, ResultOf } from './operation.ts'
-import type { Addressed, Requests } from './sending.ts'
+import type { DirectOperations, Requests } from './sending.ts'
 import type { ServerLink } from './server-link.ts'
 import type { SessionKeeper } from './sessions.ts'
 import type { Trace } from './trace.ts'
@@ -25,7 +25,7 @@ interface AnswersParts {
   readonly servers: Servers
   readonly search: LeaderSearch
   readonly sessions: SessionKeeper
-  readonly addressed: Addressed
+  readonly directOperations: DirectOperations
   readonly trace: Trace | null
   /** Sends the operation again as soon as a server is available. */
   readonly again: (operation: ClientOperation) => void
@@ -68,7 +68,7 @@ export class Answers {
 
   /** Completes the operation. A success counts even if it answers an earlier attempt. */
   #onSuccess(operation: ClientOperation, link: ServerLink, message: ClientResponseMessage): void {
-    if (!operation.isAddressed) this.#parts.search.answered(link)
+    if (!operation.isDirect) this.#parts.search.answered(link)
     if (operation.session !== null) operation.session.touchedAt = link.heardAt
     if (message.status === 'ok') this.#parts.succeed(operation, resultOf(message))
     else {
@@ -96,11 +96,11 @@ export class Answers {
     if (!isCurrent) return
     link.lastProblem = `${link.address}: ${refusalText(message)}`
     requests.leave(operation)
-    if (operation.isAddressed) this.#onAddressedRefusal(operation, link, message)
+    if (operation.isDirect) this.#onDirectRefusal(operation, link, message)
     else this.#onLeaderRefusal(operation, link, message, hint)
   }
 
-  #onAddressedRefusal(
+  #onDirectRefusal(
     operation: ClientOperation,
     link: ServerLink,
     message: ClientResponseMessage,
@@ -109,7 +109,7 @@ export class Answers {
     const isFinal = status === 'badRequest' || status in failureCodes
     if (isFinal) this.#onFailure(operation, message)
     else if (status === 'overloaded') this.#parts.delay(operation)
-    else this.#parts.addressed.onUnanswered(operation, link)
+    else this.#parts.directOperations.onUnanswered(operation, link)
   }
 
   #onLeaderRefusal(

@@ -104,7 +104,7 @@ export class ClientCore implements OperationOwner {
         this.#finish(operation, result)
       },
       fail: (...failure) => this.#fail(...failure),
-      failAs: (operation, error) => this.#finish(operation, { error }),
+      failWithError: (operation, error) => this.#finish(operation, { error }),
     })
   }
 
@@ -258,7 +258,7 @@ export class ClientCore implements OperationOwner {
       const problem = `${this.#outstandingBytes} bytes wait already (outstandingBytesMax)`
       return this.#refuse(operation, 'OVERLOADED', problem)
     }
-    operation.isCounted = true
+    operation.countsTowardLimit = true
     this.#outstanding += 1
     this.#outstandingBytes += bytes
     this.#sender.begin(operation)
@@ -301,7 +301,7 @@ export class ClientCore implements OperationOwner {
   #finish(operation: ClientOperation, result: ResultOf<ClientMethod>): void {
     operation.isSettled = true
     this.#wheel.unset(operation)
-    if (operation.isCounted) {
+    if (operation.countsTowardLimit) {
       this.#outstanding -= 1
       this.#outstandingBytes -= operation.length
     }

@@ -62,7 +62,7 @@ export class LeaderSearch {
   }
 
   /** True if nothing indicates that the target is the leader, so it gets one request at a time. */
-  get isGuess(): boolean {
+  get isTargetUncertain(): boolean {
     return !this.#isConfirmed && !this.#isTargetFromHint
   }
 

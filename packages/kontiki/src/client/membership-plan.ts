@@ -117,7 +117,7 @@ class StepPlanner {
     if (known === null) return refuse(`${id} is not a member: ${this.#membersText()}`)
     if (known.part === 'voter') return doneStep
     return (
-      this.#awaitCaughtUp(known) ??
+      this.#catchUpWaitStep(known) ??
       this.#changeStep(
         `gives ${id} a vote`,
         [...this.#voters, id],
@@ -170,7 +170,7 @@ class StepPlanner {
     const elsewhere = refuseIfAddressDiffers(coming, address)
     if (elsewhere !== null) return elsewhere
     if (leaving.part === 'learner') return this.remove(old)
-    return this.#awaitCaughtUp(coming) ?? this.#replaceVoter(old, id)
+    return this.#catchUpWaitStep(coming) ?? this.#replaceVoter(old, id)
   }
 
   #replaceVoter(old: ServerId, id: ServerId): MembershipStep {
@@ -197,7 +197,7 @@ class StepPlanner {
    * Waits until the learner has caught up, so that its vote does not delay commits. Returns null
    * once it has.
    */
-  #awaitCaughtUp(member: Member): WaitStep | null {
+  #catchUpWaitStep(member: Member): WaitStep | null {
     const { id, address, matchIndex, silentMs, catchUp, copyFailure } = member
     if (catchUp?.isCaughtUp === true) return null
     const { preparedBytes, lastLogIndex, term } = this.#membership

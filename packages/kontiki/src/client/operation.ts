@@ -65,7 +65,7 @@ export class ClientOperation extends Timer {
   readonly deadline: Milliseconds
   isSettled = false
   /** True if the operation counts towards the client's limit of pending operations. */
-  isCounted = false
+  countsTowardLimit = false
   /**
    * True if the response is late and the client keeps waiting for it. The operation then no longer
    * counts as in flight.
@@ -94,9 +94,9 @@ export class ClientOperation extends Timer {
   /** The sequence number in the session; 0 if none is assigned. */
   sequenceNum = 0
   /** True if the servers refused the command because its session stores too many responses. */
-  isOutOfRoom = false
+  foundSessionFull = false
   /** True if the last attempt was sent with the lowest pending sequence number of its session. */
-  wasLowest = false
+  wasSentAsLowest = false
   list: OperationList | null = null
   previous: ClientOperation | null = null
   next: ClientOperation | null = null
@@ -156,7 +156,7 @@ export class ClientOperation extends Timer {
   }
 
   /** True for a stale query or a request to one specific server. Neither needs the leader. */
-  get isAddressed(): boolean {
+  get isDirect(): boolean {
     return this.onlyServer !== null || this.consistency === 'stale'
   }
 
@@ -169,12 +169,12 @@ export class ClientOperation extends Timer {
   }
 
   /** True if the response has no time limit, so that only a lost connection ends the attempt. */
-  get isEndless(): boolean {
+  get hasNoAttemptTimeout(): boolean {
     return this.kind === 'watch'
   }
 
   /** True if this command has the lowest pending sequence number of its session. */
-  get isLowest(): boolean {
+  get hasLowestSequenceNum(): boolean {
     return this.session !== null && this.sequenceNum === this.session.numbers.lowestUnsettled
   }
 

@@ -24,7 +24,7 @@ import { type ClientOperation, OperationList, type ResultOf, type Submit } from 
 import { backoff, type ClientOptions } from './options.ts'
 import type { ServerLink } from './server-link.ts'
 import { type ClientSession, SessionKeeper } from './sessions.ts'
-import { notSet, type TimerWheel } from './timer-wheel.ts'
+import { type TimerWheel, unsetTick } from './timer-wheel.ts'
 import type { Trace } from './trace.ts'
 
 interface SendingParts {
@@ -45,7 +45,7 @@ interface SendingParts {
     problem: string,
     outcome?: Outcome,
   ) => void
-  readonly failAs: (operation: ClientOperation, error: KontikiError) => void
+  readonly failWithError: (operation: ClientOperation, error: KontikiError) => void
 }
 
 /** The timeout of an attempt grows to at most `attemptTimeoutMs` times two to this power. */
@@ -67,7 +67,7 @@ export class Sending {
   readonly #servers: Servers
   readonly #leaderSearch: LeaderSearch
   readonly #sessions: SessionKeeper
-  readonly #addressed: Addressed
+  readonly #directOperations: DirectOperations
   readonly #answerHandler: Answers
   readonly #requests = new Requests()
   readonly #queue: LeaderQueue
@@ -110,7 +110,7 @@ export class Sending {
     this.#sessions = new SessionKeeper({
       ...parts,
       ready: (operation) => this.#queue.add(operation),
-      fail: parts.failAs,
+      fail: parts.failWithError,
     })
     this.#delayedOperations = new DelayedOperations({
       ...parts,
@@ -118,7 +118,7 @@ export class Sending {
       route: (operation) => this.#route(operation),
     })
     const delay = (operation: ClientOperation): void => this.#delayedOperations.delay(operation)
-    this.#addressed = new Addressed({
+    this.#directOperations = new DirectOperations({
       servers: this.#servers,
       preferred,
       clock,
@@ -130,7 +130,7 @@ export class Sending {
       servers: this.#servers,
       search: this.#leaderSearch,
       sessions: this.#sessions,
-      addressed: this.#addressed,
+      directOperations: this.#directOperations,
       requests: this.#requests,
       trace,
       again: (operation) => this.#route(operation),
@@ -193,7 +193,7 @@ export class Sending {
     this.#queue.pump()
     this.#cachedNow = null
     // An operation that was sent at once already has its timer.
-    if (operation.tick === notSet && !operation.isSettled) this.setTimer(operation)
+    if (operation.tick === unsetTick && !operation.isSettled) this.setTimer(operation)
   }
 
   /** Sets the operation's timer to its deadline, or to its next check if that is earlier. */
@@ -265,7 +265,7 @@ export class Sending {
     this.#requests.forget(operation)
     operation.list?.remove(operation)
     this.#sessions.settled(operation)
-    this.#delayedOperations.releaseLowest()
+    this.#delayedOperations.resendLowestPending()
     this.#queue.pump()
   }
 
@@ -275,8 +275,8 @@ export class Sending {
 
   /** Puts the operation into the queue that it must wait in. */
   #route(operation: ClientOperation): void {
-    if (operation.isAddressed) {
-      this.#addressed.route(operation)
+    if (operation.isDirect) {
+      this.#directOperations.route(operation)
       return
     }
     if (operation.session?.isOver === true) this.#leaveSession(operation)
@@ -304,7 +304,7 @@ export class Sending {
     const { clock, trace } = this.#parts
     const now = this.#cachedNow ?? clock.now()
     if (!this.#requests.send(operation, link, now)) return false
-    if (operation.onlyServer === null && !operation.isEndless) {
+    if (operation.onlyServer === null && !operation.hasNoAttemptTimeout) {
       const timeoutMs = this.#attemptTimeoutMs(operation)
       // Probe halfway through a slow attempt, so that a dead server is noticed without delay.
       const mayBeSlow = this.#longestWorkMs(operation, link) > timeoutMs
@@ -322,7 +322,7 @@ export class Sending {
   }
 
   #sendWaiting(link: ServerLink): void {
-    this.#addressed.sendWaiting(link)
+    this.#directOperations.sendWaiting(link)
     this.#queue.pump()
   }
 
@@ -346,7 +346,7 @@ export class Sending {
     for (const operation of link.inFlight.toArray()) {
       if (operation.list !== link.inFlight) continue // Completed while another was handled.
       this.#requests.leave(operation)
-      if (operation.isAddressed) this.#addressed.onUnanswered(operation, link)
+      if (operation.isDirect) this.#directOperations.onUnanswered(operation, link)
       else if (operation.isRepeatable) this.#route(operation)
       else {
         const problem = `the connection to ${link.address} was lost before its answer`
@@ -354,7 +354,7 @@ export class Sending {
       }
     }
     for (const operation of link.waiting.toArray()) {
-      if (operation.list === link.waiting) this.#addressed.onUnanswered(operation, link)
+      if (operation.list === link.waiting) this.#directOperations.onUnanswered(operation, link)
     }
     this.#queue.pump()
   }
@@ -365,7 +365,7 @@ export class Sending {
  * one particular server.
  */
 
-interface AddressedParts {
+interface DirectOperationsParts {
   readonly servers: Servers
   readonly preferred: ServerLink | null
   readonly clock: Clock
@@ -375,10 +375,10 @@ interface AddressedParts {
   readonly fail: (operation: ClientOperation, code: KontikiErrorCode, problem: string) => void
 }
 
-export class Addressed {
-  readonly #parts: AddressedParts
+export class DirectOperations {
+  readonly #parts: DirectOperationsParts
 
-  constructor(parts: AddressedParts) {
+  constructor(parts: DirectOperationsParts) {
     this.#parts = parts
   }
 
@@ -438,7 +438,7 @@ export class Addressed {
 
 /* Operations that wait before their next attempt, after a refusal that may be temporary. */
 
-interface RetryParts {
+interface DelayedOperationsParts {
   readonly clock: Clock
   readonly random: Random
   readonly options: ClientOptions
@@ -449,9 +449,9 @@ interface RetryParts {
 
 class DelayedOperations {
   readonly list: OperationList = new OperationList()
-  readonly #parts: RetryParts
+  readonly #parts: DelayedOperationsParts
 
-  constructor(parts: RetryParts) {
+  constructor(parts: DelayedOperationsParts) {
     this.#parts = parts
   }
 
@@ -470,16 +470,16 @@ class DelayedOperations {
    * room. So that command is sent again at once.
    */
   waitForRoom(operation: ClientOperation): void {
-    operation.isOutOfRoom = true
-    if (operation.isLowest && !operation.wasLowest) this.#parts.route(operation)
+    operation.foundSessionFull = true
+    if (operation.hasLowestSequenceNum && !operation.wasSentAsLowest) this.#parts.route(operation)
     else this.delay(operation)
   }
 
   /** Resends the delayed command that now has the lowest pending sequence number, if any. */
-  releaseLowest(): void {
+  resendLowestPending(): void {
     const { setTimer, route } = this.#parts
     for (let next = this.list.first; next !== null; next = next.next) {
-      if (!next.isOutOfRoom || !next.isLowest || next.wasLowest) continue
+      if (!next.foundSessionFull || !next.hasLowestSequenceNum || next.wasSentAsLowest) continue
       next.nextCheckAt = Number.POSITIVE_INFINITY
       setTimer(next)
       route(next)
@@ -542,14 +542,14 @@ class LeaderQueue {
       leaveSession(operation)
       return true
     }
-    const { target, isGuess } = search
+    const { target, isTargetUncertain } = search
     if (!target.isOpen) {
       target.connect()
       return false
     }
-    if (isGuess && this.#hasProbeInFlight(target)) return false
+    if (isTargetUncertain && this.#hasProbeInFlight(target)) return false
     if (requests.inFlight >= options.inFlightMax || !send(operation, target)) return false
-    if (isGuess) this.#probe = operation
+    if (isTargetUncertain) this.#probe = operation
     return true
   }
 
@@ -590,14 +590,14 @@ export class Requests {
     operation.attempts += 1
     operation.openAttempts += 1
     operation.sentAt = now
-    operation.isOutOfRoom = false
-    operation.wasLowest = operation.isLowest
+    operation.foundSessionFull = false
+    operation.wasSentAsLowest = operation.hasLowestSequenceNum
     operation.server = link
     this.#operations.set(requestId, operation)
     link.inFlight.add(operation)
     link.inFlightBytes += operation.payload.length
     this.#inFlight += 1
-    if (operation.isEndless) this.markOverdue(operation)
+    if (operation.hasNoAttemptTimeout) this.markOverdue(operation)
     return true
   }
 

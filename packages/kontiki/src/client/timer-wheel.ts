@@ -15,12 +15,12 @@ const slotCount = 256
 const dueSlot = slotCount
 
 /** The `tick` of a timer that is not set. */
-export const notSet = -1
+export const unsetTick = -1
 
 /** A timer. Only the wheel uses its fields. */
 export abstract class Timer {
   /** The absolute number of the time slot in which the timer fires; -1 if it is not set. */
-  tick: number = notSet
+  tick: number = unsetTick
   /** The index of the wheel's list that contains this timer. */
   slot = 0
   earlier: Timer | null = null
@@ -39,7 +39,7 @@ export class Alarm extends Timer {
   }
 
   get isSet(): boolean {
-    return this.tick !== notSet
+    return this.tick !== unsetTick
   }
 
   ring(): void {
@@ -81,9 +81,9 @@ export class TimerWheel {
   }
 
   unset(timer: Timer): void {
-    if (timer.tick === notSet) return
+    if (timer.tick === unsetTick) return
     this.#unlink(timer)
-    timer.tick = notSet
+    timer.tick = unsetTick
     this.#count -= 1
   }
 

@@ -6,18 +6,18 @@
 import type { ByteClient, ProposeSettings, QuerySettings } from '../library/operations.ts'
 import { decodeStoreCommand, decodeStoreResult } from '../store/index.ts'
 import { encodeKvQuery } from './key-value-messages.ts'
-import { OnStore, unlessAborted } from './on-store.ts'
+import { StoreAdapter, unlessAborted } from './on-store.ts'
 
-export class EitherMachine implements ByteClient {
+export class MachineDetectingClient implements ByteClient {
   readonly #client: ByteClient
-  readonly #onStore: OnStore
+  readonly #storeAdapter: StoreAdapter
   /** Whether the servers run the store; null until a query has been sent to find out. */
   #runsStore: Promise<boolean> | null = null
   #lastCommand: Promise<unknown> | null = null
 
   constructor(client: ByteClient) {
     this.#client = client
-    this.#onStore = new OnStore(client)
+    this.#storeAdapter = new StoreAdapter(client)
   }
 
   propose(command: Uint8Array, settings: ProposeSettings = {}): Promise<Uint8Array> {
@@ -39,7 +39,7 @@ export class EitherMachine implements ByteClient {
       if (decodeStoreResult(result)?.kind !== 'error') return result
       this.#runsStore = Promise.resolve(true)
     }
-    return this.#onStore.propose(command, settings, calledAt)
+    return this.#storeAdapter.propose(command, settings, calledAt)
   }
 
   async query(query: Uint8Array, settings: QuerySettings = {}): Promise<Uint8Array> {
@@ -51,7 +51,7 @@ export class EitherMachine implements ByteClient {
       this.#runsStore = this.#detectStore(settings, 'stale')
       if (!(await this.#isStore(settings))) return answer
     }
-    return this.#onStore.query(query, settings, calledAt)
+    return this.#storeAdapter.query(query, settings, calledAt)
   }
 
   #isStore(settings: QuerySettings): Promise<boolean | undefined> {

@@ -3,7 +3,7 @@ import { isBytes } from '../base/realms.ts'
 import { KontikiError, type Outcome } from '../client/index.ts'
 import type { KvCommand, KvEntry, KvExpectation, KvResult, KvRevision } from '../key-value/index.ts'
 import type { ByteClient, ProposeSettings, QuerySettings } from '../library/operations.ts'
-import { EitherMachine } from './either-machine.ts'
+import { MachineDetectingClient } from './either-machine.ts'
 import {
   decodeKvAnswer,
   decodeKvResult,
@@ -77,7 +77,7 @@ export class KeyValueStore {
   readonly #client: ByteClient
 
   constructor(client: ByteClient) {
-    this.#client = new EitherMachine(client)
+    this.#client = new MachineDetectingClient(client)
   }
 
   /** Returns null if the key does not exist. */

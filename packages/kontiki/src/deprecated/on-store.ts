@@ -45,7 +45,7 @@ type TimedClient = ByteClient & { readonly timeoutMs?: number }
 const timerMaxMs = 2 ** 31 - 1
 
 /** Runs key-value requests on the store, whose revisions take the place of log indexes. */
-export class OnStore {
+export class StoreAdapter {
   readonly #client: TimedClient
   /** The last unfinished change of each key. Changes of one key keep their order. */
   readonly #changes = new Map<string, Promise<unknown>>()

@@ -40,7 +40,7 @@ import type {
 import { type BackupSettings, takeBackup } from './backup.ts'
 import { type CallClock, realClock } from './clock.ts'
 import { Deadline } from './deadline.ts'
-import { type ClusterLocation, LocatedCluster } from './discovering-client.ts'
+import { type ClusterLocation, ClusterLocator } from './discovering-client.ts'
 import {
   type CallSettings,
   call,
@@ -202,7 +202,7 @@ export async function takeSteps(
 
 function adminOverTcp(given: AdminSettings): ClusterAdmin {
   const settings = parseSettings('openAdmin', given)
-  const core = new LocatedCluster(settings).core({
+  const core = new ClusterLocator(settings).core({
     openChannel: channelsOf(tlsOf(settings), settings.login),
     options: clientOptions({ attemptTimeoutMs }),
   })
@@ -292,7 +292,7 @@ export class ClusterAdmin implements Admin {
     settings: GuideSettings = {},
   ): Promise<MembersAnswer> {
     if (to !== null) checkName('to', to)
-    return this.guide(transferTo(to), settings)
+    return this.guide(planTransfer(to), settings)
   }
 
   async takeSnapshot(at: string, settings: OperationSettings = {}): Promise<SnapshotAnswer> {
@@ -342,7 +342,7 @@ export class ClusterAdmin implements Admin {
       const step = nextMembershipStep(goal, view, force)
       const learner = view.members.find(({ id, part }) => id === goal.id && part === 'learner')
       if (step.kind !== 'change' || learner === undefined) return step
-      return (await this.#awaitRestore(learner)) ?? step
+      return (await this.#restoreWaitStep(learner)) ?? step
     }, settings)
   }
 
@@ -350,7 +350,7 @@ export class ClusterAdmin implements Admin {
    * Returns a wait step if the learner is restoring a snapshot; otherwise null, also if the learner
    * is unreachable. It asks the learner itself, because the leader cannot see the restore.
    */
-  async #awaitRestore({ id, address, movedTo }: Member): Promise<WaitStep | null> {
+  async #restoreWaitStep({ id, address, movedTo }: Member): Promise<WaitStep | null> {
     const settings = { address: movedTo ?? address, timeoutMs: attemptTimeoutMs / 2 }
     const status = await call(this.#core, 'status', {}, settings)
       .then(({ json }) => JSON.parse(json) as Partial<ServerStatus> | null)
@@ -383,7 +383,7 @@ export class ClusterAdmin implements Admin {
     const settings = knownOptions<AddSettings & RemoveSettings>(
       'a change of the cluster',
       given,
-      guideOptions,
+      guideSettingNames,
     )
     if (settings.stallTimeoutMs !== undefined) checkTime('stallTimeoutMs', settings.stallTimeoutMs)
     checkFunction('onProgress', settings.onProgress ?? undefined)
@@ -395,7 +395,7 @@ export class ClusterAdmin implements Admin {
  * Returns the steps of a leadership transfer. It is done when `to` is the leader or, if `to` is
  * null, when the leader has changed.
  */
-function transferTo(to: ServerId | null): NextStep {
+function planTransfer(to: ServerId | null): NextStep {
   let first: ServerId | null = null
   return ({ leaderId, members }) => {
     first ??= leaderId
@@ -499,7 +499,7 @@ export interface GuideSettings {
   readonly onProgress?: (line: string) => void
 }
 
-const guideOptions = [
+const guideSettingNames = [
   'timeoutMs',
   'stallTimeoutMs',
   'signal',

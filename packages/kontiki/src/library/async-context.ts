@@ -7,7 +7,7 @@ import { AsyncResource } from 'node:async_hooks'
 import type { Codec } from '../state-machine/index.ts'
 
 /** Binds a function to the current async context. It is much cheaper than `AsyncResource.bind`. */
-export function inThisContext<Given extends unknown[], Result>(
+export function bindAsyncContext<Given extends unknown[], Result>(
   action: (...given: Given) => Result,
 ): (...given: Given) => Result {
   const context = new AsyncResource('kontiki')

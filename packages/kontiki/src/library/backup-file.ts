@@ -13,10 +13,11 @@ export function damaged({ name }: ReadableFile, problem: string): Error {
   return new Error(`${name} is damaged: ${problem}; use another backup`)
 }
 
-const readBytes = 1024 * 1024
+const readChunkBytes = 1024 * 1024
 
 export function* partsOf(file: ReadableFile, start: number, end: number): Generator<Buffer> {
-  for (let at = start; at < end; at += readBytes) yield file.read(at, Math.min(readBytes, end - at))
+  for (let at = start; at < end; at += readChunkBytes)
+    yield file.read(at, Math.min(readChunkBytes, end - at))
 }
 
 /** Returns the SHA-256 at the end of a file. Throws if it does not match the content. */

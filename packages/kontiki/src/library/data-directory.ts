@@ -64,7 +64,7 @@ export async function lockDataDirectory(
     requireComplete(dataDir)
     lock.onRevoked = failed
     const exposure = exposureOf(dataDir)
-    const keepLock = lockKeeperOf(disk, lock)
+    const keepLock = createLockKeeper(disk, lock)
     const parts = { clock, random: makeRandom(), checksum: crc32, later, failed, keepLock }
     const data = openData(disk, plan, parts, (files, mended) => {
       if (plan.rebuild) repairMachineRecord(files, machine, mended)
@@ -82,7 +82,7 @@ export async function lockDataDirectory(
 }
 
 /** Returns the function that recreates and locks a deleted directory. */
-function lockKeeperOf(disk: NodeDisk, lock: DirectoryLock): NonNullable<DataParts['keepLock']> {
+function createLockKeeper(disk: NodeDisk, lock: DirectoryLock): NonNullable<DataParts['keepLock']> {
   const renew = async (): Promise<void> => {
     disk.remake()
     await lock.renew()

@@ -32,7 +32,7 @@ import { createPacer } from './pacing.ts'
 export type { CommandContext, MachineDefinition, QueryContext }
 
 /** Accepts all functions, and infers `Promised` from those that return a promise. */
-type InferPromised<Promised> = Readonly<
+type FunctionsInferringPromise<Promised> = Readonly<
   // biome-ignore lint: this union spells out `unknown`, which itself would absorb the promise.
   Record<string, (...given: never[]) => PromiseLike<Promised> | {} | null | undefined | void>
 >
@@ -42,8 +42,8 @@ type InferPromised<Promised> = Readonly<
  * conditional type on the return types would also reject functions with generic results.
  */
 type WithoutPromises<Promised> = {
-  readonly commands: InferPromised<Promised>
-  readonly queries?: InferPromised<Promised> | undefined
+  readonly commands: FunctionsInferringPromise<Promised>
+  readonly queries?: FunctionsInferringPromise<Promised> | undefined
 } & ([Promised] extends [never]
   ? unknown
   : { readonly error: 'commands and queries must return values, not promises' })

@@ -61,13 +61,13 @@ export function shareServer(
 }
 
 /** Returns the function that accepts the connections of a shared server. */
-export function listenerOf(server: object): Listener {
+export function sharedServerListener(server: object): Listener {
   return listenersByServer.get(server) as Listener
 }
 
 /** Returns a link to a shared server of this thread. */
 export function linkTo(server: object): HostLink {
-  const accept = listenerOf(server)
+  const accept = sharedServerListener(server)
   return { pid: process.pid, connect: (events) => connectInProcess(accept, events, queueMicrotask) }
 }
 
@@ -83,7 +83,7 @@ export function holdersOf(dataDir: string): HostLink[] {
 }
 
 /** Opens channels to any member, relayed by the process that holds the data directory. */
-export function channelsAt(dataDir: string): OpenChannel {
+export function channelsViaDataDir(dataDir: string): OpenChannel {
   // The fallback while no process holds the directory: connecting fails, and the client retries.
   const none = socketLink(dataDir, 'lock', 0)
   return channelsThrough(() => {

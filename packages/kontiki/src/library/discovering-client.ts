@@ -5,7 +5,7 @@ import { ClientCore, type ClientParts, type GivenServer } from '../client/index.
 import { userPath } from '../disk/index.ts'
 import { parseServers, type ServerList } from '../settings/index.ts'
 import { NodeClock } from '../transport/index.ts'
-import { channelsAt, ownMember } from './directory-holder.ts'
+import { channelsViaDataDir, ownMember } from './directory-holder.ts'
 import { addressSource, type DiscoverSetting } from './look-up.ts'
 import { makeRandom } from './options.ts'
 
@@ -23,7 +23,7 @@ export interface ClusterLocation {
 }
 
 /** Knows where a client's servers are, and creates the `ClientCore` that connects to them. */
-export class LocatedCluster {
+export class ClusterLocator {
   /** The servers in the settings; empty with `discover`. */
   readonly listed: readonly GivenServer[]
   readonly #source: ReturnType<typeof addressSource> | null
@@ -56,7 +56,7 @@ export class LocatedCluster {
    */
   core(parts: Omit<ClientParts, 'servers' | 'clock' | 'random'>): ClientCore {
     const dataDir = this.#dataDir
-    const open = dataDir === null ? parts.openChannel : channelsAt(dataDir)
+    const open = dataDir === null ? parts.openChannel : channelsViaDataDir(dataDir)
     const common = { ...parts, openChannel: open, clock: new NodeClock(), random: makeRandom() }
     const source = this.#source
     if (source === null) return new ClientCore({ ...common, servers: this.listed })

@@ -194,7 +194,7 @@ export function discoveryPlan(setup: DiscoverySetup): DiscoveryPlan {
     ownAddresses: (listed, current) => {
       if (fixedAddress(setup) !== null) return []
       const { port } = hostAndPort(current) as HostAndPort
-      return ownHosts(setup, listed).map((host) => formatAddress(host, port))
+      return candidateOwnHosts(setup, listed).map((host) => formatAddress(host, port))
     },
   }
 }
@@ -203,7 +203,7 @@ export function discoveryPlan(setup: DiscoverySetup): DiscoveryPlan {
 export async function ownAddress(setup: DiscoverySetup): Promise<string> {
   const fixed = fixedAddress(setup)
   if (fixed !== null) return fixed
-  const [host = '127.0.0.1'] = ownHosts(setup, await setup.source.lookUp().catch(() => []))
+  const [host = '127.0.0.1'] = candidateOwnHosts(setup, await setup.source.lookUp().catch(() => []))
   return formatAddress(host, setup.listen.port)
 }
 
@@ -211,7 +211,7 @@ function fixedAddress({ listen, advertise }: DiscoverySetup): string | null {
   return advertise ?? (isWildcard(listen.host) ? null : formatAddress(listen.host, listen.port))
 }
 
-function ownHosts({ listen }: DiscoverySetup, listed: readonly string[]): string[] {
+function candidateOwnHosts({ listen }: DiscoverySetup, listed: readonly string[]): string[] {
   const hosts = listed.map((address) => hostAndPort(address)?.host ?? '')
   const all = Object.values(networkInterfaces()).flatMap((some) => some ?? [])
   const usable = all.filter(({ family, scopeid }) => {

@@ -20,7 +20,7 @@ import {
   runnerOf,
   type StateStream,
 } from '../state-machine/index.ts'
-import { inThisContext } from './async-context.ts'
+import { bindAsyncContext } from './async-context.ts'
 import type { Data } from './data-directory.ts'
 import {
   DefinedRunner,
@@ -37,7 +37,7 @@ export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data
   const { dataDir } = plan
   const root = dataDir === null ? await mkdtemp(join(tmpdir(), 'kontiki-')) : resolve(dataDir)
   const machine = runnerOf(plan.machine)
-  const machineFiles = new MachineFolders(foldersIn(root, machine), machine, data.directory)
+  const machineFiles = new MachineFolders(createFolderPort(root, machine), machine, data.directory)
   const closeStates = async (): Promise<void> => {
     await new Promise<void>((done) => machineFiles.close(done))
     if (dataDir === null) await removePath(root)
@@ -51,7 +51,7 @@ export async function withDiskStates(data: Data, plan: ServerPlan): Promise<Data
   return { ...data, machineFiles, close: () => closeStates().finally(data.close) }
 }
 
-function foldersIn(root: string, machine: Runner): FolderPort {
+function createFolderPort(root: string, machine: Runner): FolderPort {
   const states: DiskState[] = []
   const open = async (folder: string, adapt: (port: DiskPort) => DiskPort): Promise<void> => {
     assert(states.length === 0, 'the state machines are closed before other files are opened')
@@ -115,7 +115,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
       )
     },
     // Bind only `query`: a stale query is the only call that would run in a caller's async context.
-    query: inThisContext((query, done) =>
+    query: bindAsyncContext((query, done) =>
       runWithCallback(() => state.query(query), done, bytesCodec.encode),
     ),
     sync: (forgetThrough, done) =>
@@ -124,7 +124,7 @@ export function portOf(state: DiskState, pause: () => Promise<void> = nextTurn):
         (ended) => done(withFileCheck(state, ended)),
       ),
     snapshot: (done, isForMember) =>
-      runWithCallback(async () => streamOf(await state.snapshot(isForMember)), done),
+      runWithCallback(async () => toStateStream(await state.snapshot(isForMember)), done),
     restore: (chunks, done) => {
       runWithCallback(
         () => state.restore(withPauses(chunks, pause)).then(() => state.stored()),
@@ -173,7 +173,7 @@ function runWithCallback<Value>(
   done({ value })
 }
 
-function streamOf({ chunks, bytes = 0 }: DiskSnapshot): StateStream {
+function toStateStream({ chunks, bytes = 0 }: DiskSnapshot): StateStream {
   async function* all(): AsyncGenerator<Uint8Array, null> {
     for await (const chunk of chunks) yield bytesCodec.encode(chunk)
     return null

@@ -105,7 +105,7 @@ export {
   promised,
   proposeOptions,
   queryOptions,
-  rejectionFor,
+  rejectWithCallerStack,
 } from './operations.ts'
 export type { DiskServerSettings, MachineServerSettings, ServerSettings } from './options.ts'
 export { checkMachine, ownClientOptions, replicaOptions } from './options.ts'

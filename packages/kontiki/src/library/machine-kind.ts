@@ -6,7 +6,7 @@
 import { bytesEqual, noBytes } from '../base/bytes.ts'
 import { kindOfDefinition, kindOfServer, type MachineKind } from '../host/index.ts'
 import { decodeKvCommand, migrationCommand, readKvSnapshot } from '../key-value/index.ts'
-import { runnerFeature } from '../machines/state-versions.ts'
+import { format2Feature } from '../machines/state-versions.ts'
 import type { ReadableDisk } from '../ports/index.ts'
 import type { Entry } from '../raft/index.ts'
 import { crc32 } from '../settings/index.ts'
@@ -124,7 +124,7 @@ function featuresIn([first = noBytes, second = noBytes]: Iterable<Uint8Array>): 
 
 function isFromDefinedMachine({ names }: Features): boolean {
   if (names.includes(diskFeature)) return true
-  if (names.includes(runnerFeature)) return true
+  if (names.includes(format2Feature)) return true
   return names.length > 0 && names.every((name) => /^(commands|queries)\./.test(name))
 }
 

@@ -44,14 +44,14 @@ export class MachineRecord implements Migration {
   /** The state machine itself, if it is a store that can migrate. */
   readonly #migratingStore: MigratingStore | null
   /** Whether the program has a command codec. Default JSON never looks like a key-value command. */
-  readonly #hasOwnCommands: boolean
+  readonly #hasCommandCodec: boolean
   #disk: Disk | null = null
   #kindToRecord: RecordedKind
 
   /** `machine` is the program's `stateMachine` with its codecs. */
   constructor(machine: Runnable, { stateMachine, codecs }: ProgramSettings) {
     this.#kind = kindOfMachine(machine, stateMachine)
-    this.#hasOwnCommands = this.#kind === 'stateMachine' && codecs?.command !== undefined
+    this.#hasCommandCodec = this.#kind === 'stateMachine' && codecs?.command !== undefined
     this.#knownFeatures = this.#kind === 'defineMachine' ? machine.features?.known : undefined
     const main = machine instanceof Runner && 'store' in machine ? machine.store : stateMachine
     this.#migratingStore = main instanceof MigratingStore ? main : null
@@ -137,7 +137,7 @@ export class MachineRecord implements Migration {
     if (recorded !== null) return recorded
     if (isMigrated === true) return migratedHere
     // A program's own state machine may wrap the key-value machine, or use the same command format.
-    if (kind === 'keyValueMachine' && this.#hasOwnCommands && !isMarked) return this.#kind
+    if (kind === 'keyValueMachine' && this.#hasCommandCodec && !isMarked) return this.#kind
     return kind ?? (isMarked ? 'store' : null)
   }
 

@@ -14,11 +14,11 @@ import {
   type CallAnswer,
   decodeError,
   type ErrorData,
-  type FromThread,
   frequentEvents,
-  onlyMarked,
+  type MessageFromThread,
+  type MessageToThread,
+  onlyTaggedMessages,
   portConnection,
-  type ToThread,
 } from './thread-messages.ts'
 
 /** The longest time that `callNow` blocks for an answer, in case the thread has crashed. */
@@ -73,7 +73,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
     this.#worker.on('error', (error) => {
       this.#failure ??= error
     })
-    const receive = ([name, event]: FromThread): void => {
+    const receive = ([name, event]: MessageFromThread): void => {
       if (name === 'processWarning') process.emitWarning(decodeError(event as ErrorData))
       else if (name === 'status') this.#onStatus(event as ServerStatus)
       else if (name === 'error') this.emit(name, decodeError(event as ErrorData))
@@ -84,7 +84,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
         void this.#worker.terminate()
       }
     }
-    this.#worker.on('message', onlyMarked(receive))
+    this.#worker.on('message', onlyTaggedMessages(receive))
     // After the exit, the thread's port and data directory are free.
     this.#closed = new Promise((exited) => this.#worker.on('exit', exited)).then((code) => {
       const hasCrashed = !this.#isClosed
@@ -176,7 +176,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
     this.#send({ call: { name, given } }).close()
   }
 
-  #send(message: Omit<ToThread, 'port'>): MessagePort {
+  #send(message: Omit<MessageToThread, 'port'>): MessagePort {
     const { port1, port2 } = new MessageChannel()
     if (this.#isClosed) port2.close()
     else this.#worker.postMessage({ kontiki: { ...message, port: port2 } }, [port2])

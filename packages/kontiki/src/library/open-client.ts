@@ -23,7 +23,7 @@ import {
   type TlsSetting,
   tlsOf,
 } from '../settings/index.ts'
-import { inThisContext } from './async-context.ts'
+import { bindAsyncContext } from './async-context.ts'
 import { realClock } from './clock.ts'
 import { Deadline } from './deadline.ts'
 import {
@@ -33,7 +33,7 @@ import {
   machineOf,
   realTime,
 } from './define-machine.ts'
-import { type ClusterLocation, LocatedCluster } from './discovering-client.ts'
+import { type ClusterLocation, ClusterLocator } from './discovering-client.ts'
 import { DiskMachine, diskCodecs } from './disk-machine.ts'
 import {
   type CodecsForBytes,
@@ -195,7 +195,7 @@ export class TcpClient<Command, Query, Result, Answer>
   readonly timeoutMs: number
   readonly #core: ClientCore
   readonly #operations: Operations<Command, Query, Result, Answer>
-  readonly #cluster: LocatedCluster
+  readonly #cluster: ClusterLocator
   #closed: Promise<void> | null = null
   readonly #removeAbortListener: () => void = () => {}
 
@@ -206,7 +206,7 @@ export class TcpClient<Command, Query, Result, Answer>
   constructor(settings: ClientSettings<Command, Query, Result, Answer>) {
     checkTelemetry(settings.telemetry)
     checkFunction('trace', settings.trace)
-    this.#cluster = new LocatedCluster(settings)
+    this.#cluster = new ClusterLocator(settings)
     const { timeoutMs, limits, signal, session = true, trace = null } = settings
     const options = clientOptions(timeoutMs === undefined ? limits : { ...limits, timeoutMs })
     this.timeoutMs = options.timeoutMs
@@ -214,7 +214,7 @@ export class TcpClient<Command, Query, Result, Answer>
       openChannel: channelsOf(tlsOf(settings), settings.login),
       preferred: preferredAddress(this.#cluster.listed, settings.preferred),
       options,
-      trace: trace && inThisContext(trace),
+      trace: trace && bindAsyncContext(trace),
     })
     this.#operations = new Operations(this.#core, codecsOf(settings.codecs), session)
     reportOperations(this, settings.telemetry)

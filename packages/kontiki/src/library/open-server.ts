@@ -143,15 +143,15 @@ export async function openServer(
   warnOfOverridden('machine', others, ['stateMachine'])
   const time = realTime(settings.timeoutMs)
   if (machine instanceof DiskMachine) {
-    const server = await openShared({ ...others, codecs: diskCodecs }, () => machine.create())
+    const server = await openSharedServer({ ...others, codecs: diskCodecs }, () => machine.create())
     return Object.assign(server, machine.rawCallsOf(server, time))
   }
-  const server = await openShared(others, () => machineOf(machine).create())
+  const server = await openSharedServer(others, () => machineOf(machine).create())
   return Object.assign(server, machine.callsOf(server, time))
 }
 
 /** Starts a server, or attaches to the server that another process runs with the same settings. */
-async function openShared(
+async function openSharedServer(
   settings: Omit<ServerSettings, 'stateMachine'>,
   create: () => ServerSettings['stateMachine'] | Runner,
 ): Promise<KontikiServer> {

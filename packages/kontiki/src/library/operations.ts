@@ -1,5 +1,5 @@
 /** `propose` and `query` on Node.js, which has async contexts and warnings of the process. */
-import { givenCodecs, PortableOperations } from '../calls/index.ts'
+import { PortableOperations, userCodecs } from '../calls/index.ts'
 import { knownOptions } from '../settings/index.ts'
 import type { Codec } from '../state-machine/index.ts'
 import { BoundDecoder } from './async-context.ts'
@@ -23,7 +23,7 @@ export {
   proposeOptions,
   type QuerySettings,
   queryOptions,
-  rejectionFor,
+  rejectWithCallerStack,
   type Synchronous,
 } from '../calls/index.ts'
 
@@ -35,7 +35,7 @@ export class Operations<Command, Query, Result, Answer> extends PortableOperatio
 > {
   /** Returns a decoder that runs in the async context of the current call. */
   protected override decoderOf<T>(codec: Codec<T>): Pick<Codec<T>, 'decode'> {
-    return givenCodecs.has(codec) ? new BoundDecoder(codec) : codec
+    return userCodecs.has(codec) ? new BoundDecoder(codec) : codec
   }
 
   /** Warns of unknown option names, and ignores those options. */

@@ -37,7 +37,7 @@ import {
   defaultTcpListenerOptions,
 } from '../transport/index.ts'
 import { clientMessageBytesMax, clientPayloadBytesMax } from '../wire/index.ts'
-import { inThisContext } from './async-context.ts'
+import { bindAsyncContext } from './async-context.ts'
 import type { Machine } from './define-machine.ts'
 import {
   type DiscoverySettings,
@@ -184,12 +184,12 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
    */
   readonly reserveBytes?: number
   /** Limits for the number of connected clients. */
-  readonly connections?: Partial<ClientPlaces>
+  readonly connections?: Partial<ClientLimits>
   /** When this server takes a snapshot of the state machine and trims its log. */
   readonly snapshots?: GivenSnapshotOptions
 }
 
-interface ClientPlaces {
+interface ClientLimits {
   /**
    * Number of connected clients. Default: 4096, but at most half of the files that the process may
    * open.
@@ -212,7 +212,7 @@ export interface ServerPlan extends MemberPlan {
   readonly discovery: DiscoverySetup | null
   readonly tls: Credentials | null
   readonly client: ClientOptions
-  readonly connections: Partial<ClientPlaces>
+  readonly connections: Partial<ClientLimits>
 }
 
 /**
@@ -223,7 +223,7 @@ export function serverPlan<Command, Query, Result, Answer>(
   settings: ServerSettings<Command, Query, Result, Answer>,
 ): ServerPlan {
   const isListed = settings.discover === undefined && !isAlone(settings)
-  const listed = isListed ? checkListedServer(settings) : null
+  const listed = isListed ? checkServerListSettings(settings) : null
   const dataDir = checkStorage(settings.dataDir, settings.storage)
   const id = checkName('id', settings.id ?? ownName(dataDir))
   const { timeoutMs, client, segmentBytes = null, reserveBytes = null } = settings
@@ -263,7 +263,7 @@ export function serverPlan<Command, Query, Result, Answer>(
 type ServerLocation = Pick<ServerPlan, 'servers' | 'start' | 'listen'>
 
 /** Checks the settings of a server that has a list of servers. */
-function checkListedServer(
+function checkServerListSettings(
   settings: Omit<UncheckedServerSettings<never, never, never, never>, 'stateMachine' | 'codecs'>,
 ): ServerLocation {
   if (settings.id === undefined && settings.servers === undefined) {
@@ -339,7 +339,7 @@ function checkJoinToken(token: unknown): string | undefined {
   throw new OptionError('joinToken', `must be the ${digits} that kontiki member add prints`)
 }
 
-function checkConnectionLimits(given: Partial<ClientPlaces> = {}): Partial<ClientPlaces> {
+function checkConnectionLimits(given: Partial<ClientLimits> = {}): Partial<ClientLimits> {
   checkNames('connections', given, ['clientsMax', 'clientsPerAddressMax'])
   for (const [name, value] of Object.entries(given)) {
     if (value !== undefined) checkCount(name, value)
@@ -381,7 +381,7 @@ export function checkMachine<Command, Query, Result, Answer>(
 ): ByteMachine {
   if (machine instanceof Runner) return machine as unknown as ByteMachine
   checkMethods('stateMachine', machine, stateMachineMethods)
-  return withCodecs(machine, codecsOf(codecs), inThisContext)
+  return withCodecs(machine, codecsOf(codecs), bindAsyncContext)
 }
 
 /** Returns a random generator with a new seed. */

@@ -4,7 +4,7 @@ import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers'
 
 /** The longest turn of the event loop before calls are deferred. Well below a heartbeat. */
-const turnMs = 10
+const turnBudgetMs = 10
 
 const callsPerClockReadMax = 16
 
@@ -29,7 +29,7 @@ export function realPace(): Promise<void> | null {
   nextClockReadAtCall = callCount + Math.min(callCount / 8, callsPerClockReadMax)
   const now = performance.now()
   if (turnEndsAt === null) {
-    turnEndsAt = now + turnMs
+    turnEndsAt = now + turnBudgetMs
     setImmediate(endTurn)
   }
   if (now < turnEndsAt) return null

@@ -44,10 +44,10 @@ import { makeRandom, ownClientOptions } from './options.ts'
 import { paceMethods } from './pacing.ts'
 import { migrationsTried, whyUnhealthy } from './readiness.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
-import { differenceOf, identityOf, thisProcess } from './shared-identity.ts'
+import { findDifferingSetting, identityOf, thisProcessId } from './shared-identity.ts'
 import { onAbort } from './signals.ts'
 import { Silence } from './silence.ts'
-import { type TriedMachine, tryMigrations } from './worker-trials.ts'
+import { type DryRunMachine, tryMigrations } from './worker-trials.ts'
 
 interface SharedSettings<Value> {
   readonly dataDir?: string
@@ -94,7 +94,7 @@ const realParts: RemoteParts = {
 /** The longest pause between two attempts to reach the process that runs the server. */
 const retryMs = 100
 
-const stateAttemptsMax = 20
+const stateFetchAttemptsMax = 20
 
 /**
  * Starts a server, or attaches to the one that runs with the same settings. Returns a
@@ -123,7 +123,7 @@ export async function openOrAttach<Opened extends OwnMember, Value>(
 interface AttachSettings<Opened> {
   readonly machine: Pick<ByteMachine, 'features'>
   /** Creates a state machine for a dry run. With `stateMachine`, it always returns that object. */
-  readonly create?: () => TriedMachine
+  readonly create?: () => DryRunMachine
   readonly identity: SharedIdentity
   readonly open: OpenMember<Opened>
 }
@@ -193,7 +193,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
 
   /** Whether the server was started by another `openStore` or `openServer` call in this process. */
   get sharesInProcess(): boolean {
-    return this.own === null && this.#report.identity.process === thisProcess
+    return this.own === null && this.#report.identity.process === thisProcessId
   }
 
   /** Calls back with the member at once if this process runs it, and otherwise after a takeover. */
@@ -231,7 +231,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     // Limit the attempts: the member sends no state while it closes, or if it cannot encode it.
     for (let attempt = 0; this.own === null; attempt++) {
       const { sendsStates, status } = this.#report
-      if (!sendsStates || attempt === stateAttemptsMax) return
+      if (!sendsStates || attempt === stateFetchAttemptsMax) return
       const machine = this.#pendingDryRun?.create?.()
       if (machine === undefined || machine === this.#pendingDryRun?.machine) return
       const [active, link] = [status.features?.active ?? null, this.#link]
@@ -299,7 +299,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
       // Throws if the directory was deleted. Otherwise a takeover would bootstrap a new cluster.
       holders: () => this.#parts.holdersOf(dataDir),
       refusal: (report, { pid }) => {
-        const name = differenceOf(identity, report.identity)
+        const name = findDifferingSetting(identity, report.identity)
         return name === null ? null : lockedBy(dataDir, pid, `, whose setting ${name} differs`)
       },
       start: (expected, done) => {

@@ -1,15 +1,15 @@
 /** Runs a member inside a worker thread. member-thread.ts is the main thread's side. */
 import { type MessagePort, parentPort } from 'node:worker_threads'
 import type { Sharing } from '../link/index.ts'
-import { listenerOf } from './directory-holder.ts'
+import { sharedServerListener } from './directory-holder.ts'
 import type { OwnMember } from './remote-server.ts'
 import type { ServerEvents } from './server-events.ts'
 import {
   encodeError,
-  type FromThread,
-  onlyMarked,
+  type MessageFromThread,
+  type MessageToThread,
+  onlyTaggedMessages,
   portConnection,
-  type ToThread,
 } from './thread-messages.ts'
 
 /** Functions that the program can call. The signal aborts if the program no longer waits. */
@@ -32,7 +32,7 @@ const statusEveryMs = 1000
 /** Runs a member in this worker thread, and answers the calls of the main thread. */
 export function serveThread<Settings, Call extends string>(open: OpenMember<Settings, Call>): void {
   const program = parentPort as MessagePort
-  const post = (...message: FromThread): void => program.postMessage({ kontiki: message })
+  const post = (...message: MessageFromThread): void => program.postMessage({ kontiki: message })
   const closing = new AbortController()
   const forwarders: Partial<Record<keyof ServerEvents, (event: unknown) => void>> = {}
   let server: OwnMember['server'] | undefined
@@ -61,15 +61,15 @@ export function serveThread<Settings, Call extends string>(open: OpenMember<Sett
     status: () => server?.status(),
     close: () => closing.abort(),
   }
-  const receive = (message: ToThread): void => {
+  const receive = (message: MessageToThread): void => {
     if (message.call !== undefined) return void answerCall(calls, message.call, message)
     const connection = portConnection(message.port, {
       frame: (bytes) => handlers.frame(bytes),
       closed: (error) => handlers.closed(error),
     })
-    const handlers = listenerOf(server as object)(connection)
+    const handlers = sharedServerListener(server as object)(connection)
   }
-  program.on('message', onlyMarked(receive))
+  program.on('message', onlyTaggedMessages(receive))
   // Forward process warnings to the main thread, which prints them unless that is turned off.
   process.removeAllListeners('warning')
   process.on('warning', (warning) => post('processWarning', encodeError(warning)))
@@ -77,8 +77,8 @@ export function serveThread<Settings, Call extends string>(open: OpenMember<Sett
 
 async function answerCall(
   calls: ThreadCalls,
-  { name, given }: NonNullable<ToThread['call']>,
-  { port, answered }: ToThread,
+  { name, given }: NonNullable<MessageToThread['call']>,
+  { port, answered }: MessageToThread,
 ): Promise<void> {
   const abandoned = new AbortController()
   port.on('close', () => abandoned.abort()).start()

@@ -1,6 +1,6 @@
 /** The listeners for the events of a server on Node.js. */
 import { PortableEmitter } from '../calls/index.ts'
-import { inThisContext } from './async-context.ts'
+import { bindAsyncContext } from './async-context.ts'
 
 export type { Listener } from '../calls/index.ts'
 export type { ServerEvents } from '../host/index.ts'
@@ -8,6 +8,6 @@ export type { ServerEvents } from '../host/index.ts'
 export class ServerEmitter extends PortableEmitter {
   /** Makes a listener run in the async context in which it was added. */
   protected override bound<Event>(listener: (event: Event) => void): (event: Event) => void {
-    return inThisContext(listener)
+    return bindAsyncContext(listener)
   }
 }

@@ -8,7 +8,7 @@ import { secretsIn } from '../transport/index.ts'
 /** The version of the frames in link/frames.ts. */
 const linkProtocolVersion = '1'
 
-export const thisProcess: string = `${process.pid} ${performance.timeOrigin}`
+export const thisProcessId: string = `${process.pid} ${performance.timeOrigin}`
 
 export function identityOf(machine: 'store' | 'machine', settings: object): SharedIdentity {
   const values = settings as Readonly<Record<string, unknown>>
@@ -17,7 +17,7 @@ export function identityOf(machine: 'store' | 'machine', settings: object): Shar
   return {
     settings: { protocol: linkProtocolVersion, machine, ...Object.fromEntries(named) },
     secrets: secrets.map((secret) => createHash('sha256').update(secret).digest('hex')),
-    process: thisProcess,
+    process: thisProcessId,
   }
 }
 
@@ -45,7 +45,7 @@ function isSameSetting(name: string, own: string, other: string | undefined): bo
 }
 
 /** Returns the name of a setting that differs; null if there is none. */
-export function differenceOf(own: SharedIdentity, other: SharedIdentity): string | null {
+export function findDifferingSetting(own: SharedIdentity, other: SharedIdentity): string | null {
   const [name] =
     Object.entries(own.settings).find(
       ([one, json]) => !isSameSetting(one, json, other.settings[one]),

@@ -14,7 +14,7 @@ import { StorageError } from '../storage/index.ts'
 import { TransportError } from '../transport/index.ts'
 import type { ServerEvents } from './server-events.ts'
 
-export interface ToThread {
+export interface MessageToThread {
   readonly port: MessagePort
   /** The function to call. If it is absent, the port is a connection to the server. */
   readonly call?: { readonly name: string; readonly given: readonly unknown[] }
@@ -23,14 +23,14 @@ export interface ToThread {
 }
 
 /** Marks Kontiki's messages on a thread's main port, which `node --watch` and preloads also use. */
-interface MarkedMessage<Message> {
+interface TaggedMessage<Message> {
   readonly kontiki: Message
 }
 
 /** Returns a listener that ignores the messages of other code. */
-export function onlyMarked<Message>(
+export function onlyTaggedMessages<Message>(
   listener: (message: Message) => void,
-): (received: Partial<MarkedMessage<Message>> | null) => void {
+): (received: Partial<TaggedMessage<Message>> | null) => void {
   return (received) => {
     if (received?.kontiki !== undefined) listener(received.kontiki)
   }
@@ -39,7 +39,7 @@ export function onlyMarked<Message>(
 export type CallAnswer = { readonly value: unknown } | { readonly error: ErrorData }
 
 /** An event of the server, its status, or a warning of the thread's `process`. */
-export type FromThread = readonly [
+export type MessageFromThread = readonly [
   name: keyof ServerEvents | 'status' | 'processWarning',
   event: unknown,
 ]

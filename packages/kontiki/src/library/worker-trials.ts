@@ -15,11 +15,11 @@ import {
 import type { CallClock } from './clock.ts'
 import type { Deadline } from './deadline.ts'
 
-export type TriedMachine = Runner | Pick<ByteMachine, 'features' | 'restoreInSteps'>
+export type DryRunMachine = Runner | Pick<ByteMachine, 'features' | 'restoreInSteps'>
 
 interface DryRunContext {
   /** A new state machine of the worker's program, which no server uses. */
-  readonly machine: TriedMachine
+  readonly machine: DryRunMachine
   /** The active features in the member's last report, which may be older than its state. */
   readonly active: Features | null
   readonly link: HostLink
@@ -67,7 +67,7 @@ function fetchMemberState(
 }
 
 function migrationProblem(
-  machine: TriedMachine,
+  machine: DryRunMachine,
   chunks: Iterable<Uint8Array>,
   activation: Activation,
 ): string | null {

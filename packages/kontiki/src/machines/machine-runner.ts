@@ -22,9 +22,9 @@ import { realStamp, type Stamp } from './stamps.ts'
 import { decodeGraph } from './state-graph.ts'
 import { StateHasher } from './state-hash.ts'
 import { copyToMemory } from './state-record.ts'
-import { openSnapshot, StateEncoding } from './state-snapshot.ts'
+import { StateEncoding, splitSnapshot } from './state-snapshot.ts'
 import { decodeTree } from './state-tree.ts'
-import { type Baseline, runnerFeature, StateVersions } from './state-versions.ts'
+import { type Baseline, format2Feature, StateVersions } from './state-versions.ts'
 import { encodeTyped, isJson, type Typed } from './typed-values.ts'
 
 /** The name of a command or query, and its input. */
@@ -80,7 +80,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
 
   constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
     this.features = new ActiveFeatures(featuresOf(definition))
-    this.features.use = useOfCommands(definition)
+    this.features.use = commandFeatureUse(definition)
     this.#definition = definition
     this.#host = host
     this.#state = definition.state()
@@ -105,7 +105,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const hasher = new StateHasher(this.features.known, this.#state)
     this.#hasher = hasher
     this.digestState = (isUnlimited) => {
-      hasher.hasDefaults = versions.baseline?.isExact !== true
+      hasher.fillsInDefaults = versions.baseline?.isExact !== true
       return hasher.hash(this.#state, isUnlimited)
     }
   }
@@ -161,7 +161,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   }
 
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
-    const { isGraph, active, rest } = openSnapshot(chunks)
+    const { isGraph, active, rest } = splitSnapshot(chunks)
     const header = json.decode(active) as SnapshotHeader
     const features = header && { version: header.version, names: header.names }
     // Throws if the program is too old.
@@ -200,8 +200,8 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const execute = this.#definition[kind]?.[name] as AnyFunction | undefined
     // After a rollback, the program can lack an active query.
     if (execute === undefined) return { refusal: 'inactive' }
-    // Typed replies wait for `runnerFeature`, because members of earlier releases lack them.
-    const hasTypes = this.features.has(runnerFeature)
+    // Typed replies wait for `format2Feature`, because members of earlier releases lack them.
+    const hasTypes = this.features.has(format2Feature)
     let value: unknown
     try {
       value = execute(this.#state, input, context)
@@ -218,11 +218,11 @@ function featuresOf({ version, commands, queries, migrate }: AnyDefinition<unkno
   const names = Object.entries({ commands, queries, migrate }).flatMap(([kind, functions]) => {
     return Object.keys(functions ?? {}).map((name) => `${kind}.${name}`)
   })
-  return { version, names: [runnerFeature, ...names].sort() }
+  return { version, names: [format2Feature, ...names].sort() }
 }
 
 /** Recognizes a command by the beginning of its JSON, without decoding its input. */
-function useOfCommands({ commands }: AnyDefinition<unknown>): FeatureUse {
+function commandFeatureUse({ commands }: AnyDefinition<unknown>): FeatureUse {
   const names = Object.keys(commands)
   const additions = names.map((name) => `commands.${name}`)
   const heads = names.map((name) => Buffer.from(`[${JSON.stringify(name)}`))

@@ -4,7 +4,7 @@
 const dateShiftMs = 400 * 86_400_000 + 3_661_001
 
 /** Calls a synchronous function while the global `Date` is ahead by `dateShiftMs`. */
-export function atOtherDate<Result>(action: () => Result): Result {
+export function withShiftedDate<Result>(action: () => Result): Result {
   const real = Date
   const { constructor: usual } = real.prototype
   // Shift only while the proxy is the global `Date`, because code may keep a reference to it.

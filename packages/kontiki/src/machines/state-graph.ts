@@ -130,14 +130,14 @@ const pathLengthMax = 400
 function pathOf(parent: ReachedObject | null, last: ReachedObject['step']): string {
   let path = ''
   for (let at = parent, step = last; at !== null; step = at.step, at = at.parent) {
-    path = stepText(at.shape, step) + path
+    path = formatPathStep(at.shape, step) + path
   }
   const half = pathLengthMax / 2
   if (path.length > pathLengthMax) path = `${path.slice(0, half)}…${path.slice(-half)}`
   return `state${path}`
 }
 
-function stepText(shape: ObjectShape, step: ReachedObject['step']): string {
+function formatPathStep(shape: ObjectShape, step: ReachedObject['step']): string {
   if (typeof step === 'string') {
     if (/^[a-z_$][\w$]*$/i.test(step)) return `.${step}`
     return `[${/^\d+$/.test(step) ? step : JSON.stringify(step)}]`

@@ -26,7 +26,7 @@ export class StateHasher {
    * lacks the initial state. A server that replays the log then has the properties that a newer
    * program has added, while a server that restores an older snapshot does not.
    */
-  hasDefaults = true
+  fillsInDefaults = true
   readonly #defaults: ReadonlyMap<string, number>
   readonly #featuresHash: number
   /** True once a state was too large to hash. Later states are skipped, as measuring is slow. */
@@ -58,7 +58,7 @@ export class StateHasher {
     if (members === null) return null
     let digest = 0
     for (const [key, hash] of members) digest = addToHash(digest, key, hash)
-    for (const [key, hash] of this.hasDefaults ? this.#defaults : []) {
+    for (const [key, hash] of this.fillsInDefaults ? this.#defaults : []) {
       if (!members.has(key)) digest = addToHash(digest, key, hash)
     }
     return { digest, basis: this.#featuresHash, bytes: walk.bytes }

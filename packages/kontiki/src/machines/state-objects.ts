@@ -69,7 +69,7 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
   const maker: unknown =
     prototype && Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
   if (typeof maker === 'function') return new Unsupported(`is an instance of ${maker.name}`)
-  const elements = kind === 'Array' && prototype === undefined ? elementsOf(value as unknown[]) : 0
+  const elements = kind === 'Array' && prototype === undefined ? denseLength(value as unknown[]) : 0
   const keys = elements > 0 ? ['length'] : (Reflect.ownKeys(value) as string[])
   const symbol = keys.find((key) => typeof key === 'symbol')
   if (symbol !== undefined) return new Unsupported(`has the key ${String(symbol)}`)
@@ -82,15 +82,15 @@ export function shapeOf(value: object | symbol): ObjectShape | Unsupported {
 }
 
 /** The longest array whose indexes are listed as keys. Creating the key strings is slow. */
-const listedElementsMax = 4096
+const keyedArrayLengthMax = 4096
 
 /**
  * Returns the length of a long array that has no holes and no extra properties; otherwise 0. It
  * uses `inspect`, the only way to find extra properties without creating a string for each index.
  */
-function elementsOf(array: readonly unknown[]): number {
+function denseLength(array: readonly unknown[]): number {
   const { length } = array
-  if (length <= listedElementsMax) return 0
+  if (length <= keyedArrayLengthMax) return 0
   for (let at = 0; at < length; at++) if (!(at in array)) return 0
   const options = { showHidden: true, depth: 0, maxArrayLength: 0, customInspect: false }
   const text = inspect(array, { ...options, colors: false, breakLength: Infinity })
@@ -175,7 +175,7 @@ export function define(object: object, [key, value, flags]: Property): void {
 }
 
 /** The size limit of each Map. A Map that grows copies its entries, taking 10 ms at this size. */
-const numbersPerMap = 2 ** 19
+const entriesPerMapMax = 2 ** 19
 
 /** Numbers objects in the order in which they are found. */
 export class ObjectNumbers {
@@ -191,7 +191,7 @@ export class ObjectNumbers {
   }
 
   add(object: unknown): void {
-    if (this.#count % numbersPerMap === 0) this.#maps.unshift(new Map())
+    if (this.#count % entriesPerMapMax === 0) this.#maps.unshift(new Map())
     this.#maps[0]?.set(object, this.#count++)
   }
 }

@@ -8,7 +8,7 @@ import { ByteWriter } from '../base/byte-writer.ts'
 import { finish, Pace, type Steps, workOfBytes } from '../base/steps.ts'
 import { LocalFailure, snapshotPause } from '../state-machine/index.ts'
 import { decodeGraph, encodeGraph } from './state-graph.ts'
-import { openSnapshot } from './state-snapshot.ts'
+import { splitSnapshot } from './state-snapshot.ts'
 import { decodeTree, encodeTree } from './state-tree.ts'
 
 /** The functions with which a definition replaces the default snapshot. */
@@ -45,7 +45,7 @@ export function recordState(state: unknown, functions: SnapshotFunctions): strin
 }
 
 /** Decodes the result of `recordState` into a new copy of the state. */
-export function recordedState(record: string, functions: SnapshotFunctions): unknown {
+export function decodeRecordedState(record: string, functions: SnapshotFunctions): unknown {
   const [format = '', text = ''] = record.split(':')
   return decode({ format, bytes: inflateRawSync(Buffer.from(text, 'base64')) }, functions)
 }
@@ -77,7 +77,7 @@ export function* copyToMemory(
     isSmall,
     *copy() {
       // Clone the chunks of a small state: it is restored twice, and `restore` may keep them.
-      const { isGraph, rest } = openSnapshot(isSmall ? chunks.map((one) => one.slice()) : chunks)
+      const { isGraph, rest } = splitSnapshot(isSmall ? chunks.map((one) => one.slice()) : chunks)
       if (isGraph) return yield* decodeGraph(rest)
       return restore === undefined ? yield* decodeTree(rest) : restore(rest)
     },

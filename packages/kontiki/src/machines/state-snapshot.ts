@@ -64,7 +64,7 @@ export class StateEncoding {
 }
 
 /** Splits a snapshot of `defineMachine` into its features and its state. */
-export function openSnapshot(all: Iterable<Uint8Array>): Pick<EncodedState, 'isGraph'> & {
+export function splitSnapshot(all: Iterable<Uint8Array>): Pick<EncodedState, 'isGraph'> & {
   readonly active: Uint8Array
   readonly rest: Iterable<Uint8Array>
 } {

@@ -24,7 +24,7 @@ import {
 const depthMax = 200
 
 /** Thrown to stop encoding at the first value that this format cannot restore exactly. */
-const notATree = new Error('the state needs format 2')
+const needsGraphFormatError = new Error('the state needs format 2')
 
 /** Returns the state in format 1; null if that would not restore it exactly. */
 export function* encodeTree(state: unknown): Steps<Uint8Array[] | null> {
@@ -32,7 +32,7 @@ export function* encodeTree(state: unknown): Steps<Uint8Array[] | null> {
   try {
     yield* writer.write('', state, depthMax) ?? []
   } catch (error) {
-    if (error === notATree) return null
+    if (error === needsGraphFormatError) return null
     throw error
   }
   writer.endChunk()
@@ -50,7 +50,7 @@ class TreeWriter {
     this.#text += before
     const isStepOver = this.#pace.spend(workOf(value))
     if (hasIdentity(value)) return this.#writeObject(value, depth, isStepOver)
-    if (!isJsonPrimitive(value)) throw notATree
+    if (!isJsonPrimitive(value)) throw needsGraphFormatError
     this.#text += JSON.stringify(value)
     return isStepOver ? this.#endStep() : null
   }
@@ -67,14 +67,14 @@ class TreeWriter {
   *#writeObject(value: object | symbol, depth: number, isStepOver: boolean): Steps<void> {
     if (isStepOver) yield this.endChunk()
     const shape = shapeOf(value)
-    if (shape instanceof Unsupported || !isPlainContainer(shape)) throw notATree
-    if (this.#seenObjects.get(value) !== undefined) throw notATree
+    if (shape instanceof Unsupported || !isPlainContainer(shape)) throw needsGraphFormatError
+    if (this.#seenObjects.get(value) !== undefined) throw needsGraphFormatError
     this.#seenObjects.add(value)
     const { kind, keys, propertyCount } = shape
     const isList = kind === 'Object' && keys.some((key) => key.startsWith('$'))
     const { open, close, isPairs, levels } =
       containerNotations[isList ? 'List' : (kind as 'Object')]
-    if (depth < levels) throw notATree
+    if (depth < levels) throw needsGraphFormatError
     this.#text += open
     let at = 0
     for (const item of itemsOf(shape)) {
@@ -86,7 +86,7 @@ class TreeWriter {
     // A Map or Set has no properties, and the length of an array is not written.
     for (; at < propertyCount - (kind === 'Array' ? 1 : 0); at++) {
       const property = propertyOf(shape, at)
-      if (property instanceof Unsupported || property[2] !== flag.all) throw notATree
+      if (property instanceof Unsupported || property[2] !== flag.all) throw needsGraphFormatError
       const [key, member] = property
       let before = at > 0 ? ',' : ''
       if (isList) before = `${pairStart(at)}${JSON.stringify(key)},`

@@ -82,7 +82,7 @@ function withNewFields(
     if (!isNew && !isThere) continue
     const older = isNew ? undefined : known[key]
     const isSpoilt = isNew && Number.isNaN(state[key]) && !Number.isNaN(initial)
-    if (isSpoilt) warnOfEarlyUse(key)
+    if (isSpoilt) warnOfUninitializedField(key)
     const isKept = isThere && !isSpoilt
     const value = isKept ? withNewFields(state[key], older, initial, seen) : initial
     if (!isNew && Object.is(value, state[key])) continue
@@ -97,7 +97,7 @@ function withNewFields(
 }
 
 /** Warns of a field that was used before it existed: `state.count++` has made it NaN. */
-function warnOfEarlyUse(field: string): void {
+function warnOfUninitializedField(field: string): void {
   warnOnce(
     'KONTIKI_STATE_CHANGED',
     `a command has used the new field ${quoted(field)} before its version became active, so the ` +

@@ -13,15 +13,15 @@ import {
   type InitialStates,
   includesFeatures,
   LocalFailure,
+  markAllUsed,
   textOf,
-  withUnused,
 } from '../state-machine/index.ts'
 import type { AnyDefinition } from './machine-definition.ts'
-import { atOtherDate } from './other-date.ts'
+import { withShiftedDate } from './other-date.ts'
 import {
   areDifferent,
   checkEncodable,
-  recordedState,
+  decodeRecordedState,
   recordState,
   type StateCopies,
   unrecorded,
@@ -32,7 +32,7 @@ import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
  * The built-in feature that enables initial states in activation entries, timestamps in commands,
  * and results with more types than JSON has.
  */
-export const runnerFeature = 'defineMachine format 2'
+export const format2Feature = 'defineMachine format 2'
 
 /** The initial state of the active version, as snapshots store it. */
 export interface Baseline {
@@ -91,7 +91,7 @@ export class StateVersions {
       yield* checkEncodable(first, this.#definition)
       if (source.isSmall) {
         const copy = yield* source.copy()
-        const second = atOtherDate(() => upgradeState(copy, upgrade))
+        const second = withShiftedDate(() => upgradeState(copy, upgrade))
         if (areDifferent(first, second, this.#definition))
           this.#nondeterministicVersions.add(activation.version)
       }
@@ -106,10 +106,10 @@ export class StateVersions {
   /** Returns the state after an entry that has activated new features. */
   activated(state: unknown, previous: Features | null, record: string | undefined): unknown {
     const active = this.#features.active as Features
-    // Before `runnerFeature` is active, leave the state unchanged, as earlier releases do.
-    if (!this.#features.has(runnerFeature)) return state
+    // Before `format2Feature` is active, leave the state unchanged, as earlier releases do.
+    if (!this.#features.has(format2Feature)) return state
     // Keep the state if the entry only changes which features are marked as unused.
-    if (includesFeatures(previous && withUnused(previous), withUnused(active))) return state
+    if (includesFeatures(previous && markAllUsed(previous), markAllUsed(active))) return state
     if (record === unrecorded) warnOfUnrecordedState()
     // Take a snapshot, because a later program cannot replay the entries of an earlier release.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
@@ -119,9 +119,9 @@ export class StateVersions {
       // Use the logged initial state only if it differs, so the program keeps its own objects.
       if (record && record !== recordState(state, this.#definition)) next = this.#decode(record)
     } else if (
-      includesFeatures({ ...previous, names: [...previous.names, runnerFeature] }, active)
+      includesFeatures({ ...previous, names: [...previous.names, format2Feature] }, active)
     ) {
-      // The entry activates only `runnerFeature`, which must not change the state.
+      // The entry activates only `format2Feature`, which must not change the state.
       isExact = false
     } else next = this.#upgradeOrFail(state, previous, record)
     if (record !== undefined) {
@@ -183,7 +183,7 @@ export class StateVersions {
   }
 
   #decode(record: string): unknown {
-    return record === unrecorded ? undefined : recordedState(record, this.#definition)
+    return record === unrecorded ? undefined : decodeRecordedState(record, this.#definition)
   }
 }
 

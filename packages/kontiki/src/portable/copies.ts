@@ -18,7 +18,7 @@ function copyIfBytes(bytes: Uint8Array): Uint8Array {
 }
 
 /** Wraps a state machine to copy its snapshot chunks, and with codecs its commands and results. */
-export function copyingMachine(machine: ByteMachine, hasCodecs: boolean): ByteMachine {
+export function machineWithCopiedBytes(machine: ByteMachine, hasCodecs: boolean): ByteMachine {
   const restore: ByteMachine['restore'] = (chunks) =>
     machine.restore(Array.from(chunks, copyIfBytes))
   if (!hasCodecs) return { ...machine, restore }
@@ -30,7 +30,7 @@ export function copyingMachine(machine: ByteMachine, hasCodecs: boolean): ByteMa
   }
 }
 
-export function copyingCalls(client: ClientCalls): ClientCalls {
+export function callsWithCopiedBytes(client: ClientCalls): ClientCalls {
   return {
     request: (command, options, done) => client.request(copyIfBytes(command), options, done),
     query: (query, options, done) => client.query(copyIfBytes(query), options, done),

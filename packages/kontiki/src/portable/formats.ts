@@ -51,11 +51,11 @@ export function encodeState(state: StoredState): Uint8Array {
   const last = state.snapshot ?? snapshot(0, 0, noBytes, 0, 0)
   writer.number(last.lastIndex).number(last.lastTerm).bytes(last.configuration)
   writer.number(last.size).number(last.checksum).byte(Number(state.hasLog))
-  return withChecksum()
+  return finishWithChecksum()
 }
 
 export function decodeState(bytes: Uint8Array): StoredState {
-  const reader = checkedReader(bytes, "the value of 'state'")
+  const reader = openVerifiedReader(bytes, "the value of 'state'")
   const state = {
     id: reader.text(),
     clusterId: reader.text(),
@@ -83,11 +83,11 @@ export function encodeRecord(entries: readonly Entry[]): Uint8Array {
   for (const { term, kind, command } of entries) {
     writer.number(term).byte(entryKinds.indexOf(kind)).bytes(command)
   }
-  return withChecksum()
+  return finishWithChecksum()
 }
 
 export function decodeRecord(index: number, bytes: Uint8Array): Entry[] {
-  const reader = checkedReader(bytes, `record ${index}`)
+  const reader = openVerifiedReader(bytes, `record ${index}`)
   if (reader.number() !== index) throw damaged(`record ${index} was stored under another index`)
   const entries: Entry[] = []
   while (reader.remaining > 0) {
@@ -110,13 +110,13 @@ function takeWrittenBytes(tail: Uint8Array): Uint8Array {
   return writer.useAndClear((memory, length) => concatBytes([memory.subarray(0, length), tail]))
 }
 
-function withChecksum(): Uint8Array {
+function finishWithChecksum(): Uint8Array {
   const bytes = takeWrittenBytes(new Uint8Array(4))
   new DataView(bytes.buffer).setUint32(bytes.length - 4, crc32(bytes, 0, bytes.length - 4))
   return bytes
 }
 
-function checkedReader(bytes: Uint8Array, what: string): ByteReader {
+function openVerifiedReader(bytes: Uint8Array, what: string): ByteReader {
   const content = bytes.subarray(0, -4)
   if (content.length === 0 || new ByteReader(bytes.subarray(-4)).uint(4) !== crc32(content, 0)) {
     throw damaged(`${what} has a wrong checksum`)

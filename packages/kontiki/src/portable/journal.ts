@@ -92,7 +92,7 @@ export class Journal {
     if (stored === null) throw damaged("the value of 'state' has disappeared")
     const { incarnation, starts } = decodeState(stored)
     if (incarnation !== this.state.incarnation || starts !== this.state.starts) {
-      throw openedAgain(this.state.id)
+      throw storageReopenedError(this.state.id)
     }
     await this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
   }
@@ -145,7 +145,7 @@ export class Journal {
       await this.update({ slot, snapshot, ...(origin === 'received' && { deletingFrom: 1 }) })
       if (origin === 'received') await this.#finishDeleting()
       // The record with the snapshot's last entry stays, because later entries may be in it.
-      else await this.#deleteRecords(0, this.#recordOf(snapshot.lastIndex))
+      else await this.#deleteRecords(0, this.#recordPositionOf(snapshot.lastIndex))
       await this.#deleteSnapshotParts(slot, partCountOf(snapshot), partCountOf(snapshot))
       await this.#deleteSnapshotParts(former.slot, 0, partCountOf(former.snapshot))
     })
@@ -203,7 +203,7 @@ export class Journal {
     const end = this.state.deletingFrom || Infinity
     const entries: Entry[] = []
     // A record replaces the entries of earlier records from its own index on.
-    for (const entry of records.slice(this.#recordOf(covered)).flat()) {
+    for (const entry of records.slice(this.#recordPositionOf(covered)).flat()) {
       const { index } = entry
       if (index <= covered || index >= end) continue
       const next = covered + entries.length + 1
@@ -226,7 +226,7 @@ export class Journal {
   }
 
   /** Returns the position of the last record that begins at `index` or before; otherwise 0. */
-  #recordOf(index: number): number {
+  #recordPositionOf(index: number): number {
     const position = this.#recordIndexes.findLastIndex((first) => first <= index)
     return Math.max(0, position)
   }
@@ -259,7 +259,7 @@ export class Journal {
   }
 }
 
-export function openedAgain(id: string): StorageError {
+export function storageReopenedError(id: string): StorageError {
   const problem = `the storage of ${id} was opened a second time, or this one is a stale copy`
   return new StorageError('IDENTITY_MISMATCH', `${problem}; give each member a storage of its own`)
 }

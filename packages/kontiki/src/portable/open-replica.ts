@@ -23,7 +23,7 @@ import {
 } from '../replica/index.ts'
 import { type ByteMachine, textOf, withCodecs } from '../state-machine/index.ts'
 import type { MembersAnswer } from '../wire/index.ts'
-import { copyingCalls, copyingMachine } from './copies.ts'
+import { callsWithCopiedBytes, machineWithCopiedBytes } from './copies.ts'
 import { runOf } from './formats.ts'
 import type { KontikiReplica, ReplicaStorage, ReplicaTransport } from './interfaces.ts'
 import { Journal } from './journal.ts'
@@ -66,7 +66,7 @@ export async function openReplicaOn(
   const plan = planOf(settings)
   const { storage, transport } = settings
   const codecs = codecsOf(settings.codecs)
-  const machine = copyingMachine(withCodecs(settings.stateMachine, codecs), plan.hasCodecs)
+  const machine = machineWithCopiedBytes(withCodecs(settings.stateMachine, codecs), plan.hasCodecs)
   if (storagesInUse.has(storage))
     throw new OptionError('storage', 'is in use by a member that is open')
   storagesInUse.add(storage)
@@ -166,7 +166,7 @@ class Member extends PortableEmitter implements KontikiReplica {
       preferred: this.id,
       options: plan.client,
     })
-    const calls = plan.hasCodecs ? copyingCalls(this.#client) : this.#client
+    const calls = plan.hasCodecs ? callsWithCopiedBytes(this.#client) : this.#client
     this.#operations = new PortableOperations(calls, parts.codecs, true)
     this.#replica = this.#newReplica()
   }

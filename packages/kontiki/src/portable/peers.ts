@@ -20,7 +20,7 @@ import { textOf } from '../state-machine/index.ts'
 import { StorageError } from '../storage/index.ts'
 import { decodeEnvelope, type Envelope, encodeEnvelope, runOf } from './formats.ts'
 import type { ReplicaTransport } from './interfaces.ts'
-import { type Journal, openedAgain } from './journal.ts'
+import { type Journal, storageReopenedError } from './journal.ts'
 import type { Runtime } from './runtime.ts'
 import type { Plan } from './settings.ts'
 
@@ -126,7 +126,7 @@ export class Peers {
     const { id: from, clusterId, cluster, starts } = journal.state
     const expected = incarnationOf(raft().configuration, to) ?? 0
     const header = { kind, from, to, clusterId, cluster, starts, expected, run }
-    const bytes = encodeEnvelope({ ...header, ...this.#ownClaim(), payload })
+    const bytes = encodeEnvelope({ ...header, ...this.#ownIncarnationClaim(), payload })
     const lost = (error: unknown): void => {
       warn('SEND_FAILED', `a message to ${to} was not sent: ${textOf(error)}`)
     }
@@ -140,7 +140,7 @@ export class Peers {
     this.#isSending = false
   }
 
-  #ownClaim(): IncarnationClaim {
+  #ownIncarnationClaim(): IncarnationClaim {
     const { id, incarnation } = this.#parts.journal.state
     const { configuration, configurations, commitIndex } = this.#parts.raft()
     return {
@@ -202,7 +202,7 @@ export class Peers {
   #isAdmitted(peer: Envelope): boolean {
     const { plan, raft, warn } = this.#parts
     const { configuration, configurations } = raft()
-    const own = this.#ownClaim()
+    const own = this.#ownIncarnationClaim()
     const listing = [configuration, configurations.previous].find((one) => {
       return one !== null && isMember(one, peer.from)
     })
@@ -232,7 +232,7 @@ export class Peers {
     if (journal.state.cluster === 0) journal.update({ cluster }).catch(failed)
     if (kind === 'hello') this.send(from, 'welcome', payload, runOf(message))
     if (kind !== 'superseded') accepted(message)
-    else if (message.run === runOf(journal.state)) failed(openedAgain(journal.state.id))
+    else if (message.run === runOf(journal.state)) failed(storageReopenedError(journal.state.id))
   }
 
   /**
@@ -261,7 +261,7 @@ export class Peers {
       // Accept only a welcome for the current run. An older one may be from a former cluster.
       if (run !== runOf(journal.state)) return
       if (cluster !== 0) this.#enterExistingCluster(message, decodeConfiguration(payload))
-      else if (plan.voters.includes(from)) this.#countWelcome(message)
+      else if (plan.voters.includes(from)) this.#recordWelcome(message)
     } else if (cluster !== 0) {
       // Ask any member of a cluster for a welcome, because the initial members may have left it.
       this.send(from, 'hello', noBytes)
@@ -277,7 +277,7 @@ export class Peers {
   }
 
   /** Records the `welcome` of an initial member that has no cluster yet. */
-  #countWelcome({ from, incarnation, payload }: Envelope): void {
+  #recordWelcome({ from, incarnation, payload }: Envelope): void {
     if (this.#incarnations.get(from) !== incarnation) {
       this.#incarnations.set(from, incarnation)
       this.#answeredMembers.clear()

@@ -25,7 +25,7 @@ export function realRuntime(): Runtime {
       const timer = startTimer(action, Math.min(Math.ceil(ms), timerMsMax))
       return () => stopTimer(timer)
     },
-    soon: (callback) => void (nativeSetImmediate ?? afterMessage)(callback),
+    soon: (callback) => void (nativeSetImmediate ?? deferByMessageChannel)(callback),
     random: new Random(crypto.getRandomValues(new Uint32Array(4)).join()),
   }
 }
@@ -34,7 +34,7 @@ const queuedCallbacks: (() => void)[] = []
 let channel: InstanceType<typeof MessageChannel> | null = null
 
 /** Defers a callback with a MessageChannel, because browsers throttle timers in hidden tabs. */
-function afterMessage(callback: () => void): void {
+function deferByMessageChannel(callback: () => void): void {
   if (channel === null) {
     channel = new MessageChannel()
     Object.assign(channel.port1, { onmessage: () => queuedCallbacks.shift()?.() })
@@ -65,14 +65,14 @@ export class AlarmClock implements Clock {
     this.#alarm = { deadline, wake }
     const leftMs = deadline - this.now()
     // An overdue alarm does not wait for its timer, which a browser may delay further.
-    if (leftMs <= 0) this.soon(() => this.#ring())
+    if (leftMs <= 0) this.soon(() => this.#fireAlarm())
     // Reset the timer only for an earlier deadline. Most messages just postpone the alarm.
     else if (deadline < (this.#timer?.at ?? Infinity)) {
       this.#timer?.cancel()
       const cancel = this.#runtime.after(leftMs, () => {
         this.#timer = null
         // Wait two turns, so that messages that arrived during a pause are handled first.
-        this.soon(() => this.soon(() => this.#ring()))
+        this.soon(() => this.soon(() => this.#fireAlarm()))
       })
       this.#timer = { at: deadline, cancel }
     }
@@ -84,7 +84,7 @@ export class AlarmClock implements Clock {
     this.#alarm = null
   }
 
-  #ring(): void {
+  #fireAlarm(): void {
     if (this.#alarm === null) return
     const { deadline, wake } = this.#alarm
     if (deadline > this.now()) this.wakeAt(deadline, wake)

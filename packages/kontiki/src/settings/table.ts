@@ -6,20 +6,20 @@ import { checkNames } from '../base/options.ts'
 import { warnOfOldRuntime } from './runtime.ts'
 import * as parse from './values.ts'
 
-/** A group of settings. Each public function accepts one or more groups. */
-type LibraryPart = 'server' | 'client' | 'admin' | 'store' | 'member'
+/** Where a setting applies. Each public function accepts the settings of some scopes. */
+type SettingScope = 'server' | 'client' | 'admin' | 'store' | 'member'
 
 interface SettingRule {
-  readonly of: readonly LibraryPart[]
+  readonly of: readonly SettingScope[]
   /** Parses the value. Without a parser, the value is passed on, and checked where it is used. */
   readonly parse?: parse.Parser
   /** Processes share a member only if they have the same value for this setting. */
   readonly identifies?: true
 }
 
-const serverOnly: readonly LibraryPart[] = ['server']
-const clientOnly: readonly LibraryPart[] = ['client']
-const serverAndClients: readonly LibraryPart[] = ['server', 'client', 'admin']
+const serverOnly: readonly SettingScope[] = ['server']
+const clientOnly: readonly SettingScope[] = ['client']
+const serverAndClients: readonly SettingScope[] = ['server', 'client', 'admin']
 
 const settingRules: Readonly<Record<string, SettingRule>> = {
   values: { of: ['store'] },
@@ -76,7 +76,7 @@ const settingRules: Readonly<Record<string, SettingRule>> = {
 /** The public functions that take settings. */
 export type Opener = 'openServer' | 'openStore' | 'openClient' | 'connectStore' | 'openAdmin'
 
-const partsOf: Readonly<Record<Opener, readonly LibraryPart[]>> = {
+const scopesByOpener: Readonly<Record<Opener, readonly SettingScope[]>> = {
   openServer: ['server'],
   openStore: ['server', 'store', 'member'],
   openClient: ['client'],
@@ -91,7 +91,7 @@ export const identifyingSettings: readonly string[] = settingNamesWhere(
 
 /** Returns the names of the settings that a function accepts. */
 function settingNames(opener: Opener): string[] {
-  return settingNamesWhere((row) => row.of.some((part) => partsOf[opener].includes(part)))
+  return settingNamesWhere((row) => row.of.some((part) => scopesByOpener[opener].includes(part)))
 }
 
 /**

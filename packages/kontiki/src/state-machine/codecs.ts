@@ -194,7 +194,7 @@ export class JsonError extends KontikiError<'NOT_JSON'> {
  * ```
  */
 export function jsonCodec<T = unknown>(check?: (value: unknown) => T): Codec<T> {
-  const codec = codecWith(valueRules, check)
+  const codec = createJsonCodec(valueRules, check)
   if (check !== undefined) {
     const { encode, decode } = codec
     codec.encode = (value) => {
@@ -234,10 +234,10 @@ export function codecFor<T>(
   codec: Codec<T> = jsonCodec(),
 ): Codec<T> {
   if (!jsonChecks.has(codec)) return codec
-  return codecWith(jsonRulesByUse[use], jsonChecks.get(codec)) as Codec<T>
+  return createJsonCodec(jsonRulesByUse[use], jsonChecks.get(codec)) as Codec<T>
 }
 
-function codecWith<T>(rules: JsonRules, check = (value: unknown) => value as T): Codec<T> {
+function createJsonCodec<T>(rules: JsonRules, check = (value: unknown) => value as T): Codec<T> {
   const parsed = { ...rules, isStrict: false }
   const decodeText = (text: string): T => {
     if (text === '') return check(undefined)

@@ -183,7 +183,7 @@ export class DiskRunner extends Runner {
   *applyInSteps(command: Uint8Array, { index }: ApplyContext): Steps<Uint8Array> {
     if (this.features.active === null) return noBytes
     if (command.length < stampBytes) throw new CommandRefused('the command has no time')
-    for (this.#execute(index); this.#storedIndex < index; this.#execute(index)) {
+    for (this.#startBatch(index); this.#storedIndex < index; this.#startBatch(index)) {
       if (this.#failure !== null) throw this.#failure
       yield this.host.wait()
     }
@@ -295,7 +295,7 @@ export class DiskRunner extends Runner {
   }
 
   /** Starts a batch at `index`, unless the files contain that command or a batch cannot start. */
-  #execute(index: LogIndex): void {
+  #startBatch(index: LogIndex): void {
     if (index <= this.#storedIndex || this.#isBlocked || this.#failure !== null) return
     if (this.host.now() < this.#retryAt) return
     const commands = this.host.batchFrom(index, this).map(splitStamp)
@@ -336,13 +336,13 @@ export class DiskRunner extends Runner {
       else {
         taking.stream = ended.value
         this.copy = { bytes: 0, total: ended.value.bytes }
-        this.#read(taking)
+        this.#readNextChunk(taking)
       }
     })
     this.#port.snapshot(done, this.host.isCopyForMember)
   }
 
-  #read(taking: SnapshotInProgress): void {
+  #readNextChunk(taking: SnapshotInProgress): void {
     taking.next = null
     taking.stream?.next(
       this.#trackCall((ended) => {
@@ -362,7 +362,7 @@ export class DiskRunner extends Runner {
       else if (next.value === null) return
       else {
         if (this.copy !== null) this.copy.bytes += next.value.length
-        this.#read(taking)
+        this.#readNextChunk(taking)
         yield next.value
       }
     }

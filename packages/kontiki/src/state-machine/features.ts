@@ -117,7 +117,7 @@ export class ActiveFeatures implements FeatureStatus {
   /** The features that this server offers as leader. On-demand ones count only once requested. */
   get offered(): FeatureStatus {
     const names = this.known.names.filter((name) => !this.#unrequestedOnDemand.has(name))
-    return { known: { ...this.known, names }, active: this.#active && withUnused(this.#active) }
+    return { known: { ...this.known, names }, active: this.#active && markAllUsed(this.#active) }
   }
 
   /** Returns the features as plain data, for the status of the server. */
@@ -125,7 +125,7 @@ export class ActiveFeatures implements FeatureStatus {
     const initialStates = this.hooks?.initialStates() ?? {}
     // During a deploy, report even an empty `unused`: it shows that this release supports the list.
     const showsUnused = this.#unusedNames.length > 0 || (this.use !== null && !this.#areAllActive)
-    const active = this.#active && withUnused(this.#active)
+    const active = this.#active && markAllUsed(this.#active)
     const status = { known: this.known, active, ...(showsUnused && { unused: this.#unusedNames }) }
     return Object.keys(initialStates).length === 0 ? status : { ...status, initialStates }
   }
@@ -134,7 +134,10 @@ export class ActiveFeatures implements FeatureStatus {
   nextActivation(others: readonly (FeatureStatus | null)[]): Activation | null {
     const found = featuresToActivate(this.offered, others)
     if (found === null || this.hooks === null) return found
-    const initialStates = oldestStates([this.status, ...others.filter((one) => one !== null)])
+    const initialStates = oldestInitialStates([
+      this.status,
+      ...others.filter((one) => one !== null),
+    ])
     return { ...found, initialStates }
   }
 
@@ -205,7 +208,7 @@ function mergeActivated(previous: Features | null, { version, names }: Features)
 }
 
 /** Returns the features with `unusedPrefix` removed from their names, as clients see them. */
-export function withUnused({ version, names }: Features): Features {
+export function markAllUsed({ version, names }: Features): Features {
   return { version, names: names.map(withoutUnusedPrefix).sort() }
 }
 
@@ -218,7 +221,7 @@ function namesAfterPrefix(prefix: string, names: readonly string[]): string[] {
   return names.filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length))
 }
 
-const optionalFeatures = /^(unused|(machines\.[\w-]+\.)?queries)\./
+const optionalFeaturePattern = /^(unused|(machines\.[\w-]+\.)?queries)\./
 
 /**
  * Returns the active features that a program lacks, and without which it cannot run. Queries and
@@ -226,7 +229,7 @@ const optionalFeatures = /^(unused|(machines\.[\w-]+\.)?queries)\./
  */
 export function neededFeatures(known: Features, active: Features): string[] {
   const missing = active.names.filter(
-    (name) => !hasName(known, name) && !optionalFeatures.test(name),
+    (name) => !hasName(known, name) && !optionalFeaturePattern.test(name),
   )
   return known.version < active.version ? [`version ${active.version}`, ...missing] : missing
 }
@@ -266,7 +269,7 @@ export function featuresToActivate(
  * that version becomes active. Omits a state machine if a member reports no state for it: that
  * member has no new features for it, or runs a release that cannot read initial states.
  */
-function oldestStates(members: readonly FeatureStatus[]): InitialStates {
+function oldestInitialStates(members: readonly FeatureStatus[]): InitialStates {
   const states = Object.keys(members[0]?.initialStates ?? {}).flatMap((name) => {
     const programs = members.flatMap(({ known, initialStates }) => {
       const features = name === '' ? known : featuresOfMachine(name, known)
@@ -287,7 +290,7 @@ export function commonStatus(
   others: readonly FeatureStatus[],
 ): FeatureStatus {
   const known = others.map((one) => one.known).reduce(intersectionOf, first.known)
-  const initialStates = oldestStates([first, ...others])
+  const initialStates = oldestInitialStates([first, ...others])
   const { active, unused } = first
   const showsUnused = unused && (unused.length > 0 || others.every((one) => one.unused))
   const status = { known, active, ...(showsUnused && { unused }) }

@@ -52,10 +52,10 @@ export {
   featuresOfMachine,
   featuresToActivate,
   includesFeatures,
+  markAllUsed,
   neededFeatures,
   ProgramOutdated,
   qualifiedFeatures,
-  withUnused,
 } from './features.ts'
 export type { Answering, Runnable } from './runner.ts'
 export { Runner, runnerOf } from './runner.ts'

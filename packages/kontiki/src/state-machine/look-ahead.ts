@@ -9,7 +9,7 @@ import type { Response } from './state-machine.ts'
  * of a batch in advance. The real session stays unchanged. No response is discarded here, so the
  * count of responses can be too high, which only makes a batch shorter.
  */
-export class SessionAhead {
+export class SessionPreview {
   lowestUnanswered: number
   readonly responsesBytes: number
   readonly #session: Session

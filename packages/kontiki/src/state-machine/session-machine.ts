@@ -12,7 +12,7 @@ import { checkNames, OptionError } from '../base/options.ts'
 import { finish, type Steps } from '../base/steps.ts'
 import type { Entry, LogIndex, Milliseconds, ServerId } from '../raft/index.ts'
 import type { Done } from './disk-port.ts'
-import { SessionAhead } from './look-ahead.ts'
+import { SessionPreview } from './look-ahead.ts'
 import { type Runnable, type Runner, runnerOf } from './runner.ts'
 import {
   type ClientId,
@@ -158,7 +158,7 @@ export class SessionMachine {
    * (the first entry), and the following ones that the sessions will certainly accept.
    */
   *certainCommands(entries: readonly Entry[]): Generator<readonly [LogIndex, Uint8Array]> {
-    const sessionsAhead = new Map<ClientId, SessionAhead>()
+    const sessionsAhead = new Map<ClientId, SessionPreview>()
     let latestMs = this.#timeMs
     for (const entry of entries) {
       if (entry.kind === 'command') {
@@ -169,7 +169,7 @@ export class SessionMachine {
       if (request?.kind !== 'request') return
       const session = this.#sessions.get(request.clientId)
       if (session === undefined) return
-      const ahead = sessionsAhead.get(request.clientId) ?? new SessionAhead(session)
+      const ahead = sessionsAhead.get(request.clientId) ?? new SessionPreview(session)
       sessionsAhead.set(request.clientId, ahead)
       latestMs = Math.max(latestMs, request.timeMs)
       const mayExpire = session.lastActiveMs < latestMs - this.#rules.sessionTimeoutMs
@@ -223,7 +223,7 @@ export class SessionMachine {
     this.#pendingRequest = null
     // Read the chunks that the state machine has not read, to detect a truncated snapshot.
     for (const _ of machineChunks);
-    const origin = reader.isAtEnd ? null : originIn([...reader.section()], reader.isAtEnd)
+    const origin = reader.isAtEnd ? null : decodeOrigin([...reader.section()], reader.isAtEnd)
     while (!reader.isAtEnd) {
       const section = reader.section()
       yield* this.#machine.restoreAdditional(section)
@@ -315,7 +315,7 @@ export class SessionMachine {
   }
 
   /** Returns the outcome of a repeated or rejected request; null if it must be executed. */
-  #earlyOutcome(session: Session | SessionAhead, request: Request): Outcome | null {
+  #earlyOutcome(session: Session | SessionPreview, request: Request): Outcome | null {
     const { sequenceNum, lowestUnanswered } = request
     if (lowestUnanswered < 1 || lowestUnanswered > sequenceNum) {
       return badRequest('lowestUnanswered is from 1 up to sequenceNum')
@@ -334,7 +334,7 @@ export class SessionMachine {
     return sequenceNum === lowest ? null : this.#overloadOutcome(session, request.command)
   }
 
-  #overloadOutcome(session: Session | SessionAhead, command: Uint8Array): Outcome | null {
+  #overloadOutcome(session: Session | SessionPreview, command: Uint8Array): Outcome | null {
     const { responsesMax, responsesBytesMax } = this.#rules
     if (session.responseCount >= responsesMax) {
       return { kind: 'overloaded', message: `${session.responseCount} requests are unanswered` }
@@ -398,7 +398,7 @@ function* writeSections(parts: readonly Iterable<Uint8Array>[]): Generator<Uint8
   for (const part of parts) yield* writeSection(part)
 }
 
-function originIn(frames: readonly Uint8Array[], isLast: boolean): ServerId | null {
+function decodeOrigin(frames: readonly Uint8Array[], isLast: boolean): ServerId | null {
   // An empty section means no origin. It is valid only if further sections follow it.
   if (frames.length === 0 && !isLast) return null
   const [frame = noBytes] = frames

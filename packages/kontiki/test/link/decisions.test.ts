@@ -1,7 +1,7 @@
 /** The decisions of a holder and its workers, with a fake host and fake timers. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { later } from '../../src/library/directory-holder.ts'
-import { differenceOf, identityOf } from '../../src/library/shared-identity.ts'
+import { findDifferingSetting, identityOf } from '../../src/library/shared-identity.ts'
 import { Attachment, connectInProcess, type HostLink, Workers } from '../../src/link/index.ts'
 import type { Features } from '../../src/state-machine/index.ts'
 
@@ -170,6 +170,6 @@ test.each(['a worker', 'a new process'])(
 test('a setting that the release of the holder does not know is no difference', () => {
   const own = identityOf('store', { clusterId: 'one' })
   const { clusterId: _, ...settings } = own.settings
-  expect(differenceOf(own, { ...own, settings })).toBeNull()
-  expect(differenceOf(own, identity)).toBe('clusterId')
+  expect(findDifferingSetting(own, { ...own, settings })).toBeNull()
+  expect(findDifferingSetting(own, identity)).toBe('clusterId')
 })
