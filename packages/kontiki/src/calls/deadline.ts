@@ -69,7 +69,7 @@ export class Deadline {
     return sleep(this.clock, Math.min(ms, this.leftMs), this.signal).catch(() => {})
   }
 
-  /** Waits for a promise. Rejects with `error(problem)` if the call times out or is aborted. */
+  /** Waits for a promise. Rejects with `error(problem)` if a timeout or an abort comes first. */
   within<Result>(promise: Promise<Result>, problem: string, outcome?: Outcome): Promise<Result> {
     const cancellations: (() => void)[] = []
     return new Promise<Result>((resolve, reject) => {

@@ -73,7 +73,7 @@ export function missingAcknowledgements(
   kept: RecoveredState,
 ): string | null {
   if (kept.term < term) return `term ${term}, and it has only heard of ${kept.term}`
-  // The server has reported that it lost its log after these acknowledgements, so none counts.
+  // The server has reported the loss of its log, and its rebuild term covers all it acknowledged.
   if (kept.rebuildTerm > term) return null
   // In a later term, uncommitted entries may have been truncated.
   const held = kept.term === term ? matchIndex : 0

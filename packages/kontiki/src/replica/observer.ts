@@ -202,7 +202,7 @@ export function observedEntry(
     return { index, term, kind, text: describeEntry(entry).replace(/^\S+ /, '') }
   }
   const session = kind === 'session' ? decodeSessionCommand(command) : null
-  // Entries that open, keep alive or close a session have no command, and are shown as no-ops.
+  // Entries that manage a session or activate features have no command, and are shown as no-ops.
   if (session !== null && session.kind !== 'request') return { index, term, kind: 'noop', text: '' }
   const bytes = session?.command ?? command
   const text = describe?.(bytes) ?? commandSummary(bytes)

@@ -472,7 +472,7 @@ class SnapshotTaker {
     assert(point.lastIndex >= this.#coveredIndex, 'a snapshot covers what the one before did')
     const { store, source, disks } = this.#parts
     // Reset the counters even if this attempt fails, for example on a full disk. The next attempt
-    // then follows after the same log growth, or when a full disk has space again. So failed
+    // then follows after the same log growth, or once when a full disk has space again. So failed
     // attempts are always retried, but write at most twice as much as the log does.
     this.#appliedBytes = 0
     this.#appliedEntries = 0

@@ -17,7 +17,7 @@ export interface CommittedEntry {
   readonly term: Term
 }
 
-/** Records that the frames below `sequence` are durable. `salt` identifies their segment. */
+/** The frames below `sequence` are durable. `salt` identifies the segment in use at that time. */
 export interface DurableFrames {
   readonly sequence: number
   readonly salt: number

@@ -140,7 +140,7 @@ export function readMark(
   }
 }
 
-/** Recovers the salt of a frame header by reversing its CRC-32; null if it is no header. */
+/** Recovers the salt of a frame header or a seal by reversing its CRC-32; null for other bytes. */
 export function saltOfMark(mark: Uint8Array): number | null {
   const view = viewOf(mark)
   if (view.getUint32(0, true) !== magic) return null

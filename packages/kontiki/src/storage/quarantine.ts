@@ -53,7 +53,7 @@ export function removeQuarantined(disk: Disk): void {
 function quarantine(disk: Disk, names: readonly string[]): void {
   const existing = disk.list()
   for (const name of names) {
-    // The original is already quarantined, so this file is an interrupted repair's empty segment.
+    // If the name is already quarantined, this file is an interrupted repair's empty segment.
     if (existing.includes(quarantinePrefix + name)) disk.remove(name)
     else disk.rename(name, quarantinePrefix + name)
   }

@@ -136,7 +136,7 @@ export class SnapshotFiles implements SnapshotStore {
     this.discard(index)
   }
 
-  /** Gives the snapshot received from the leader its final name. It must equal `snapshot`. */
+  /** Makes the received snapshot durable under its final name. It must equal `snapshot`. */
   putInForce(snapshot: Snapshot, done: (error: Error | null) => void): void {
     const received = this.#receivingWriter
     assert(received !== null, 'only a received snapshot is activated')

@@ -242,7 +242,8 @@ class GuardedConnection implements ClientReplica {
     const { access, passwords } = this.#guard
     await this.#guard.refresh()
     this.#checkedAtRevision = access.revision
-    // Accept any password while access control is off and the user has not been created yet.
+    // Skip the check while access control is off and the user does not exist: clients may be
+    // configured with passwords before their users are created.
     if (!access.isEnabled && !access.users.has(user)) return
     try {
       this.#principalPrefix = new PrincipalPrefix(

@@ -126,7 +126,7 @@ export class Expiries {
     return latin1Encode(first.key)
   }
 
-  /** Whether a key in `keys` has expired. Also true if too many keys have expired to check all. */
+  /** Whether a key in `keys` has expired. For a range, also true if there are too many to check. */
   hasOverdue(keys: KeyRange, dateMs: Milliseconds): boolean {
     if (keys.kind === 'key') {
       return (this.#byKey.get(latin1Decode(keys.key))?.dateMs ?? Infinity) <= dateMs

@@ -61,7 +61,10 @@ export interface RangeRequest {
   readonly countOnly: boolean
   /** Sorts only the first `limit + 1` keys, as etcd does. It needs {@link etcdRulesFeature}. */
   readonly sortsFirstKeys?: true
-  /** A negative revision from etcd's API; fails below the last compaction. Needs `etcdRules`. */
+  /**
+   * A negative revision from etcd's API, sent with `revision` 0. The read fails if it is below the
+   * last compaction. It needs {@link etcdRulesFeature}.
+   */
   readonly negativeRevision?: number
   /**
    * Adds `expiresAt` to the keys, and `dateMs` to the result. Only for the query of a page, or

@@ -14,7 +14,7 @@ export function refusal(code: StoreErrorCode): StoreResult {
   return { kind: 'error', code }
 }
 
-/** Whether a result is too large for a message. This must be the same in all releases. */
+/** Whether a command's result is too large for a message. All servers and releases must agree. */
 export function isLarge(result: ListedResult): boolean {
   return sizeOf(result, entryOverheadBytes.most) > resultBytesMax
 }

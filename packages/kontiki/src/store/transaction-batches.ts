@@ -13,8 +13,8 @@ import { hasTimestampPrefix, splitTimestamp, timestampRequest } from './timestam
 export const transactionBatchesFeature = 'transactionBatches'
 
 /**
- * A batch stops executing once its results exceed this size. The margin ensures that the last
- * result still fits into the message. Transactions that read nothing never reach this size.
+ * A batch stops executing once its results exceed this size. So the last result still fits into
+ * the message, whatever its size. Transactions that read nothing never reach this size.
  */
 export const batchResultsBytesMax: number = 8 * batchBytesMax
 

@@ -183,7 +183,7 @@ export class PeriodicCompaction {
     const old = this.#revisionSamples.findIndex(({ timeMs }) => nowMs - timeMs < this.#retentionMs)
     const olderHalf = isShort ? Math.ceil(this.#revisionSamples.length / 2) : 0
     const aged = this.#revisionSamples.splice(0, Math.max(old, olderHalf)).at(-1)?.revision ?? -1
-    // With a near-infinite retention, ignore the samples and compact half of the revisions.
+    // A near-infinite retention has too few samples, so compact at most half of the revisions.
     const isUnmarked = this.#retentionMs >= Number.MAX_SAFE_INTEGER && !stats.isFull
     const middle = isUnmarked ? Math.ceil((stats.compactRevision + stats.revision) / 2) : Infinity
     const due = Math.min(aged, isShort ? middle : stats.revision - this.#retainedRevisions)

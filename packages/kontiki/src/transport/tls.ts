@@ -43,7 +43,8 @@ export interface TlsFiles {
 
 /**
  * Rules for certificates that do not contain a member's name. With rules, a path in `TlsFiles` may
- * be ''. Without `caFile`, a server accepts every client, and dials with the system's authorities.
+ * be ''. Without `caFile`, a server accepts every connection, and dials with the system's
+ * authorities.
  */
 export interface TlsRules {
   /** Further options of `node:tls`: versions, ciphers, or a certificate that is in no file. */

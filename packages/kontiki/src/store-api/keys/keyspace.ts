@@ -466,8 +466,8 @@ export class Keyspace<Value = unknown> {
    * Changes a value depending on the current one, which is undefined if the key does not exist. If
    * the value that `change` has received is not the latest one, `change` is called again. `change`
    * must return the new value, or undefined to leave a missing key missing. The key keeps its lease
-   * or its expiry, unless the call has a `ttl`. If the key or its lease expires during a call
-   * without `ttl`, the new value expires too. `timeoutMs` limits the whole call.
+   * or its expiry, unless the call has a `ttl`. If the key expires or its lease ends during a
+   * call without `ttl`, the new value ends with it. `timeoutMs` limits the whole call.
    *
    * @example
    * ```ts

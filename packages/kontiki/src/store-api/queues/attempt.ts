@@ -66,7 +66,7 @@ export class Attempt {
     this.#stopSignal = stopped
   }
 
-  /** Aborts the handler's signal. The outcome is `setback`, unless the handler still succeeds. */
+  /** Aborts the signal. The outcome is `setback`, unless the handler succeeds unaware of it. */
   interrupt(setback: UnsuccessfulOutcome): void {
     this.#interruption ??= setback
     this.#controller?.abort(setback.error)
