@@ -245,8 +245,8 @@ describe('the plan of the faults', () => {
         return ++changes
       },
     }
-    const struck = () => changesAtFaults.push(changes) === 3 && over.abort()
-    const cluster = { isUp: () => true, idAt: () => 'a', reset: () => {}, struck }
+    const logFaultStart = () => changesAtFaults.push(changes) === 3 && over.abort()
+    const cluster = { isUp: () => true, idAt: () => 'a', reset: () => {}, logFaultStart }
     const fault = { kind: 'reset', victims: [0], forMs: 0, delayMs: 0 } as const
     const plan = Array.from({ length: 5 }, () => ({ afterMs: 0, fault }))
     await injectFaults(plan, cluster as unknown as TortureCluster, progress, over.signal)
