@@ -15,7 +15,7 @@ export type Estimates = readonly number[] | true
  */
 export const uncertainMs: number = 2 ** 40
 
-/** Longer SQL is not analyzed for an estimate, because that runs on the event loop. */
+/** An estimate runs on the event loop, so the SQL's length and the analysis time are limited. */
 const analyzedSqlLengthMax = 4096
 const analysisMsMax = 5
 

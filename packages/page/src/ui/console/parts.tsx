@@ -22,7 +22,7 @@ export function Text({ of, hasLines = false }: TextProps): JSX.Element {
   )
 }
 
-/** Shows a key, which is passed in base64. */
+/** Shows a key, or the start of a value. It is passed in base64. */
 export function KeyName({ of }: { readonly of: string }): JSX.Element {
   const bytes = bytesOf(of)
   const start = truncateUtf8(bytes, nameBytesMax)

@@ -103,7 +103,7 @@ interface RowProps {
   readonly next: number | null
 }
 
-/** One server's log. Preact redraws it only if its props or the selected server change. */
+/** One server's log. It reads a signal, so Preact redraws it only if that or a prop changes. */
 function Row({ server, indexes, highlightedIndex, next }: RowProps): JSX.Element {
   const { id, status, log, baseIndex, commitIndex, durableIndex } = server
   return (

@@ -104,7 +104,7 @@ export class Platform implements Deployment {
     this.names.heal()
   }
 
-  /** Describes what recovery lacks. It needs `size` voters, and all instances as members. */
+  /** Describes what recovery lacks: `size` voters, and each instance as a member at its address. */
   pending(): string | null {
     const { members, size } = this
     const wrong = members.find(({ id, address, state, isClosing }) => {

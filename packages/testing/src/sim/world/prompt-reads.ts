@@ -27,7 +27,8 @@ export class ReadsAfterApply {
 
   /**
    * Called for the first server that applies an entry. Sends reads if that server is a follower,
-   * and so ahead of its leader, or if the term is new, so that an old leader may be behind.
+   * and so ahead of its leader (at most once per `readIntervalMinMs`), or if the term is new, so
+   * that an old leader may be behind.
    */
   applied(first: SimServer, { term }: Entry): void {
     const { now, options, servers, marks } = this.#world
