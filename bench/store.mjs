@@ -3,10 +3,10 @@
  * history, and the memory per key.
  */
 import {
+  defaultRange,
   encodeStoreRequest,
   keysWithPrefix,
   StoreMachine,
-  wholeRange,
 } from 'kontiki/internal/store'
 
 const keyCount = Number(process.env.KONTIKI_BENCH_KEYS ?? 1_000_000)
@@ -51,11 +51,12 @@ export async function run({ payloadBytes, measureMs }) {
 
   const operations = {
     put: (key) => machine.apply(put(key), context),
-    get: (key) => machine.query(encodeStoreRequest({ ...wholeRange, keys: { kind: 'key', key } })),
+    get: (key) =>
+      machine.query(encodeStoreRequest({ ...defaultRange, keys: { kind: 'key', key } })),
     'range of 100 keys': (first) => {
       machine.query(
         encodeStoreRequest({
-          ...wholeRange,
+          ...defaultRange,
           limit: 100,
           keys: { kind: 'range', first, end: null },
         }),
@@ -63,7 +64,7 @@ export async function run({ payloadBytes, measureMs }) {
     },
     'count of a hundredth': (key) => {
       const keys = keysWithPrefix(key.subarray(0, key.lastIndexOf(47) + 1))
-      machine.query(encodeStoreRequest({ ...wholeRange, countOnly: true, keys }))
+      machine.query(encodeStoreRequest({ ...defaultRange, countOnly: true, keys }))
     },
     'transaction (compare, put)': (key) => {
       const target = { target: 'version', comparison: 'greater', operand: 0 }

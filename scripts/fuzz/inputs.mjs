@@ -229,7 +229,7 @@ export function clientRequest(random, requestId) {
   const clientId = random.integer(1, 9)
   const number = random.integer(1, 9)
   const keys = store.everyKey
-  const query = store.encodeStoreRequest({ ...store.wholeRange, limit: 5 })
+  const query = store.encodeStoreRequest({ ...store.defaultRange, limit: 5 })
   const from = { revision: random.integer(0, 20), skip: random.integer(0, 1) }
   const changes = store.encodeStoreRequest({ kind: 'changes', keys, from })
   const consistency = random.pick(['linearizable', 'lease', 'stale'])

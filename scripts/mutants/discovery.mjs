@@ -73,7 +73,7 @@ export const mutantsOfDiscovery = [
   {
     name: 'moved-member-blocks-newcomer',
     file: `${folder}/member-health.ts`,
-    replace: 'if (holder === undefined || holder.runsAt === address) return holder',
+    replace: 'if (holder === undefined || holder.currentAddress === address) return holder',
     by: "if (holder === undefined || address !== '') return holder",
     bug: 'rotated and reused addresses keep a new instance out for good (liveness)',
     overrides,

@@ -155,7 +155,7 @@ const backups = [
   {
     name: 'indexes-used-again',
     file: restore,
-    replace: 'continuationOf(Math.max(lastIndex, revision), nowMs)',
+    replace: 'indexAfterRestore(Math.max(lastIndex, revision), nowMs)',
     by: 'Math.max(lastIndex, revision)',
     bug: 'a restored cluster gives the sessions of old clients to new ones',
     tests: restores,

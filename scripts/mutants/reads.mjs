@@ -71,7 +71,7 @@ const readsOfCore = [
   {
     name: 'read-before-no-op',
     file: reads,
-    replace: 'role.reads.rounds.length >= readRoundsMax || !hasTermCommit(raft, role)',
+    replace: 'role.reads.rounds.length >= readRoundsMax || !hasCommittedInTerm(raft, role)',
     by: 'role.reads.rounds.length >= readRoundsMax',
     bug: 'a new leader reads before it has committed an entry of its term (§6.4, etcd 3.1)',
   },
@@ -149,8 +149,8 @@ const readsOfCore = [
   {
     name: 'lease-before-no-op',
     file: reads,
-    replace: "consistency === 'lease' && hasTermCommit(raft, role) && now <",
-    by: "consistency === 'lease' && now <",
+    replace: 'hasCommittedInTerm(raft, role) &&\n      now <',
+    by: 'now <',
     bug: 'a new leader uses its lease before it has committed an entry of its term',
   },
   {
@@ -298,9 +298,9 @@ export const mutantsOfEarlyAnswers = [
   {
     name: 'lease-read-ignores-offers',
     file: reads,
-    replace: 'now < leaseDeadline(raft, role)) {\n',
+    replace: 'now < leaseDeadline(raft, role)\n    ) {\n',
     by:
-      'now < leaseDeadline(raft, role)) {\n' +
+      'now < leaseDeadline(raft, role)\n    ) {\n' +
       '      return grantRead(raft, reader, raft.commitIndex)\n',
     bug: 'a lease read misses a write that a follower has answered',
     tests: narrowWindows,

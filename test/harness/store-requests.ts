@@ -1,6 +1,7 @@
 /** Short forms of the store's requests, with keys and values as text. */
 import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import {
+  defaultRange,
   type KeyRange,
   keysWithPrefix,
   type Operation,
@@ -9,7 +10,6 @@ import {
   type StoreCommand,
   type StoreMachine,
   type StoreResult,
-  wholeRange,
 } from 'kontiki/internal/store'
 
 export const text = (bytes: Uint8Array): string => utf8Decode(bytes) as string
@@ -26,7 +26,7 @@ export function remove(keys: KeyRange): Operation & { readonly kind: 'delete' } 
 }
 
 export function range(keys: KeyRange, options: Partial<RangeRequest> = {}): RangeRequest {
-  return { ...wholeRange, keys, ...options }
+  return { ...defaultRange, keys, ...options }
 }
 
 /** Executes commands, and returns the result of the last one. */

@@ -5,6 +5,7 @@
  * the consequences.
  */
 import {
+  CheckedState,
   CommittedLedger,
   checkLeaderAppendOnly,
   checkLogMatching,
@@ -12,7 +13,6 @@ import {
   InvariantError,
   KnownEntries,
   LeaderCompleteness,
-  Seen,
   StateMachineSafety,
   VoteLedger,
 } from '@kontiki/testing/internal/sim/portable'
@@ -32,7 +32,7 @@ export interface AlpoView {
 interface Watched {
   readonly view: AlpoView
   readonly state: AlpoState | null
-  readonly seen: Seen
+  readonly seen: CheckedState
   role: AlpoState['role'] | null
   currentTerm: number
   fullyReplicated: number
@@ -40,7 +40,7 @@ interface Watched {
 
 function beginOf(view: AlpoView): Watched {
   const { id, state } = view
-  return { view, state, seen: new Seen(id), role: null, currentTerm: 0, fullyReplicated: 0 }
+  return { view, state, seen: new CheckedState(id), role: null, currentTerm: 0, fullyReplicated: 0 }
 }
 
 export class AlpoCheckers {
@@ -119,7 +119,7 @@ export class AlpoCheckers {
   #look(watched: Watched, state: AlpoState): void {
     const { seen, role } = watched
     const { log } = state
-    const change = seen.look(log)
+    const change = seen.diffLog(log)
     if (change === null) return
     const leader = state.role.kind === 'leader' && state.role === role ? role : null
     const { id } = seen

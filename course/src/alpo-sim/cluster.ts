@@ -14,8 +14,8 @@ import {
   type LogOutline,
   ManualClock,
   ManualCluster,
+  type ManualServer,
   type MessageSort,
-  type PlayServer,
   type SetupCommand,
   type Sight,
   setupOf,
@@ -71,7 +71,7 @@ export class AlpoCluster extends ManualCluster<Message, AlpoPlayServer> {
     return electable(this.states)
   }
 
-  whatIsWrong({ kind }: Expectation): never {
+  expectationFailure({ kind }: Expectation): never {
     throw impossible(`this cannot be expected on ALPO: ${kind}`)
   }
 
@@ -96,7 +96,7 @@ export class AlpoCluster extends ManualCluster<Message, AlpoPlayServer> {
 }
 
 /** A server whose clock is moved by commands, and whose disk saves at once. */
-class AlpoPlayServer extends AlpoServer implements PlayServer {
+class AlpoPlayServer extends AlpoServer implements ManualServer {
   readonly clock: ManualClock
   readonly #cluster: AlpoCluster
   readonly #tasks: Tasks

@@ -142,7 +142,7 @@ class Demo {
       servers: () => servers,
       words: pageWords,
       perform: (line) => this.#performForPage(line),
-      sortingMs: 50,
+      reorderWindowMs: 50,
     })
     try {
       const url = await this.#page.open({ host: '127.0.0.1', port: 0 })

@@ -3,7 +3,7 @@
  * term, or steps down because of a later one. To achieve this, the experiment rewrites the terms of
  * messages on arrival. Everything else is Raft.
  */
-import { bothWays, oneAndRest } from '@kontiki/testing/internal/sim'
+import { bothWays, splitOffServer } from '@kontiki/testing/internal/sim'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import {
   type Entry,
@@ -188,7 +188,7 @@ function cutOff(lab: Lab, tell: (what: string) => void, changed: (isWhole: boole
     const { leader } = lab
     lab.later(cutEveryMs, next)
     if (leader === null) return
-    const links = bothWays(...oneAndRest(leader.place, lab.servers.length))
+    const links = bothWays(...splitOffServer(leader.place, lab.servers.length))
     tell(`${leader.id} is disconnected`)
     lab.network.cut(links)
     changed(false)

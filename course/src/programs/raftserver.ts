@@ -14,10 +14,10 @@ import { OptionError } from 'kontiki/internal/base/options.js'
 import { Random } from 'kontiki/internal/base/random.js'
 import type { ServerAddress } from 'kontiki/internal/base/server-address.js'
 import {
-  exposureOf,
   later,
   lockDirectory,
   NodeDisk,
+  permissionWarningOf,
   readTextFile,
   userPath,
 } from 'kontiki/internal/disk'
@@ -442,7 +442,7 @@ export async function openData(
   const path = settings.dataDirectory ?? fileNameFor(identity, 'data')
   refuseOldLogFile(logFileOf(settings), path)
   const disk = makeDirectory(path)
-  const exposure = exposureOf(path)
+  const exposure = permissionWarningOf(path)
   const lock = await lockDirectory(path)
   lock.onRevoked = failed
   disk.guardWith(lock)

@@ -24,7 +24,7 @@ import {
   type Term,
 } from 'kontiki/internal/raft'
 import {
-  isBelievable,
+  hasPlausibleTerm,
   type Observation,
   Observer,
   Replica,
@@ -110,7 +110,7 @@ export class CourseServer {
         applied: (entry) => {
           this.#clients.applied(entry)
           this.#router.flush()
-          this.#observer?.look()
+          this.#observer?.scheduleReport()
         },
         answered: (answer) => {
           if ('proposalId' in answer) this.#router.answered(answer)
@@ -177,7 +177,7 @@ export class CourseServer {
     const state = (): RaftState => this.state
     const isSuspended = (): boolean => this.isFailed
     this.#observer = report === null ? null : new Observer({ clock, state, isSuspended, report })
-    this.#observer?.look()
+    this.#observer?.scheduleReport()
   }
 
   /**
@@ -219,7 +219,7 @@ export class CourseServer {
     this.#replica.suspend()
     this.#clients.forget()
     this.#router.recall()
-    this.#observer?.look()
+    this.#observer?.scheduleReport()
     return true
   }
 
@@ -227,7 +227,7 @@ export class CourseServer {
   resume(): boolean {
     if (!this.isFailed) return false
     this.#replica.resume()
-    this.#observer?.look()
+    this.#observer?.scheduleReport()
     return true
   }
 
@@ -253,7 +253,7 @@ export class CourseServer {
   }
 
   #receiveMessage(message: Message): void {
-    if (!isBelievable(message, this.#parts.clock.now())) {
+    if (!hasPlausibleTerm(message, this.#parts.clock.now())) {
       this.counters.termLeaps += 1
       this.#parts.warn(
         'termLeap',

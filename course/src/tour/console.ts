@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { buffer } from 'node:stream/consumers'
-import { RemoteServer, sortingMs } from '@kontiki/server/internal/page/remote-server.js'
+import { RemoteServer, reorderWindowMs } from '@kontiki/server/internal/page/remote-server.js'
 import { ClusterPage } from '@kontiki/server/internal/page/server.js'
 import { ObservingClient } from 'kontiki/internal/library'
 import type { Instance } from './instance.ts'
@@ -34,7 +34,7 @@ export class TourConsole {
       console: (name, request, response) => {
         return this.#forward(name, request, response).catch(() => response.destroy())
       },
-      sortingMs,
+      reorderWindowMs,
     })
   }
 

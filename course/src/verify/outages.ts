@@ -2,7 +2,7 @@
  * Stops and restarts servers as planned while the clients send. At most a minority is down at once.
  * A server counts as down until it is up again, however long that takes.
  */
-import { restUntil } from '@kontiki/testing/internal/process'
+import { sleepUnlessAborted } from '@kontiki/testing/internal/process'
 import { minorityOf, type Outage } from './plan.ts'
 
 /** A server that can be taken down. Each call resolves when the action is complete. */
@@ -51,8 +51,8 @@ export async function runOutages(
   const down = new Map<OutageServer, Promise<void>>()
   const counts = { suspend: 0, kill: 0 }
   for (const outage of outages) {
-    await restUntil(over, outage.afterMs)
-    while (!over.aborted && down.size >= downMax) await restUntil(over, 10)
+    await sleepUnlessAborted(over, outage.afterMs)
+    while (!over.aborted && down.size >= downMax) await sleepUnlessAborted(over, 10)
     if (over.aborted) break
     const victim = victimOf(outage, target, down)
     if (victim === null) continue
@@ -93,7 +93,7 @@ async function holdDown(
 ): Promise<void> {
   target.note(`${kind} ${victim.id}`)
   await (kind === 'kill' ? victim.kill() : victim.suspend())
-  await restUntil(over, downMs)
+  await sleepUnlessAborted(over, downMs)
   if (interrupted.aborted) return
   await (kind === 'kill' ? victim.start() : victim.resume())
 }

@@ -21,7 +21,7 @@ import { HeaderDecoder, HeaderEncoder, type HeaderField } from './hpack.ts'
 import { prefixBytes } from './message-reader.ts'
 import type { Page, Pages } from './pages.ts'
 import { GrpcError, Status } from './status.ts'
-import { inTurns, type Step } from './turns.ts'
+import { type Step, timeSlice } from './turns.ts'
 
 /** The server's limits on clients. The defaults are in parentheses. */
 export interface Limits {
@@ -566,7 +566,7 @@ export class Connection implements FrameReceiver {
 
   /** Sends queued responses, round-robin, as far as the windows and the socket allow. */
   #sendQueuedAnswers(): void {
-    if (this.#sendingCalls.size > 0) inTurns(this.#sendFrame)
+    if (this.#sendingCalls.size > 0) timeSlice(this.#sendFrame)
   }
 
   /** Sends a frame for the call whose turn it is, if windows and socket allow it. */

@@ -1,7 +1,7 @@
 /** Decompresses requests. */
 import { gunzipSync } from 'node:zlib'
 import { GrpcError, Status } from './status.ts'
-import { inTurns } from './turns.ts'
+import { timeSlice } from './turns.ts'
 
 /**
  * Resolves with the decompressed request, or rejects with a `GrpcError`. Even a small request can
@@ -13,7 +13,7 @@ export function decompressed(
   call: { readonly isOpen: boolean },
 ): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    inTurns(() => {
+    timeSlice(() => {
       try {
         if (call.isOpen) resolve(gunzipSync(request, { maxOutputLength: bytesMax }))
         else reject(new GrpcError(Status.CANCELLED, 'the call has ended'))

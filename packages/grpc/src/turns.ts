@@ -15,7 +15,7 @@ let isRunning = false
 let isScheduled = false
 
 /** Repeats a step while it has work: now within this turn's time budget, then in later turns. */
-export function inTurns(step: Step): void {
+export function timeSlice(step: Step): void {
   steps.add(step)
   if (!isRunning) runSteps()
 }

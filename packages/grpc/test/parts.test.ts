@@ -7,7 +7,7 @@ import { AnswerQueue } from '../src/answers.ts'
 import { tickMs } from '../src/connection.ts'
 import { Flag, FrameReader, FrameType, FrameWriter } from '../src/frames.ts'
 import { GrpcError, type MessageInParts, type Method, Status } from '../src/index.ts'
-import { inTurns } from '../src/turns.ts'
+import { timeSlice } from '../src/turns.ts'
 import { frame, message, openServer, RawClient, requestHeaders, uint32 } from './ends.ts'
 
 const part = Buffer.alloc(65_536)
@@ -116,7 +116,7 @@ test('senders that never have to wait take turns, and let the event loop run', a
   const frames = [0, 0]
   let isSending = true
   for (const at of [0, 1]) {
-    inTurns(() => {
+    timeSlice(() => {
       frames[at] = (frames[at] ?? 0) + 1
       return isSending && (frames[at] ?? 0) < 1e8
     })

@@ -9,7 +9,7 @@ import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { freePorts, waitFor } from '../../../test/harness/waiting.ts'
 import type { Checksum, Position } from '../src/engine/checksum.ts'
 import { type DatabaseMember, openDatabase } from '../src/index.ts'
-import { keepComparing } from '../src/member/comparison.ts'
+import { startComparisons } from '../src/member/comparison.ts'
 import { DatabaseFile } from '../src/member/database-file.ts'
 import { Copy, newFolder } from './copy.ts'
 
@@ -102,7 +102,7 @@ test('a failure that is unconfirmed before a restart is still unconfirmed after 
   const status = () => ({ voters: ['a', 'b', 'c'], learners: [] })
   const silent = () => new Promise<never>(() => {})
   const member = { server: { id: 'a', status, on() {} } } as unknown as DiskMember
-  void keepComparing({ propose: silent, query: silent }, member, file)
+  void startComparisons({ propose: silent, query: silent }, member, file)
   await new Promise(setImmediate)
   expect(file.unconfirmedIndex()).toBe(index)
 }, 60_000)

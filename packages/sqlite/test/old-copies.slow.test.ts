@@ -5,7 +5,7 @@ import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Database } from '../src/client/database.ts'
 import type { OwnCopy, Route } from '../src/client/route.ts'
-import { decodeEarly, encodeEarly } from '../src/engine/early-write.ts'
+import { decodeEarlyWrite, encodeEarlyWrite } from '../src/engine/early-write.ts'
 import { SqlError } from '../src/engine/errors.ts'
 import type { Procedures } from '../src/engine/procedures.ts'
 import { realRuntime } from '../src/engine/runtime.ts'
@@ -83,7 +83,7 @@ test.each(['malformed', 'too large'])('a %s early write needs no new trial', asy
   const { db, leader, route, trials } = await openFollower()
   const tooLarge = new KontikiError('TOO_LARGE', 'notApplied', 'the command is too large')
   route.propose = (command) =>
-    why === 'too large' && decodeEarly(command)
+    why === 'too large' && decodeEarlyWrite(command)
       ? Promise.reject(tooLarge)
       : leader.route.propose(command)
   await db.run(join)
@@ -102,7 +102,7 @@ test('a refused early write leaves the trial of an open transaction alone', asyn
   await using tx = await leader.db.begin()
   await tx.run('INSERT INTO t VALUES (1)')
   const yieldLock = vi.spyOn(leader.file.requests.trials, 'yieldLock')
-  await leader.route.propose(encodeEarly(1, encode(['hold'])))
+  await leader.route.propose(encodeEarlyWrite(1, encode(['hold'])))
   expect(yieldLock).not.toHaveBeenCalled()
   await follower.apply(leader.log.slice(1))
   expect(follower.results).toEqual(leader.results)
@@ -115,7 +115,7 @@ test.each([
 ] as const)('a %s with the unapplied entry 7 admits a trial at %i: %s', (role, at, isAdmitted) => {
   const { requests } = new Copy().file
   requests.status = () => ({ role, term: 1, lastApplied: 6, lastLogIndex: 7 })
-  const early = encodeEarly(at, encode(['hold']))
+  const early = encodeEarlyWrite(at, encode(['hold']))
   expect(requests.admit(early) !== early).toBe(isAdmitted)
 })
 

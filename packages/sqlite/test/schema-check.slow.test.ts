@@ -5,7 +5,7 @@ import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Database } from '../src/client/database.ts'
 import { openDriver } from '../src/engine/driver.ts'
-import { Engine, ownTables } from '../src/engine/engine.ts'
+import { Engine, internalTablesSql } from '../src/engine/engine.ts'
 import { databaseFeatures } from '../src/engine/features.ts'
 import { statementsOf } from '../src/engine/sql-text.ts'
 import { decodeResponse, encode } from '../src/engine/values.ts'
@@ -99,7 +99,7 @@ function watchWarnings(): () => unknown[] {
 function applyUnchecked(statements: readonly string[]): void {
   const engine = new Engine(':memory:', { role: 'helper' })
   onTestFinished(() => engine.connection.close())
-  engine.connection.driver.exec(ownTables)
+  engine.connection.driver.exec(internalTablesSql)
   for (const [i, sql] of statements.entries()) {
     const command = encode(['batch', [sql, [], null]])
     const commands = [{ index: i + 1, dateMs: 1e12, seed: new Uint8Array(16), command }]

@@ -15,10 +15,10 @@ import type { UpkeepLimits } from 'kontiki/internal/store-api'
 import {
   checkMachines,
   defaultHistoryMs,
+  memberMachine,
   Store,
   type StoreLimits,
   storeServerSettings,
-  storeWith,
 } from 'kontiki/internal/store-api'
 import type { ClusterSettings, UncheckedClusterSettings } from './cluster-settings.ts'
 import type { SimulatedCluster } from './cluster-types.ts'
@@ -110,7 +110,7 @@ export class StoreSimulation {
       codecs: bytesCodecs,
       stateMachine: (id) => {
         const own = checkedMachines(machinesOn(id))
-        const machine = storeWith(own, this.stamps)
+        const machine = memberMachine(own, this.stamps)
         this.#additionalMachines.set(machine, own)
         // With additional state machines this is a router, which `checkMachine` accepts too.
         return machine as StoreMachine

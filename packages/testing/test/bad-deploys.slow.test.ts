@@ -3,17 +3,17 @@
 import { defineMachine } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { openCluster } from '../src/index.ts'
-import { playBadDeploys } from '../src/programs/bad-deploys.ts'
-import { playRollbacks } from '../src/programs/rollbacks.ts'
+import { runBadDeploys } from '../src/programs/bad-deploys.ts'
+import { runRollbacks } from '../src/programs/rollbacks.ts'
 
 test.for([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])('no member stops, with seed %i', async (seed) => {
-  expect(await playBadDeploys(seed, () => {})).toBeNull()
+  expect(await runBadDeploys(seed, () => {})).toBeNull()
 })
 
 test.for([1, 2, 3, 4, 5, 6, 7, 8])(
   'unused features are rolled back, with seed %i',
   async (seed) => {
-    expect(await playRollbacks(seed, () => {})).toBeNull()
+    expect(await runRollbacks(seed, () => {})).toBeNull()
   },
 )
 

@@ -7,6 +7,8 @@ import { Random } from 'kontiki/internal/base/random.js'
 import {
   type Change,
   decodeStoreResult,
+  defaultRange,
+  defaultWatch,
   encodeStoreRequest,
   keysWithPrefix,
   problemOf,
@@ -17,8 +19,6 @@ import {
   type Watch,
   type Watches,
   type WatchRequest,
-  wholeRange,
-  wholeWatch,
 } from 'kontiki/internal/store'
 import { describe, expect, test } from 'vitest'
 import { command, keys, long, nearby, query } from '../../../test/harness/arbitrary-requests.ts'
@@ -178,7 +178,7 @@ describe('watches', () => {
       return { kind: entry.createRevision === 0 ? 'delete' : 'put', entry, previous: null }
     })
   }
-  const rules = (): WatchCheck => new WatchCheck(wholeWatch, history, 2)
+  const rules = (): WatchCheck => new WatchCheck(defaultWatch, history, 2)
 
   test.each([
     ['a change that was already reported', [2, 2], /revision 2 after everything before 3/],
@@ -226,7 +226,7 @@ describe('the checker', () => {
         put(name, `${serial},`),
         { kind: 'transaction', conditions: [], success: [put(name, `${serial},`)], failure: [] },
         remove(keysWithPrefix(put(name).key)),
-        { ...wholeRange, keys: keysWithPrefix(put(name).key) },
+        { ...defaultRange, keys: keysWithPrefix(put(name).key) },
       ])
       const id = builder.call(`c${serial}`, one)
       const { state, result } = executeInModel(changes.last, one, 1)

@@ -28,6 +28,6 @@ export function invitationFor(token: string, hash: (text: string) => string): nu
  * Returns 16 bits of an invitation, for the handshake. They are enough to detect a wrong join
  * token, and too few to search for a matching token.
  */
-export function hintOf(invitation: number): number {
+export function tokenHintOf(invitation: number): number {
   return invitationMin + (invitation % 2 ** 16)
 }

@@ -35,7 +35,7 @@ export function onAbort(signal: AbortSignal | undefined, action: () => void): ()
 }
 
 /** Runs `action` with a signal that aborts as soon as any of `signals` aborts. */
-export async function withFirstOf<Result>(
+export async function withAnySignal<Result>(
   signals: Signals,
   action: (signal: AbortSignal) => Promise<Result> | Result,
 ): Promise<Result> {

@@ -27,7 +27,7 @@ import {
   type Submit,
 } from './operation.ts'
 import { type ClientOptions, checkTime } from './options.ts'
-import { Sending } from './sending.ts'
+import { OperationSender } from './sending.ts'
 import { TimerWheel } from './timer-wheel.ts'
 import type { Trace } from './trace.ts'
 
@@ -76,7 +76,7 @@ export class ClientCore implements OperationOwner {
   readonly #options: ClientOptions
   readonly #trace: Trace | null
   readonly #wheel: TimerWheel
-  readonly #sender: Sending
+  readonly #sender: OperationSender
   /** Why the client is closing; null while it accepts operations. */
   #closeReason: { readonly code: KontikiErrorCode; readonly problem: string } | null = null
   #lastOperationNumber = 0
@@ -90,7 +90,7 @@ export class ClientCore implements OperationOwner {
     this.#options = parts.options
     this.#trace = parts.trace ?? null
     this.#wheel = new TimerWheel(parts.clock)
-    this.#sender = new Sending({
+    this.#sender = new OperationSender({
       ...parts,
       preferred: parts.preferred ?? null,
       trace: this.#trace,

@@ -25,7 +25,7 @@ const statusRequest = requestOf('status', 1, { isBrief: true })
  * cluster of `own`. Servers of all releases answer a status request. If the check fails, the
  * requests are refused as `unavailable`, so the client retries them, and the check runs again.
  */
-export function withinCluster(open: OpenChannel, own: OwnServer): OpenChannel {
+export function restrictToCluster(open: OpenChannel, own: OwnServer): OpenChannel {
   return (address, events) => {
     let isChecked = false
     const held: ClientRequestMessage[] = []

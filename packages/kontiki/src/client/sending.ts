@@ -62,7 +62,7 @@ function isLongQuery({ kind, timeouts }: ClientOperation): boolean {
   return kind === 'query' && timeouts > 0
 }
 
-export class Sending {
+export class OperationSender {
   readonly #parts: SendingParts
   readonly #servers: Servers
   readonly #leaderSearch: LeaderSearch

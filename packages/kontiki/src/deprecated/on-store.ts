@@ -15,9 +15,10 @@ import type {
   ProposeSettings,
   QuerySettings,
 } from '../library/operations.ts'
-import { onAbort, withFirstOf } from '../library/signals.ts'
+import { onAbort, withAnySignal } from '../library/signals.ts'
 import {
   decodeStoreResult,
+  defaultRange,
   encodeStoreRequest,
   type KeyValue,
   keysWithPrefix,
@@ -25,7 +26,6 @@ import {
   type RangeRequest,
   type RangeResult,
   type StoreResult,
-  wholeRange,
 } from '../store/index.ts'
 import { StoreError } from '../store-api/connection/errors.ts'
 import { pageBytesMax, pageOf, sizeOf } from './key-value-machine.ts'
@@ -81,7 +81,7 @@ export class StoreAdapter {
     const leftMs = Math.max(1, calledAt + timeoutMs - performance.now())
     const timer = leftMs > timerMaxMs ? undefined : setTimeout(() => deadline.abort(), leftMs)
     try {
-      return await withFirstOf([signal, deadline.signal], call)
+      return await withAnySignal([signal, deadline.signal], call)
     } catch (error) {
       if (!(error instanceof KontikiError) || error.code !== 'ABORTED' || signal?.aborted)
         throw error
@@ -154,7 +154,7 @@ export class StoreAdapter {
   async #get(key: string, settings: QuerySettings): Promise<KvEntry | undefined> {
     if (key === '') return undefined
     const keys = { kind: 'key', key: utf8Encode(key) } as const
-    return (await this.#range({ ...wholeRange, keys }, settings)).entries.map(entryOf)[0]
+    return (await this.#range({ ...defaultRange, keys }, settings)).entries.map(entryOf)[0]
   }
 
   /** Reads the keys of a list, as of one revision. Keys that are not UTF-8 are left out. */
@@ -163,7 +163,7 @@ export class StoreAdapter {
     const all = keysWithPrefix(prefix)
     const end = all.kind === 'range' ? all.end : null
     let first = compareBytes(after, prefix) > 0 ? after : prefix
-    let range = { ...wholeRange, limit: list.limit + 1, keysOnly: list.keysOnly }
+    let range = { ...defaultRange, limit: list.limit + 1, keysOnly: list.keysOnly }
     for (;;) {
       const page = await this.#range({ ...range, keys: { kind: 'range', first, end } }, settings)
       yield* page.entries.filter(({ key }) => utf8Decode(key) !== null).map(entryOf)

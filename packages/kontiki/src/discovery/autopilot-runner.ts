@@ -75,9 +75,9 @@ export class AutopilotRunner {
   }
 
   /** Whether the learner has answered after `since`, which shows that it is still running. */
-  #hasAnsweredSince({ runsAt, silentMs }: MemberHealth, since: Milliseconds): boolean {
+  #hasAnsweredSince({ currentAddress, silentMs }: MemberHealth, since: Milliseconds): boolean {
     const { hasProbedSince, now } = this.#parts
-    return hasProbedSince(runsAt, since) && now() - (silentMs ?? Infinity) >= since
+    return hasProbedSince(currentAddress, since) && now() - (silentMs ?? Infinity) >= since
   }
 
   #reportBlocked(input: AutopilotInput): void {

@@ -73,10 +73,10 @@ export function blockedSteps(input: AutopilotInput, expectsRestarts = false): st
     const what = obstacle.id === info.id ? 'that name' : `the address ${obstacle.address}`
     return `cannot add ${info.id} at ${info.address}: the member ${obstacle.id} has ${what}`
   })
-  const changes = members.flatMap(({ id, address, runsAt }) => {
-    const holder = runsAt === address ? undefined : memberAtAddress(runsAt, members)
+  const changes = members.flatMap(({ id, address, currentAddress }) => {
+    const holder = currentAddress === address ? undefined : memberAtAddress(currentAddress, members)
     if (holder === undefined) return []
-    return `cannot record ${id} at ${runsAt}: the member ${holder.id} has ${holder.address}`
+    return `cannot record ${id} at ${currentAddress}: the member ${holder.id} has ${holder.address}`
   })
   const candidate = learners.find(({ gone }) => gone === null)
   const why = candidate ? `${candidate.id} has not caught up` : 'there is no learner'
@@ -138,15 +138,18 @@ function addressUpdate(
   view: MembersAnswer,
   { members, voters, learners }: Assessment,
 ): Decision | null {
-  const moved = members.filter(({ address, runsAt }) => {
-    return runsAt !== address && memberAtAddress(runsAt, members) === undefined
+  const moved = members.filter(({ address, currentAddress }) => {
+    return currentAddress !== address && memberAtAddress(currentAddress, members) === undefined
   })
-  const addresses = members.map((one) => [one.id, moved.includes(one) ? one.runsAt : one.address])
+  const addresses = members.map((one) => [
+    one.id,
+    moved.includes(one) ? one.currentAddress : one.address,
+  ])
   const isUnique = new Set(addresses.map(([, address]) => address)).size === members.length
   if (moved.length === 0 || !isUnique) return null
   const idsOf = (some: readonly MemberHealth[]): ServerId[] => some.map(({ id }) => id)
   const same = { voters: idsOf(voters), learners: idsOf(learners), force: false }
-  const places = moved.map(({ id, runsAt }) => `${id} at ${runsAt}`)
+  const places = moved.map(({ id, currentAddress }) => `${id} at ${currentAddress}`)
   return {
     question: {
       kind: 'change',

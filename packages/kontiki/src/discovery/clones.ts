@@ -54,7 +54,7 @@ export interface CloneSearchInput extends Omit<BootstrapInput, 'size'> {
 }
 
 /** Returns why the search for clones must continue; null if the instance may participate. */
-export function whyHeld(input: CloneSearchInput): string | null {
+export function whyKeepSearching(input: CloneSearchInput): string | null {
   const { own, search, uptimeMs, hasLookedUp, sinceFirstAnswerMs, probes } = input
   const pending = probes.find(({ pendingMs }) => pendingMs !== null)
   // While probes are pending, count from the first answer: a starved process reads answers late.
@@ -99,7 +99,11 @@ export function isSameProcess(one: InstanceInfo, other: InstanceInfo): boolean {
  * Returns why the other instance's response shows that this data directory is a clone or stale;
  * null if it does not. `isHeldVoter`: this instance is a sole voter that still looks for clones.
  */
-export function whyCopy(own: Instance, other: Instance, isHeldVoter: boolean): string | null {
+export function whyClonedOrStale(
+  own: Instance,
+  other: Instance,
+  isHeldVoter: boolean,
+): string | null {
   const { id, address, clusterId } = other.info
   if (isClone(own.info, other.info)) {
     if (outranks(own, other)) return null

@@ -42,7 +42,7 @@ export class Contact {
   probeSentAt: Milliseconds = never
   isProbing = false
   /** Whether the server at this address runs without discovery. */
-  isPlain = false
+  lacksDiscovery = false
   /** Why the last probe failed; null if it did not fail. */
   problem: string | null = null
   refusedSince: Milliseconds | null = null
@@ -188,9 +188,12 @@ export class Contacts {
   #onMessage(contact: Contact, message: ClientResponseMessage): void {
     const isOk = message.kind === 'adminResponse' && message.status === 'ok'
     const answer = isOk && contact.isProbing ? parseProbeResponse(message.json) : null
-    contact.isPlain = message.status === 'badRequest' || message.status === 'denied'
+    contact.lacksDiscovery = message.status === 'badRequest' || message.status === 'denied'
     if (answer === null) {
-      this.#onError(contact, contact.isPlain ? 'it runs without discover' : 'an invalid answer')
+      this.#onError(
+        contact,
+        contact.lacksDiscovery ? 'it runs without discover' : 'an invalid answer',
+      )
       return
     }
     contact.isProbing = false

@@ -25,12 +25,12 @@ import {
   isClone,
   isOnlyVoter,
   isSameProcess,
-  whyCopy,
-  whyHeld,
+  whyClonedOrStale,
+  whyKeepSearching,
 } from './clones.ts'
 import { compareNames } from './cluster-names.ts'
 import { Contacts } from './contacts.ts'
-import { defaultHandOverTimeoutMs, Leaving } from './leaving.ts'
+import { DepartureWait, defaultHandOverTimeoutMs } from './leaving.ts'
 import {
   addressesMax,
   type ClusterNames,
@@ -116,7 +116,7 @@ export class Discovery {
   #waitReason = { line: '', since: 0, isLogged: true }
   /** The last report of the leader, and when it was requested. */
   #readiness: (Readiness & { readonly at: Milliseconds }) | null = null
-  #leaving: Leaving | null = null
+  #leaving: DepartureWait | null = null
   /** The pending waits of callers. Each function returns true once its condition is met. */
   readonly #pendingWaits = new Set<() => boolean>()
   #waitBeganAt: Milliseconds = 0
@@ -202,9 +202,9 @@ export class Discovery {
   whenSafe(index: LogIndex, done: (isSafe: boolean) => void): () => void {
     const isSafe = (): boolean => {
       // A leader without discovery, as during a migration from fixed lists, reports no readiness.
-      const isPlain = this.#contacts.at(this.#leaderAddress ?? '')?.isPlain === true
+      const lacksDiscovery = this.#contacts.at(this.#leaderAddress ?? '')?.lacksDiscovery === true
       const isStored = (this.#readiness?.safeIndex ?? 0) >= index && !this.#lacksVoters
-      return (isPlain || isStored) && (this.#member.replica?.lastApplied ?? 0) >= index
+      return (lacksDiscovery || isStored) && (this.#member.replica?.lastApplied ?? 0) >= index
     }
     return this.#waitUntil(isSafe, () => {
       this.#wasReady ||= !this.#isClosed
@@ -219,7 +219,7 @@ export class Discovery {
   leave(done: () => void): void {
     const { now, handOverTimeoutMs = defaultHandOverTimeoutMs } = this.#parts
     const isUninformed = this.#readiness === null && now() - this.#startedAt < runningMs
-    const leaving = new Leaving(now(), handOverTimeoutMs, isUninformed)
+    const leaving = new DepartureWait(now(), handOverTimeoutMs, isUninformed)
     this.#leaving = leaving
     this.#waitUntil(() => {
       if (this.#state === null || this.#hasWithdrawn) return true
@@ -344,7 +344,12 @@ export class Discovery {
     const now = this.#parts.now()
     const sinceFirstAnswerMs = now - (this.#firstAnswerAt ?? now)
     const { hasLookedUp } = this.#search
-    const why = whyHeld({ ...this.#collectProbeResults(), search, hasLookedUp, sinceFirstAnswerMs })
+    const why = whyKeepSearching({
+      ...this.#collectProbeResults(),
+      search,
+      hasLookedUp,
+      sinceFirstAnswerMs,
+    })
     if (why !== null) {
       this.#setWaitReason(
         this.#searchStatusText(`it must rule out that its data directory is a copy, but ${why}`),
@@ -519,7 +524,7 @@ export class Discovery {
     this.#firstAnswerAt ??= this.#parts.now()
     const configuration = this.#state?.configuration
     const isHeldVoter = own.isHeld && configuration !== undefined && isOnlyVoter(own, configuration)
-    const why = whyCopy({ info: own, directory: this.#dataState }, answer, isHeldVoter)
+    const why = whyClonedOrStale({ info: own, directory: this.#dataState }, answer, isHeldVoter)
     if (why !== null) {
       this.#withdrawAsClone(why)
       return

@@ -11,7 +11,7 @@ const stallTimeoutMs: Milliseconds = 4000
 /** A closing member that no learner can replace waits only this long, to notify the leader. */
 const notifyLeaderMs: Milliseconds = 1000
 
-export class Leaving {
+export class DepartureWait {
   readonly since: Milliseconds
   readonly #timeoutMs: Milliseconds
   /** The member has only just started, so its log may lack the newest learners. */

@@ -23,7 +23,7 @@ export interface MemberHealth extends Member {
   /** The member has not answered the leader for two election timeouts. */
   readonly isSilent: boolean
   /** The address at which the member runs now, or else its address in the configuration. */
-  readonly runsAt: string
+  readonly currentAddress: string
   /** The member is silent, and a new instance with its name or address waits for its removal. */
   readonly blocksNewcomer: boolean
   /** The member is closing or has closed, perhaps only for a restart. */
@@ -89,8 +89,8 @@ function assessMember(member: Member, input: AutopilotInput): MemberHealth {
     isSilent && silentMs >= replaceAfterMs && `${id} is silent for ${replaceAfterMs / 1000} s`,
   ]
   const gone = reasons.find((reason) => reason !== false) ?? null
-  const runsAt = (isLive ? movedTo : null) ?? own?.address ?? address
-  return { ...member, isLive, isSilent, hasLeft, runsAt, blocksNewcomer: false, gone }
+  const currentAddress = (isLive ? movedTo : null) ?? own?.address ?? address
+  return { ...member, isLive, isSilent, hasLeft, currentAddress, blocksNewcomer: false, gone }
 }
 
 /** Returns the member that prevents the addition of a newcomer; undefined if there is none. */
@@ -110,9 +110,9 @@ export function memberAtAddress(
   members: readonly MemberHealth[],
 ): MemberHealth | undefined {
   const holder = members.find((member) => member.address === address)
-  if (holder === undefined || holder.runsAt === address) return holder
+  if (holder === undefined || holder.currentAddress === address) return holder
   const others = members.filter((member) => member !== holder)
-  return memberAtAddress(holder.runsAt, others)
+  return memberAtAddress(holder.currentAddress, others)
 }
 
 /** Whether the instance is the member, with the data directory that the cluster expects. */

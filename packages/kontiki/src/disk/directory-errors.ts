@@ -88,7 +88,7 @@ const othersReadBit = 0o004
  * Returns a warning if every user of this host can read files of the directory, otherwise null.
  * Directories that Kontiki creates are closed to other users, but an existing one can be open.
  */
-export function exposureOf(path: string): string | null {
+export function permissionWarningOf(path: string): string | null {
   const has = (at: string, right: number): boolean => {
     return ((statSync(at, { throwIfNoEntry: false })?.mode ?? 0) & right) !== 0
   }

@@ -15,7 +15,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { lockedBy, lockedByOtherUser, lockedElsewhere, lockedHere } from './directory-errors.ts'
 import { LockRecord, type LockTimes, lockTimes, mountOfHolder, suffixes } from './lock-record.ts'
 import { type Accept, listenIn, listenOnAbstractSocket, probe } from './lock-socket.ts'
-import { inOwnNetwork, type Mount, mayHaveFullBacklog, mountOf, sharesSockets } from './system.ts'
+import { type Mount, mayHaveFullBacklog, mountOf, sharesSockets, withNamespace } from './system.ts'
 import { fenceRevoked, observeHolder, removeLock, revoke, type WaitOptions } from './takeover.ts'
 
 interface DirectoryLockOptions {
@@ -183,7 +183,7 @@ export class DirectoryLock {
       : listenIn(this.#directory, name, isShared ? accept : undefined))
     try {
       const isAbstract = String(server.address()).startsWith('\0')
-      const mount = isAbstract ? inOwnNetwork(mountOf(this.#directory)) : mountOf(this.#directory)
+      const mount = isAbstract ? withNamespace(mountOf(this.#directory)) : mountOf(this.#directory)
       const record = new LockRecord(path, mount, this.#waitOptions)
       const timer = setInterval(() => {
         this.#problem ??= record.read()

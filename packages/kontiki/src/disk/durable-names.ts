@@ -59,7 +59,7 @@ export function removePath(path: string): Promise<void> {
 }
 
 export function removeFileSync(path: string): void {
-  changeName(() => fs.rmSync(path, { force: true }))
+  retryWhileInUse(() => fs.rmSync(path, { force: true }))
 }
 
 /** Opens a path for fsync. Windows needs write access; elsewhere directories are read-only. */
@@ -100,11 +100,11 @@ async function whenNotBusy(change: () => Promise<void>, attempt = 0): Promise<vo
 }
 
 /** Runs a rename or removal. On Windows, retries synchronously while the file is in use. */
-export function changeName(change: () => void, attempt = 0): void {
+export function retryWhileInUse(change: () => void, attempt = 0): void {
   try {
     change()
   } catch (error) {
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, retryDelayOrThrow(error, attempt))
-    changeName(change, attempt + 1)
+    retryWhileInUse(change, attempt + 1)
   }
 }

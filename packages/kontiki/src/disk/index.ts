@@ -1,12 +1,17 @@
 /** The host's disk and the lock on a data directory, for the programs that run servers. */
 export { removeAbandoned } from './abandoned-files.ts'
-export { DirectoryError, directoryProblem, exposureOf, lockedBy } from './directory-errors.ts'
+export {
+  DirectoryError,
+  directoryProblem,
+  lockedBy,
+  permissionWarningOf,
+} from './directory-errors.ts'
 export { DirectoryLock, directoryHolder, lockDirectory } from './directory-lock.ts'
 export {
-  changeName,
   removeFileSync,
   removePath,
   renameDurably,
+  retryWhileInUse,
   syncFile,
   syncPath,
 } from './durable-names.ts'

@@ -17,7 +17,7 @@ import {
   type TemporaryFile,
   temporarySuffix,
 } from '../ports/index.ts'
-import { changeName, sharedSystem, syncDirectory, syncPath } from './durable-names.ts'
+import { retryWhileInUse, sharedSystem, syncDirectory, syncPath } from './durable-names.ts'
 import { guardedSystem } from './guarded-system.ts'
 import {
   type Durability,
@@ -73,14 +73,14 @@ export class NodeDisk implements Disk {
   }
 
   /** Recreates the directory if it was deleted. Throws if its parent is gone too. */
-  remake(): void {
+  recreateDirectory(): void {
     if (isDirectory(this.#system, this.#directory)) return
     this.#system.mkdirSync(this.#directory, { mode: directoryMode })
     syncDirectory(this.#system, dirname(this.#directory))
   }
 
   /** Removes the directories that the constructor has created, if they are still empty. */
-  unmake(): void {
+  removeCreatedDirectories(): void {
     for (const path of [...this.#createdPaths].reverse()) {
       try {
         this.#system.rmdirSync(path)
@@ -133,7 +133,7 @@ export class NodeDisk implements Disk {
       } finally {
         system.closeSync(descriptor)
       }
-      changeName(() => system.renameSync(temporary, join(this.#directory, name)))
+      retryWhileInUse(() => system.renameSync(temporary, join(this.#directory, name)))
     } catch (error) {
       removeQuietly(this.#system, temporary)
       throw error
@@ -166,12 +166,12 @@ export class NodeDisk implements Disk {
   }
 
   remove(name: string): void {
-    changeName(() => this.#system.unlinkSync(join(this.#directory, name)))
+    retryWhileInUse(() => this.#system.unlinkSync(join(this.#directory, name)))
     syncDirectory(this.#system, this.#directory)
   }
 
   rename(from: string, to: string): void {
-    changeName(() =>
+    retryWhileInUse(() =>
       this.#system.renameSync(join(this.#directory, from), join(this.#directory, to)),
     )
     syncDirectory(this.#system, this.#directory)

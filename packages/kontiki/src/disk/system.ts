@@ -57,7 +57,7 @@ export function mountOf(directory: string): Mount {
  * Adds the network namespace to a mount, for a lock that is an abstract socket. Only processes in
  * the same namespace can reach that socket, even on a local file system.
  */
-export function inOwnNetwork(mount: Mount): Mount {
+export function withNamespace(mount: Mount): Mount {
   const namespace = fs.statSync('/proc/self/ns/net', { throwIfNoEntry: false })?.ino ?? randomUUID()
   return { host: mount.host, id: `${mount.id}:${namespace}`, isLocal: false }
 }

@@ -6,7 +6,7 @@ import * as fs from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { changeName, removeFileSync, syncPath } from './durable-names.ts'
+import { removeFileSync, retryWhileInUse, syncPath } from './durable-names.ts'
 import { askHolder, type LockTimes, mountOfHolder, suffixes } from './lock-record.ts'
 import { fileMode } from './node-file.ts'
 import { hasCode } from './system.ts'
@@ -97,7 +97,9 @@ export async function fenceRevoked(
     if (Date.now() - since > fencedKeptMs) removeFileSync(path)
   }
   for (const path of revoked) {
-    changeName(() => fs.renameSync(path, path.slice(0, -suffixes.revoked.length) + suffixes.fenced))
+    retryWhileInUse(() =>
+      fs.renameSync(path, path.slice(0, -suffixes.revoked.length) + suffixes.fenced),
+    )
   }
 }
 

@@ -11,7 +11,7 @@ export interface ClockReading {
   readonly maxMs: Milliseconds
 }
 
-export function distanceOf(one: ClockReading, other: ClockReading): Milliseconds {
+export function clockDistance(one: ClockReading, other: ClockReading): Milliseconds {
   return Math.max(0, one.minMs - other.maxMs, other.minMs - one.maxMs)
 }
 
@@ -21,7 +21,7 @@ export function clockOfQuorum(
   isQuorum: (ids: ReadonlySet<ServerId>) => boolean,
 ): ClockReading | undefined {
   const agreed = clocks.filter((one) => {
-    const agreeing = clocks.filter((other) => distanceOf(one, other) <= toleranceMs)
+    const agreeing = clocks.filter((other) => clockDistance(one, other) <= toleranceMs)
     return isQuorum(new Set(agreeing.map(({ id }) => id)))
   })
   return minClockBy(agreed, ({ minMs, maxMs }) => maxMs - minMs)
@@ -47,7 +47,7 @@ function minClockBy(clocks: readonly ClockReading[], rank: (clock: ClockReading)
 
 /** Returns the text of the warning about a clock that differs from the chosen one. */
 export function skewWarning(wrong: ClockReading, chosen: ClockReading, hasQuorum: boolean): string {
-  const seconds = Math.round(distanceOf(wrong, chosen) / 1000)
+  const seconds = Math.round(clockDistance(wrong, chosen) / 1000)
   const side = wrong.minMs > chosen.minMs ? 'ahead of' : 'behind'
   const rest = hasQuorum
     ? `the majority, by whose time keys expire; set the clock of ${wrong.id}`

@@ -19,7 +19,7 @@ const snapshotTimeoutMs = 2000
 const snapshotPollMs = 10
 
 /** Calls `done` when the member can be closed. */
-export function withdraw(host: ClosingHost, parts: HostParts, done: () => void): void {
+export function prepareToClose(host: ClosingHost, parts: HostParts, done: () => void): void {
   const { member, discovery, client } = host
   const leads = (): boolean => member.status().role === 'leader'
   const leave = (): void => {

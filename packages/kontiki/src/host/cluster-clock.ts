@@ -10,9 +10,9 @@ import { type Reply, readBarrier, type ServerStatus } from '../replica/index.ts'
 import type { ClientRequestMessage } from '../wire/index.ts'
 import {
   type ClockReading,
+  clockDistance,
   clockOfQuorum,
   clockWithoutQuorum,
-  distanceOf,
   skewWarning,
   toleranceMs,
 } from './clock-choice.ts'
@@ -103,7 +103,7 @@ export class ClusterClock {
     this.#requestClocks()
     if (clocks.length < 2) return
     for (const clock of clocks) {
-      const distanceMs = distanceOf(clock, chosen)
+      const distanceMs = clockDistance(clock, chosen)
       if (distanceMs <= toleranceMs) this.#warnedMembers.delete(clock.id)
       if (distanceMs <= 2 * toleranceMs || this.#warnedMembers.has(clock.id)) continue
       this.#warnedMembers.add(clock.id)

@@ -9,7 +9,7 @@ import {
   ClientCore,
   channelsOver,
   type OpenChannel,
-  withinCluster,
+  restrictToCluster,
   withMemberProof,
 } from '../client/index.ts'
 import { Discovery } from '../discovery/index.ts'
@@ -24,7 +24,7 @@ import {
 } from '../replica/index.ts'
 import { StorageError } from '../storage/index.ts'
 import { Activator } from './activation.ts'
-import { withdraw } from './closing.ts'
+import { prepareToClose } from './closing.ts'
 import { ClusterClock } from './cluster-clock.ts'
 import { type AskStatus, leaderComparison } from './comparison.ts'
 import { handleDeparture } from './departure.ts'
@@ -99,7 +99,7 @@ export class Host {
       defer: parts.defer,
       responseBytesMax: serviceOptions(plan.service).responseBytesMax,
     })
-    this.elsewhere = this.#forwarding.over(withinCluster(proven, this.member))
+    this.elsewhere = this.#forwarding.over(restrictToCluster(proven, this.member))
     this.client = this.#createClient()
     this.#compareWithLeader = leaderComparison(this.member, this.statusOf, (problem) => {
       this.#onLeaderMismatch(problem)
@@ -173,7 +173,7 @@ export class Host {
   close(done: () => void): void {
     if (this.#state === 'closed') this.#parts.defer(done)
     else this.#closeCallbacks.push(done)
-    if (this.#beginClosing()) withdraw(this, this.#parts, () => this.#closeParts())
+    if (this.#beginClosing()) prepareToClose(this, this.#parts, () => this.#closeParts())
   }
 
   /** Closes the server at once, after a fatal error. All waiting operations fail. */

@@ -1,7 +1,7 @@
 /** The timers of Node.js, for code that waits with promises. */
 
 import type { CallClock } from '../calls/index.ts'
-import { realPace } from './real-pace.ts'
+import { yieldIfTurnIsLong } from './real-pace.ts'
 
 export { type CallClock, sleep } from '../calls/index.ts'
 
@@ -12,7 +12,7 @@ export const timerMsMax: number = 2 ** 31 - 1
 const shortTimerMs = 1000
 
 /** The clock of this process. Its timers can have any length. */
-export const realClock: CallClock = { now: () => performance.now(), after, pace: realPace }
+export const realClock: CallClock = { now: () => performance.now(), after, pace: yieldIfTurnIsLong }
 
 function after(ms: number, action: () => void, isBackground = false): () => void {
   if (ms > timerMsMax) {

@@ -8,10 +8,10 @@ import {
   DirectoryError,
   type DirectoryLock,
   directoryProblem,
-  exposureOf,
   later,
   lockDirectory,
   type NodeDisk,
+  permissionWarningOf,
   requireComplete,
 } from '../disk/index.ts'
 import { type DataParts, type MemberData, openData } from '../member/index.ts'
@@ -63,7 +63,7 @@ export async function lockDataDirectory(
   const open: LockedStorage['open'] = (clock, failed) => {
     requireComplete(dataDir)
     lock.onRevoked = failed
-    const exposure = exposureOf(dataDir)
+    const exposure = permissionWarningOf(dataDir)
     const keepLock = createLockKeeper(disk, lock)
     const parts = { clock, random: makeRandom(), checksum: crc32, later, failed, keepLock }
     const data = openData(disk, plan, parts, (files, mended) => {
@@ -76,7 +76,7 @@ export async function lockDataDirectory(
   }
   const release = (): void => {
     lock.release()
-    disk.unmake()
+    disk.removeCreatedDirectories()
   }
   return { open, release, lock }
 }
@@ -84,7 +84,7 @@ export async function lockDataDirectory(
 /** Returns the function that recreates and locks a deleted directory. */
 function createLockKeeper(disk: NodeDisk, lock: DirectoryLock): NonNullable<DataParts['keepLock']> {
   const renew = async (): Promise<void> => {
-    disk.remake()
+    disk.recreateDirectory()
     await lock.renew()
     ignoreInGit(disk)
   }
@@ -151,7 +151,7 @@ async function createAndLockDirectory(
     return { disk, lock: await lockDirectory(path, { isShared, signal, onWait }) }
   } catch (error) {
     // Remove a directory that was just created, unless another process is about to use it.
-    if ((error as DirectoryError).code !== 'LOCKED') disk.unmake()
+    if ((error as DirectoryError).code !== 'LOCKED') disk.removeCreatedDirectories()
     signal?.throwIfAborted()
     throw error instanceof DirectoryError ? error : directoryProblem(path, error)
   }

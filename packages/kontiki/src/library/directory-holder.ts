@@ -22,7 +22,7 @@ import {
 import type { Connection, Listener } from '../ports/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import { type Runnable, runnerOf } from '../state-machine/index.ts'
-import { framedLocally } from '../transport/index.ts'
+import { framedLocalSocket } from '../transport/index.ts'
 import type { KontikiServer } from './open-server.ts'
 
 export { ownMember, type Sharing } from '../link/index.ts'
@@ -51,7 +51,7 @@ export function shareServer(
   sharedServers.set(path, link)
   server.on('closed', () => sharedServers.get(path) === link && sharedServers.delete(path))
   lock?.answerWith((socket) => {
-    const connection = framedLocally(socket, 'another process', {
+    const connection = framedLocalSocket(socket, 'another process', {
       opened: () => {},
       frame: (bytes) => handlers.frame(bytes),
       closed: (error) => handlers.closed(error),
@@ -136,7 +136,7 @@ function socketLink(dataDir: string, name: string, pid: number): HostLink {
       usable.once('data', () => {
         hasBytes = true
       })
-      framed = framedLocally(usable, `process ${pid}`, {
+      framed = framedLocalSocket(usable, `process ${pid}`, {
         opened: () => events.opened(),
         frame: (bytes) => {
           hasFrame = true

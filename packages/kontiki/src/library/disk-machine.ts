@@ -150,7 +150,8 @@ export function defineDiskMachine<Calls = DiskCalls>(
 }
 
 /** For each open state: a hook that rewrites a client's command for the log. It must not throw. */
-export const admissions: WeakMap<DiskState, (command: Uint8Array) => Uint8Array> = new WeakMap()
+export const commandRewriters: WeakMap<DiskState, (command: Uint8Array) => Uint8Array> =
+  new WeakMap()
 
 /** The state machine of one server, whose files are not open yet. */
 export class DefinedRunner extends DiskRunner {
@@ -165,7 +166,7 @@ export class DefinedRunner extends DiskRunner {
   }
 
   override stamped(command: Uint8Array): Uint8Array {
-    return super.stamped(admissions.get(this.state)?.(command) ?? command)
+    return super.stamped(commandRewriters.get(this.state)?.(command) ?? command)
   }
 
   /** Must be called with each result of the definition's `open`. */

@@ -7,7 +7,7 @@ import { type MemberThread, openThread } from './member-thread.ts'
 import { type KontikiServer, openGuardedServer } from './open-server.ts'
 import type { DiskServerSettings } from './options.ts'
 import { openOrAttach, type RemoteServer } from './remote-server.ts'
-import { onAbort, withFirstOf } from './signals.ts'
+import { onAbort, withAnySignal } from './signals.ts'
 import { checkTelemetry, reportOperations, reportServer } from './telemetry.ts'
 
 /** Starts the worker thread from the main thread. The worker receives `definition` and settings. */
@@ -18,7 +18,7 @@ export async function openDiskThread(
 ): Promise<RemoteServer<Uint8Array, { readonly server: MemberThread }>> {
   const { machine, telemetry, signal, ...plain } = parseSettings('openServer', given, ['machine'])
   checkTelemetry(telemetry)
-  const server = await withFirstOf([signal], (opening) => {
+  const server = await withAnySignal([signal], (opening) => {
     const settings = { ...plain, signal: opening }
     return openOrAttach(
       'machine',

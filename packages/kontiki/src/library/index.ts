@@ -56,7 +56,7 @@ export type {
   MaybePromise,
 } from './disk-machine.ts'
 export {
-  admissions,
+  commandRewriters,
   DefinedRunner,
   DiskMachine,
   defineDiskMachine,
@@ -115,13 +115,13 @@ export {
   type Health,
   migrationsTried,
   type Preparation,
-  preparations,
+  readySteps,
   whyUnhealthy,
 } from './readiness.ts'
 export type { Listener, ServerEvents } from './server-events.ts'
 export { ServerEmitter } from './server-events.ts'
 export * from './sharing.ts'
-export { onAbort, withFirstOf } from './signals.ts'
-export { Silence } from './silence.ts'
+export { onAbort, withAnySignal } from './signals.ts'
+export { SilenceDetector } from './silence.ts'
 export type { Telemetry } from './telemetry.ts'
 export { checkTelemetry, OperationReporter, reportServer } from './telemetry.ts'

@@ -9,7 +9,7 @@ import { realClock } from './clock.ts'
 import { whyUnhealthy } from './readiness.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { onAbort } from './signals.ts'
-import { Silence } from './silence.ts'
+import { SilenceDetector } from './silence.ts'
 import {
   type CallAnswer,
   decodeError,
@@ -62,7 +62,7 @@ export class MemberThread<Call extends string = string> extends ServerEmitter im
   readonly #closed: Promise<void>
   /** The last status that was received. */
   #status!: ServerStatus
-  readonly #silenceDetector = new Silence(realClock)
+  readonly #silenceDetector = new SilenceDetector(realClock)
   #failure: Error | null = null
   #isClosed = false
 

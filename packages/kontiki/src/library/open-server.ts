@@ -234,7 +234,7 @@ export async function openGuardedServer<Command, Query, Result, Answer>(
     }
     // Check after each `await`: no abort listener is installed yet, so an abort could be missed.
     settings.signal?.throwIfAborted()
-    const servers = withPort(plan, address, listener.port)
+    const servers = withBoundPort(plan, address, listener.port)
     const clock = new NodeClock({
       inputCount: () => server?.member.transport.inputCount ?? 0,
       // Stop if another host has taken the directory's lock, so that no stale read is answered.
@@ -432,7 +432,11 @@ class TcpServer<Command, Query, Result, Answer>
  * Replaces port 0 by the port that the system chose. Only a server that lists no others may use
  * port 0. `own` is the address that discovery has determined.
  */
-function withPort(plan: ServerPlan, own: string | null, port: number): ReadonlyMap<string, string> {
+function withBoundPort(
+  plan: ServerPlan,
+  own: string | null,
+  port: number,
+): ReadonlyMap<string, string> {
   const address = own ?? (plan.servers.get(plan.id) as string)
   return new Map(plan.servers).set(plan.id, address.replace(/:0$/, `:${port}`))
 }

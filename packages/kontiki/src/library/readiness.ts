@@ -21,7 +21,7 @@ export interface Preparation {
 }
 
 /** The `ready()` step of each object in `store.machines` that has one. */
-export const preparations: WeakMap<object, Preparation> = new WeakMap()
+export const readySteps: WeakMap<object, Preparation> = new WeakMap()
 
 const pollEveryMs = 20
 

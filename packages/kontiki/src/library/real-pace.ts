@@ -22,7 +22,7 @@ function endTurn(): void {
 }
 
 /** Returns a promise for the next turn once this turn has run too long; otherwise null. */
-export function realPace(): Promise<void> | null {
+export function yieldIfTurnIsLong(): Promise<void> | null {
   if (nextTurn !== null) return nextTurn
   if (++callCount < nextClockReadAtCall) return null
   // Reading the clock is slow, so it is read less often as the calls in this turn add up.

@@ -46,7 +46,7 @@ import { migrationsTried, whyUnhealthy } from './readiness.ts'
 import { type Listener, ServerEmitter, type ServerEvents } from './server-events.ts'
 import { findDifferingSetting, identityOf, thisProcessId } from './shared-identity.ts'
 import { onAbort } from './signals.ts'
-import { Silence } from './silence.ts'
+import { SilenceDetector } from './silence.ts'
 import { type DryRunMachine, tryMigrations } from './worker-trials.ts'
 
 interface SharedSettings<Value> {
@@ -147,7 +147,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
   #link!: HostLink
   /** The latest status report from the other process that runs the member. */
   #report!: WorkerReport
-  readonly #silenceDetector: Silence
+  readonly #silenceDetector: SilenceDetector
   /** Settles when the latest attempt to start the member has ended. */
   #starting: Promise<unknown> = Promise.resolve()
   readonly #takeoverListeners: ((own: Opened) => void)[] = []
@@ -166,7 +166,7 @@ export class RemoteServer<Value, Opened extends OwnMember = OwnMember>
     super()
     this.#parts = parts
     this.#settings = settings
-    this.#silenceDetector = new Silence(parts.clock)
+    this.#silenceDetector = new SilenceDetector(parts.clock)
   }
 
   /** Resolves when the handle has reached its member, in a thread or in another process. */

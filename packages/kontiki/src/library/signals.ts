@@ -1,2 +1,2 @@
 /** Abort signals. */
-export { onAbort, withFirstOf } from '../calls/index.ts'
+export { onAbort, withAnySignal } from '../calls/index.ts'

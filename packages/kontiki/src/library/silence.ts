@@ -7,7 +7,7 @@ const silenceMaxMs = 2500
 /** Extra time to read the answers that have arrived while this thread was paused. */
 const pauseGraceMs = 500
 
-export class Silence {
+export class SilenceDetector {
   readonly #clock: CallClock
   #isSilent = false
   #cancelTimer = (): void => {}

@@ -2,7 +2,7 @@
 import { assert } from '../base/assert.ts'
 import type { FeatureStatus, Features } from '../state-machine/index.ts'
 import { encodeFrame, type WorkerReport } from './frames.ts'
-import { attach, type HostLink, isLocked, type Later } from './host-link.ts'
+import { attach, type HostLink, isLocked, type StartTimer } from './host-link.ts'
 import { featuresIn } from './worker-features.ts'
 
 export interface AttachmentParts {
@@ -12,7 +12,7 @@ export interface AttachmentParts {
   readonly features: FeatureStatus | null
   /** The timeout of {@link Attachment.leave}; null if the member has no vote to hand over. */
   readonly handOverTimeoutMs: number | null
-  readonly later: Later
+  readonly later: StartTimer
   /** Returns the links to all processes that may hold the directory. Throws if it is unusable. */
   holders(): readonly HostLink[]
   /** Returns an error if the holder has other settings than this worker. */

@@ -18,7 +18,7 @@ export interface HostLink {
 }
 
 /** Starts a timer, and returns the function that cancels it. */
-export type Later = (delayMs: number, callback: () => void) => () => void
+export type StartTimer = (delayMs: number, callback: () => void) => () => void
 
 /** The address at which a client reaches the holder's own server. */
 export const ownMember = 'the local member'
@@ -65,7 +65,7 @@ interface AttachEvents {
 export function attach(
   link: HostLink,
   request: AttachRequest,
-  later: Later,
+  later: StartTimer,
   events: AttachEvents,
 ): Pick<Connection, 'send' | 'close'> {
   let isOver = false

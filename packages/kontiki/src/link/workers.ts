@@ -20,7 +20,7 @@ import {
   type SharedIdentity,
   type WorkerRequest,
 } from './frames.ts'
-import type { Later } from './host-link.ts'
+import type { StartTimer } from './host-link.ts'
 import { sendState } from './state-copies.ts'
 import { assumedFeatures, commonFeatures } from './worker-features.ts'
 
@@ -41,7 +41,7 @@ export interface Sharing {
 }
 
 interface WorkersParts extends Sharing {
-  readonly later: Later
+  readonly later: StartTimer
   /** The member's state machine, of which workers can get copies. */
   readonly machine?: Runner
 }

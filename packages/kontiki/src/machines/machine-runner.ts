@@ -12,9 +12,9 @@ import {
   type FeatureUse,
   jsonCodec,
   LocalFailure,
+  primeChunks,
   type StateDigest,
   type StateMachine,
-  startedChunks,
   synchronous,
 } from '../state-machine/index.ts'
 import type { AnyDefinition } from './machine-definition.ts'
@@ -146,14 +146,14 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const [{ active }, { baseline }] = [this.features, this.#versions]
     const header = json.encode(baseline === null ? active : { ...active, baseline })
     // The state must be read now, before further commands change it.
-    if (snapshot !== undefined) return prependChunk(header, startedChunks(snapshot(this.#state)))
+    if (snapshot !== undefined) return prependChunk(header, primeChunks(snapshot(this.#state)))
     const encoding: StateEncoding =
       this.#pendingEncoding ??
       new StateEncoding(this.#state, () => {
         if (this.#pendingEncoding === encoding) this.#pendingEncoding = null
       })
     this.#pendingEncoding = encoding
-    return startedChunks(encoding.chunks(header))
+    return primeChunks(encoding.chunks(header))
   }
 
   restore(chunks: Iterable<Uint8Array>): void {

@@ -18,7 +18,7 @@ export interface SnapshotFunctions {
 }
 
 /** Stands in for an encoded state that is too large, or that no snapshot can contain. */
-export const unrecorded = ''
+export const unrecordedState = ''
 
 /** A larger state is not recorded, because encoding it blocks the event loop. */
 const encodedBytesMax = 4 * 1024 * 1024
@@ -35,12 +35,12 @@ interface EncodedState {
   readonly bytes: Uint8Array
 }
 
-/** Encodes a state as compressed text. Returns {@link unrecorded} if that is not possible. */
+/** Encodes a state as compressed text. Returns {@link unrecordedState} if that is not possible. */
 export function recordState(state: unknown, functions: SnapshotFunctions): string {
   const encoded = encodeSmallState(state, functions)
-  if (encoded === null) return unrecorded
+  if (encoded === null) return unrecordedState
   const compressed = deflateRawSync(encoded.bytes)
-  if (compressed.length > compressedBytesMax) return unrecorded
+  if (compressed.length > compressedBytesMax) return unrecordedState
   return `${encoded.format}:${compressed.toString('base64')}`
 }
 

@@ -24,7 +24,7 @@ import {
   decodeRecordedState,
   recordState,
   type StateCopies,
-  unrecorded,
+  unrecordedState,
 } from './state-record.ts'
 import { findNewField, type Upgrade, upgradeState } from './state-upgrade.ts'
 
@@ -61,7 +61,7 @@ export class StateVersions {
     if (includesFeatures(active, known)) return {}
     const initial = (): unknown => (active === null ? state : this.#definition.state())
     this.#initialStateRecord ??= this.#isStateShared(state)
-      ? unrecorded
+      ? unrecordedState
       : recordState(initial(), this.#definition)
     return { '': this.#initialStateRecord }
   }
@@ -110,11 +110,11 @@ export class StateVersions {
     if (!this.#features.has(format2Feature)) return state
     // Keep the state if the entry only changes which features are marked as unused.
     if (includesFeatures(previous && markAllUsed(previous), markAllUsed(active))) return state
-    if (record === unrecorded) warnOfUnrecordedState()
+    if (record === unrecordedState) warnOfUnrecordedState()
     // Take a snapshot, because a later program cannot replay the entries of an earlier release.
     if (previous !== null && this.baseline === null) this.#features.onSnapshotWanted()
     let next = state
-    let isExact = record !== unrecorded
+    let isExact = record !== unrecordedState
     if (previous === null) {
       // Use the logged initial state only if it differs, so the program keeps its own objects.
       if (record && record !== recordState(state, this.#definition)) next = this.#decode(record)
@@ -125,7 +125,7 @@ export class StateVersions {
       isExact = false
     } else next = this.#upgradeOrFail(state, previous, record)
     if (record !== undefined) {
-      this.baseline = { record: record || (this.baseline?.record ?? unrecorded), isExact }
+      this.baseline = { record: record || (this.baseline?.record ?? unrecordedState), isExact }
     }
     return next
   }
@@ -167,7 +167,7 @@ export class StateVersions {
 
   #planUpgrade(from: Features, to: Features, record: string | undefined): Upgrade {
     return {
-      before: this.#decode(this.baseline?.record ?? unrecorded),
+      before: this.#decode(this.baseline?.record ?? unrecordedState),
       after: () => (record === undefined ? this.#definition.state() : this.#decode(record)),
       migrations: this.#migrations(from, to),
     }
@@ -183,7 +183,7 @@ export class StateVersions {
   }
 
   #decode(record: string): unknown {
-    return record === unrecorded ? undefined : decodeRecordedState(record, this.#definition)
+    return record === unrecordedState ? undefined : decodeRecordedState(record, this.#definition)
   }
 }
 

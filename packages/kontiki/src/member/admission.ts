@@ -99,7 +99,7 @@ const serversMax = 1024
 
 interface SeenServer {
   /** Whether this is the name's only accepted incarnation, which thus sent all acknowledgements. */
-  readonly isOnly: boolean
+  readonly isOnlyIncarnation: boolean
   readonly incarnation: number
   readonly boot: BootRecord
 }
@@ -135,8 +135,8 @@ export class StaleCopyDetector {
     const isSame = before?.start === boot.start && before.startId === boot.startId
     if (isSame) return null
     const objection = cloneObjection(serverId, boot, before) ?? this.#staleObjection(peer)
-    const isOnly = seen === undefined || (before !== null && seen.isOnly)
-    if (objection === null) this.#remember(serverId, { incarnation, boot, isOnly })
+    const isOnlyIncarnation = seen === undefined || (before !== null && seen.isOnlyIncarnation)
+    if (objection === null) this.#remember(serverId, { incarnation, boot, isOnlyIncarnation })
     return objection
   }
 
@@ -145,7 +145,8 @@ export class StaleCopyDetector {
     if (acknowledged === null) return null
     // If the configuration lacks a learner's incarnation, use the one seen, if there was only one.
     const seen = this.#servers.get(serverId)
-    const sender = acknowledged.incarnation ?? (seen?.isOnly === true ? seen.incarnation : null)
+    const sender =
+      acknowledged.incarnation ?? (seen?.isOnlyIncarnation === true ? seen.incarnation : null)
     if (sender !== incarnation) return null
     const missing = missingAcknowledgements(acknowledged, boot)
     return missing === null ? null : ['DATA_OLD', `${serverId} has promised ${missing}`]

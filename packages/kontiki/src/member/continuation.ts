@@ -28,7 +28,7 @@ const continuationIndexMax = 2 ** 52 - 1
  * all earlier clusters, even those restored from the same data. If the data is ahead of the clock,
  * a clock was wrong, and the result is `used` plus a large gap.
  */
-export function continuationOf(used: number, nowMs: Milliseconds): number {
+export function indexAfterRestore(used: number, nowMs: Milliseconds): number {
   const now = Math.floor(nowMs * 1000)
   return checkedContinuation(
     now > used ? now : used + defaultSkippedIndexes + (now % defaultSkippedIndexes),

@@ -10,10 +10,10 @@ import type { Disk, SnapshotStore, Storage } from '../ports/index.ts'
 import {
   type ClusterRecord,
   clusterCopyName,
+  clusterExistsMarkerName,
   incarnationOfLog,
   isUnused,
   MemoryStorage,
-  metClusterName,
   readClusterRecord,
   repairSmallFiles,
   SmallFiles,
@@ -134,8 +134,8 @@ function openMemberData(
     record: backup === null ? record : null,
     backup,
     settle: (settled) => writeClusterRecord(disk, logId, settled, checksum),
-    hasMetCluster: disk.list().includes(metClusterName),
-    noteCluster: () => void disk.create(metClusterName, noBytes, 0),
+    hasMetCluster: disk.list().includes(clusterExistsMarkerName),
+    noteCluster: () => void disk.create(clusterExistsMarkerName, noBytes, 0),
   }
 }
 

@@ -8,10 +8,10 @@ import type { Random } from '../base/random.ts'
 import type { Clock, SnapshotStore, Storage } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
 import {
-  boundOfRebuild,
   type ClusterRecord,
   type CommittedEntry,
   clusterCopyName,
+  clusterExistsMarkerName,
   committedName,
   copySegments,
   countStart,
@@ -29,7 +29,6 @@ import {
   knownLogId,
   markLogDiscarded,
   mayBeLiveCopy,
-  metClusterName,
   openSegmentedLog,
   problemOf,
   quarantineRedundant,
@@ -49,6 +48,7 @@ import {
   startRecordName,
   type TermBound,
   type TermLimit,
+  termBoundAfterRebuild,
   termBoundName,
   writeCommitted,
 } from '../storage/index.ts'
@@ -242,7 +242,7 @@ export class DataDirectory {
       const before = this.#termBound()
       // Without `terms.json`, exceed the log's own term: an earlier rebuild may have raised it.
       const saved = before === null ? this.#readableLog()?.currentTerm : 0
-      const bound = boundOfRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
+      const bound = termBoundAfterRebuild(before, Math.max(termMin, (saved ?? 0) + 1))
       markLogDiscarded(this.#disk, this.#logId, bound, this.#parts.checksum)
       // A stale directory's snapshot may hold entries that only this server, as sole voter, had.
       if (this.isStale) quarantineSnapshots(this.#disk)
@@ -278,7 +278,7 @@ export class DataDirectory {
   markOutdated(termMin: Term): { readonly rebuildTerm: Term; readonly start: StartRecord } {
     this.repairSmallFiles()
     const limit = this.#termLimit as TermLimit
-    const bound = boundOfRebuild(limit.bound, termMin)
+    const bound = termBoundAfterRebuild(limit.bound, termMin)
     limit.replace(bound)
     this.#unmarkStale()
     const start = this.#recordNewStart(this.#log as SegmentedLog, bound)
@@ -473,7 +473,9 @@ export class DataDirectory {
 
   /** Whether the cluster ever had other members. A sole initial member records that in a file. */
   #hasHadOtherMembers({ founders }: ClusterRecord): boolean {
-    return founders?.length !== 1 || this.isStale || this.#disk.list().includes(metClusterName)
+    return (
+      founders?.length !== 1 || this.isStale || this.#disk.list().includes(clusterExistsMarkerName)
+    )
   }
 
   /** Returns the content of `terms.json`; null if the file is damaged or missing. */

@@ -3,9 +3,9 @@
  * peers.
  */
 
-export { metClusterName } from '../storage/index.ts'
+export { clusterExistsMarkerName } from '../storage/index.ts'
 export { clusterIdOf } from './cluster-identity.ts'
-export { continuationOf, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
+export { indexAfterRestore, revisionIn, snapshotAfter, withRevision } from './continuation.ts'
 export type { DataPlan, MemberData, Start } from './data.ts'
 export { openData, withStorage } from './data.ts'
 export type { DataParts } from './directory.ts'

@@ -3,7 +3,7 @@
  * directory: those with an invitation (base/invitation.ts), and those that claim to be new members.
  */
 import { hasNewerView } from '../base/incarnation.ts'
-import { hintOf, invitationFor, isInvitation } from '../base/invitation.ts'
+import { invitationFor, isInvitation, tokenHintOf } from '../base/invitation.ts'
 import type { Objection, ServerIdentity } from '../ports/index.ts'
 import { incarnationOf, leaderIdOf, type Milliseconds, type RaftState } from '../raft/index.ts'
 
@@ -19,7 +19,7 @@ export function joinTokenObjection(
 ): Objection | null {
   // A member that is behind may still ask for a join token that was already used.
   if (!isInvitation(wanted) || hasNewerView(us, peer)) return null
-  if (token !== undefined && hintOf(invitationFor(token, hash)) === wanted) return null
+  if (token !== undefined && tokenHintOf(invitationFor(token, hash)) === wanted) return null
   const problem = `${us.serverId} has ${token === undefined ? 'no' : 'the wrong'} join token`
   return ['JOIN_TOKEN', `${problem}; start it with the --join-token of kontiki member add`]
 }

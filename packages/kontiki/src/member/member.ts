@@ -39,7 +39,7 @@ import { PeerGate } from './peer-gate.ts'
 import { defaultBackoff, PeerTransport } from './peer-transport.ts'
 import { MemberPhase } from './phase.ts'
 import { Repairs } from './repairs.ts'
-import { Skip } from './skip.ts'
+import { IndexSkip } from './skip.ts'
 
 /** The description of a server and its cluster that discovery sends to others. */
 interface Presence extends InitialMember, ClusterRecord {
@@ -61,7 +61,7 @@ export class ClusterMember {
   readonly #peers: ConfiguredPeers
   readonly #gate: PeerGate
   readonly #bootstrap: Bootstrap
-  readonly #skip: Skip
+  readonly #skip: IndexSkip
   readonly #repairs: Repairs
   /** A replica that is never started. It supplies the status until the real replica exists. */
   #placeholderReplica: Replica | null = null
@@ -73,7 +73,11 @@ export class ClusterMember {
     const { plan, servers, data } = parts
     this.id = plan.id
     this.#parts = parts
-    this.#skip = new Skip({ ...parts, machine: plan.machine, isClosed: () => this.#phase.isClosed })
+    this.#skip = new IndexSkip({
+      ...parts,
+      machine: plan.machine,
+      isClosed: () => this.#phase.isClosed,
+    })
     this.#identity = new ClusterIdentity({
       serverId: plan.id,
       incarnation: data.incarnation,

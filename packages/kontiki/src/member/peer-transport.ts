@@ -12,7 +12,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { hasNewerView } from '../base/incarnation.ts'
-import { hintOf, isInvitation } from '../base/invitation.ts'
+import { isInvitation, tokenHintOf } from '../base/invitation.ts'
 import { OptionError } from '../base/options.ts'
 import { hostAndPort, isName, nameBytesMax } from '../base/server-address.ts'
 import type {
@@ -457,7 +457,7 @@ export class PeerTransport implements Transport {
         from: this.#identity,
         address: this.#options.address,
         to: id,
-        toIncarnation: isInvitation(expected()) ? hintOf(expected()) : expected(),
+        toIncarnation: isInvitation(expected()) ? tokenHintOf(expected()) : expected(),
       }),
       objection: (identity: ServerIdentity) => this.#objectionTo(identity, id, expected()),
       welcomed: (identity: ServerIdentity) => this.#onWelcome(id, identity),

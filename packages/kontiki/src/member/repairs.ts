@@ -16,7 +16,7 @@ import {
 import {
   type ClusterStatus,
   DivergenceError,
-  isBelievable,
+  hasPlausibleTerm,
   needsStateReadIdMin,
   type Replica,
 } from '../replica/index.ts'
@@ -233,7 +233,7 @@ export class Repairs {
     const { step } = this.#progress
     if (step.kind !== 'awaitingLeader') return
     const decoded = decodeFromReplica(bytes, from, plan.id)
-    if (decoded.kind !== 'message' || !isBelievable(decoded.message, clock.now())) return
+    if (decoded.kind !== 'message' || !hasPlausibleTerm(decoded.message, clock.now())) return
     const leaderTerm = step.probe.receive(decoded.message, clock.now())
     if (leaderTerm === null) return
     // The member may have voted for a candidate in a term that the leader does not know.

@@ -19,7 +19,7 @@ import {
 } from '../raft/index.ts'
 import { type Ended, type Runnable, runnerOf } from '../state-machine/index.ts'
 import type { ClusterRecord } from '../storage/index.ts'
-import { continuationOf, withRevision } from './continuation.ts'
+import { indexAfterRestore, withRevision } from './continuation.ts'
 import type { MemberData } from './data.ts'
 import { LogReplay } from './log-replay.ts'
 
@@ -44,7 +44,7 @@ interface SkipParts {
 
 type Done = (error: Error | null) => void
 
-export class Skip {
+export class IndexSkip {
   /** The backup that all initial members must have; null if there is none. */
   readonly backup: string | null
   /** The storage for the replica. The replica must not be created while `isDue` is true. */
@@ -129,7 +129,7 @@ export class Skip {
       // Only a store has additional state machines. `kontiki recover` itself handles other stores.
       const isStore = machine.additionalMachines().size > 0
       const revision = isStore ? Number(machine.describe().revision) : 0
-      const lastIndex = continuationOf(Math.max(index, revision), this.#parts.clock.now())
+      const lastIndex = indexAfterRestore(Math.max(index, revision), this.#parts.clock.now())
       const raised = isStore ? withRevision(ended.value, lastIndex) : ended.value
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     }

@@ -143,13 +143,13 @@ export interface Envelope
   readonly to: string
   /** The receiver's incarnation in the sender's configuration; 0 if there is none. */
   readonly expected: number
-  /** The receiver's run ({@link runOf}) that the message is meant for; 0 for any run. */
+  /** The receiver's run ({@link runIdOf}) that the message is meant for; 0 for any run. */
   readonly run: number
   readonly payload: Uint8Array
 }
 
 /** Identifies a run: the time from one start of a member to its end. */
-export function runOf(member: Pick<StoredState, 'incarnation' | 'starts'>): number {
+export function runIdOf(member: Pick<StoredState, 'incarnation' | 'starts'>): number {
   return member.incarnation + member.starts
 }
 
@@ -185,5 +185,5 @@ export function decodeEnvelope(bytes: Uint8Array): Envelope | null {
     run: reader.number(),
     payload: reader.bytes(),
   }
-  return reader.isComplete && Number.isSafeInteger(runOf(message)) ? message : null
+  return reader.isComplete && Number.isSafeInteger(runIdOf(message)) ? message : null
 }

@@ -12,7 +12,7 @@ import type { AdminAnswer, AdminQuestion, MembersAnswer } from '../wire/index.ts
 export type NextStep = (view: MembersAnswer) => MembershipStep
 
 /** Plans adding a member. One that is already listed must respond, as it may have lost its data. */
-export function adding(id: string, votes: boolean): NextStep {
+export function additionSteps(id: string, votes: boolean): NextStep {
   let wasListed: boolean | undefined
   let silentBeforeMs = 0
   return (view) => {
@@ -28,11 +28,11 @@ export function adding(id: string, votes: boolean): NextStep {
   }
 }
 
-export function removing(id: string): NextStep {
+export function removalSteps(id: string): NextStep {
   return (view) => nextMembershipStep({ kind: 'remove', id }, view, false)
 }
 
-export function transferring(to: string | null): NextStep {
+export function transferSteps(to: string | null): NextStep {
   let first: string | null = null
   return ({ leaderId }) => {
     first ??= leaderId

@@ -24,11 +24,11 @@ import {
 import { type ByteMachine, textOf, withCodecs } from '../state-machine/index.ts'
 import type { MembersAnswer } from '../wire/index.ts'
 import { callsWithCopiedBytes, machineWithCopiedBytes } from './copies.ts'
-import { runOf } from './formats.ts'
+import { runIdOf } from './formats.ts'
 import type { KontikiReplica, ReplicaStorage, ReplicaTransport } from './interfaces.ts'
 import { Journal } from './journal.ts'
 import { JournalPorts } from './journal-ports.ts'
-import { adding, type NextStep, removing, takeSteps, transferring } from './members.ts'
+import { additionSteps, type NextStep, removalSteps, takeSteps, transferSteps } from './members.ts'
 import { Peers } from './peers.ts'
 import { Requests } from './requests.ts'
 import { AlarmClock, type Runtime, realRuntime } from './runtime.ts'
@@ -153,7 +153,7 @@ class Member extends PortableEmitter implements KontikiReplica {
       },
     })
     const send = this.#peers.send.bind(this.#peers)
-    const requests = new Requests({ send, soon, handleClient, ownRun: runOf(journal.state) })
+    const requests = new Requests({ send, soon, handleClient, ownRun: runIdOf(journal.state) })
     this.#client = new ClientCore({
       // Local responses come in a later turn, so that a loop of calls cannot block the event loop.
       openChannel: (id, events) =>
@@ -202,15 +202,15 @@ class Member extends PortableEmitter implements KontikiReplica {
     { votes = true, ...settings }: OperationSettings & { readonly votes?: boolean } = {},
   ): Promise<MembersAnswer> {
     checkSwitch('votes', votes)
-    return this.#changeMembership(adding(checkId('id', id), votes), settings)
+    return this.#changeMembership(additionSteps(checkId('id', id), votes), settings)
   }
 
   async removeServer(id: string, settings?: OperationSettings): Promise<MembersAnswer> {
-    return this.#changeMembership(removing(checkId('id', id)), settings)
+    return this.#changeMembership(removalSteps(checkId('id', id)), settings)
   }
 
   async transferLeadership(to: string | null, given?: OperationSettings): Promise<MembersAnswer> {
-    return this.#changeMembership(transferring(to === null ? null : checkId('to', to)), given)
+    return this.#changeMembership(transferSteps(to === null ? null : checkId('to', to)), given)
   }
 
   status(): ServerStatus {

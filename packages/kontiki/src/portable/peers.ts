@@ -18,7 +18,7 @@ import {
 } from '../raft/index.ts'
 import { textOf } from '../state-machine/index.ts'
 import { StorageError } from '../storage/index.ts'
-import { decodeEnvelope, type Envelope, encodeEnvelope, runOf } from './formats.ts'
+import { decodeEnvelope, type Envelope, encodeEnvelope, runIdOf } from './formats.ts'
 import type { ReplicaTransport } from './interfaces.ts'
 import { type Journal, storageReopenedError } from './journal.ts'
 import type { Runtime } from './runtime.ts'
@@ -163,7 +163,7 @@ export class Peers {
       // The sender has no cluster. A welcome ends its bootstrap, or shows that it was left out.
       if (kind !== 'hello' || own === 0) return
       this.#isAdmitted(message)
-      this.send(from, 'welcome', journal.state.initial, runOf(message))
+      this.send(from, 'welcome', journal.state.initial, runIdOf(message))
     } else if (this.#isAdmitted(message) && this.#isConfirmed(message)) this.#accept(message)
   }
 
@@ -224,15 +224,15 @@ export class Peers {
     const { from, kind, incarnation, starts, cluster, payload } = message
     if (starts < (this.#startsByIncarnation.get(incarnation) ?? 0)) {
       // The message is from an earlier run of the sender. Notify that run, in case it is alive.
-      if (kind !== 'superseded') this.send(from, 'superseded', noBytes, runOf(message))
+      if (kind !== 'superseded') this.send(from, 'superseded', noBytes, runIdOf(message))
       return
     }
     this.#startsByIncarnation.set(incarnation, starts)
     // Store the cluster's id without waiting: each later write, such as a vote, includes it too.
     if (journal.state.cluster === 0) journal.update({ cluster }).catch(failed)
-    if (kind === 'hello') this.send(from, 'welcome', payload, runOf(message))
+    if (kind === 'hello') this.send(from, 'welcome', payload, runIdOf(message))
     if (kind !== 'superseded') accepted(message)
-    else if (message.run === runOf(journal.state)) failed(storageReopenedError(journal.state.id))
+    else if (message.run === runIdOf(journal.state)) failed(storageReopenedError(journal.state.id))
   }
 
   /**
@@ -259,7 +259,7 @@ export class Peers {
     const { from, kind, run, cluster, payload } = message
     if (kind === 'welcome') {
       // Accept only a welcome for the current run. An older one may be from a former cluster.
-      if (run !== runOf(journal.state)) return
+      if (run !== runIdOf(journal.state)) return
       if (cluster !== 0) this.#enterExistingCluster(message, decodeConfiguration(payload))
       else if (plan.voters.includes(from)) this.#recordWelcome(message)
     } else if (cluster !== 0) {
@@ -268,7 +268,7 @@ export class Peers {
     } else if (kind === 'hello') {
       const theirs = decodeConfiguration(payload)?.voters.join(', ')
       const ours = plan.voters.join(', ')
-      if (theirs === ours) this.send(from, 'welcome', payload, runOf(message))
+      if (theirs === ours) this.send(from, 'welcome', payload, runIdOf(message))
       else if (theirs !== undefined) {
         const lists = `${from} has ${theirs}, but ${plan.id} has ${ours}`
         warn('OTHER_CLUSTER', `the setting voters must be identical: ${lists}`)

@@ -1,13 +1,13 @@
 /**
  * Carries the requests of a member's client to other members, and their responses back. The client
  * expects that a refused attempt is never executed later, but a transport may duplicate messages.
- * So each request names one run of its receiver (`runOf`), which executes it at most once.
+ * So each request names one run of its receiver (`runIdOf`), which executes it at most once.
  */
 import { noBytes } from '../base/bytes.ts'
 import type { Channel, ChannelEvents } from '../client/index.ts'
 import type { Replica } from '../replica/index.ts'
 import { decodeEnvelope, decodeFromClient, encodeClientMessage } from '../wire/index.ts'
-import { type Envelope, runOf } from './formats.ts'
+import { type Envelope, runIdOf } from './formats.ts'
 import type { Peers } from './peers.ts'
 
 interface RequestsParts {
@@ -22,7 +22,7 @@ const windowSize = 4096
 
 export class Requests {
   readonly #parts: RequestsParts
-  /** The channel to each member, with that member's run (`runOf`); 0 until it has answered. */
+  /** The channel to each member, with that member's run (`runIdOf`); 0 until it has answered. */
   readonly #channels = new Map<string, { run: number; readonly events: ChannelEvents }>()
   /** The latest request ids from each incarnation, at `id % windowSize`, to detect duplicates. */
   readonly #seenRequestIds = new Map<number, { readonly run: number; readonly ids: Float64Array }>()
@@ -54,9 +54,9 @@ export class Requests {
     const { from, kind, run, payload } = message
     const channel = this.#channels.get(from)
     if (channel?.run === 0) {
-      channel.run = runOf(message)
+      channel.run = runIdOf(message)
       channel.events.opened()
-    } else if (channel !== undefined && channel.run !== runOf(message)) {
+    } else if (channel !== undefined && channel.run !== runIdOf(message)) {
       this.#channels.delete(from)
       channel.events.closed(new Error(`${from} has restarted`))
     } else if (kind === 'response' && run === this.#parts.ownRun) {
@@ -71,7 +71,7 @@ export class Requests {
   #serve(message: Envelope): void {
     const { send, handleClient, ownRun } = this.#parts
     const { from, incarnation } = message
-    const run = runOf(message)
+    const run = runIdOf(message)
     if (message.run !== ownRun) {
       send(from, 'welcome', noBytes, run)
       return

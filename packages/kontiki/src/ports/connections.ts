@@ -31,10 +31,10 @@ export interface Connection {
  */
 
 /** The sender inserts a ping each time it has sent this many bytes. */
-export const receiptBytes: number = 32 * 1024
+export const pingEveryBytes: number = 32 * 1024
 
 /** While a frame takes longer than this to arrive, the receiver sends pongs at this interval. */
-export const receiptMs = 20
+export const progressPongEveryMs = 20
 
 /** The end of a connection at which data is arriving. */
 export type ArrivalPlace = 'here' | 'there'

@@ -8,7 +8,7 @@ export type {
   Dialer,
   Listener,
 } from './connections.ts'
-export { receiptBytes, receiptMs } from './connections.ts'
+export { pingEveryBytes, progressPongEveryMs } from './connections.ts'
 export type { Disk, DiskFile, ReadableDisk, ReadFile, TemporaryFile } from './disk.ts'
 export { temporarySuffix } from './disk.ts'
 export type {

@@ -68,7 +68,7 @@ export interface Hello {
   readonly address: string
   /**
    * The server that the sender wants to reach. `toIncarnation` is its expected incarnation, or 0
-   * for any. For an invited server it is `hintOf(invitation)`, which requests the join token.
+   * for any. For an invited server it is `tokenHintOf(invitation)`, which requests the join token.
    */
   readonly to: ServerId
   readonly toIncarnation: number

@@ -123,7 +123,7 @@ export class ConfigurationHistory {
 }
 
 /** Creates the history of a log that was read from disk. */
-export function historyOf(
+export function configurationHistoryOf(
   base: Configuration | null,
   baseIndex: LogIndex,
   entries: readonly Entry[],

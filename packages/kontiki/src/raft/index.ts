@@ -124,7 +124,7 @@ export type { Snapshot, SnapshotPoint } from './snapshot.ts'
 export { isSameSnapshot, snapshot } from './snapshot.ts'
 export type { RaftSetup, RaftState } from './state.ts'
 export type { EntriesRead, LogOutline, ReadEntries, TermRun } from './stored-entries.ts'
-export { memoryOf } from './stored-entries.ts'
+export { estimateEntryMemory } from './stored-entries.ts'
 export type {
   Entry,
   EntryKind,

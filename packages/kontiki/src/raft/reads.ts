@@ -31,7 +31,11 @@ export function handleRead(raft: RaftState, { readId, consistency, origin }: Rea
   let refusal: ReadRefusal = 'overloaded'
   if (role.kind === 'leader') {
     const reader = { from: null, id: readId }
-    if (consistency === 'lease' && hasTermCommit(raft, role) && now < leaseDeadline(raft, role)) {
+    if (
+      consistency === 'lease' &&
+      hasCommittedInTerm(raft, role) &&
+      now < leaseDeadline(raft, role)
+    ) {
       if (acceptConfirmedRead(raft, role, reader)) return
     }
     if (origin?.term === raft.currentTerm && requestConfirmsLeadership(raft, role, origin.id)) {
@@ -56,7 +60,7 @@ export function handleRead(raft: RaftState, { readId, consistency, origin }: Rea
  * Whether an entry of the leader's own term is committed. Before that, the leader does not know
  * what its predecessors have committed.
  */
-function hasTermCommit(raft: RaftState, leader: Leader): boolean {
+function hasCommittedInTerm(raft: RaftState, leader: Leader): boolean {
   return raft.commitIndex >= leader.firstIndexOfTerm
 }
 
@@ -67,7 +71,7 @@ function hasTermCommit(raft: RaftState, leader: Leader): boolean {
 export function beginReadRound(raft: RaftState): ReadRound | null {
   const { role } = raft
   if (role.kind !== 'leader' || role.reads.waiting.length === 0) return null
-  if (role.reads.rounds.length >= readRoundsMax || !hasTermCommit(raft, role)) return null
+  if (role.reads.rounds.length >= readRoundsMax || !hasCommittedInTerm(raft, role)) return null
   const round = newReadRound(raft, role, role.reads.waiting)
   role.reads.waiting = []
   role.reads.rounds.push(round)
@@ -321,7 +325,7 @@ export function handleReadIndexRequest(raft: RaftState, request: ReadIndexReques
  * the leader are a quorum.
  */
 function requestConfirmsLeadership(raft: RaftState, leader: Leader, from: ServerId): boolean {
-  return hasTermCommit(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, from)
+  return hasCommittedInTerm(raft, leader) && isQuorumOfTwo(raft.configuration, raft.id, from)
 }
 
 /**

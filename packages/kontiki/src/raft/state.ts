@@ -13,7 +13,7 @@ import {
   emptyConfiguration,
   isNamedIn,
 } from './configuration.ts'
-import { type ConfigurationHistory, historyOf } from './configuration-history.ts'
+import { type ConfigurationHistory, configurationHistoryOf } from './configuration-history.ts'
 import { setFirstElectionTimer } from './election-timer.ts'
 import type { ApplyBacklog } from './impairment.ts'
 import type { Receiving } from './install-snapshot.ts'
@@ -156,7 +156,11 @@ export function initialState(setup: RaftSetup): RaftState {
   const log = new Log(stored?.tail ?? recovered.entries, coveredIndex, covered?.lastTerm, stored)
   const initial = initialConfig(setup)
   const base = covered === null ? initial : configurationOf(covered, initial ?? emptyConfiguration)
-  const configurations = historyOf(base, coveredIndex, stored?.configurations ?? recovered.entries)
+  const configurations = configurationHistoryOf(
+    base,
+    coveredIndex,
+    stored?.configurations ?? recovered.entries,
+  )
   assert(log.lastTerm <= recovered.currentTerm, 'no entry has a later term than the server')
   assert(recovered.votedFor === null || recovered.currentTerm > 0, 'no vote is cast in term 0')
   const incarnation = setup.incarnation ?? null

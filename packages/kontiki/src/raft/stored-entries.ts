@@ -12,7 +12,7 @@ export interface TermRun {
 
 /** A recovered log whose older entries the driver reads on request. */
 export interface LogOutline {
-  /** How much memory the newest entries may take, as counted by {@link memoryOf}. */
+  /** How much memory the newest entries may take, as counted by {@link estimateEntryMemory}. */
   readonly tailBytes: number
   /** The terms of the entries between the snapshot and the tail. */
   readonly terms: readonly TermRun[]
@@ -36,7 +36,7 @@ export interface EntriesRead extends ReadEntries {
 }
 
 /** Estimates the memory of this many entries, whose commands total `bytes`. */
-export function memoryOf(entries: number, bytes: number): number {
+export function estimateEntryMemory(entries: number, bytes: number): number {
   return bytes + 200 * entries
 }
 

@@ -5,7 +5,7 @@
  */
 
 import type { RaftState } from './state.ts'
-import { type EntriesRead, memoryOf, type StoredEntries } from './stored-entries.ts'
+import { type EntriesRead, estimateEntryMemory, type StoredEntries } from './stored-entries.ts'
 import type { Entry, LogIndex } from './types.ts'
 
 /** Unapplied entries stay in memory until the tail takes this many times `tailBytes`. */
@@ -34,14 +34,14 @@ export function manageLogTail(raft: RaftState): void {
  */
 function releaseOldEntries(raft: RaftState, { tailBytes }: StoredEntries): void {
   const { log, durableIndex, commitIndex, lastApplied } = raft
-  let bytes = memoryOf(log.lastIndex + 1 - log.tailIndex, log.bytes)
+  let bytes = estimateEntryMemory(log.lastIndex + 1 - log.tailIndex, log.bytes)
   if (bytes <= tailBytes) return
   const isBacklog = bytes > unappliedToTailRatio * tailBytes
   const last = Math.min(durableIndex, isBacklog ? commitIndex : lastApplied)
   // Removing entries copies the remaining list, so free a quarter of the tail at a time.
   let index = log.tailIndex
   for (; index <= last && bytes > 0.75 * tailBytes; index++) {
-    bytes -= memoryOf(1, log.entryAt(index).command.length)
+    bytes -= estimateEntryMemory(1, log.entryAt(index).command.length)
   }
   if (index > log.tailIndex) log.release(index - 1)
 }

@@ -22,7 +22,7 @@ export type { Observation, ObservedEntry, ObservedMessage, ObservedState } from 
 export { Observations, Observer, observedEntriesMax, observedEntry } from './observer.ts'
 export { readBarrier } from './queries.ts'
 export type { ReplicaCounters, ReplicaEvents, ReplicaParts, ReplicaSnapshots } from './replica.ts'
-export { isBelievable, Replica, termMaxAt } from './replica.ts'
+export { hasPlausibleTerm, Replica, termMaxAt } from './replica.ts'
 export type { Reply } from './responses.ts'
 export { failure, outcomeResponse } from './responses.ts'
 export type {

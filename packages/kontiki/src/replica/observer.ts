@@ -116,16 +116,16 @@ export class Observer {
   /** Called after a message was passed to the server. */
   received(message: Message): void {
     this.#received.push(observedMessage(message))
-    this.look()
+    this.scheduleReport()
   }
 
   sent(message: Message): void {
     this.#sent.push(observedMessage(message))
-    this.look()
+    this.scheduleReport()
   }
 
   /** Reports the changes at the end of the turn. */
-  look(): void {
+  scheduleReport(): void {
     if (this.#turnStartedAt !== null) return
     const { clock } = this.#parts
     this.#turnStartedAt = clock.now()
@@ -277,7 +277,7 @@ export class Observations {
     const isContinued = missing >= 0 && missing <= this.#observations.length
     if (this.observer === null || !isContinued) {
       this.observer = new Observer({ ...this.#parts, report: (one) => this.#store(one) })
-      this.observer.look()
+      this.observer.scheduleReport()
     }
     const observations = isContinued
       ? this.#observations.slice(this.#observations.length - missing)

@@ -179,7 +179,7 @@ export class Replica {
     if (this.fetch !== null && message.kind === 'readIndexRequest') {
       if (message.requestId >= needsStateReadIdMin) return
     }
-    if (isBelievable(message, this.#parts.clock.now())) {
+    if (hasPlausibleTerm(message, this.#parts.clock.now())) {
       if (message.kind === 'appendEntriesRequest' && message.offer !== undefined) {
         this.#events.offered?.(message.offer, message.term)
       }
@@ -561,7 +561,7 @@ export class Replica {
     const mayBeWrong = disks?.mayBeWrong(entry, outcome) ?? false
     this.#events.applied?.(entry, outcome, mayBeWrong)
     this.#service.applied(entry, outcome, mayBeWrong)
-    this.#observations.observer?.look()
+    this.#observations.observer?.scheduleReport()
     return progress
   }
 
@@ -569,7 +569,7 @@ export class Replica {
     this.#service.notice(notice)
     this.#events.noticed?.(notice)
     this.#recentEvents.add(notice, this.#parts.clock.now())
-    this.#observations.observer?.look()
+    this.#observations.observer?.scheduleReport()
     if (notice.kind === 'committedEntriesLost') this.#diskMachines?.lostEntries(notice.from)
     if (notice.kind !== 'roleChanged') return
     const { role, term, leaderId, why } = notice
@@ -703,6 +703,6 @@ export function termMaxAt(now: Milliseconds): Term {
   return termLimitMargin + Math.floor(now)
 }
 
-export function isBelievable({ term }: Message, now: Milliseconds): boolean {
+export function hasPlausibleTerm({ term }: Message, now: Milliseconds): boolean {
   return term <= termMaxAt(now)
 }

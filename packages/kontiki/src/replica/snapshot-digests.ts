@@ -7,8 +7,8 @@ import { crc32 } from '../base/crc32.ts'
 import {
   type ByteMachine,
   featuresToActivate,
+  primeChunks,
   type StateDigest,
-  startedChunks,
 } from '../state-machine/index.ts'
 
 /** Larger states are not compared, because the snapshot is hashed in one turn of the event loop. */
@@ -85,7 +85,7 @@ export class SnapshotDigests {
     let digest = 0
     let bytes = 0
     try {
-      for (const chunk of startedChunks(this.#machine.snapshot())) {
+      for (const chunk of primeChunks(this.#machine.snapshot())) {
         bytes += chunk.length
         this.#isDisabled = bytes > snapshotBytesMax
         if (this.#isDisabled) return null

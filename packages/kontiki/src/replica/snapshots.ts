@@ -119,7 +119,7 @@ export class Snapshots {
     const { store, disks } = this.#parts
     if (store.latest === null) return
     const reader = store.open()
-    const steps = this.#restoreSteps(contentOf(reader), reader.snapshot)
+    const steps = this.#restoreSteps(chunksOf(reader), reader.snapshot)
     while (steps.next().done !== true) {
       if (disks?.consumeWaitFlag() !== true) continue
       this.#continueRestore(steps)
@@ -152,7 +152,7 @@ export class Snapshots {
   *#restoreSteps(first: Iterator<Uint8Array>, snapshot: Snapshot): Steps<void> {
     const { source, store, disks } = this.#parts
     const { raft, failures } = this.#driver
-    for (let chunks = first; ; chunks = contentOf(store.open())) {
+    for (let chunks = first; ; chunks = chunksOf(store.open())) {
       const startedAt = raft.state.now
       try {
         yield* source.restore({ [Symbol.iterator]: () => chunks }, snapshot) ?? []
@@ -253,7 +253,7 @@ export class Snapshots {
   }
 }
 
-function* contentOf(reader: SnapshotReader): Generator<Uint8Array> {
+function* chunksOf(reader: SnapshotReader): Generator<Uint8Array> {
   try {
     yield* reader.readAll()
   } finally {

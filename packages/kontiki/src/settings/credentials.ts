@@ -3,7 +3,7 @@ import { resolve } from 'node:path'
 import { checkNames, OptionError } from '../base/options.ts'
 import { channelsOver, type OpenChannel, withMemberProof, withPassword } from '../client/index.ts'
 import { userPath } from '../disk/index.ts'
-import { Credentials, secretTls, TcpDialer, type TlsFiles } from '../transport/index.ts'
+import { Credentials, TcpDialer, type TlsFiles, tlsForSecrets } from '../transport/index.ts'
 
 /**
  * The files for TLS, or a directory with `ca.crt`, `tls.crt` and `tls.key`, as `kontiki certs`
@@ -25,7 +25,7 @@ export function tlsOf(settings: {
   readonly secret?: SecretSetting | undefined
 }): TlsSetting | undefined {
   if (settings.secret === undefined) return settings.tls
-  if (settings.tls === undefined) return secretTls(settings.secret)
+  if (settings.tls === undefined) return tlsForSecrets(settings.secret)
   throw new OptionError('secret', 'must not be set together with tls')
 }
 

@@ -2,7 +2,7 @@
 
 export type { Login, LoginSetting, SecretSetting, TlsSetting } from './credentials.ts'
 export { channelsOf, credentialsOf, tlsFilesIn, tlsOf } from './credentials.ts'
-export { crc32, ofRuntime } from './runtime.ts'
+export { crc32, requireRuntimeFeature } from './runtime.ts'
 export type { ServerList } from './servers.ts'
 export { checkName, parseAddress, parseNamedServers, parseServers } from './servers.ts'
 export type { Opener } from './table.ts'

@@ -10,13 +10,13 @@ function runtimeTooOldText(): string {
 }
 
 /** Returns a function of the runtime. Throws if the runtime lacks it. */
-export function ofRuntime<Feature>(feature: Feature | undefined): Feature {
+export function requireRuntimeFeature<Feature>(feature: Feature | undefined): Feature {
   if (feature === undefined) throw new Error(runtimeTooOldText())
   return feature
 }
 
 /** `zlib.crc32`. A named import would fail with an obscure syntax error on an old runtime. */
-export const crc32: typeof zlib.crc32 = ofRuntime(zlib.crc32)
+export const crc32: typeof zlib.crc32 = requireRuntimeFeature(zlib.crc32)
 
 export function warnOfOldRuntime(): void {
   if (!/^1\.[0-3]\./.test(process.versions.bun ?? '')) return

@@ -24,7 +24,7 @@ import type {
   StoredCommands,
 } from './disk-port.ts'
 import { ActiveFeatures, type Features, type FeatureUse } from './features.ts'
-import { type Answering, Runner } from './runner.ts'
+import { type PendingQuery, Runner } from './runner.ts'
 import { SnapshotError, snapshotPause } from './session-encoding.ts'
 import { textOf } from './session-machine.ts'
 import {
@@ -202,7 +202,7 @@ export class DiskRunner extends Runner {
       throw this.#otherClusterError()
   }
 
-  answering(query: Uint8Array): Answering {
+  answering(query: Uint8Array): PendingQuery {
     return (done) => {
       if (this.features.active === null) return done({ value: noBytes })
       const resets = this.#resetCount

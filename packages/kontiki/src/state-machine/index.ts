@@ -57,7 +57,7 @@ export {
   ProgramOutdated,
   qualifiedFeatures,
 } from './features.ts'
-export type { Answering, Runnable } from './runner.ts'
+export type { PendingQuery, Runnable } from './runner.ts'
 export { Runner, runnerOf } from './runner.ts'
 export type { ClientId, SessionCommand } from './session-encoding.ts'
 export {
@@ -77,10 +77,10 @@ export type { SessionRules } from './session-machine.ts'
 export {
   ClusterClock,
   defaultSessionRules,
+  primeChunks,
   SessionMachine,
   sequenceWindowMax,
   sessionRules,
-  startedChunks,
   textOf,
   timeLeapMaxMs,
 } from './session-machine.ts'

@@ -20,7 +20,7 @@ import type {
 export type Runnable = ByteMachine | Runner
 
 /** A query in progress: its steps, or a function that starts it and reports its answer later. */
-export type Answering = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
+export type PendingQuery = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
 
 /**
  * The server's interface to any state machine. Its methods match those of {@link ByteMachine}. The
@@ -37,7 +37,7 @@ export abstract class Runner {
   abstract stamped(command: Uint8Array): Uint8Array
   abstract applyInSteps(command: Uint8Array, context: ApplyContext): Steps<Uint8Array>
   /** Prepares a query. It reads the state only once its steps or its function are run. */
-  abstract answering(query: Uint8Array, bytesMax: number): Answering
+  abstract answering(query: Uint8Array, bytesMax: number): PendingQuery
   abstract snapshot(): Iterable<Uint8Array>
   abstract restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void>
   abstract describe(): MachineStats
@@ -129,7 +129,7 @@ class MemoryRunner extends Runner {
     )
   }
 
-  answering(query: Uint8Array, bytesMax: number): Answering {
+  answering(query: Uint8Array, bytesMax: number): PendingQuery {
     const machine = this.#machine
     const steps = (): Steps<Uint8Array> => {
       return machine.queryInSteps?.(query, bytesMax) ?? inOneStep(() => machine.query(query))

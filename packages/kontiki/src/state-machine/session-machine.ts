@@ -192,7 +192,7 @@ export class SessionMachine {
   snapshot(origin: ServerId | null = null): Iterable<Uint8Array> {
     assert(!this.isApplying, 'a snapshot is taken between two entries')
     const header = { timeMs: this.#timeMs, digest: this.#digest, rules: this.#rules }
-    const parts = [sessionChunks(header, this.#sessions), startedChunks(this.#machine.snapshot())]
+    const parts = [sessionChunks(header, this.#sessions), primeChunks(this.#machine.snapshot())]
     const additional = this.#machine.snapshotAdditional()
     if (origin !== null || additional.length > 0)
       parts.push(origin === null ? [] : [utf8Encode(origin)])
@@ -378,7 +378,7 @@ export class SessionMachine {
  * Returns the same chunks, but reads the first one now. Otherwise a generator would start later,
  * and capture the state after later entries.
  */
-export function startedChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+export function primeChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   const rest = chunks[Symbol.iterator]()
   let first: IteratorResult<Uint8Array> | null = rest.next()
   const next = (): IteratorResult<Uint8Array> => {

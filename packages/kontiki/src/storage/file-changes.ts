@@ -21,7 +21,7 @@ export class FileChanges {
    * Compares a file's metadata with that of the last call. `detached` means that the name no longer
    * leads to the segment that the log has open. A disk without `stat` shows no changes.
    */
-  look(name: string, isSettled: boolean, salt?: number): 'same' | 'changed' | 'detached' {
+  detectChange(name: string, isSettled: boolean, salt?: number): 'same' | 'changed' | 'detached' {
     const stat = this.#stat(name)
     if (stat === undefined) return 'same'
     const { ino } = stat

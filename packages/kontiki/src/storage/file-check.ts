@@ -70,9 +70,10 @@ export class FileCheck {
     this.#changes = new FileChanges(disk)
     const { kept, spare, active } = log.extent
     for (const { number } of [...kept, spare ?? active]) this.#detectSegmentChange(number)
-    if (log.snapshots.latest) this.#changes.look(snapshotName(log.snapshots.latest.lastIndex), true)
+    if (log.snapshots.latest)
+      this.#changes.detectChange(snapshotName(log.snapshots.latest.lastIndex), true)
     // Record a new snapshot's timestamps at once: another program may overwrite it before a step.
-    log.snapshots.onPublished = (name) => this.#changes.look(name, true)
+    log.snapshots.onPublished = (name) => this.#changes.detectChange(name, true)
   }
 
   /** Checks the header and size of the newest two segments, and of every `every`-th older one. */
@@ -94,7 +95,7 @@ export class FileCheck {
     // Skip while busy: a new snapshot with the same index may just be replacing the file.
     if (snapshots.latest !== null && !snapshots.isBusy) {
       const name = snapshotName(snapshots.latest.lastIndex)
-      if (this.#changes.look(name, true) === 'changed') this.#changedFiles.add(name)
+      if (this.#changes.detectChange(name, true) === 'changed') this.#changedFiles.add(name)
       this.#runCheck(name, () => snapshots.checkHeader())
     }
     this.#changes.prune(kept.length + 2)
@@ -131,7 +132,11 @@ export class FileCheck {
     const salt = [active, spare].find((header) => header?.number === number)?.salt
     const { sequence: seen, step } = this.#lastSave
     const isIdle = sequence === seen && this.#steps >= step + writeSettleSteps
-    const change = this.#changes.look(segmentName(number), number < active.number || isIdle, salt)
+    const change = this.#changes.detectChange(
+      segmentName(number),
+      number < active.number || isIdle,
+      salt,
+    )
     // Also read the next segment, since only it reveals that this one lacks its last frames.
     if (change === 'changed')
       this.#changedFiles.add(segmentName(number)).add(segmentName(number + 1))

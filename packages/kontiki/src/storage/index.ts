@@ -47,22 +47,22 @@ export {
   openSegmentedLog,
 } from './open-log.ts'
 export {
-  boundOfRebuild,
   isLogDamage,
   isUnusableLog,
   markLogDiscarded,
   quarantineRedundant,
   quarantineSnapshots,
   removeQuarantined,
+  termBoundAfterRebuild,
 } from './quarantine.ts'
 export type { SalvagedEntry, SalvagedLog } from './salvage.ts'
 export { salvageLog } from './salvage.ts'
 export type { SegmentedLog } from './segmented-log.ts'
 export {
   clusterCopyName,
+  clusterExistsMarkerName,
   copyNames,
   divergedName,
-  metClusterName,
   repairSmallFiles,
   restoreFromCopy,
   SmallFiles,

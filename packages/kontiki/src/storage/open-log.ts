@@ -27,11 +27,11 @@ import { openReserve, Reserve, reserveName } from './disk-full.ts'
 import { corrupt, diskFailed, isFull, StorageError } from './errors.ts'
 import { sectorBytes } from './format.ts'
 import {
-  boundOfRebuild,
   isLogDamage,
   markLogDiscarded,
   quarantineSnapshots,
   replaceLog,
+  termBoundAfterRebuild,
 } from './quarantine.ts'
 import { type Reconciled, reconcile, recoverLog } from './recovery.ts'
 import { SegmentedLog } from './segmented-log.ts'
@@ -164,7 +164,7 @@ function open(disk: Disk, options: SegmentedLogOptions, segmentBytes: number): S
     if (!isLogDamage(error)) throw error
     if (options.rebuild !== true) throw withRebuildAdvice(error)
     options.rebuilt?.(error)
-    const given = boundOfRebuild(known, 0)
+    const given = termBoundAfterRebuild(known, 0)
     markLogDiscarded(disk, logId, given, checksum)
     quarantineSnapshots(disk)
     return withNewLog(given)

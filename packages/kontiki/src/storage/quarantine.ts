@@ -143,7 +143,7 @@ function firstBrokenSegment(
  * Returns the term bound for a rebuilt log. Its rebuild term is at least `termMin`, and above all
  * terms that `before`, the old bound, allowed.
  */
-export function boundOfRebuild(before: TermBound | null, termMin: Term): TermBound {
+export function termBoundAfterRebuild(before: TermBound | null, termMin: Term): TermBound {
   const rebuildTerm = Math.max(before?.below ?? 0, termMin)
   return { rebuildTerm, below: rebuildTerm + termMargin, isClearing: false }
 }

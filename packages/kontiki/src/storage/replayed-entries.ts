@@ -1,5 +1,5 @@
 /** The entries that stay in memory while a log is replayed: its tail, and its configurations. */
-import { type Entry, entry, type LogIndex, memoryOf } from '../raft/index.ts'
+import { type Entry, entry, estimateEntryMemory, type LogIndex } from '../raft/index.ts'
 
 export class ReplayedEntries {
   /** The newest entries, without a gap. Their commands are parts of the segments that were read. */
@@ -31,7 +31,7 @@ export class ReplayedEntries {
     if (this.#tailBytes === Number.POSITIVE_INFINITY) return
     let bytes = 0
     const lastDropped = this.tail.findLastIndex(({ command }) => {
-      bytes += memoryOf(1, command.length)
+      bytes += estimateEntryMemory(1, command.length)
       return bytes > this.#tailBytes
     })
     this.tail.splice(0, Math.min(lastDropped + 1, this.tail.length - 1))

@@ -19,7 +19,7 @@ import { isDamage, isFull, isMissing, isUnreadable } from './errors.ts'
 import { segmentNumbers } from './segments.ts'
 
 /** An empty marker file: a cluster exists, so this server must never bootstrap one. */
-export const metClusterName = 'met-cluster'
+export const clusterExistsMarkerName = 'met-cluster'
 
 /** An empty file: another server has reported that the directory is stale. */
 export const staleMarkerName = 'older-copy'
@@ -41,7 +41,7 @@ const smallFileNames: readonly string[] = [
   termBoundName,
   startCountName,
   startRecordName,
-  metClusterName,
+  clusterExistsMarkerName,
   staleMarkerName,
   divergedName,
   'store',

@@ -13,7 +13,7 @@ import {
 const memberPrefix = new PrincipalPrefix(clusterMember)
 
 /** The store's result for a request without a sender, while access control is on. */
-export const needsSender: Uint8Array = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
+export const noSenderError: Uint8Array = encodeStoreResult({ kind: 'error', code: 'userEmpty' })
 
 /**
  * Wraps a client so that its requests name the member as their sender while access control is on. A
@@ -30,7 +30,7 @@ export function asMember(server: ByteClient, access: Pick<AccessControl, 'isEnab
   const sent = (request: Uint8Array, send: Send): Promise<Uint8Array> => {
     if (access.isEnabled) return named(request, send)
     return send(request).then((result) => {
-      return bytesEqual(result, needsSender) ? named(request, send) : result
+      return bytesEqual(result, noSenderError) ? named(request, send) : result
     })
   }
   return {

@@ -1,5 +1,5 @@
 /** Checks whether the cluster can serve requests, for a client without a local member. */
-import { onAbort, Silence, whyUnhealthy } from '../library/index.ts'
+import { onAbort, SilenceDetector, whyUnhealthy } from '../library/index.ts'
 import type { StoreConnection } from './connection/connection.ts'
 
 const probeEveryMs = 1000
@@ -13,13 +13,13 @@ const recentContactMs = 2000
 /** Each second until the store closes, sends a linearizable query and reads the leader's status. */
 export class ClusterProbe {
   readonly #connection: StoreConnection
-  readonly #silenceDetector: Silence
+  readonly #silenceDetector: SilenceDetector
   #lastProblem: string | null = null
 
   constructor(connection: StoreConnection) {
     const { runtime, closed, confirmedAtMs, leaderContact } = connection
     this.#connection = connection
-    this.#silenceDetector = new Silence(runtime)
+    this.#silenceDetector = new SilenceDetector(runtime)
     const isIdle = Number.isFinite(confirmedAtMs) && Boolean(leaderContact?.connectedLeader)
     if (isIdle || runtime.now() - confirmedAtMs < recentContactMs) this.#silenceDetector.heard()
     else this.#lastProblem = 'the cluster has not answered yet'

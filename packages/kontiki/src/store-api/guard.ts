@@ -36,7 +36,7 @@ import {
   type RequestOf,
   responseTo,
 } from '../wire/index.ts'
-import { asMember, needsSender } from './as-member.ts'
+import { asMember, noSenderError } from './as-member.ts'
 import { StoreError } from './connection/errors.ts'
 import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
 import { waitForNextCommit } from './next-commit.ts'
@@ -306,7 +306,7 @@ class GuardedConnection implements ClientReplica {
         // If access control was enabled while the query waited, make the client log in again.
         const answer =
           'changes' in response ? response.changes : 'response' in response && response.response
-        if (!answer || !bytesEqual(answer, needsSender)) return reply(response)
+        if (!answer || !bytesEqual(answer, noSenderError)) return reply(response)
         reply(responseTo(request, staleLoginFailure))
         this.#connection.close()
       })

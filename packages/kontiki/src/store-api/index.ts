@@ -38,7 +38,7 @@ export { LinkedConnection } from './linked-connection.ts'
 export type { ByteServer, MemberServer, UpkeepLimits } from './local-connection.ts'
 export { LocalConnection } from './local-connection.ts'
 export type { LockHolder } from './locks/holder.ts'
-export { decodeHolder, encodeHolder, ownHolder } from './locks/holder.ts'
+export { decodeHolder, encodeHolder, ownLockHolder } from './locks/holder.ts'
 export type { Place } from './locks/lock-queue.ts'
 export { exists, LockQueue } from './locks/lock-queue.ts'
 export type {
@@ -50,10 +50,10 @@ export type {
   LockSettings,
 } from './locks/locks.ts'
 export { Election, LockBusyError, LockLostError } from './locks/locks.ts'
-export type { OtherHashes } from './logins.ts'
+export type { OtherHasher } from './logins.ts'
 export { hashPassword, newSecret } from './logins.ts'
 export type { StoreMachines, WithMachines } from './machines.ts'
-export { checkMachines, storeWith, withMachines } from './machines.ts'
+export { checkMachines, memberMachine, withMachines } from './machines.ts'
 export type { StoreLimits, StoreMemberSettings, StoreSettings } from './open-store.ts'
 export {
   defaultHistoryMs,

@@ -8,6 +8,7 @@ import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import {
   asksForTimestamp,
+  defaultWatch,
   expiryFeature,
   type KeyRange,
   type KeyValue,
@@ -17,7 +18,6 @@ import {
   type StoreMachine,
   type StoreQuery,
   StoreUpkeep,
-  wholeWatch,
 } from '../store/index.ts'
 import { asMember } from './as-member.ts'
 import { StoreConnection, type StoreRuntime } from './connection/connection.ts'
@@ -111,7 +111,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
 
   /** Answers a query from the local replica, without a read index. A long one returns a promise. */
   read(query: StoreQuery, by: Principal): ListedResult | Promise<ListedResult> {
-    return this.inTurns(this.machine.answerInSteps(query, by))
+    return this.timeSlice(this.machine.answerInSteps(query, by))
   }
 
   override answered(revision: number): void {
@@ -136,7 +136,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   ): AsyncGenerator<Item, void> {
     let resume = (): void => {}
     const wake = (): void => resume()
-    const wanted = { ...wholeWatch, keys, fromRevision: await fromRevision }
+    const wanted = { ...defaultWatch, keys, fromRevision: await fromRevision }
     // A revision may also be a string of digits, for example from an HTTP header.
     if (!/^\d+$/.test(plainText(wanted.fromRevision ?? 0))) throw new StoreError('malformed')
     const watch = this.machine.watches.open(wanted, wake)

@@ -19,7 +19,7 @@ const hashBytes = 32
 const passwordLengthMax = 1024
 
 /** Returns the salted hash to store for a new password. */
-export async function hashPassword(password: string, otherHashes?: OtherHashes): Promise<string> {
+export async function hashPassword(password: string, otherHashes?: OtherHasher): Promise<string> {
   if (password.length > passwordLengthMax) throw new StoreError('accessLimit')
   return otherHashes?.create?.(password) ?? scryptHash(password, randomBytes(saltBytes))
 }
@@ -34,7 +34,7 @@ function scryptHash(password: string, salt: Buffer): Promise<string> {
 }
 
 /** A password hash function other than scrypt. It must not block the event loop. */
-export interface OtherHashes {
+export interface OtherHasher {
   accepts(hash: string): boolean
   /** Hashes a password with the salt and the cost of a hash that `accepts` has accepted. */
   repeat(password: string, hash: string): Promise<string>
@@ -93,7 +93,7 @@ interface LoginFailures {
 }
 
 export interface PasswordSettings {
-  readonly otherHashes?: OtherHashes
+  readonly otherHashes?: OtherHasher
   /** Called for each wrong password that was checked. */
   readonly onFailedLogin?: (user: string, address: string) => void
 }

@@ -15,8 +15,8 @@ import {
   type MachineCalls,
   migrationsTried,
   type Preparation,
-  preparations,
   RemoteServer,
+  readySteps,
   realTime,
 } from '../library/index.ts'
 import type { MachineCodecs, Runnable } from '../state-machine/index.ts'
@@ -75,7 +75,7 @@ export function checkMachines(machines: StoreMachines | undefined, thread?: bool
 }
 
 /** Creates a member's state machine: the store, with a router if there are additional ones. */
-export function storeWith(
+export function memberMachine(
   machines: StoreMachines = {},
   host?: Parameters<Machine<unknown, unknown>['create']>[0],
 ): MigratingStore | StoreRouter {
@@ -103,7 +103,7 @@ export function withMachines<Target extends object>(
     const codecs = machine instanceof DiskMachine ? diskCodecs : codecsOf()
     const own = member && diskMemberOf(member, name)
     const made = machine.callsOf(callTargetOf(name, client, codecs), time, own)
-    const work = preparations.get(made as object)
+    const work = readySteps.get(made as object)
     if (work) addPreparation(store, withNamePrefix(work, `machines.${name}`))
     return [name, made]
   })

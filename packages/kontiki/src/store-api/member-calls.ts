@@ -10,7 +10,7 @@ type Call = (signal: AbortSignal, ...given: never[]) => unknown
 
 /** Returns the calls of a member. Their results are plain data, without a limit for their size. */
 export function callsOf(member: RunningStore): Record<StoreCall, Call> {
-  const encode = (result: ListedResult) => member.inTurns(encodeInSteps(result, new Pace()))
+  const encode = (result: ListedResult) => member.timeSlice(encodeInSteps(result, new Pace()))
   return {
     nextRevision: (signal) => member.nextRevision(signal),
     // Returns null if the member would have to ask the cluster for the revision.

@@ -1,7 +1,7 @@
 /** The memory that a member needs, and the quota that fits into its machine or container. */
 import { totalmem } from 'node:os'
 import { cgroupBytes } from '../disk/index.ts'
-import { ofRuntime } from '../settings/index.ts'
+import { requireRuntimeFeature } from '../settings/index.ts'
 import { firstQuotaBytes } from '../store/index.ts'
 
 const mebi = 1024 * 1024
@@ -23,7 +23,7 @@ export function containerBytes(): number {
 /** The memory that Node.js reports, which ignores the limits of parent cgroups. */
 function reportedMemoryBytes(): number {
   // Without a limit for the process, Node.js returns 0 or a number beyond any memory.
-  return Math.min(ofRuntime(process.constrainedMemory)() || Infinity, totalmem())
+  return Math.min(requireRuntimeFeature(process.constrainedMemory)() || Infinity, totalmem())
 }
 
 function availableBytes(): number {

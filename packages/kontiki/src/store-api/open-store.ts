@@ -19,7 +19,7 @@ import {
   tlsOf,
   warnOfOverridden,
   whyUnhealthy,
-  withFirstOf,
+  withAnySignal,
 } from '../library/index.ts'
 import { readBarrier } from '../replica/index.ts'
 import { parseSettings, parseValues } from '../settings/index.ts'
@@ -37,8 +37,8 @@ import { type InProcessMember, LinkedConnection } from './linked-connection.ts'
 import { type ByteServer, LocalConnection, type UpkeepLimits } from './local-connection.ts'
 import {
   checkMachines,
+  memberMachine,
   type StoreMachines,
-  storeWith,
   type WithMachines,
   withMachines,
 } from './machines.ts'
@@ -115,7 +115,7 @@ export async function openStore<Value = unknown>(
   checkMachines(settings.machines, thread)
   checkTelemetry(telemetry)
   // Here the signal only aborts the start. Afterwards it closes the store, revoking leases first.
-  const member = await withFirstOf([signal], (opening) => openOrShare(others, thread, opening))
+  const member = await withAnySignal([signal], (opening) => openOrShare(others, thread, opening))
   member.closeWith(signal)
   reportServer(member.server, telemetry)
   addStoreTelemetry(member, telemetry)
@@ -144,7 +144,9 @@ async function openOrShare(
     const file = packageFile(import.meta.url, './thread-main.js', 'thread: true')
     return openThread(file, all, sharing)
   }
-  const opened = await openOrAttach('store', forClient, open, () => storeWith(settings.machines))
+  const opened = await openOrAttach('store', forClient, open, () =>
+    memberMachine(settings.machines),
+  )
   return opened instanceof RemoteServer ? new LinkedConnection(opened) : opened
 }
 
@@ -213,7 +215,7 @@ export async function openStoreMember(
   if (historyRevisions !== 0) checkCount('historyRevisions', historyRevisions)
   checkCount('quotaBytes', quotaBytes)
   warnOfOverridden('the store', settings, ['stateMachine', 'codecs'])
-  const stateMachine = storeWith(machines)
+  const stateMachine = memberMachine(machines)
   const machine = stateMachine instanceof StoreRouter ? stateMachine.store : stateMachine
   const tls = tlsOf(settings)
   const serverSettings = {

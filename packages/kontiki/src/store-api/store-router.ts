@@ -11,7 +11,6 @@ import type { Steps } from '../base/steps.ts'
 import type { MigratingStore } from '../key-value/index.ts'
 import {
   type ActiveFeatures,
-  type Answering,
   type ApplyContext,
   type DiskCall,
   DiskRunner,
@@ -19,12 +18,13 @@ import {
   featuresOfMachine,
   firstChunkOf,
   type MachineStats,
+  type PendingQuery,
+  primeChunks,
   qualifiedFeatures,
   type Runnable,
   Runner,
   runnerOf,
   SnapshotError,
-  startedChunks,
   type WaitingQuery,
 } from '../state-machine/index.ts'
 import {
@@ -98,7 +98,7 @@ export class StoreRouter extends Runner {
     return withResultPrefix(head, isDenied ? null : machine.applyInSteps(request, context))
   }
 
-  answering(bytes: Uint8Array, bytesMax: number): Answering {
+  answering(bytes: Uint8Array, bytesMax: number): PendingQuery {
     const routed = this.#route(bytes, 'query')
     if (routed === null) return this.#store.answering(bytes, bytesMax)
     const { machine, request, head, isDenied } = routed
@@ -148,7 +148,7 @@ export class StoreRouter extends Runner {
     const names = [...this.#machines.keys()].sort()
     return names.flatMap((name) => {
       const chunks = this.#activeMachine(name)?.snapshot()
-      return chunks === undefined ? [] : [withNameChunk(name, startedChunks(chunks))]
+      return chunks === undefined ? [] : [withNameChunk(name, primeChunks(chunks))]
     })
   }
 

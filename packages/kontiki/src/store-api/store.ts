@@ -16,7 +16,7 @@ import {
   type QuerySettings,
   queryOptions,
   warnOfIgnored,
-  withFirstOf,
+  withAnySignal,
 } from '../library/index.ts'
 import type { Codec } from '../state-machine/index.ts'
 import { ClusterProbe } from './cluster-probe.ts'
@@ -203,7 +203,7 @@ export class Store<Value = unknown> extends Keyspace<Value> {
     checkSignal(signal)
     checkFunction('onError', onError)
     const periodic = new PeriodicTask(this.#connection, name, schedule, task, known)
-    return withFirstOf([this.#connection.closed, signal], (ended) => periodic.repeat(ended))
+    return withAnySignal([this.#connection.closed, signal], (ended) => periodic.repeat(ended))
   }
 
   /**

@@ -13,7 +13,7 @@ import {
   type KeyValue,
   type StoreResult,
 } from './requests.ts'
-import { examinedChangesMax, type Watch, type Watches, wholeWatch } from './watch.ts'
+import { defaultWatch, examinedChangesMax, type Watch, type Watches } from './watch.ts'
 
 /** A result has at most this many bytes, or only one change. So it fits into a message. */
 const changesBytesMax = 256 * 1024
@@ -78,7 +78,7 @@ export class ChangesQuery {
     this.#keys = keys
     this.#from = from
     this.#onReady = ready
-    this.#watch = watches.open({ ...wholeWatch, keys, fromRevision: from.revision }, ready)
+    this.#watch = watches.open({ ...defaultWatch, keys, fromRevision: from.revision }, ready)
     this.#compactRevision = watches.compactRevision
     watches.onCompaction.add(ready)
   }

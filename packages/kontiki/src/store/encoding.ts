@@ -30,6 +30,7 @@ import {
   type Condition,
   comparisons,
   conditionTargets,
+  defaultRange,
   type IncrementRequest,
   type KeyValue,
   type Operation,
@@ -42,7 +43,6 @@ import {
   type TransactionRequest,
   transactionDepthMax,
   ttlSecondsMax,
-  wholeRange,
 } from './requests.ts'
 import {
   hasTimestampPrefix,
@@ -257,7 +257,7 @@ function writeRequest(writer: ByteWriter, request: Request): void {
       if ('withoutKeys' in request) writer.byte(1)
       break
     case 'page':
-      writeRange(writer, { ...wholeRange, ...request, kind: 'range' })
+      writeRange(writer, { ...defaultRange, ...request, kind: 'range' })
       break
     case 'changes':
       writeKeys(writer, request.keys)

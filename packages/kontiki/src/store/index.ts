@@ -58,6 +58,7 @@ export type {
 export {
   contains,
   defaultOperationsMax,
+  defaultRange,
   everyKey,
   firstQuotaBytes,
   firstRevision,
@@ -69,14 +70,13 @@ export {
   storeErrorCodes,
   transactionPartsMax,
   ttlSecondsMax,
-  wholeRange,
 } from './requests.ts'
 export { decodeStoreResult, encodeInSteps, encodeStoreResult } from './result-encoding.ts'
 export { withArrays } from './results.ts'
 export type { SnapshotHeader } from './snapshot.ts'
 export { readStoreSnapshot, writeStoreSnapshot } from './snapshot.ts'
 export type { StoreSizes } from './store-machine.ts'
-export { firstFeatures, StoreMachine } from './store-machine.ts'
+export { initialStoreFeatures, StoreMachine } from './store-machine.ts'
 export { hasTimestampPrefix, needsTimestamp } from './timestamps.ts'
 export {
   decodeTransactionResults,
@@ -87,4 +87,4 @@ export {
 export { rangesMax } from './transactions.ts'
 export { PeriodicCompaction, StoreUpkeep } from './upkeep.ts'
 export type { Change, WatchMessage, WatchRequest } from './watch.ts'
-export { bytesOfChange, Watch, Watches, wholeWatch } from './watch.ts'
+export { bytesOfChange, defaultWatch, Watch, Watches } from './watch.ts'

@@ -166,7 +166,7 @@ export function isPlainRange(request: RangeRequest): boolean {
 }
 
 /** Returns the maximum number of keys to read for a range. */
-export function keysWantedBy(request: RangeRequest): number {
+export function keyLimitOf(request: RangeRequest): number {
   if (request.countOnly) return 0
   return isPlainRange(request) && request.limit > 0 ? request.limit : Infinity
 }

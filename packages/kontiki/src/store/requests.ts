@@ -80,9 +80,9 @@ export type SortTarget = (typeof sortTargets)[number]
 export const everyKey: KeyRange = { kind: 'range', first: noBytes, end: null }
 
 /**
- * A range request for all keys, with default options. Derive others as `{ ...wholeRange, keys }`.
+ * A range request for all keys, with default options. Derive others: `{ ...defaultRange, keys }`.
  */
-export const wholeRange: RangeRequest = plainRange(everyKey)
+export const defaultRange: RangeRequest = plainRange(everyKey)
 
 /**
  * Returns a new range request with default options. It uses no spread, because adding a property to
@@ -105,8 +105,8 @@ export function plainRange(keys: KeyRange): RangeRequest {
   }
 }
 
-/** Like {@link wholeRange}, for a query that also reads the expiries. */
-export const rangeWithExpiries: RangeRequest = { ...wholeRange, withExpiries: true }
+/** Like {@link defaultRange}, for a query that also reads the expiries. */
+export const rangeWithExpiries: RangeRequest = { ...defaultRange, withExpiries: true }
 
 /** Sets a key. */
 export interface PutRequest {
@@ -468,7 +468,7 @@ export function problemOf(
     case 'delete':
       return operationProblem(request)
     case 'page':
-      return operationProblem({ ...wholeRange, ...request, kind: 'range' })
+      return operationProblem({ ...defaultRange, ...request, kind: 'range' })
     case 'increment':
       if (request.key.length === 0) return 'keyEmpty'
       return Number.isSafeInteger(request.by) ? null : 'malformed'

@@ -131,7 +131,7 @@ const storeFeatures: Features = {
 }
 
 /** The features that are active in an empty store. They never change. */
-export const firstFeatures: Features = { version: 1, names: [] }
+export const initialStoreFeatures: Features = { version: 1, names: [] }
 
 type Context = Pick<ApplyContext, 'term' | 'index'>
 
@@ -168,7 +168,7 @@ export class StoreMachine implements ByteMachine {
   #statsBeforeCommand: StoreStats | null = null
 
   constructor(sizes: StoreSizes = defaultSizes) {
-    this.features.restore(firstFeatures)
+    this.features.restore(initialStoreFeatures)
     this.#sizes = sizes
     this.#keySpace = new KeySpace(sizes.blockUnits, sizes.leafKeys)
     this.watches = new Watches(this.#keySpace.records)
@@ -429,7 +429,7 @@ export class StoreMachine implements ByteMachine {
     const leases = [...this.#leases.values()]
     const hasCheckpoints = this.features.has(checkpointsFeature)
     return {
-      features: this.features.active ?? firstFeatures,
+      features: this.features.active ?? initialStoreFeatures,
       revision: this.#revision,
       compactRevision: this.#compactRevision,
       leases,

@@ -1,7 +1,7 @@
 /** Checks the limits of a transaction and decides its conditions, before anything is changed. */
 import { compareBytes } from '../base/bytes.ts'
 import { type Pace, type Steps, sorted } from '../base/steps.ts'
-import { conditionHolds, keysWantedBy, tryEvaluate, type View } from './ranges.ts'
+import { conditionHolds, keyLimitOf, tryEvaluate, type View } from './ranges.ts'
 import {
   contains,
   type DeleteRequest,
@@ -81,7 +81,7 @@ class KeyCounter {
       if (one.kind === 'put') this.#puts += 1
       else if (one.kind === 'delete') sum += yield* this.#countOf(one.keys)
       else if (one.kind === 'range') {
-        sum += Math.min(yield* this.#countOf(one.keys, one.revision), keysWantedBy(one))
+        sum += Math.min(yield* this.#countOf(one.keys, one.revision), keyLimitOf(one))
       } else {
         for (const { keys } of one.conditions) sum += yield* this.#countOf(keys)
         sum += Math.max(yield* this.keysOf(one.success), yield* this.keysOf(one.failure))

@@ -33,7 +33,7 @@ export interface WatchRequest {
 }
 
 /** The default request: watches all keys from now on. Spread it to build other requests. */
-export const wholeWatch: WatchRequest = {
+export const defaultWatch: WatchRequest = {
   keys: everyKey,
   fromRevision: null,
   withPrevious: false,

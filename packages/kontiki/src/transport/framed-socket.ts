@@ -10,9 +10,9 @@ import { assert } from '../base/assert.ts'
 import { ownCopy } from '../base/slab.ts'
 import {
   type ArrivalPlace,
+  pingEveryBytes,
+  progressPongEveryMs,
   type RefusalCode,
-  receiptBytes,
-  receiptMs,
   type ServerConnection,
 } from '../ports/index.ts'
 import { ConnectionError, type ConnectionErrorCode, systemCode } from './errors.ts'
@@ -164,7 +164,7 @@ export class FramedSocket implements ServerConnection, Sweepable {
     }
     this.#accountedBytes += bytes
     this.#bytesSincePing += bytes
-    if (this.#bytesSincePing >= receiptBytes && this.#limits.pingAfterMs > 0) {
+    if (this.#bytesSincePing >= pingEveryBytes && this.#limits.pingAfterMs > 0) {
       this.#bytesSincePing = 0
       this.#queue.add(ping, true)
     }
@@ -266,7 +266,7 @@ export class FramedSocket implements ServerConnection, Sweepable {
     const now = this.#shared.turns.begin()
     const { frames } = this.#reader
     this.#afterRead(this.#reader.read(chunk))
-    if (this.#reader.isMidFrame && now >= this.#lastProgressAt + receiptMs) {
+    if (this.#reader.isMidFrame && now >= this.#lastProgressAt + progressPongEveryMs) {
       this.#lastProgressAt = now
       if (this.#supportsPongs || this.#limits.pingAfterMs > 0) this.#sendPong()
       this.#owner.arriving?.('here')

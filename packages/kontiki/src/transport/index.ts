@@ -6,13 +6,13 @@ export { bindError, ConnectionError, systemCode, TransportError } from './errors
 export type { ControlFrame } from './handshake.ts'
 export { decodeControlFrame } from './handshake.ts'
 export { lookup } from './host-names.ts'
-export { framedLocally } from './local-socket.ts'
+export { framedLocalSocket } from './local-socket.ts'
 export type { NodeClockOptions } from './node-clock.ts'
 export { defaultNodeClockOptions, NodeClock, suspendedMs } from './node-clock.ts'
-export { secretsIn, secretTls } from './secret.ts'
+export { secretsIn, tlsForSecrets } from './secret.ts'
 export { TcpDialer } from './tcp-dialer.ts'
 export type { Acceptors, SharedSlots, TcpListenerCounters } from './tcp-listener.ts'
-export { Places, TcpListener } from './tcp-listener.ts'
+export { SlotPool, TcpListener } from './tcp-listener.ts'
 export type {
   ConnectionLimits,
   GivenTcpOptions,
@@ -28,7 +28,7 @@ export {
   Credentials,
   certifiedNameOf,
   clusterOf,
-  clusterUnit,
+  clusterUnitPrefix,
   dayMs,
   type TlsFiles,
 } from './tls.ts'

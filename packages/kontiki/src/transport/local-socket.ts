@@ -23,7 +23,7 @@ const sharedByConnections = {
 }
 
 /** Exchanges frames over a local socket. `remote` names the other end in error messages. */
-export function framedLocally(
+export function framedLocalSocket(
   socket: Socket,
   remote: string,
   events: ConnectionEvents,

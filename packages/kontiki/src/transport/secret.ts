@@ -24,7 +24,7 @@ const noExpiry = new Date('9999-12-31T23:59:59Z')
  * Returns TLS settings that authenticate with the first secret, and accept either secret. Throws an
  * {@link OptionError}, whose message never contains a secret.
  */
-export function secretTls(given: unknown): TlsFiles {
+export function tlsForSecrets(given: unknown): TlsFiles {
   const authorities = secretsIn(given).map(authorityKeyOf)
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   const signer = authorities[0] as KeyObject

@@ -88,7 +88,7 @@ export class TcpListener {
   readonly #options: TcpListenerOptions
   readonly #shared: SharedByConnections
   readonly #sharedByServers: SharedByConnections
-  readonly #slots: Readonly<Record<IncomingConnection['role'], Places<SlotHolder>>>
+  readonly #slots: Readonly<Record<IncomingConnection['role'], SlotPool<SlotHolder>>>
   readonly sharedPlaces: SharedSlots = this.#shareSlots()
   /**
    * A warning if the limit of open files allows fewer clients than configured; otherwise null.
@@ -115,13 +115,13 @@ export class TcpListener {
     const { clientsPerAddressMax } = this.#options
     const shareOf = (places: number): number => Math.ceil(places * slotSharePerAddress)
     this.#slots = {
-      undecided: new Places(undecidedMax, shareOf(undecidedMax)),
-      client: new Places(clientsMax, clientsPerAddressMax ?? shareOf(clientsMax)),
-      server: new Places(serversMax, serversMax),
+      undecided: new SlotPool(undecidedMax, shareOf(undecidedMax)),
+      client: new SlotPool(clientsMax, clientsPerAddressMax ?? shareOf(clientsMax)),
+      server: new SlotPool(serversMax, serversMax),
     }
     const { tls } = this.#options
     const handshakesMax = Math.ceil(undecidedMax / 4)
-    const places = new Places<Handshake>(handshakesMax, shareOf(handshakesMax))
+    const places = new SlotPool<Handshake>(handshakesMax, shareOf(handshakesMax))
     this.#handshakes = tls && new Handshakes(tls, places, (socket) => this.#accept(socket))
     this.lowLimit =
       knownMax !== null && clientsMax < this.#options.clientsMax
@@ -403,10 +403,10 @@ interface Handshake {
  */
 class Handshakes {
   readonly #acceptor: TlsAcceptor
-  readonly #slots: Places<Handshake>
+  readonly #slots: SlotPool<Handshake>
   readonly #byEndpoints = new Map<string, Handshake>()
 
-  constructor(tls: Credentials, places: Places<Handshake>, secured: (socket: Socket) => void) {
+  constructor(tls: Credentials, places: SlotPool<Handshake>, secured: (socket: Socket) => void) {
     this.#slots = places
     this.#acceptor = new TlsAcceptor(tls, (socket) => {
       const handshake = this.#byEndpoints.get(endpointsOf(socket))
@@ -443,7 +443,7 @@ function endpointsOf({ localAddress, remoteAddress, remotePort }: Socket): strin
 }
 
 /** Limits the number of connections of one kind, in total and per remote address. */
-export class Places<Item extends { readonly address: string }> {
+export class SlotPool<Item extends { readonly address: string }> {
   readonly #capacity: number
   readonly #perAddressMax: number
   /** All connections, and those of each remote address, oldest first. */

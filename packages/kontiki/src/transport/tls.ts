@@ -72,12 +72,12 @@ export interface TlsRules {
 const reloadIntervalMs = 1000
 
 /** Restricts a certificate to one cluster: its organizational unit is this prefix and the id. */
-export const clusterUnit = 'kontiki-cluster:'
+export const clusterUnitPrefix = 'kontiki-cluster:'
 
 /** Returns the id of the cluster that a certificate is for; '' if it is for any. */
 export function clusterOf({ subject }: Partial<PeerCertificate>): string {
-  const unit = [subject?.OU ?? []].flat().find((one) => one.startsWith(clusterUnit))
-  return unit?.slice(clusterUnit.length) ?? ''
+  const unit = [subject?.OU ?? []].flat().find((one) => one.startsWith(clusterUnitPrefix))
+  return unit?.slice(clusterUnitPrefix.length) ?? ''
 }
 
 export const dayMs: number = 24 * 60 * 60 * 1000

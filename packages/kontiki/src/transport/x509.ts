@@ -15,7 +15,7 @@ import {
   X509Certificate,
 } from 'node:crypto'
 import { isIP } from 'node:net'
-import { clusterUnit, dayMs } from './tls.ts'
+import { clusterUnitPrefix, dayMs } from './tls.ts'
 
 /** The encoded object identifiers. */
 const identifiers = {
@@ -112,7 +112,7 @@ function idOfKey(key: KeyObject): Buffer {
 function distinguishedName(name: string, clusterId = ''): Buffer {
   const part = (kind: Identifier, text: string): Buffer =>
     der('set', sequence(identifier(kind), der('text', Buffer.from(text))))
-  const unit = clusterId === '' ? [] : [part('organizationalUnit', clusterUnit + clusterId)]
+  const unit = clusterId === '' ? [] : [part('organizationalUnit', clusterUnitPrefix + clusterId)]
   return sequence(...unit, part('commonName', name))
 }
 

@@ -1,7 +1,12 @@
 /** Which instances look for clones, how long they are held, and which clone continues. */
 import { expect, test } from 'vitest'
 import type { ProbeResult } from '../../src/discovery/bootstrap.ts'
-import { type CloneSearch, cloneSearchFor, whyCopy, whyHeld } from '../../src/discovery/clones.ts'
+import {
+  type CloneSearch,
+  cloneSearchFor,
+  whyClonedOrStale,
+  whyKeepSearching,
+} from '../../src/discovery/clones.ts'
 import type { DirectoryState, InstanceInfo } from '../../src/discovery/messages.ts'
 import { makeConfiguration } from '../../src/raft/index.ts'
 import { info, seen, silent } from './instance-info.ts'
@@ -43,7 +48,7 @@ test.each<[CloneSearch, ProbeResult, string | null]>([
 ])('a %s search, case %#', (search, probe, why) => {
   const own = instance({ isHeld: true, dnsName: 'shop.test' }).info
   const input = { own, search, uptimeMs: 2000, hasLookedUp: true, lookUpProblem: null }
-  const found = whyHeld({ ...input, sinceFirstAnswerMs: 1900, probes: [probe] })
+  const found = whyKeepSearching({ ...input, sinceFirstAnswerMs: 1900, probes: [probe] })
   expect(found).toEqual(why && expect.stringContaining(why))
 })
 
@@ -54,7 +59,7 @@ test.each<[string, number, ProbeResult, boolean]>([
 ])('a member that starts slowly %s', (_, sinceFirstAnswerMs, probe, isHeld) => {
   const own = instance({ isHeld: true }).info
   const input = { own, uptimeMs: 2000, hasLookedUp: isHeld, lookUpProblem: null, probes: [probe] }
-  expect(whyHeld({ ...input, search: 'brief', sinceFirstAnswerMs }) !== null).toBe(isHeld)
+  expect(whyKeepSearching({ ...input, search: 'brief', sinceFirstAnswerMs }) !== null).toBe(isHeld)
 })
 
 test('of any two clones exactly one continues, and never a held one beside one that serves', () => {
@@ -65,8 +70,8 @@ test('of any two clones exactly one continues, and never a held one beside one t
   }
   for (const one of clones(1)) {
     for (const other of clones(2)) {
-      const continues = whyCopy(one, other, false) === null
-      expect(whyCopy(other, one, false) === null).toBe(!continues)
+      const continues = whyClonedOrStale(one, other, false) === null
+      expect(whyClonedOrStale(other, one, false) === null).toBe(!continues)
       if (one.info.isHeld && !other.info.isHeld && other.info.clusterId)
         expect(continues).toBe(false)
     }
@@ -76,19 +81,19 @@ test('of any two clones exactly one continues, and never a held one beside one t
 test('of two only members that serve, the one with the longer log continues', () => {
   const original = instance({ startId: 1 }, { starts: 2, lastIndex: 500 })
   const clone = instance({ startId: 2 }, { starts: 3, lastIndex: 12 })
-  expect(whyCopy(original, clone, false)).toBeNull()
-  expect(whyCopy(clone, original, false)).not.toBeNull()
+  expect(whyClonedOrStale(original, clone, false)).toBeNull()
+  expect(whyClonedOrStale(clone, original, false)).not.toBeNull()
 })
 
 test('a clone withdraws in favour of one of an earlier release, which never would', () => {
   const old = instance({ startId: 0 }, { starts: 0, members: 0, lastIndex: 0 })
-  expect(whyCopy(instance(), old, false)).toContain('on a copy of the same data directory')
+  expect(whyClonedOrStale(instance(), old, false)).toContain('on a copy of the same data directory')
 })
 
 test('an only voter withdraws if its cluster has committed entries that it lacks', () => {
   const later = (committedIndex: number) =>
     instance({ id: 'i2', incarnation: 2 }, { committedIndex })
-  expect(whyCopy(instance(), later(11), true)).toContain('is stale')
-  expect(whyCopy(instance(), later(10), true)).toBeNull()
-  expect(whyCopy(instance(), later(11), false)).toBeNull()
+  expect(whyClonedOrStale(instance(), later(11), true)).toContain('is stale')
+  expect(whyClonedOrStale(instance(), later(10), true)).toBeNull()
+  expect(whyClonedOrStale(instance(), later(11), false)).toBeNull()
 })

@@ -1,6 +1,6 @@
 /** How long a closing voter waits for the hand-over of its vote. */
 import { expect, test } from 'vitest'
-import { Leaving } from '../../src/discovery/leaving.ts'
+import { DepartureWait } from '../../src/discovery/leaving.ts'
 import type { Readiness } from '../../src/discovery/messages.ts'
 import { makeConfiguration, type RaftState } from '../../src/raft/index.ts'
 
@@ -15,7 +15,7 @@ function waitedMs(
     configurations: { newestIndex: 1 },
     role: { kind: 'follower', leaderId: 'b' },
   } as RaftState
-  const leaving = new Leaving(0, 20_000, isUninformed)
+  const leaving = new DepartureWait(0, 20_000, isUninformed)
   for (let now = 0; ; now += 100) {
     const given = report(now)
     const readiness = given && { safeIndex: 0, mayLeave: false, progress: 0, ...given }

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Program, runNode } from '../../../../test/harness/running.ts'
 import { requireLinux } from '../../../../test/harness/systems.ts'
-import { changeName } from '../../src/disk/durable-names.ts'
+import { retryWhileInUse } from '../../src/disk/durable-names.ts'
 import { lockDirectory, lockSockets, removePath } from '../../src/disk/index.ts'
 import { cgroupBytes, mayHaveFullBacklog } from '../../src/disk/system.ts'
 
@@ -41,10 +41,10 @@ test('only Windows repeats a rename that is not permitted', () => {
       throw Object.assign(new Error('busy'), { code: 'EPERM' })
     })
   imitate('linux')
-  expect(() => changeName(busyOnce())).toThrow('busy')
+  expect(() => retryWhileInUse(busyOnce())).toThrow('busy')
   imitate('win32')
   const rename = busyOnce()
-  changeName(rename)
+  retryWhileInUse(rename)
   expect(rename).toHaveBeenCalledTimes(2)
 })
 

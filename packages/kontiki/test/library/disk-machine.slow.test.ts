@@ -25,10 +25,10 @@ import {
   openServer,
 } from '../../src/index.ts'
 import {
-  boundOfRebuild,
   decodeIdentity,
   markLogDiscarded,
   quarantineSnapshots,
+  termBoundAfterRebuild,
 } from '../../src/storage/index.ts'
 import { Places } from './places.ts'
 
@@ -196,7 +196,7 @@ test('a server that has joined continues an interrupted rebuild with its files',
   await c.server.close()
   const disk = new NodeDisk(join(places.folder, 'c'))
   const { logId } = decodeIdentity(disk.path, disk.read('identity.json'), crc32)
-  markLogDiscarded(disk, logId, boundOfRebuild(null, 2 ** 20), crc32)
+  markLogDiscarded(disk, logId, termBoundAfterRebuild(null, 2 ** 20), crc32)
   quarantineSnapshots(disk)
   const again = await open(places, 'c', joining('c'))
   await waitFor('the repair', () => again.server.status().cluster?.waiting === null)

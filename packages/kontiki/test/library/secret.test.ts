@@ -5,7 +5,7 @@ import { connect } from 'node:tls'
 import { expect, onTestFinished, test } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
 import { openAdmin, openClient } from '../../src/index.ts'
-import { secretTls } from '../../src/transport/index.ts'
+import { tlsForSecrets } from '../../src/transport/index.ts'
 import { Cluster } from './servers.ts'
 
 const [old, next] = ['0123456789abcdef'.repeat(2), 'fedcba9876543210'.repeat(2)]
@@ -59,7 +59,7 @@ test('a server with another secret is refused, and both sides report it', async 
 
 test('a connection uses TLS 1.3 with a key exchange of its own', async () => {
   const cluster = await start(1)
-  const { options } = secretTls(old).rules ?? {}
+  const { options } = tlsForSecrets(old).rules ?? {}
   const port = Number(cluster.addresses.a?.split(':')[1])
   const socket = connect({ ...(options as object), host: '127.0.0.1', port })
   await once(socket, 'secureConnect')
@@ -70,7 +70,7 @@ test('a connection uses TLS 1.3 with a key exchange of its own', async () => {
 
 test('the certificates decide, not the offered names', async () => {
   const cluster = await start(1)
-  const [right, wrong] = [secretTls(old), secretTls(next)]
+  const [right, wrong] = [tlsForSecrets(old), tlsForSecrets(next)]
   const { ca } = right.rules?.options ?? {}
   for (const options of [
     { ...wrong.rules?.options, ca },
@@ -83,7 +83,7 @@ test('the certificates decide, not the offered names', async () => {
 })
 
 test('all releases derive the same authority', () => {
-  const { subject } = new X509Certificate(String(secretTls(old).rules?.options.ca))
+  const { subject } = new X509Certificate(String(tlsForSecrets(old).rules?.options.ca))
   expect(subject).toMatchInlineSnapshot(`"CN=Kontiki authority 533e8db19f3d"`)
 })
 

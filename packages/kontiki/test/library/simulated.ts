@@ -8,7 +8,7 @@ import { expect, onTestFinished } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
 import { type GivenParts, SimHost } from '../../../testing/src/sim/hosts/sim-host.ts'
 import { SimConnections } from '../../../testing/src/sim/network/connections.ts'
-import { ServerLines } from '../../../testing/src/sim/network/server-lines.ts'
+import { SimServerConnections } from '../../../testing/src/sim/network/server-connections.ts'
 import { ClusterProcess } from '../../../testing/src/sim/time/process.ts'
 import { Simulation } from '../../../testing/src/sim/time/simulation.ts'
 import { Random } from '../../src/base/random.ts'
@@ -30,7 +30,7 @@ export class Cluster extends Simulation {
   readonly running = new Map<string, CounterServer>()
   readonly machines = new Map<string, Counter>()
   readonly connections: SimConnections
-  readonly lines: ServerLines
+  readonly lines: SimServerConnections
   /** Can change the parts of each process. */
   adapt: Adapt = (parts) => parts
   readonly #random = new Random(1)
@@ -43,7 +43,7 @@ export class Cluster extends Simulation {
     const delayMs = () => random.between(0.2, 2)
     const network = { delayMs, breakChance: 0, halfOpenChance: 0, bufferBytesMax: 2 ** 24 }
     this.connections = new SimConnections(network, random, this)
-    this.lines = new ServerLines(this.connections, () => {})
+    this.lines = new SimServerConnections(this.connections, () => {})
     const ids = [...'abcdef'].slice(0, count)
     this.addresses = Object.fromEntries(ids.map((id) => [id, this.newAddress()]))
     void this.#run()

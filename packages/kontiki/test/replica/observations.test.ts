@@ -26,7 +26,7 @@ beforeEach(() => {
 function nextTerm(): void {
   time += 400
   raft.step({ kind: 'tick' }, time)
-  observations.observer?.look()
+  observations.observer?.scheduleReport()
 }
 
 /** The terms that a page learns, and the number to continue with. */

@@ -2,7 +2,7 @@
 import { expect, test, vi } from 'vitest'
 import type { Reply } from '../../src/replica/index.ts'
 import { StoreMachine } from '../../src/store/index.ts'
-import { needsSender } from '../../src/store-api/as-member.ts'
+import { noSenderError } from '../../src/store-api/as-member.ts'
 import { StoreGuard } from '../../src/store-api/guard.ts'
 import { type ClientRequestMessage, requestOf, responseTo } from '../../src/wire/index.ts'
 
@@ -11,7 +11,7 @@ const bytes = Uint8Array.of(1)
 /** Behind the guard, the store has applied the users, and so refuses requests without a user. */
 function connect(hasOldUsers: boolean, certifiedName = '') {
   const handleClient = (request: ClientRequestMessage, reply: Reply): void => {
-    reply(responseTo(request, { changes: needsSender, response: needsSender } as never))
+    reply(responseTo(request, { changes: noSenderError, response: noSenderError } as never))
   }
   const member = { isBootstrapping: !hasOldUsers, handleClient }
   const server = { member, leadsWithOldState: true, status: () => ({ leaderId: null }) }

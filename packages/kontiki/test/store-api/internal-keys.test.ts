@@ -7,7 +7,7 @@ import {
   lockLeaseId,
   mayBeCandidate,
 } from '../../src/store-api/connection/internal-keys.ts'
-import { decodeHolder, encodeHolder, ownHolder } from '../../src/store-api/locks/holder.ts'
+import { decodeHolder, encodeHolder, ownLockHolder } from '../../src/store-api/locks/holder.ts'
 
 const other = 0x2d8257079fa1bc0dn
 const own = lockLeaseId(other)
@@ -31,7 +31,7 @@ test.each([
 
 test('a holder has a host and a process, and a member if the process runs one', () => {
   const runtime = { instance: { host: 'web-1', pid: 41 }, now: () => 0 }
-  const holderFor = (name: string) => decodeHolder(encodeHolder(ownHolder({ name, runtime })))
+  const holderFor = (name: string) => decodeHolder(encodeHolder(ownLockHolder({ name, runtime })))
   expect(holderFor('a')).toEqual({ host: 'web-1', pid: 41, member: 'a' })
   expect(holderFor('a:41')).toEqual({ host: 'web-1', pid: 41, member: 'a' })
   expect(holderFor('web-1:41')).toEqual({ host: 'web-1', pid: 41 })

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { StoreError } from '../../src/store-api/connection/errors.ts'
 import { Lease } from '../../src/store-api/connection/lease.ts'
 import { Leases } from '../../src/store-api/connection/leases.ts'
-import { WatchBeginnings } from '../../src/store-api/connection/watch-beginnings.ts'
+import { WatchStartRevisions } from '../../src/store-api/connection/watch-start-revisions.ts'
 import { manualClock } from './manual-clock.ts'
 
 /** The result of a renewal, and the time that it takes. */
@@ -51,7 +51,7 @@ test.each([
     return new Promise<void>((resolve) => runtime.after(delaysMs.shift() ?? Infinity, resolve))
   }
   const connection = { runtime, closed: new AbortController().signal, ask: send, propose: send }
-  const leases = new Leases(connection as never, new WatchBeginnings())
+  const leases = new Leases(connection as never, new WatchStartRevisions())
   const lock = { confirm: async () => {}, release: async () => true, stopped() {} }
   const open = () => leases.open(9, {}, { ...lock, needsGrant: false })
   if (isSpare) await Promise.all([open().then((lease) => lease.close()), runtime.pass(2000)])

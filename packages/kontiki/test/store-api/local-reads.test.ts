@@ -1,12 +1,12 @@
 /** Reads from the member's own store, with a member whose answers the test gives. */
 import { expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
-import { type RangeRequest, StoreMachine, wholeRange } from '../../src/store/index.ts'
+import { defaultRange, type RangeRequest, StoreMachine } from '../../src/store/index.ts'
 import { putOf } from '../../src/store-api/connection/connection.ts'
 import { LocalReads } from '../../src/store-api/connection/local-reads.ts'
 
 const key = utf8Encode('key')
-const get: RangeRequest = { ...wholeRange, keys: { kind: 'key', key } }
+const get: RangeRequest = { ...defaultRange, keys: { kind: 'key', key } }
 
 function setUp() {
   const machine = new StoreMachine()

@@ -13,7 +13,7 @@ import { bytesCodecs, checkMachine } from '../../src/library/index.ts'
 import { SessionMachine } from '../../src/state-machine/index.ts'
 import { type AccessChange, StoreMachine } from '../../src/store/index.ts'
 import { openStoreMember } from '../../src/store-api/index.ts'
-import { storeWith } from '../../src/store-api/machines.ts'
+import { memberMachine } from '../../src/store-api/machines.ts'
 import { Places } from '../library/places.ts'
 
 function seatsOf(version: number) {
@@ -135,7 +135,7 @@ test('a new member gets the machines with the snapshot', async () => {
 })
 
 test('until a machine is active, a snapshot is that of a store without machines', () => {
-  const hosting = checkMachine(storeWith({ seats }), bytesCodecs)
+  const hosting = checkMachine(memberMachine({ seats }), bytesCodecs)
   const [one, other] = [hosting, new StoreMachine()].map((machine) => {
     return Buffer.concat([...new SessionMachine(machine).snapshot('a')])
   })

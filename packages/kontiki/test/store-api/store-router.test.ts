@@ -4,13 +4,13 @@ import { concatBytes, utf8Encode } from '../../src/base/bytes.ts'
 import { defineMachine } from '../../src/index.ts'
 import { entry } from '../../src/raft/index.ts'
 import { encodeSessionCommand, SessionMachine } from '../../src/state-machine/index.ts'
-import { encodeStoreRequest, wholeWatch } from '../../src/store/index.ts'
-import { storeWith } from '../../src/store-api/machines.ts'
+import { defaultWatch, encodeStoreRequest } from '../../src/store/index.ts'
+import { memberMachine } from '../../src/store-api/machines.ts'
 import { machinePrefix, type StoreRouter } from '../../src/store-api/store-router.ts'
 
 function routerWith(state: () => { count: number }): StoreRouter {
   const commands = { add: (own: { count: number }) => ++own.count }
-  return storeWith({ counter: defineMachine({ version: 1, state, commands }) }) as StoreRouter
+  return memberMachine({ counter: defineMachine({ version: 1, state, commands }) }) as StoreRouter
 }
 
 test('after a reset the same log gives the same state, and a watch repeats nothing', () => {
@@ -30,7 +30,7 @@ test('after a reset the same log gives the same state, and a watch repeats nothi
     const outcomes = log.map((one) => sessions.apply(one))
     return { empty, outcomes, full: concatBytes([...sessions.snapshot()]) }
   }
-  const watch = router.store.watches.open(wholeWatch, () => {})
+  const watch = router.store.watches.open(defaultWatch, () => {})
   const first = replay()
   expect(first.outcomes[2]).toMatchObject({
     response: Uint8Array.of(0x81, ...utf8Encode('{"value":1}')),

@@ -7,7 +7,7 @@ import { put, run } from '../../../../test/harness/store-requests.ts'
 import { jsonCodec, type Lease, Store } from '../../src/index.ts'
 import { decodeStoreQuery, StoreMachine } from '../../src/store/index.ts'
 import { RemoteConnection } from '../../src/store-api/connect-store.ts'
-import { WatchBeginnings } from '../../src/store-api/connection/watch-beginnings.ts'
+import { WatchStartRevisions } from '../../src/store-api/connection/watch-start-revisions.ts'
 
 class Connection extends RemoteConnection {
   readonly name = 'client'
@@ -63,7 +63,7 @@ test.each<[string, (store: Store, lease: Lease) => Promise<unknown>]>([
 })
 
 /** Begins a watch. The result answers its query, and resolves with its beginning. */
-function begin(beginnings: WatchBeginnings): (revision: number) => Promise<number> {
+function begin(beginnings: WatchStartRevisions): (revision: number) => Promise<number> {
   let answer = (_: never): void => {}
   const beginning = beginnings.add(0, () => new Promise((resolve) => (answer = resolve)))
   return (revision) => {
@@ -77,7 +77,7 @@ test('a watch begins at the lowest limit between its query and the answer', asyn
     size: 'medium',
   })
   const check = fc.asyncProperty(steps, async (all) => {
-    const beginnings = new WatchBeginnings()
+    const beginnings = new WatchStartRevisions()
     const waiting: { lowest: number; readonly answer: ReturnType<typeof begin> }[] = []
     for (const [step, number] of all) {
       if (step === 'watch') waiting.push({ lowest: 40, answer: begin(beginnings) })
@@ -94,7 +94,7 @@ test('a watch begins at the lowest limit between its query and the answer', asyn
 })
 
 test('all waiting watches together read each limit once', async () => {
-  const beginnings = new WatchBeginnings()
+  const beginnings = new WatchStartRevisions()
   let reads = 0
   // biome-ignore lint/suspicious/noThenProperty: the object counts how often it is awaited.
   const limit = { then: (resolve: (revision: number) => void) => resolve(++reads) }

@@ -8,6 +8,7 @@ import {
   clusterMember,
   contains,
   decodeStoreResult,
+  defaultRange,
   encodeStoreRequest,
   type KeyRange,
   keysWithPrefix,
@@ -18,7 +19,6 @@ import {
   type PutRequest,
   type StoreCommand,
   StoreMachine,
-  wholeRange,
 } from '../../src/store/index.ts'
 
 const app: Principal = { kind: 'user', name: 'app', passwordRevision: 0 }
@@ -74,7 +74,7 @@ function unused(operation: Operation): Operation {
 
 describe('a user', () => {
   const operations: readonly [string, string, (key: string) => Operation][] = [
-    ['a range', 'rb', (key) => ({ ...wholeRange, keys: below(key) })],
+    ['a range', 'rb', (key) => ({ ...defaultRange, keys: below(key) })],
     ['a put', 'wb', put],
     ['a put with the previous value', 'b', (key) => put(key, { withPrevious: true })],
     ['a deletion', 'wb', (key) => ({ kind: 'delete', keys: below(key), withPrevious: false })],
@@ -192,7 +192,7 @@ describe('a user', () => {
         fc.pre(inside.length > 0)
         const machine = guarded(granted.map((keys) => ({ type: 'read', keys })))
         const isAllowed = inside.every((one) => granted.some((keys) => contains(keys, one)))
-        expect(apply(machine, app, { ...wholeRange, keys: wanted }) === 'ok').toBe(isAllowed)
+        expect(apply(machine, app, { ...defaultRange, keys: wanted }) === 'ok').toBe(isAllowed)
       }),
     )
   })

@@ -4,13 +4,13 @@ import { key, prefix, put, range, remove } from '../../../../test/harness/store-
 import {
   anonymous,
   decodeStoreResult,
+  defaultWatch,
   encodeStoreRequest,
   everyKey,
   type Operation,
   problemOf,
   type StoreCommand,
   StoreMachine,
-  wholeWatch,
 } from '../../src/store/index.ts'
 
 function transaction(...success: Operation[]): Operation & { kind: 'transaction' } {
@@ -70,7 +70,7 @@ test('a snapshot has all changes of the revision at which it is compacted', () =
   restored.restore(machine.snapshot())
   const changes = [{ kind: 'delete' }, { kind: 'put', entry: { createRevision: 3, version: 1 } }]
   for (const { watches } of [machine, restored]) {
-    const watch = watches.open({ ...wholeWatch, fromRevision: 3 }, () => {})
+    const watch = watches.open({ ...defaultWatch, fromRevision: 3 }, () => {})
     expect(watch.take()).toMatchObject({ changes })
   }
   expect(restored.describe().bytes).toBe(machine.describe().bytes)

@@ -9,17 +9,17 @@ import {
   accessFeature,
   clusterMember,
   decodeStoreResult,
+  defaultRange,
   encodeStoreRequest,
   everyKey,
   expiryFeature,
-  firstFeatures,
+  initialStoreFeatures,
   type KeyRange,
   keysWithPrefix,
   type Principal,
   type RangeResult,
   type StoreCommand,
   StoreMachine,
-  wholeRange,
 } from '../../src/store/index.ts'
 import { withTimestamp } from '../../src/store/timestamps.ts'
 import { context, increment, Leader, one, put, stateOf } from './dated-store.ts'
@@ -82,7 +82,7 @@ test('a snapshot lists the expiries in the order of their last puts, as in all r
 test('a query gets the published expiries, and a command cannot ask for them', () => {
   const machine = new Leader([expiryFeature], { blockUnits: 64, leafKeys: 4, stepWork: 8 })
   for (const command of [put('a', 10), put('b'), put('c', 30)]) machine.run(command)
-  const range = { ...wholeRange, withExpiries: true }
+  const range = { ...defaultRange, withExpiries: true }
   const lifetimes = () => {
     const answer = machine.query(encodeStoreRequest({ ...range, kind: 'page' }))
     const { entries, dateMs = 0 } = decodeStoreResult(answer) as RangeResult
@@ -111,7 +111,7 @@ test('a read waits only for its own overdue keys, and not for those that end lat
   const machine = new Leader()
   for (const command of [put('a/1', 10), put('a/2', 20), put('b')]) machine.run(command)
   const delayOf = (keys: KeyRange) =>
-    machine.delayQuery(encodeStoreRequest({ ...wholeRange, keys }))
+    machine.delayQuery(encodeStoreRequest({ ...defaultRange, keys }))
   machine.dateMs += 9
   expect(delayOf(everyKey)).toBeNull()
   machine.dateMs += 1
@@ -127,7 +127,7 @@ test('a read does not end its wait in the middle of an expiry, nor skip it', () 
   const machine = new Leader([expiryFeature], { blockUnits: 64, leafKeys: 4, stepWork: 1 })
   for (const command of [put('early', 10), put('late', 20)]) machine.run(command)
   const delayOf = (name: string) =>
-    machine.delayQuery(encodeStoreRequest({ ...wholeRange, keys: one(name) }))
+    machine.delayQuery(encodeStoreRequest({ ...defaultRange, keys: one(name) }))
   machine.dateMs += 10
   const early = delayOf('early')
   const steps = machine.applyInSteps(machine.entryOf({ kind: 'expire' }), context)
@@ -178,7 +178,7 @@ test('until their activation, the new commands are malformed and snapshots are a
   machine.features.activate(machine.features.offered.known)
   for (const command of commands) expect(machine.run(command)?.kind).not.toBe('error')
   class EarlierStore extends StoreMachine {
-    override readonly features = new ActiveFeatures(firstFeatures)
+    override readonly features = new ActiveFeatures(initialStoreFeatures)
   }
   expect(() => new EarlierStore().restore(machine.snapshot())).toThrow(ProgramOutdated)
 })

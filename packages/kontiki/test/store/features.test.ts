@@ -1,7 +1,7 @@
 /** The active features of the store are part of its snapshot. */
 import { expect, test } from 'vitest'
 import { ActiveFeatures, ProgramOutdated } from '../../src/state-machine/index.ts'
-import { firstFeatures, StoreMachine } from '../../src/store/index.ts'
+import { initialStoreFeatures, StoreMachine } from '../../src/store/index.ts'
 
 const later = { version: 99, names: ['commands.later'] }
 
@@ -20,5 +20,5 @@ test('a snapshot keeps the active features, and a store without them refuses it'
 test('an earlier store reads the snapshot of a later one whose features are not active', () => {
   const earlier = new StoreMachine()
   earlier.restore(new LaterStore().snapshot())
-  expect(earlier.features.active).toEqual(firstFeatures)
+  expect(earlier.features.active).toEqual(initialStoreFeatures)
 })

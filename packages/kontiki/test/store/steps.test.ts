@@ -8,6 +8,7 @@ import { AnswerTooLarge, SessionMachine } from '../../src/state-machine/index.ts
 import {
   anonymous,
   decodeStoreResult,
+  defaultWatch,
   encodeStoreRequest,
   type HistoryPosition,
   type Operation,
@@ -17,7 +18,6 @@ import {
   type StoreResult,
   StoreUpkeep,
   type Watch,
-  wholeWatch,
   withArrays,
 } from '../../src/store/index.ts'
 import { Records } from '../../src/store/records.ts'
@@ -59,7 +59,7 @@ describe('between two steps', () => {
       for (const [drawn, asked, watched] of given) {
         const one = nearby(drawn, twin.watches.revision)
         const bytes = encodeStoreRequest(one)
-        const request = { ...wholeWatch, keys: watched, fromRevision: twin.watches.revision }
+        const request = { ...defaultWatch, keys: watched, fromRevision: twin.watches.revision }
         const expected = twin.watches.open(request, () => {})
         const watches = [{ watch: machine.watches.open(request, () => {}), seen: [] as unknown[] }]
         const before = bytesOf(twin.snapshot())
@@ -159,7 +159,7 @@ describe('the work of a step does not grow with the keys', () => {
   ])('%s', (_, one) => {
     const measure = (count: number) => {
       const machine = filled(count, sizes)
-      machine.watches.open({ ...wholeWatch, keys: all }, () => {})
+      machine.watches.open({ ...defaultWatch, keys: all }, () => {})
       return lookups(machine.applyInSteps(encodeStoreRequest(one), context))
     }
     const [small, large] = [measure(300), measure(3000)]
@@ -209,7 +209,7 @@ describe('the work of a step does not grow with the keys', () => {
 
   test('a watch in this process, which still gets the whole revision', () => {
     const machine = filled(25_000)
-    const watch = machine.watches.open({ ...wholeWatch, withPrevious: true }, () => {})
+    const watch = machine.watches.open({ ...defaultWatch, withPrevious: true }, () => {})
     run(machine, remove(all))
     expect([watch.takeListed()?.kind, watch.takeListed()?.kind]).toEqual(['searching', 'searching'])
     const message = watch.takeListed()

@@ -11,6 +11,7 @@ import {
   clusterMember,
   decodeStoreResult,
   decodeTransactionResults,
+  defaultRange,
   encodeStoreRequest,
   encodeTransactions,
   expiryFeature,
@@ -19,7 +20,6 @@ import {
   PrincipalPrefix,
   type StoreCommand,
   transactionBatchesFeature,
-  wholeRange,
   writeStoreSnapshot,
 } from '../../src/store/index.ts'
 import { context, Leader, one, put, stateOf } from './dated-store.ts'
@@ -30,7 +30,7 @@ function transaction(...success: Operation[]): StoreCommand {
   return { kind: 'transaction', conditions: [], success, failure: [] }
 }
 
-const get = (name: string) => transaction({ ...wholeRange, keys: one(name) })
+const get = (name: string) => transaction({ ...defaultRange, keys: one(name) })
 
 function apply(machine: Leader, commands: StoreCommand[], by: Principal = anonymous): Uint8Array {
   const batch = encodeTransactions(commands.map(encodeStoreRequest))

@@ -6,11 +6,11 @@ import { describe, expect, test } from 'vitest'
 import { key, prefix, put, remove, run, text } from '../../../../test/harness/store-requests.ts'
 import {
   decodeStoreResult,
+  defaultWatch,
   encodeStoreRequest,
   StoreMachine,
   type StoreStats,
   type WatchMessage,
-  wholeWatch,
 } from '../../src/store/index.ts'
 import { firstRevision } from '../../src/store/requests.ts'
 
@@ -27,7 +27,7 @@ describe('watches', () => {
     run(machine, put('a', '1'), put('a', '2'), put('a', '3'), remove(key('a')), put('a', '4'))
     run(machine, { kind: 'compact', revision: 3 })
     const from = { fromRevision: 3, withPrevious: true, keys: prefix('') }
-    const watch = machine.watches.open({ ...wholeWatch, ...from }, () => {})
+    const watch = machine.watches.open({ ...defaultWatch, ...from }, () => {})
     const previous: (string | null)[] = []
     for (let message = watch.take(); message !== null; message = watch.take()) {
       if (message.kind !== 'changes') throw new Error(message.kind)
@@ -38,7 +38,7 @@ describe('watches', () => {
 
   test('report a deletion at the compacted revision, also after a snapshot', () => {
     const [leader, follower] = [new StoreMachine(), new StoreMachine()]
-    const watch = follower.watches.open({ ...wholeWatch, keys: key('a') }, () => {})
+    const watch = follower.watches.open({ ...defaultWatch, keys: key('a') }, () => {})
     run(follower, put('a'))
     expect(watch.take()).toMatchObject({ revision: 2 })
     run(leader, put('a'), remove(key('a')), { kind: 'compact', revision: 3 })
@@ -52,7 +52,7 @@ describe('watches', () => {
     for (let at = 0; at < others; at++) run(machine, put(`b${at}`))
     run(machine, { kind: 'grantLease', leaseId: 1n, ttlSeconds: 5 })
     run(machine, ...[...'cdab'].map((name) => put(name, '', { leaseId: 1n })), remove(key('d')))
-    const watch = machine.watches.open({ ...wholeWatch, keys: prefix('') }, () => {})
+    const watch = machine.watches.open({ ...defaultWatch, keys: prefix('') }, () => {})
     run(machine, { kind: 'revokeLease', leaseId: 1n, term: null })
     const message = watch.take()
     if (message?.kind !== 'changes') throw new Error('no changes')
@@ -62,7 +62,10 @@ describe('watches', () => {
 
   test('of an empty store report its first change', () => {
     const machine = new StoreMachine()
-    const watch = machine.watches.open({ ...wholeWatch, fromRevision: 1, keys: key('a') }, () => {})
+    const watch = machine.watches.open(
+      { ...defaultWatch, fromRevision: 1, keys: key('a') },
+      () => {},
+    )
     run(machine, put('a'))
     expect(watch.take()).toMatchObject({ kind: 'changes', revision: 2 })
   })
@@ -71,7 +74,7 @@ describe('watches', () => {
     const machine = new StoreMachine()
     for (let change = 0; change < 25_000; change++) run(machine, put('a'))
     run(machine, put('b'))
-    const from = { ...wholeWatch, fromRevision: 1, keys: key('b') }
+    const from = { ...defaultWatch, fromRevision: 1, keys: key('b') }
     const watch = machine.watches.open(from, () => {})
     const kinds: (WatchMessage['kind'] | undefined)[] = [1, 2, 3, 4].map(() => watch.take()?.kind)
     expect(kinds).toEqual(['searching', 'searching', 'changes', undefined])

@@ -6,7 +6,7 @@ import { turn, until } from '../../../../test/harness/waiting.ts'
 import { ByteBudget } from '../../src/transport/framed-socket.ts'
 import { FrameReader } from '../../src/transport/framing.ts'
 import { decodeControlFrame } from '../../src/transport/handshake.ts'
-import { Places } from '../../src/transport/tcp-listener.ts'
+import { SlotPool } from '../../src/transport/tcp-listener.ts'
 import { connected, newServers, type TcpServer } from './tcp-cluster.ts'
 import {
   atEnd,
@@ -404,7 +404,7 @@ describe('with the maximum number of clients', () => {
     third.socket.write(framed('me too'))
     expect(await refusal(third)).toBe('TOO_MANY_CONNECTIONS')
     expect(served.listener.status.clients).toBe(2)
-    const places = new Places(4, 3)
+    const places = new SlotPool(4, 3)
     const connections = ['a', 'a', 'a', 'b'].map((address) => ({ address }))
     for (const incoming of connections.slice(0, 3)) places.add(incoming)
     expect([...(places.evictable('a') ?? [])]).toEqual(connections.slice(0, 3))

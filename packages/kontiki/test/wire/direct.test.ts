@@ -5,7 +5,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { encodeSessionRequest } from '../../src/state-machine/index.ts'
-import { encodeStoreRequest, StoreMachine, wholeRange } from '../../src/store/index.ts'
+import { defaultRange, encodeStoreRequest, StoreMachine } from '../../src/store/index.ts'
 import { encodeGeneric } from '../../src/wire/client-codec.ts'
 import { decodeGeneric } from '../../src/wire/envelope.ts'
 import { decodeCommon, encodeCommon } from '../../src/wire/fast-client-requests.ts'
@@ -72,7 +72,7 @@ test('entries, commands and messages use separate memory, and can be freed separ
     () => encodeClientMessage(clientRequest(1, 0, 0, 0, bytes)),
     () => encodeSessionRequest(1, 1, 1, 1, bytes),
     () => encodeStoreRequest(put),
-    () => store.query(encodeStoreRequest(wholeRange)),
+    () => store.query(encodeStoreRequest(defaultRange)),
   ]
   for (const made of kinds.map((make) => [make(), make()])) {
     // Two of the same kind usually share a block.

@@ -37,7 +37,7 @@ export class RaftSubject implements Subject {
   }
 
   viewOf(id: string, now: number, isRunning: boolean): ServerView {
-    return (this.#viewCaches.get(id) as ServerViewCache).look(now, isRunning)
+    return (this.#viewCaches.get(id) as ServerViewCache).viewAt(now, isRunning)
   }
 
   describe(message: Message): MessageDescription {
@@ -119,7 +119,7 @@ class ServerViewCache {
     this.#server = server
   }
 
-  look(now: number, isRunning: boolean): ServerView {
+  viewAt(now: number, isRunning: boolean): ServerView {
     const { state } = this.#server
     const view = state === null ? this.#stoppedView() : this.#runningView(state, now, isRunning)
     this.#view = reuseViewIfEqual(this.#view, view)

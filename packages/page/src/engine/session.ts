@@ -8,7 +8,7 @@
  * line, or the first action of the user, the cluster runs by itself.
  */
 
-import type { Carried, Datagram, SetupCommand } from '@kontiki/testing/internal/sim/portable'
+import type { Datagram, RoutedMessage, SetupCommand } from '@kontiki/testing/internal/sim/portable'
 import {
   type ActionCommand,
   type Command,
@@ -66,7 +66,7 @@ const [diskMinMs, diskMaxMs] = [1, 3]
 export const commandPauseMs = 8
 
 /** A message in flight. */
-type SentMessage = Datagram<Carried>
+type SentMessage = Datagram<RoutedMessage>
 
 export class ClusterRun extends RecordedRun {
   plan: Plan
@@ -87,7 +87,7 @@ export class ClusterRun extends RecordedRun {
   #nextPauseMs = commandPauseMs
   readonly #flightIds = new Map<SentMessage, number>()
   /** The message that is being delivered. */
-  #messageInDelivery: Carried | null = null
+  #messageInDelivery: RoutedMessage | null = null
   readonly #saveDueTimes = new Map<string, number>()
   #changedFlights = new Set<number>()
   #cutLinks: readonly string[] = []

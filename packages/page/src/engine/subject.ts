@@ -3,10 +3,10 @@
  * raft-cluster.ts and alpo-cluster.ts implement it.
  */
 import type {
-  Carried,
   ManualCluster,
   ManualNetwork,
-  PlayServer,
+  ManualServer,
+  RoutedMessage,
   Transcript,
 } from '@kontiki/testing/internal/sim/portable'
 import type { ServerView } from './recording.ts'
@@ -14,15 +14,15 @@ import type { StoryMessage } from './story.ts'
 
 /** The parts of a cluster that do not depend on its protocol. */
 type AnyCluster = Pick<
-  ManualCluster<Carried, PlayServer>,
+  ManualCluster<RoutedMessage, ManualServer>,
   'ids' | 'server' | 'act' | 'together' | 'setClock' | 'wake' | 'stuck'
 > & {
   readonly network: Pick<
-    ManualNetwork<Carried>,
+    ManualNetwork<RoutedMessage>,
     | ('datagrams' | 'isCut' | 'isHeld' | 'matching' | 'remove')
     | ('countAnew' | 'delivered' | 'deliverOne' | 'oneByOne')
   >
-  readonly transcript: Pick<Transcript<Carried>, 'isBrief' | 'take'>
+  readonly transcript: Pick<Transcript<RoutedMessage>, 'isBrief' | 'take'>
 }
 
 export interface Subject {
@@ -30,7 +30,7 @@ export interface Subject {
   /** Describes a server. If nothing has changed, the result is the same object as before. */
   viewOf(id: string, now: number, isRunning: boolean): ServerView
   /** Describes a message. `request` is the message whose delivery caused it, if any. */
-  describe(message: Carried, request: Carried | null): MessageDescription
+  describe(message: RoutedMessage, request: RoutedMessage | null): MessageDescription
   /** Whether the server waits for its disk. */
   isSaving(id: string): boolean
   /** Completes the write that the server waits for. */

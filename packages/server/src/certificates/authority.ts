@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { TlsOptions } from 'node:tls'
 import type { TlsFiles } from 'kontiki'
-import { changeName, readTextFile } from 'kontiki/internal/disk'
+import { readTextFile, retryWhileInUse } from 'kontiki/internal/disk'
 import { tlsFilesIn } from 'kontiki/internal/library'
 import { root } from 'kontiki/internal/store'
 import {
@@ -140,7 +140,7 @@ function writePrivateFile(path: string, text: string): void {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
     writeFileSync(`${path}.new`, text, { mode: 0o600, flush: true })
-    changeName(() => renameSync(`${path}.new`, path))
+    retryWhileInUse(() => renameSync(`${path}.new`, path))
   } catch (error) {
     throw new Error(`cannot write ${path}: ${systemReason(error)}`)
   }

@@ -22,7 +22,7 @@ import {
   serversMax,
 } from 'kontiki/internal/base/server-address.js'
 import { readTextFile, userPath } from 'kontiki/internal/disk'
-import { secretTls } from 'kontiki/internal/transport'
+import { tlsForSecrets } from 'kontiki/internal/transport'
 import { systemReason } from './errors.ts'
 
 /** Lets a command accept choices in any case, and `~` in each `<dir>`, `<file>` and `<path>`. */
@@ -267,7 +267,7 @@ export function tlsFromSecret(file: string | undefined): TlsFiles | undefined {
     const reason = (error as NodeJS.ErrnoException).code ?? 'it is not text'
     throw new Error(`cannot read the file with the secret (${reason})`)
   }
-  return text === undefined ? undefined : secretTls(text)
+  return text === undefined ? undefined : tlsForSecrets(text)
 }
 
 export function tlsFolder(given: string): string {

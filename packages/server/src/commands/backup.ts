@@ -27,7 +27,7 @@ import {
   partsOf,
   type ReadableFile,
 } from 'kontiki/internal/library'
-import { backupMark, continuationOf, revisionIn, withRevision } from 'kontiki/internal/member'
+import { backupMark, indexAfterRestore, revisionIn, withRevision } from 'kontiki/internal/member'
 import { emptyConfiguration, encodeConfiguration } from 'kontiki/internal/raft'
 import type { ClusterRecord, SegmentedLog } from 'kontiki/internal/storage'
 import { markStore } from 'kontiki/internal/store-api'
@@ -341,7 +341,7 @@ export function restorationOf(
 ): Restoration {
   const bump = isStore ? bumpRevision : 0
   const revision = isStore ? revisionIn(content()) : 0
-  const index = continuationOf(Math.max(lastIndex, revision), nowMs)
+  const index = indexAfterRestore(Math.max(lastIndex, revision), nowMs)
   const write = async (log: SegmentedLog): Promise<ClusterRecord> => {
     const state = { currentTerm: lastTerm, votedFor: null, truncateFrom: null }
     // The configuration is empty: the servers that start from the directories become the members.

@@ -10,7 +10,7 @@ import { type ClusterView, clustersIn, viewOf } from '../diagnosis/cluster-view.
 import { type Finding, findingsOf, seconds } from '../diagnosis/findings.ts'
 import { queueFindings } from '../diagnosis/queues.ts'
 import { storeStatsOf } from '../diagnosis/resources.ts'
-import { askAll, clientsFor, type StatusFlags, statusQueryCommand } from './status.ts'
+import { clientsFor, fetchStatuses, type StatusFlags, statusQueryCommand } from './status.ts'
 
 export function explainCommand(): Command {
   return statusQueryCommand('explain')
@@ -20,7 +20,11 @@ export function explainCommand(): Command {
     )
     .option('--recent', 'also list the recent events of each server')
     .action(async (given: StatusFlags & { readonly recent?: true }) => {
-      const reports = await askAll(clientsFor(given), addressList(given.servers), given.timeout)
+      const reports = await fetchStatuses(
+        clientsFor(given),
+        addressList(given.servers),
+        given.timeout,
+      )
       const view = viewOf(reports)
       const found = findingsOf(clustersIn(reports), view)
       // Read the queues only if the cluster works, in which case the first finding is a note.

@@ -60,7 +60,7 @@ export async function createDirectory(
     await syncPath(path)
     await fillDirectory(disk, directory, write, wasIncomplete)
   } catch (error) {
-    disk.unmake()
+    disk.removeCreatedDirectories()
     if (!isOutOfSpace(error)) throw error
     const neededBytes = dataBytes + emptyLogBytes + spareBytes
     throw new Error(noSpaceText(path, 'the new data directory', neededBytes))

@@ -19,7 +19,7 @@ import {
   machinesFolder,
   markStore,
 } from 'kontiki/internal/library'
-import { continuationOf, snapshotAfter, withRevision } from 'kontiki/internal/member'
+import { indexAfterRestore, snapshotAfter, withRevision } from 'kontiki/internal/member'
 import {
   type Configuration,
   decodeConfiguration,
@@ -276,7 +276,7 @@ export async function writeRecoveredState(
     const all = entries.concat(conversion)
     const content = snapshotAfter(store, snapshot?.content ?? null, all, crc32)
     const { revision } = store.describe()
-    const index = continuationOf(Math.max(lastIndex, revision), nowMs)
+    const index = indexAfterRestore(Math.max(lastIndex, revision), nowMs)
     const raised = withRevision(content, bumpRevision === null ? index : revision + bumpRevision)
     const point = { lastIndex: index, lastTerm: term, configuration: alone }
     return saveSnapshot(log, state, point, raised)

@@ -84,7 +84,7 @@ async function status(given: StatusFlags): Promise<void> {
   const servers = addressList(given.servers)
   const signal = interruption()
   for (;;) {
-    const reports = await askAll(clientsFor(given), servers, given.timeout)
+    const reports = await fetchStatuses(clientsFor(given), servers, given.timeout)
     signal.throwIfAborted()
     const clusters = clustersIn(reports)
     const view = viewOf(reports)
@@ -140,7 +140,7 @@ export type StatusClient = Pick<
  * Asks all listed servers for their status, and then those that their answers mention: other
  * members, and servers that have moved since the list was written.
  */
-export async function askAll(
+export async function fetchStatuses(
   open: (servers: readonly string[]) => StatusClient,
   servers: readonly string[],
   timeoutMs: number,

@@ -35,7 +35,7 @@ export async function readRange(
   query: PageRequest | RangeRequest,
 ): Promise<{ readonly entries: KeyValue[]; readonly count: number; readonly more: boolean }> {
   // Unlike `member.read`, this read is not counted in the console's plot of requests.
-  const result = await member.inTurns(member.machine.answerInSteps(query, user))
+  const result = await member.timeSlice(member.machine.answerInSteps(query, user))
   if (result.kind === 'range') return { ...result, entries: [...result.entries] }
   throw new StoreError(result.kind === 'error' ? result.code : 'malformed')
 }

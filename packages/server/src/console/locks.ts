@@ -6,7 +6,7 @@
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { Pace, type Steps } from 'kontiki/internal/base/steps.js'
-import { clusterMember, type KeyValue, wholeRange } from 'kontiki/internal/store'
+import { clusterMember, defaultRange, type KeyValue } from 'kontiki/internal/store'
 import {
   decodeHolder,
   LockQueue,
@@ -55,7 +55,7 @@ export class LockSearch {
   async #search(): Promise<void> {
     const member = this.#member
     const began = performance.now()
-    const { found, isComplete } = await member.inTurns(findLocks(member))
+    const { found, isComplete } = await member.timeSlice(findLocks(member))
     const rows: Promise<LockRow>[] = []
     for (const lock of found.slice(0, locksMax)) {
       const { entries, count } = await this.#readQueue(lock)
@@ -90,7 +90,7 @@ export class LockSearch {
     const candidates: KeyValue[] = []
     for (const key of keys) {
       const one = { kind: 'key', key: Buffer.from(key, 'latin1') } as const
-      candidates.push(...(await readRange(reader, { ...wholeRange, keys: one })).entries)
+      candidates.push(...(await readRange(reader, { ...defaultRange, keys: one })).entries)
     }
     const [first] = candidates.sort((one, other) => one.createRevision - other.createRevision)
     const [oldest] = entries

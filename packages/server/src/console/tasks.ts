@@ -44,7 +44,7 @@ export class TaskSearch {
     const keys = keysWithPrefix(bytesOf(tasksPrefix))
     const query = { kind: 'page', keys, revision: 0, limit: keysMax, keysOnly: false } as const
     const { entries, more } = await readRange({ member, user: clusterMember }, query)
-    return { rows: await member.inTurns(this.#rows(groupByTask(entries))), isComplete: !more }
+    return { rows: await member.timeSlice(this.#rows(groupByTask(entries))), isComplete: !more }
   }
 
   *#rows(tasks: readonly StoredTask[]): Steps<TaskRow[]> {

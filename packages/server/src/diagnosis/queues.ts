@@ -18,9 +18,9 @@ export function localStoreReader(
   const ask: StoreReader['ask'] = async (query) => {
     // `surveyQueues` sends one transaction per queue, so yield to the event loop before each.
     if (query.kind === 'transaction') await nextTurn()
-    const listed = await member.inTurns(member.machine.answerInSteps(query, user))
+    const listed = await member.timeSlice(member.machine.answerInSteps(query, user))
     if (listed.kind === 'error') throw new StoreError(listed.code)
-    return member.inTurns(withArrays(listed))
+    return member.timeSlice(withArrays(listed))
   }
   return { runtime: member.runtime, ask }
 }

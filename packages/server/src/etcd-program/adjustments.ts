@@ -61,7 +61,7 @@ const rules: Readonly<Partial<Record<GeneralFlag, AdjustmentRule>>> = {
 }
 
 /** Returns the flags with the values that are used, and a warning for each difference. */
-export function adjust(given: Flags): { readonly flags: Flags; readonly warnings: string[] } {
+export function adjustFlags(given: Flags): { readonly flags: Flags; readonly warnings: string[] } {
   const flags = new Map(given)
   const warnings: string[] = []
   for (const [name, rule] of Object.entries(rules)) {

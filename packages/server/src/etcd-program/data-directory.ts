@@ -1,7 +1,7 @@
 /** The `--data-dir` of `kontiki-etcd`: what it contains, and which member it belongs to. */
 import { existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { changeName, readTextFile } from 'kontiki/internal/disk'
+import { readTextFile, retryWhileInUse } from 'kontiki/internal/disk'
 import { clusterRecordName, copyNames } from 'kontiki/internal/storage'
 import { systemReason } from '../cli/errors.ts'
 
@@ -20,11 +20,13 @@ export function importDirectoryIn(dataDir: string): string {
 /** Returns where Kontiki's files are: in the import subdirectory, or else in `dataDir` itself. */
 export function ownDirectoryIn(dataDir: string): string {
   const isImported = existsSync(join(importDirectoryIn(dataDir), fingerprintFileName))
-  return isImported && contentOf(dataDir) === 'nothing' ? importDirectoryIn(dataDir) : dataDir
+  return isImported && classifyDirectory(dataDir) === 'nothing'
+    ? importDirectoryIn(dataDir)
+    : dataDir
 }
 
 /** Classifies a directory. `backup` means restored, but its cluster is not bootstrapped yet. */
-export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
+export function classifyDirectory(dataDir: string): 'nothing' | 'backup' | 'member' {
   if (existingCopiesOf(dataDir, clusterRecordName).length === 0) {
     // A member that has lost its cluster record must not import etcd's older data again.
     const names = existsSync(join(dataDir, fingerprintFileName)) ? readdirSync(dataDir) : []
@@ -37,7 +39,9 @@ export function contentOf(dataDir: string): 'nothing' | 'backup' | 'member' {
 export function hasData(dataDir: string): boolean {
   const own = ownDirectoryIn(dataDir)
   return (
-    hasEtcdFiles(dataDir) || contentOf(own) === 'member' || existsSync(join(own, identityFileName))
+    hasEtcdFiles(dataDir) ||
+    classifyDirectory(own) === 'member' ||
+    existsSync(join(own, identityFileName))
   )
 }
 
@@ -96,7 +100,7 @@ export function writeMemberIdentity(dataDir: string, place: MemberIdentity): voi
   try {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 })
     writeFileSync(`${path}.new`, `${JSON.stringify(place)}\n`, { mode: 0o600, flush: true })
-    changeName(() => renameSync(`${path}.new`, path))
+    retryWhileInUse(() => renameSync(`${path}.new`, path))
   } catch (error) {
     throw new Error(`cannot write ${path}: ${systemReason(error)}`)
   }

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { openClient, type ServerStatus } from 'kontiki'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
-import { changeName, lockDirectory, syncPath } from 'kontiki/internal/disk'
+import { lockDirectory, retryWhileInUse, syncPath } from 'kontiki/internal/disk'
 import { encodeConfiguration, makeConfiguration } from 'kontiki/internal/raft'
 import { incarnationOfLog } from 'kontiki/internal/storage'
 import { markStore, openStoreMember } from 'kontiki/internal/store-api'
@@ -28,7 +28,7 @@ import type { EarlyProbes } from '../service/probes.ts'
 import { Progress } from '../service/progress.ts'
 import type { ServeSettings } from '../service/settings.ts'
 import {
-  contentOf,
+  classifyDirectory,
   fingerprintFileName,
   importDirectoryIn,
   readMemberIdentity,
@@ -68,9 +68,9 @@ type EtcdProgress = Readonly<Record<(typeof progressFields)[number], number>>
 export async function importEtcd(settings: ImportSettings, log: ServerLog): Promise<void> {
   const { dataDir } = settings
   const into = importDirectoryIn(dataDir)
-  if (contentOf(dataDir) !== 'nothing')
+  if (classifyDirectory(dataDir) !== 'nothing')
     throw divergedHistoriesError(dataDir, `all other files of ${dataDir}`)
-  if (contentOf(into) !== 'nothing') {
+  if (classifyDirectory(into) !== 'nothing') {
     const source = compareWithSource(dataDir)
     if (source === 'same') return
     throw divergedHistoriesError(dataDir, into, source)
@@ -305,7 +305,7 @@ async function bootstrap(
   })
   if (fingerprintOf(dataDir) !== source) throw new Error(`etcd still runs in ${dataDir}; stop it`)
   discardImport(into)
-  changeName(() => renameSync(path, into))
+  retryWhileInUse(() => renameSync(path, into))
   await syncPath(dataDir)
 }
 

@@ -10,10 +10,10 @@ import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { formatAddress } from 'kontiki/internal/transport'
 import { type EtcdOptions, memberNameProblem } from '../etcd/index.ts'
 import type { LogLevel } from '../service/log.ts'
-import { bindable, isPublic } from '../service/ports.ts'
+import { bindAddressOf, isPublic } from '../service/ports.ts'
 import type { ServeSettings } from '../service/settings.ts'
-import { adjust } from './adjustments.ts'
-import { contentOf, hasData } from './data-directory.ts'
+import { adjustFlags } from './adjustments.ts'
+import { classifyDirectory, hasData } from './data-directory.ts'
 import {
   discoveryFlags,
   flagValue,
@@ -56,7 +56,7 @@ export function warnings(flags: ReadonlyMap<string, string>): string[] {
   if (!isDeepStrictEqual(logOutputsFrom(flags), requestedLogOutputs(flags))) {
     lines.push('files are not rotated, so their log goes to standard error')
   }
-  return [...lines, ...adjust(flags).warnings]
+  return [...lines, ...adjustFlags(flags).warnings]
 }
 
 /** Returns the log targets. Files are not rotated here, so with rotation the log goes to stderr. */
@@ -78,12 +78,12 @@ export function settingsFrom(all: ReadonlyMap<string, string>): ServeSettings {
   const dataDir = flagValue(all, 'data-dir') || `${id}.etcd`
   // As in etcd, the flags for a first start are ignored once the directory has data.
   const isIgnored = (name: string) => /^(initial-cluster|discovery)/.test(name) && hasData(dataDir)
-  const flags = new Map([...adjust(all).flags].filter(([name]) => !isIgnored(name)))
+  const flags = new Map([...adjustFlags(all).flags].filter(([name]) => !isIgnored(name)))
   const given = (name: GeneralFlag): string => flagValue(flags, name)
   checkSwitches(flags)
   checkName('name', id)
   const discovery = discoveryFlags.find((name) => isOn(flags, name))
-  if (discovery !== undefined && contentOf(dataDir) !== 'backup') {
+  if (discovery !== undefined && classifyDirectory(dataDir) !== 'backup') {
     throw new Error(`--${discovery} is not supported; list the servers in --initial-cluster`)
   }
   const state = given('initial-cluster-state')
@@ -344,7 +344,9 @@ function addressOf(flag: string, url: string): string {
  * In etcd, `0.0.0.0` includes the IPv6 addresses.
  */
 function listeningAddress(address: string): string {
-  return bindable(address.replace(/^localhost:/, '127.0.0.1:').replace(/^0\.0\.0\.0:/, '[::]:'))
+  return bindAddressOf(
+    address.replace(/^localhost:/, '127.0.0.1:').replace(/^0\.0\.0\.0:/, '[::]:'),
+  )
 }
 
 function splitHostAndPort(address: string): HostAndPort {

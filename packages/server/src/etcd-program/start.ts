@@ -23,7 +23,7 @@ import { EarlyProbes } from '../service/probes.ts'
 import { serve } from '../service/run.ts'
 import type { ServeSettings } from '../service/settings.ts'
 import {
-  contentOf,
+  classifyDirectory,
   hasEtcdFiles,
   type MemberIdentity,
   ownDirectoryIn,
@@ -61,7 +61,7 @@ export async function startMember(given: ServeSettings, flags: Flags): Promise<v
     await importEtcd({ ...given, walDir, isForced, listeners, probes }, log)
   }
   const dataDir = ownDirectoryIn(given.dataDir)
-  const content = contentOf(dataDir)
+  const content = classifyDirectory(dataDir)
   const settings = {
     ...(content === 'backup' ? bootstrapSettingsOf(given, flags, log) : given),
     dataDir,

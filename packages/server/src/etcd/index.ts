@@ -10,12 +10,12 @@ import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
 import { checkpointsFeature } from 'kontiki/internal/store'
 import type { RunningStore } from 'kontiki/internal/store-api'
 import * as store from 'kontiki/internal/store-api'
-import { EndlessCalls } from './endless-calls.ts'
 import { type AllowedRequests, withHostAndOriginChecks } from './http/allowed.ts'
 import { Gateway } from './http/gateway.ts'
 import { httpListener } from './http/http.ts'
 import { type CountedCalls, Metrics } from './http/metrics.ts'
 import { monitoringConnectionSlots } from './http/monitoring.ts'
+import { LongLivedCalls } from './long-lived-calls.ts'
 import { authMethods } from './services/auth.ts'
 import { EtcdBackend, type Methods } from './services/backend.ts'
 import { clusterMethods } from './services/cluster.ts'
@@ -135,7 +135,7 @@ export async function serveEtcd(member: RunningStore, settings: EtcdSettings): P
   const { server } = member
   const etcd = backendOf(member, settings)
   const at = listenerOptionsFactory(member, settings)
-  const endless = new EndlessCalls()
+  const endless = new LongLivedCalls()
   const methods = endless.track(methodsOf(etcd, settings))
   const counts = settings.calls ?? new Map()
   const measured = new Metrics(etcd, credentialsOf(settings.tls, server.id), counts)

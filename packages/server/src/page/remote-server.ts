@@ -8,7 +8,7 @@ import type { ShownServer } from './server.ts'
 const pollEveryMs = 100
 
 /** How long reports are buffered, so that those of all servers can be sorted by time. */
-export const sortingMs = 300
+export const reorderWindowMs = 300
 
 /** A server whose activity is polled over the network. */
 export class RemoteServer implements ShownServer {

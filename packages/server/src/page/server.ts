@@ -86,7 +86,7 @@ export interface PageParts {
     hasFullToken: boolean,
   ) => unknown
   /** How long reports are buffered for sorting, since they arrive out of order. */
-  readonly sortingMs: number
+  readonly reorderWindowMs: number
   /** Authenticates a request, beyond the token. The returned function rechecks its permission. */
   readonly admit?: (request: IncomingMessage, path: string) => Promise<() => boolean>
   /** Encrypts the page with this certificate. */
@@ -280,7 +280,7 @@ export class ClusterPage {
       }
     }
     this.#reports.sort((one, other) => one.at - other.at)
-    const later = this.#reports.findIndex(({ at }) => at > time - this.#parts.sortingMs)
+    const later = this.#reports.findIndex(({ at }) => at > time - this.#parts.reorderWindowMs)
     const ready = this.#reports.splice(0, later === -1 ? this.#reports.length : later)
     if (ready.length > 0) this.#stream.send(this.#replaceIdsWithNames(JSON.stringify(ready)))
   }

@@ -14,13 +14,13 @@ import { senderName } from '../cli/sender.ts'
 import { Monitor } from '../console/monitor.ts'
 import { answerConsole } from '../console/routes.ts'
 import { type Audit, ConsoleSession } from '../console/session.ts'
-import { RemoteServer, sortingMs } from './remote-server.ts'
+import { RemoteServer, reorderWindowMs } from './remote-server.ts'
 import { ClusterPage } from './server.ts'
 
 interface PageSettings {
   readonly audit?: Audit
   /** Serves HTTP even if the members use TLS. */
-  readonly isPlain?: boolean
+  readonly forcesHttp?: boolean
 }
 
 /** Opens the page, and closes it with the server. Resolves to its address. */
@@ -28,7 +28,7 @@ export async function openStorePage(
   address: string,
   member: RunningStore,
   listed: readonly StoreServer[],
-  { audit = () => {}, isPlain = false }: PageSettings = {},
+  { audit = () => {}, forcesHttp = false }: PageSettings = {},
 ): Promise<string> {
   const { server, guard, tls } = member
   const client = new ObservingClient([server.address], tls, guard.memberProof)
@@ -58,7 +58,7 @@ export async function openStorePage(
     },
     console: (name, request, response, hasFullToken) =>
       answerConsole(sessionOf(request, hasFullToken), name, request, response),
-    sortingMs,
+    reorderWindowMs,
     admit: async (request, path) => {
       // A joining server has no member credentials, so it shows only public data and need not wait.
       const mustWait = guard.mustWait(request.method === 'GET' ? 'user' : 'root')
@@ -67,7 +67,7 @@ export async function openStorePage(
       users.set(request, user)
       return () => isAdmitted(member, user, path)
     },
-    tls: isPlain ? null : credentialsOf(tls),
+    tls: forcesHttp ? null : credentialsOf(tls),
   })
   server.on('closed', () => {
     page.close()
@@ -89,7 +89,7 @@ export function extend(
     events.postMessage({ action, by: senderName(user), ...fields })
     events.close()
   }
-  return openStorePage(`127.0.0.1:${port}`, member, [{ id, address }], { audit, isPlain: true })
+  return openStorePage(`127.0.0.1:${port}`, member, [{ id, address }], { audit, forcesHttp: true })
 }
 
 async function userOf(

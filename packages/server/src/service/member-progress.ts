@@ -45,10 +45,10 @@ export class MemberProgress {
   /** Starts to poll the opened member for long work. */
   follow(member: { readonly replica: RunningReplica | null }): void {
     this.#end()
-    setInterval(() => this.look(member.replica), pollIntervalMs).unref()
+    setInterval(() => this.poll(member.replica), pollIntervalMs).unref()
   }
 
-  look(replica: RunningReplica | null): void {
+  poll(replica: RunningReplica | null): void {
     const work = replica && (this.#snapshotProgress(replica.state) ?? this.#workOf(replica))
     if (work !== null) this.#report(work)
     else if (!this.#isReading) this.#end()

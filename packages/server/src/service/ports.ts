@@ -30,7 +30,7 @@ export async function openPorts(
 ): Promise<void> {
   const { etcdListen, metricsListen, tls } = settings
   const common = { tls, calls }
-  const partsOf = (address: string) => hostAndPort(bindable(address), 0) as HostAndPort
+  const partsOf = (address: string) => hostAndPort(bindAddressOf(address), 0) as HostAndPort
   if (etcdListen !== undefined && etcdListen !== 'off') {
     const clients = etcdListen.split(',').filter(Boolean).map(partsOf)
     const onError = (error: unknown): void => log.write('warn', 'etcd', reasonFor(error))
@@ -125,7 +125,7 @@ export async function openPage(
 }
 
 /** Returns the address to bind: `[::]` becomes `0.0.0.0` on a host without IPv6. */
-export function bindable(address: string): string {
+export function bindAddressOf(address: string): string {
   return address.startsWith('[::]:') && !hasIpv6() ? address.replace('[::]', '0.0.0.0') : address
 }
 

@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { hostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf } from 'kontiki/internal/library'
-import { bindable } from './ports.ts'
+import { bindAddressOf } from './ports.ts'
 import type { ProbePort } from './probe-thread.ts'
 import type { ServeSettings } from './settings.ts'
 
@@ -43,7 +43,8 @@ function portsOf({
   metricsListen = '',
   tls,
 }: ServeSettings): ProbePort[] {
-  const parse = (list: string) => list.split(',').flatMap((one) => hostAndPort(bindable(one)) ?? [])
+  const parse = (list: string) =>
+    list.split(',').flatMap((one) => hostAndPort(bindAddressOf(one)) ?? [])
   const { httpOnly = [], metrics = [], unencrypted = [], clientTls = tls } = etcd
   const options = credentialsOf(clientTls)?.serverOptions
   const ofEtcd = [...(httpOnly.length > 0 ? httpOnly : parse(etcdListen)), ...metrics]

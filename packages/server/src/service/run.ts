@@ -16,7 +16,7 @@ import { bcryptHashes, type CountedCalls, readMembers } from '../etcd/index.ts'
 import { auditAccess, auditSettings } from './audit.ts'
 import { ElectionLines, ServerLog } from './log.ts'
 import { MemberProgress } from './member-progress.ts'
-import { bindable, encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
+import { bindAddressOf, encryptionProblem, openDefaultPort, openPage, openPorts } from './ports.ts'
 import { EarlyProbes } from './probes.ts'
 import { flagName, type ServeSettings, type SettingName, serveFlags } from './settings.ts'
 import { Shutdown } from './shutdown.ts'
@@ -141,7 +141,7 @@ async function open(settings: ServeSettings, log: ServerLog): Promise<RunningSto
       ...fieldIfDefined('join', settings.join),
       joinToken: settings.joinToken,
       rebuild: settings.refuseDamage !== true,
-      ...fieldIfDefined('listen', settings.listen && bindable(settings.listen)),
+      ...fieldIfDefined('listen', settings.listen && bindAddressOf(settings.listen)),
       tls: settings.tls,
       ...fieldIfDefined('clusterId', settings.clusterId),
       ...fieldIfDefined('segmentBytes', settings.segmentBytes),

@@ -6,9 +6,9 @@ import { duration, durationText } from '../../src/cli/arguments.ts'
 import { noPaint } from '../../src/cli/output.ts'
 import { encodeValue, forTerminal, jsonValue, onOneLine } from '../../src/commands/kv/values.ts'
 import {
-  askAll,
   clustersLines,
   durationOf,
+  fetchStatuses,
   leaderLine,
   type StatusClient,
   statusLines,
@@ -157,7 +157,7 @@ test('servers that the answers name are asked as well, once', async () => {
     })
     return { status: async () => reports, close: async () => {} }
   }
-  const reports = await askAll(open, ['h:2'], 1000)
+  const reports = await fetchStatuses(open, ['h:2'], 1000)
   expect(asked).toEqual([['h:2'], ['a=h:1', 'c=h:3']])
   expect(reports.map(({ status: of }) => of?.id)).toEqual(['b', 'a', 'c'])
 })
@@ -169,7 +169,7 @@ test('a server that is known by its name is not asked at another address, too', 
     const here = { ...answering(status('b'), 'elsewhere:9'), id: 'b' }
     return { status: async () => (asked.length === 1 ? [here] : []), close: async () => {} }
   }
-  await askAll(open, ['b=elsewhere:9'], 1000)
+  await fetchStatuses(open, ['b=elsewhere:9'], 1000)
   expect(asked).toEqual([['b=elsewhere:9'], ['a=h:1', 'c=h:3']])
 })
 
@@ -188,7 +188,7 @@ test('a leader that has moved is found where the others reach it', async () => {
     })
     return { status: async () => reports, close: async () => {} }
   }
-  const reports = await askAll(open, ['a=h:1', 'b=h:2', 'c=h:3'], 1000)
+  const reports = await fetchStatuses(open, ['a=h:1', 'b=h:2', 'c=h:3'], 1000)
   expect(reports.map(({ address }) => address)).toEqual(['h:2', 'h:3', 'new:1'])
   expect(leaderLine(viewOf(reports))).toBe('a leads in term 5, with 3 of 3 voters')
 })

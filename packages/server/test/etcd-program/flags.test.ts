@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { flagsFrom, flagsInFile, unusedInput } from '../../src/etcd-program/flags.ts'
 import { logOutputsFrom, settingsFrom, warnings } from '../../src/etcd-program/settings.ts'
-import { bindable } from '../../src/service/ports.ts'
+import { bindAddressOf } from '../../src/service/ports.ts'
 
 const settingsOf = (text: string, environment: Record<string, string> = {}) =>
   settingsFrom(flagsFrom(text === '' ? [] : text.split(' '), environment))
@@ -41,7 +41,7 @@ test('a cluster is described by flags, with one or two dashes', () => {
     id: 'b',
     servers: 'a=10.0.0.1:2380,b=10.0.0.2:2380',
     dataDir: '/data',
-    listen: bindable('[::]:2380'),
+    listen: bindAddressOf('[::]:2380'),
     etcdListen: '10.0.0.2:2379,127.0.0.1:2379',
     join: true,
   })

@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { databaseIn, fingerprintOf } from '../../src/etcd-data/index.ts'
 import {
-  contentOf,
+  classifyDirectory,
   fingerprintFileName,
   importDirectoryIn,
 } from '../../src/etcd-program/data-directory.ts'
@@ -77,14 +77,14 @@ test.each([
 test('the copy of cluster.json shows that a directory is that of a member', () => {
   const into = importDirectoryIn(restoredDirectory())
   writeFileSync(join(into, 'cluster.copy'), '{}')
-  expect(contentOf(into)).toBe('member')
+  expect(classifyDirectory(into)).toBe('member')
 })
 
 test('an imported directory without its cluster.json is not imported again', () => {
   const dataDir = restoredDirectory()
   const into = importDirectoryIn(dataDir)
   recordSource(into, dataDir, fingerprintOf(dataDir))
-  expect(contentOf(into)).toBe('nothing')
+  expect(classifyDirectory(into)).toBe('nothing')
   writeFileSync(join(into, 'snapshot-12.snap'), '')
-  expect(contentOf(into)).toBe('member')
+  expect(classifyDirectory(into)).toBe('member')
 })

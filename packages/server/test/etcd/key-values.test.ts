@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { freePorts, waitFor } from '../../../../test/harness/waiting.ts'
 import { decode, encode, type Given, type Message } from '../../src/etcd/protocol/messages.ts'
-import { plainPutOf } from '../../src/etcd/services/key-values.ts'
+import { decodeSimplePut } from '../../src/etcd/services/key-values.ts'
 import { bytesOf, EtcdClient, type EtcdServer, openMember, textOf } from './client.ts'
 
 let etcd: EtcdServer
@@ -58,11 +58,16 @@ describe('the fast path of puts', () => {
     fc.assert(
       fc.property(bytes, bytes, bytes, (key, value, more) => {
         const plain = encode('PutRequest', { key, value })
-        expect(plainPutOf(plain)).toMatchObject({ key, value, leaseId: 0n, withPrevious: false })
-        expect(plainPutOf(plain.subarray(0, -1))).toBeNull()
-        expect(plainPutOf(Buffer.concat([plain, more]))).toBeNull()
-        expect(plainPutOf(encode('PutRequest', { key, lease: 1n }))).toBeNull()
-        expect(plainPutOf(encode('PutRequest', { value }))).toBeNull()
+        expect(decodeSimplePut(plain)).toMatchObject({
+          key,
+          value,
+          leaseId: 0n,
+          withPrevious: false,
+        })
+        expect(decodeSimplePut(plain.subarray(0, -1))).toBeNull()
+        expect(decodeSimplePut(Buffer.concat([plain, more]))).toBeNull()
+        expect(decodeSimplePut(encode('PutRequest', { key, lease: 1n }))).toBeNull()
+        expect(decodeSimplePut(encode('PutRequest', { value }))).toBeNull()
       }),
     )
   })

@@ -1,6 +1,6 @@
 /** Watches with one subject share their messages, and each still reports its own changes. */
 import fc from 'fast-check'
-import { StoreMachine, wholeWatch } from 'kontiki/internal/store'
+import { defaultWatch, StoreMachine } from 'kontiki/internal/store'
 import { expect, test } from 'vitest'
 import { decode, encode } from '../../src/etcd/protocol/messages.ts'
 import type { EtcdBackend } from '../../src/etcd/services/backend.ts'
@@ -15,7 +15,10 @@ function openWatches(ids: readonly number[]) {
   const header = (revision: number) => encode('ResponseHeader', { revision })
   const shared = new SharedEvents({ machine, header } as EtcdBackend)
   const readers = ids.map((id) => {
-    const watch = machine.watches.open({ ...wholeWatch, keys: watched, fromRevision: id }, () => {})
+    const watch = machine.watches.open(
+      { ...defaultWatch, keys: watched, fromRevision: id },
+      () => {},
+    )
     const one = { watch, subject: 'same', idField: encode('WatchResponse', { watch_id: id }) }
     const revisions: number[] = []
     const read = (bytesWanted: number) => {

@@ -20,7 +20,7 @@ async function openStream(count: number = crowd) {
     header: (revision: number) => encode('ResponseHeader', { revision }),
     bidirectional: (serve: unknown) => serve,
     itself: { store: { nextRevision: () => machine.watches.revision + 1 } },
-    inTurns: (_call: unknown, steps: Steps<unknown>) => finish(steps),
+    timeSlice: (_call: unknown, steps: Steps<unknown>) => finish(steps),
     catchUp: async () => {},
   }
   const [requests, ended] = [new EventEmitter(), new AbortController()]

@@ -48,7 +48,7 @@ beforeEach(async () => {
     servers: () => servers,
     words: ['kill'],
     perform,
-    sortingMs: 50,
+    reorderWindowMs: 50,
     site: {
       answer: async (path, response) => void response.end(`the file ${path}`),
       close: () => {},

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { bytesCodecs, connectStore, type Login, openAdmin, openClient } from 'kontiki'
 import {
   clusterMember,
+  defaultRange,
   encodeStoreRequest,
   PrincipalPrefix,
-  wholeRange,
 } from 'kontiki/internal/store'
 import { putOf } from 'kontiki/internal/store-api'
 import {
@@ -197,7 +197,7 @@ describe("Kontiki's own port", () => {
       clientId,
       sequenceNum: 1,
       lowestUnanswered: 1,
-      command: encodeStoreRequest(wholeRange),
+      command: encodeStoreRequest(defaultRange),
       origin: '',
       ticket: 0,
     }
@@ -213,7 +213,7 @@ describe("Kontiki's own port", () => {
     const store = closing(connectStore({ servers, login: loginOf('app'), timeoutMs }))
     await store.put('other', 1)
     // It could be applied after the entry that enables access control.
-    const forged = new PrincipalPrefix(clusterMember).before(encodeStoreRequest(wholeRange))
+    const forged = new PrincipalPrefix(clusterMember).before(encodeStoreRequest(defaultRange))
     const client = closing(openClient({ servers, codecs: bytesCodecs, timeoutMs }))
     await expect(client.propose(forged)).rejects.toMatchObject(denied)
     await expect(client.query(forged)).rejects.toMatchObject(denied)

@@ -16,7 +16,7 @@ test('each long step is logged, and only a slow start opens the early probes', (
     const options = { electionTimeoutMaxMs: 300 }
     const idle = { log: entries, options, commitIndex: 100, now: 0, receiving: null, role: {} }
     for (let looks = 0; looks < 2; looks++, now += 1000) {
-      progress.look({ state: { ...idle, ...changes } as never, lastApplied })
+      progress.poll({ state: { ...idle, ...changes } as never, lastApplied })
     }
   }
   const leading = (peer: object) => {

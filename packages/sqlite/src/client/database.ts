@@ -12,8 +12,8 @@ import {
   knownOptions,
   operationOptions,
   paceMethods,
-  preparations,
   queryOptions,
+  readySteps,
   warnOnce,
 } from 'kontiki/internal/library'
 import type { Checksum, Position } from '../engine/checksum.ts'
@@ -106,7 +106,7 @@ export class Database extends Statements {
     this.#migrations = migrations
     this.#isMigrated =
       this.#countAppliedMigrations(route.copy?.migrated ?? []) === migrations.length
-    preparations.set(this, {
+    readySteps.set(this, {
       finish: (deadline) => this.#runOrTryMigrations(deadline),
       problem: () => (this.#migrating === null ? null : this.#migrationFailure),
     })

@@ -8,7 +8,7 @@ import {
   uncertainMs,
 } from '../engine/needs-trial.ts'
 import { statementsOf } from '../engine/sql-text.ts'
-import { askNearest, type Route } from './route.ts'
+import { askLocalFirst, type Route } from './route.ts'
 
 export type WriteCommand = Extract<Command, readonly ['batch' | 'call' | 'migrate', ...unknown[]]>
 
@@ -83,7 +83,7 @@ export class Estimator {
     const areRepeated = statements.length > shortBatchMax
     const request = { kind: 'judge', statements: distinct, areRepeated } as const
     // Servers of earlier releases answer `false` in place of the estimates.
-    const answer = ((await askNearest(this.#route, request, settings)) || []) as unknown[] | true
+    const answer = ((await askLocalFirst(this.#route, request, settings)) || []) as unknown[] | true
     const estimates = new Map(
       distinct.map((sql, i) => [sql, answer === true ? Infinity : Number(answer[i] ?? 0)]),
     )

@@ -1,5 +1,5 @@
 /** Finds the definitions of a schema that fail when a statement uses them, from their text. */
-import { timePositions } from '../engine/functions.ts'
+import { timeArgumentPositions } from '../engine/functions.ts'
 import { rowidNames } from '../engine/rowids.ts'
 import type { Token } from '../engine/sql-text.ts'
 import { tablesIn } from '../engine/table-names.ts'
@@ -177,10 +177,10 @@ interface TimeCall {
 /** Finds the calls of date functions, and notes whether each uses 'now' or a time zone. */
 function timeCalls(tokens: readonly Token[]): TimeCall[] {
   return tokens.flatMap(({ name }, i) => {
-    if (!Object.hasOwn(timePositions, name) || tokens[i + 1]?.text !== '(') return []
+    if (!Object.hasOwn(timeArgumentPositions, name) || tokens[i + 1]?.text !== '(') return []
     // Skip a table or view that has the name of a date function.
     if (/^(into|on|view|with|recursive)$/.test(tokens[i - 1]?.text ?? '')) return []
-    const positions = timePositions[name] ?? []
+    const positions = timeArgumentPositions[name] ?? []
     const values = parenthesizedItems(tokens, i + 1).map((value) =>
       textOf(value.filter(({ text }) => text !== '(' && text !== ')')).toLowerCase(),
     )

@@ -72,7 +72,7 @@ export function ask(route: Route, request: Request, limits?: OperationSettings):
 }
 
 /** Like `ask`, but uses the member's local copy if there is one. */
-export function askNearest(
+export function askLocalFirst(
   route: Route,
   request: Request,
   limits: OperationSettings,
@@ -131,7 +131,10 @@ export async function runTrial(
     const { timeoutMs, signal } = deadline.settings
     const request = make(place, Math.min(timeoutMs, 2 ** 31))
     // Wait longer than the server's own timeout, whose error has the better explanation.
-    const answering = askNearest(route, request, { timeoutMs: timeoutMs + answerGraceMs, signal })
+    const answering = askLocalFirst(route, request, {
+      timeoutMs: timeoutMs + answerGraceMs,
+      signal,
+    })
     const untilAborted = signal && Deadline.start({ signal }, route.runtime)
     const answer = (await (untilAborted?.within(answering, 'the trial was aborted') ??
       answering)) as TrialAnswer

@@ -22,7 +22,7 @@ import {
   type Recorded,
   type Step,
   type TransactionStart,
-  withAllSeen,
+  toLegacyStatements,
 } from '../engine/commands.ts'
 import { quotedName } from '../engine/driver.ts'
 import { refusal, SqlError } from '../engine/errors.ts'
@@ -257,7 +257,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     for (let attempt = 1; ; attempt++) {
       const statements = this.#statements.map((one) => one.toRecorded())
       try {
-        return await this.#send(withAllSeen(statements))
+        return await this.#send(toLegacyStatements(statements))
       } catch (error) {
         if (!(error instanceof SqlError) || error.code !== 'CONFLICT') throw error
         const [call, , unseen] = statements[error.statement ?? -1] ?? []

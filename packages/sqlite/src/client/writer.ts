@@ -6,7 +6,7 @@
 import type { OperationSettings } from 'kontiki'
 import type { Deadline } from 'kontiki/internal/library'
 import type { Step } from '../engine/commands.ts'
-import { encodeEarly } from '../engine/early-write.ts'
+import { encodeEarlyWrite } from '../engine/early-write.ts'
 import { uncertainMs } from '../engine/needs-trial.ts'
 import { checkWriteSize, pieceBytes } from '../engine/pieces.ts'
 import { decodeResponse, encodeCommand } from '../engine/values.ts'
@@ -176,7 +176,7 @@ export class Writer {
     // Allow at least half the timeout: a write that times out in flight has an unknown outcome.
     const limits = { timeoutMs: Math.max(timeoutMs, deadline.timeoutMs / 2), signal }
     const plain = encodeCommand(['write', bytes, hasPassedTrial, hasWaited])
-    const entry = triedAt === undefined ? plain : encodeEarly(triedAt, plain)
+    const entry = triedAt === undefined ? plain : encodeEarlyWrite(triedAt, plain)
     const sent = this.#route.propose(entry, limits)
     this.#lastSent = sent
     return decodeResponse(await sent) as ResultIfApplied

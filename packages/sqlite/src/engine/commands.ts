@@ -31,7 +31,7 @@ export type Correction = readonly [
 ]
 
 /** Returns the statements in the format of earlier releases, in which every counter must match. */
-export function withAllSeen(statements: readonly Recorded[]): Recorded[] {
+export function toLegacyStatements(statements: readonly Recorded[]): Recorded[] {
   return statements.map(([call, digest]) => [call, digest])
 }
 

@@ -8,12 +8,12 @@ import { decode, encode, encodeCommand } from './values.ts'
 
 const prefix = encode(['early', null, null]).subarray(0, -2)
 
-export function encodeEarly(triedAt: number, write: Uint8Array): Uint8Array {
+export function encodeEarlyWrite(triedAt: number, write: Uint8Array): Uint8Array {
   return encodeCommand(['early', triedAt, write])
 }
 
 /** Decodes an early write. Returns null if the bytes are not one. */
-export function decodeEarly(bytes: Uint8Array): { triedAt: number; write: Uint8Array } | null {
+export function decodeEarlyWrite(bytes: Uint8Array): { triedAt: number; write: Uint8Array } | null {
   if (!prefix.every((byte, i) => bytes[i] === byte)) return null
   try {
     const early = decode(bytes) as ['early', number, Uint8Array]

@@ -58,7 +58,7 @@ export interface EngineSettings {
   readonly warn?: (code: string, text: string) => void
 }
 
-export const ownTables = `
+export const internalTablesSql = `
   CREATE TABLE IF NOT EXISTS _kontiki_start (id INTEGER PRIMARY KEY, entry);
   CREATE TABLE IF NOT EXISTS _kontiki_results (entry INTEGER PRIMARY KEY, results);
   CREATE TABLE IF NOT EXISTS _kontiki_import (offset INTEGER PRIMARY KEY, id, bytes);

@@ -1,7 +1,7 @@
 /** Finds the features that a command needs, so that the leader activates each at its first use. */
 import type { FeatureUse } from 'kontiki/internal/state-machine'
 import { type Command, decodeCommand, type Step } from './commands.ts'
-import { decodeEarly } from './early-write.ts'
+import { decodeEarlyWrite } from './early-write.ts'
 import { revision3 } from './features.ts'
 import { featuresOf, type Procedures } from './procedures.ts'
 import { isTemporaryDefinition, statementsOf, typedResultMark } from './sql-text.ts'
@@ -16,7 +16,7 @@ export function featureUseOf(procedures: Procedures): FeatureUse {
   const usedBy: FeatureUse['usedBy'] = (bytes, kind) => {
     if (kind !== 'command' || needsNoFeature(bytes)) return []
     try {
-      const outer = decodeCommand(decodeEarly(bytes)?.write ?? bytes)
+      const outer = decodeCommand(decodeEarlyWrite(bytes)?.write ?? bytes)
       const command = outer[0] === 'write' ? decodeWrapped(outer[1]) : outer
       if (command[0] === 'call') return additions.filter((one) => one.startsWith(`${command[1]}@`))
       return needsRevision3(command) ? [revision3] : []

@@ -20,7 +20,7 @@ export interface Entry {
 const randomBytesMax = 16 * 1024 * 1024
 
 /** For each date function, the positions of its time arguments. Later arguments are modifiers. */
-export const timePositions: Readonly<Record<string, readonly number[]>> = {
+export const timeArgumentPositions: Readonly<Record<string, readonly number[]>> = {
   date: [0],
   time: [0],
   datetime: [0],
@@ -62,7 +62,7 @@ export class Functions {
     driver.define('current_timestamp', false, () => this.#now().slice(0, 19))
     driver.define('current_date', false, () => this.#now().slice(0, 10))
     driver.define('current_time', false, () => this.#now().slice(11, 19))
-    for (const name of Object.keys(timePositions)) {
+    for (const name of Object.keys(timeArgumentPositions)) {
       driver.define(name, true, (...values) => this.#callDateFunction(name, values))
     }
     driver.define('kontiki_step', false, () => {
@@ -98,7 +98,7 @@ export class Functions {
   }
 
   #callDateFunction(name: string, values: SqlValue[]): SqlValue {
-    const positions = timePositions[name] as number[]
+    const positions = timeArgumentPositions[name] as number[]
     if (name !== 'timediff' && values.length === positions[0]) values.push('now')
     for (const [i, value] of [...values.entries()]) {
       const word = argumentPrefix(value)

@@ -5,7 +5,7 @@
  */
 import { decodeCommand } from './commands.ts'
 import type { Connection } from './connection.ts'
-import { decodeEarly } from './early-write.ts'
+import { decodeEarlyWrite } from './early-write.ts'
 import { decodeWrapped, isHeld } from './transaction-commands.ts'
 import { encode, encodeError, malformed } from './values.ts'
 
@@ -30,7 +30,7 @@ export function resultsOfNoOps(
 }
 
 function resultIfNoOp(entry: Entry): Uint8Array | null {
-  if (decodeEarly(entry.command) !== null) return encodeError(malformed())
+  if (decodeEarlyWrite(entry.command) !== null) return encodeError(malformed())
   try {
     const command = decodeCommand(entry.command)
     if (command[0] !== 'write') return command[0] === 'hold' ? encode([entry.index]) : null

@@ -3,7 +3,7 @@ import { checkPortable } from './builds.ts'
 import type { Connection } from './connection.ts'
 import { type Driver, quotedName } from './driver.ts'
 import { codeOf, refusal, SqlError } from './errors.ts'
-import { timePositions } from './functions.ts'
+import { timeArgumentPositions } from './functions.ts'
 import { largestRowid, largestRowidError, rowidOf } from './rowids.ts'
 import { parse, tokensOf } from './sql-text.ts'
 
@@ -54,7 +54,8 @@ function findTimeZone(sql: string): string | undefined {
   const isModifier = (depth: number, at: number): boolean => {
     const open = tokens.findLastIndex((token, i) => i < at && token.depth < depth)
     return (
-      tokens[at - 1]?.text === ',' && Object.hasOwn(timePositions, tokens[open - 1]?.name ?? '')
+      tokens[at - 1]?.text === ',' &&
+      Object.hasOwn(timeArgumentPositions, tokens[open - 1]?.name ?? '')
     )
   }
   return tokens.find(

@@ -1,7 +1,7 @@
 /** Tries migrations in memory: for a database that is not active yet, and before an import. */
 import { realpathSync, statSync } from 'node:fs'
 import { openDriver } from './driver.ts'
-import { Engine, ownTables } from './engine.ts'
+import { Engine, internalTablesSql } from './engine.ts'
 import { SqlError } from './errors.ts'
 import { databaseFeatures } from './features.ts'
 import type { Runtime } from './runtime.ts'
@@ -20,7 +20,7 @@ export function tryMigrationsInMemory(migrations: readonly string[], runtime: Ru
   const features = databaseFeatures({})
   let index = 0
   try {
-    engine.connection.driver.exec(ownTables)
+    engine.connection.driver.exec(internalTablesSql)
     for (const script of migrations) {
       engine.connection.refresh()
       const command = encode(['write', encode(['migrate', ++index, script]), true, true])

@@ -15,7 +15,7 @@ import {
   isTransactionStart,
   type Recorded,
   type TransactionStart,
-  withAllSeen,
+  toLegacyStatements,
 } from './commands.ts'
 import { decode, encode, malformed, type PackedTable } from './values.ts'
 
@@ -181,6 +181,6 @@ export function decodeRequest(bytes: Uint8Array): Request {
 
 /** Returns a request as servers of earlier releases accept it; null if it has no other form. */
 export function toLegacyFormat(request: Request): Request | null {
-  if (request.kind === 'step') return { ...request, replayed: withAllSeen(request.replayed) }
+  if (request.kind === 'step') return { ...request, replayed: toLegacyStatements(request.replayed) }
   return 'claim' in request ? { ...request, claim: undefined } : null
 }

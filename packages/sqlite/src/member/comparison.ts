@@ -37,14 +37,14 @@ const noTimeout = { timeoutMs: Number.POSITIVE_INFINITY }
  * Announces a member's SQLite build, and reports its checksums and possibly local failures. On the
  * leader, it also proposes the checksums. Resolves when the first announcement has ended.
  */
-export function keepComparing(
+export function startComparisons(
   calls: DiskCalls,
   { server }: DiskMember,
   file: DatabaseFile,
 ): Promise<void> {
   propose(calls, ['version', file.version], noTimeout).catch(() => {})
   findIntactCopies(calls, server, file)
-  file.confirmed = (chunks) => new IndependentCopies(calls, server, file).approve(chunks)
+  file.verifyChunks = (chunks) => new IndependentCopies(calls, server, file).approve(chunks)
   file.confirmFailure = async (index, code, signal) => {
     const run = `entry ${index}`
     const reports = (): Map<string, string> => {

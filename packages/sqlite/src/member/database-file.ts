@@ -25,7 +25,7 @@ import { describeBuild } from '../engine/builds.ts'
 import type { Position } from '../engine/checksum.ts'
 import { decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
 import type { DatabaseDefinition } from '../engine/definition.ts'
-import { Engine, ownTables } from '../engine/engine.ts'
+import { Engine, internalTablesSql } from '../engine/engine.ts'
 import { codeOf, mayBeLocalFailure, SqlError } from '../engine/errors.ts'
 import { readBuilds } from '../engine/notes.ts'
 import { isRequest } from '../engine/requests.ts'
@@ -85,7 +85,7 @@ export class DatabaseFile implements DiskState {
   /** Whether another voter has an intact file. If not, this file stays in use despite damage. */
   isReplaceable: () => boolean = () => false
   /** Forwards snapshot chunks to a member. Throws if the rows differ from a third member's. */
-  confirmed = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
+  verifyChunks = (chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> => chunks
   /** Answers the requests for the write lock and for trials. */
   readonly requests: RequestServer
   readonly runtime: Runtime
@@ -308,7 +308,7 @@ export class DatabaseFile implements DiskState {
     const bytes = sizeOf(current.path)
     this.#isPinnedBySnapshot = true
     const chunks = current.health.checkedCopy(this.#chunks(current, handle, bytes))
-    return { chunks: isForMember ? this.confirmed(chunks) : chunks, bytes }
+    return { chunks: isForMember ? this.verifyChunks(chunks) : chunks, bytes }
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -423,7 +423,9 @@ export class DatabaseFile implements DiskState {
     let engine: Engine | undefined
     try {
       engine = new Engine(path, { ...this.#settings, role: 'server', warn })
-      engine.connection.driver.exec(`PRAGMA journal_mode = WAL; ${filePragmas}; ${ownTables}`)
+      engine.connection.driver.exec(
+        `PRAGMA journal_mode = WAL; ${filePragmas}; ${internalTablesSql}`,
+      )
       engine.connection.refresh()
       this.#countMigrations(engine)
     } catch (error) {

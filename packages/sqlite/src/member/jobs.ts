@@ -13,7 +13,13 @@ import { removeFileSync } from 'kontiki/internal/disk'
 import { decodeCommand, type Query } from '../engine/commands.ts'
 import { Connection } from '../engine/connection.ts'
 import { type Driver, lockTimeoutMs, openDriver } from '../engine/driver.ts'
-import { checkEmpty, type Engine, ownTables, storedResults, type Work } from '../engine/engine.ts'
+import {
+  checkEmpty,
+  type Engine,
+  internalTablesSql,
+  storedResults,
+  type Work,
+} from '../engine/engine.ts'
 import { codeOf, deterministicError, possiblyLocalError, SqlError } from '../engine/errors.ts'
 import { revision2 } from '../engine/features.ts'
 import { checkFile, copyMigrationHistory, prepareFile } from '../engine/imported-file.ts'
@@ -166,7 +172,7 @@ export class Jobs {
       this.#changeAndSync(path, (next) => {
         checkFile(next, connection)
         // Drop sqlite_stat4, because only some builds of SQLite use those statistics.
-        next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropInternalTables} ${ownTables}`)
+        next.exec(`DROP TABLE IF EXISTS sqlite_stat4; ${dropInternalTables} ${internalTablesSql}`)
         if (connection.isRevision2) prepareFile(next)
         copyBuilds(connection, { own: (sql) => next.prepare(sql) })
         copyMigrationHistory(connection.driver, next)

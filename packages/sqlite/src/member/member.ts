@@ -10,7 +10,7 @@ import {
   type KontikiServer,
 } from 'kontiki'
 import { defaultClientOptions } from 'kontiki/internal/client'
-import { admissions, parseValues, sleep } from 'kontiki/internal/library'
+import { commandRewriters, parseValues, sleep } from 'kontiki/internal/library'
 import { activationPauseMs, Database } from '../client/database.ts'
 import { withPieces } from '../client/pieces.ts'
 import type { Route } from '../client/route.ts'
@@ -18,7 +18,7 @@ import { checkDefinition, type DatabaseDefinition } from '../engine/definition.t
 import { featureUseOf } from '../engine/feature-use.ts'
 import { databaseFeatures } from '../engine/features.ts'
 import { type Runtime, realRuntime } from '../engine/runtime.ts'
-import { compareMembers, keepComparing } from './comparison.ts'
+import { compareMembers, startComparisons } from './comparison.ts'
 import { DatabaseFile } from './database-file.ts'
 import { RepairableReads } from './repairable-reads.ts'
 
@@ -119,12 +119,12 @@ function withOwnCopy(route: Route, member: DiskMember): Route {
     reads.use(file)
     server.on('closed', reads.close)
     file.requests.status = () => server.status()
-    admissions.set(file, (command) => file.requests.admit(command))
+    commandRewriters.set(file, (command) => file.requests.admit(command))
     server.on('role', () => {
       file.requests.isKnownLeader = false
       if (!file.isClosed && server.status().voters.length > 1) file.requests.onRoleChange()
     })
-    const announced = keepComparing(route, member, file)
+    const announced = startComparisons(route, member, file)
     route.copy = {
       read: reads.read,
       reaching: reads.reaching,

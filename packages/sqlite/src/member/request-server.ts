@@ -1,6 +1,6 @@
 /** Answers the requests for the write lock and for trials on one server. */
 import type { ServerStatus } from 'kontiki'
-import { decodeEarly } from '../engine/early-write.ts'
+import { decodeEarlyWrite } from '../engine/early-write.ts'
 import { SqlError } from '../engine/errors.ts'
 import { estimate } from '../engine/needs-trial.ts'
 import {
@@ -89,7 +89,7 @@ export class RequestServer {
 
   /** Unwraps an early write if this server leads, and no command is newer than its trial. */
   admit(command: Uint8Array): Uint8Array {
-    const early = decodeEarly(command)
+    const early = decodeEarlyWrite(command)
     if (early === null) return command
     const { role, lastApplied, lastLogIndex } = this.status()
     // Count unapplied entries too: a follower may already have applied and answered such a write.

@@ -6,7 +6,7 @@ import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
 import { removeAbandoned } from 'kontiki/internal/disk'
 import { isDamage } from 'kontiki/internal/state-machine'
 import { checksumOf } from '../engine/checksum.ts'
-import { Engine, ownTables } from '../engine/engine.ts'
+import { Engine, internalTablesSql } from '../engine/engine.ts'
 import { codeOf } from '../engine/errors.ts'
 import { Jobs } from './jobs.ts'
 
@@ -39,7 +39,7 @@ export function checkStoppedFile(folder: string): DatabaseCheck | null {
       copyFileSync(join(folder, one), join(temporary, one), constants.COPYFILE_FICLONE)
     }
     engine = new Engine(join(temporary, name), { role: 'helper' })
-    engine.connection.driver.exec(ownTables)
+    engine.connection.driver.exec(internalTablesSql)
     engine.connection.refresh()
     const { index, lastSeed: seed } = engine.stored()
     damage = 'damaged'

@@ -2,8 +2,8 @@
 import { join } from 'node:path'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { decodeCommand } from '../../src/engine/commands.ts'
-import { decodeEarly, encodeEarly } from '../../src/engine/early-write.ts'
-import { Engine, ownTables } from '../../src/engine/engine.ts'
+import { decodeEarlyWrite, encodeEarlyWrite } from '../../src/engine/early-write.ts'
+import { Engine, internalTablesSql } from '../../src/engine/engine.ts'
 import { revision2 } from '../../src/engine/features.ts'
 import { isRequest } from '../../src/engine/requests.ts'
 import { decodeResponse, encode, malformed } from '../../src/engine/values.ts'
@@ -19,7 +19,7 @@ function open(path: string, role: 'server' | 'helper'): Engine {
   // With a real clock, a server on a busy host would leave the write to a helper.
   const engine = new Engine(path, { role, runtime: new SimulatedClock() })
   onTestFinished(() => engine.connection.close())
-  engine.connection.driver.exec(ownTables)
+  engine.connection.driver.exec(internalTablesSql)
   return engine
 }
 
@@ -89,7 +89,7 @@ test('only entries that change nothing keep a trial, and all have their usual re
   for (const [name, command, isKept] of [
     ['the entry that is skipped', plain(false), false],
     ['a write that has not waited', plain(false), true],
-    ['an early write', encodeEarly(1, plain(false)), true],
+    ['an early write', encodeEarlyWrite(1, plain(false)), true],
     ['a second hold', encode(['hold']), true],
     ['the write of an earlier release', batch, false],
     ['no command', Uint8Array.of(99), false],
@@ -106,10 +106,10 @@ test('only entries that change nothing keep a trial, and all have their usual re
 })
 
 test('only a complete early write is unwrapped', () => {
-  const early = encodeEarly(7, write)
-  expect(decodeEarly(early)).toEqual({ triedAt: 7, write: Buffer.from(write) })
+  const early = encodeEarlyWrite(7, write)
+  expect(decodeEarlyWrite(early)).toEqual({ triedAt: 7, write: Buffer.from(write) })
   const others = [encode(['other', 7, write]), encode(['early', -1, write]), early.subarray(0, -1)]
-  expect(others.map(decodeEarly)).toEqual([null, null, null])
+  expect(others.map(decodeEarlyWrite)).toEqual([null, null, null])
 })
 
 test('before the activation, writes work as before, and new commands are unknown', async () => {

@@ -3,7 +3,7 @@ import { readdirSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { waitFor } from '../../../../test/harness/waiting.ts'
-import { Engine, ownTables } from '../../src/engine/engine.ts'
+import { Engine, internalTablesSql } from '../../src/engine/engine.ts'
 import type { Place, StepRequest } from '../../src/engine/requests.ts'
 import { Trial, type TrialEnd } from '../../src/engine/trial.ts'
 import { encode } from '../../src/engine/values.ts'
@@ -193,7 +193,8 @@ test('a trial restores its connection, and tells a full disk from used rowids', 
   const engine = new Engine(join(newFolder(), 'db'), { role: 'helper' })
   const { connection } = engine
   using _ = { [Symbol.dispose]: () => connection.close() }
-  connection.driver.exec(`${ownTables}; CREATE TABLE t (n INTEGER PRIMARY KEY AUTOINCREMENT);
+  connection.driver.exec(`${internalTablesSql};
+    CREATE TABLE t (n INTEGER PRIMARY KEY AUTOINCREMENT);
     INSERT INTO t VALUES (${2n ** 63n - 1n}); DELETE FROM t; CREATE TABLE large (n);
     PRAGMA max_page_count = 20`)
   const trial = new Trial(engine)

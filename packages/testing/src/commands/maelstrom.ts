@@ -10,9 +10,9 @@ import { utf8Decode, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import {
   type Condition,
   decodeStoreResult,
+  defaultRange,
   encodeStoreRequest,
   StoreMachine,
-  wholeRange,
 } from 'kontiki/internal/store'
 import {
   bytesCodecs,
@@ -235,7 +235,7 @@ export function readRequest(body: Body): LinKvRequest | ErrorReply {
   if (missing !== undefined) return errorReply('malformedRequest', `${type} needs a ${missing}`)
   const key = JSON.stringify(body.key)
   const keys = { kind: 'key', key: utf8Encode(key) } as const
-  const read = { ...wholeRange, keys }
+  const read = { ...defaultRange, keys }
   if (type === 'read') return { kind: 'query', type, key, bytes: encodeStoreRequest(read) }
   const conditions: Condition[] = []
   if (type === 'cas') {

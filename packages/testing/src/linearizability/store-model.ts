@@ -12,6 +12,7 @@ import type { Term } from 'kontiki/internal/raft'
 import {
   type ChangesRequest,
   type Condition,
+  defaultRange,
   encodeStoreResult,
   type KeyRange,
   type KeyValue,
@@ -23,7 +24,6 @@ import {
   type StoreQuery,
   type StoreResult,
   type TransactionRequest,
-  wholeRange,
 } from 'kontiki/internal/store'
 import type { RecordedOperation } from './history.ts'
 import type { Model } from './model.ts'
@@ -234,7 +234,7 @@ class PendingState {
       }
       case 'page': {
         // Treat a page as a range: the values are too small to reach a page's limit of bytes.
-        const result = this.#executeOperation({ ...wholeRange, ...request, kind: 'range' })
+        const result = this.#executeOperation({ ...defaultRange, ...request, kind: 'range' })
         return result.kind === 'range' ? { ...result, count: result.entries.length } : result
       }
       case 'access':

@@ -2,7 +2,7 @@
 import { sleep } from '@kontiki/server/internal/cli/signals.js'
 
 /** Sleeps for `ms`, or until `over` is aborted. An abort does not reject. */
-export async function restUntil(over: AbortSignal, ms: number): Promise<void> {
+export async function sleepUnlessAborted(over: AbortSignal, ms: number): Promise<void> {
   await sleep(ms, over).catch((error) => {
     if (!over.aborted) throw error
   })

@@ -41,7 +41,7 @@ function defineShop(fails?: (state: ShopState) => boolean) {
 }
 
 /** Runs the deploys for one seed. Returns a description of the failure, or null. */
-export async function playBadDeploys(
+export async function runBadDeploys(
   seed: number,
   trace: (line: string) => void,
 ): Promise<string | null> {

@@ -7,7 +7,7 @@ import type { Steps } from 'kontiki/internal/base/steps.js'
 import { MigratingStore } from 'kontiki/internal/key-value'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { ApplyContext } from 'kontiki/internal/state-machine'
-import { everyKey, type KeyValue, type StoreMachine, wholeWatch } from 'kontiki/internal/store'
+import { defaultWatch, everyKey, type KeyValue, type StoreMachine } from 'kontiki/internal/store'
 import { textOf } from 'kontiki/internal/store-api'
 
 export interface RecordedChange {
@@ -86,7 +86,7 @@ export class History {
   record({ watches }: StoreMachine): void {
     this.compactRevision = Math.max(this.compactRevision, watches.compactRevision)
     if (watches.revision <= this.#revision) return
-    const watch = watches.open({ ...wholeWatch, fromRevision: this.#revision + 1 }, () => {})
+    const watch = watches.open({ ...defaultWatch, fromRevision: this.#revision + 1 }, () => {})
     for (let message = watch.take(); message?.kind === 'changes'; message = watch.take()) {
       for (const { entry } of message.changes) this.#recordChange(entry)
       this.onKeysChanged()

@@ -2,8 +2,12 @@
 import type { Database } from '@kontiki/sqlite'
 import { type DiskMachine, defineMachine, type Machine } from 'kontiki/internal/library'
 import type { FeatureStatus } from 'kontiki/internal/state-machine'
-import { decodeTransactionResults, firstFeatures, firstQuotaBytes } from 'kontiki/internal/store'
-import { type OtherHashes, StoreRouter, storeWith } from 'kontiki/internal/store-api'
+import {
+  decodeTransactionResults,
+  firstQuotaBytes,
+  initialStoreFeatures,
+} from 'kontiki/internal/store'
+import { memberMachine, type OtherHasher, StoreRouter } from 'kontiki/internal/store-api'
 import type { CrashKind, GivenParts, RunningHost, Workload, WorldServer } from '../sim/index.ts'
 import { EmbeddedServer, SimulatedMember } from '../simulated-member.ts'
 import { bank } from './bank.ts'
@@ -32,7 +36,7 @@ export function additionalMachinesOf(
 }
 
 /** Replaces scrypt, which runs on another thread and would make runs nondeterministic. */
-const fakeHashes: OtherHashes = {
+const fakeHashes: OtherHasher = {
   accepts: () => true,
   repeat: async (password) => `hash of ${password}`,
   create: async (password) => `hash of ${password}`,
@@ -94,7 +98,7 @@ export class Members implements Workload {
     )
     // Until `featuresFromMs`, the member offers only the features of an earlier release.
     const limit = (own: FeatureStatus): FeatureStatus => {
-      return world.now < options.featuresFromMs ? { ...own, known: firstFeatures } : own
+      return world.now < options.featuresFromMs ? { ...own, known: initialStoreFeatures } : own
     }
     running.host.workers = { hasSuccessor: false, limit }
   }
@@ -131,7 +135,7 @@ export class Members implements Workload {
   #createMachine(version: number): RecordedStore | StoreRouter {
     const stage = this.#stage
     const store = new RecordedStore(stage.history)
-    const usual = storeWith(additionalMachinesOf(stage, version), {
+    const usual = memberMachine(additionalMachinesOf(stage, version), {
       stamp: () => ({ dateMs: Math.floor(stage.now), seed: new Uint8Array(16) }),
       migrationFailed: (problem) => stage.fail('promises are kept', problem),
     })

@@ -23,7 +23,7 @@ const machineWithNewCommand = defineMachine({
 const [old, machines] = [{ main: counter }, { main: machineWithNewCommand, second: counter }]
 
 /** Runs the deploys and rollbacks for one seed. Returns a description of the failure, or null. */
-export function playRollbacks(seed: number, trace: (line: string) => void): Promise<string | null> {
+export function runRollbacks(seed: number, trace: (line: string) => void): Promise<string | null> {
   const random = new Random(`rollbacks ${seed}`)
   const programs = new Map<string, typeof old | typeof machines>()
   const machinesOn = (id: string) => programs.get(id) ?? old

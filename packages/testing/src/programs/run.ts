@@ -25,14 +25,14 @@ import {
 } from '../sim/index.ts'
 import { isUsingFiles } from '../simulated-time.ts'
 import { AccessControl } from './access.ts'
-import { playBadDeploys } from './bad-deploys.ts'
+import { runBadDeploys } from './bad-deploys.ts'
 import { Databases } from './databases.ts'
 import { Fleet } from './fleet.ts'
 import { Members } from './members.ts'
 import { OperatorActions } from './operator.ts'
 import { drawOptions, type ProgramOptions } from './options.ts'
 import { Checks } from './program.ts'
-import { playRollbacks } from './rollbacks.ts'
+import { runRollbacks } from './rollbacks.ts'
 import { checkSharedState } from './shared-state.ts'
 import { Stage } from './stage.ts'
 import { SharedMembers } from './workers.ts'
@@ -58,7 +58,7 @@ export async function runWithPrograms(...given: Parameters<typeof runSeed>): Pro
   await play(world, options.activities.includes('bank'))
   if (!world.isOver && options.hasUpgrade) await checkSharedState(stage, seed)
   if (!world.isOver && options.hasUpgrade) {
-    const playDeploys = seed % 3 === 1 ? playRollbacks : playBadDeploys
+    const playDeploys = seed % 3 === 1 ? runRollbacks : runBadDeploys
     const problem = await playDeploys(seed, (line) => world.told.push(`deploys, ${line}`))
     if (problem !== null) stage.fail('promises are kept', problem)
   }

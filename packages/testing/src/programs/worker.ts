@@ -7,7 +7,7 @@ import {
 } from 'kontiki/internal/library'
 import { connectInProcess, type HostLink } from 'kontiki/internal/link'
 import type { Connection, ConnectionHandlers, Listener } from 'kontiki/internal/ports'
-import { LinkedConnection, type RunningStore, storeWith } from 'kontiki/internal/store-api'
+import { LinkedConnection, memberMachine, type RunningStore } from 'kontiki/internal/store-api'
 import { ClusterProcess } from '../sim/index.ts'
 import { ProcessRuntime, untrackedWaits } from '../simulated-program.ts'
 import { additionalMachinesOf } from './members.ts'
@@ -72,7 +72,7 @@ export class SimWorker {
     this.#runtime = runtime
     this.#server = server
     const machine = parts.reportsFeatures
-      ? storeWith(additionalMachinesOf(stage, parts.version))
+      ? memberMachine(additionalMachinesOf(stage, parts.version))
       : {}
     const begun = server.begin({ identity, machine, open: (_, sharing) => parts.open(sharing) })
     this.#opened = begun.then(() => {

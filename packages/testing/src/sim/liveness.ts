@@ -6,7 +6,7 @@
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { isJoint, type Milliseconds } from 'kontiki/internal/raft'
-import { among, bothWays, oneAndRest, oneWay } from './network/topology.ts'
+import { among, bothWays, oneWay, splitOffServer } from './network/topology.ts'
 import type { Probe } from './world/clients.ts'
 import {
   currentConfiguration,
@@ -50,13 +50,13 @@ const permanentFaults: Readonly<
     if (server.isUp) server.crash('kill')
   },
   'cut off': ({ network, servers }, { place }) => {
-    network.cut(bothWays(...oneAndRest(place, servers.length)))
+    network.cut(bothWays(...splitOffServer(place, servers.length)))
   },
   mute: ({ network, servers }, { place }) => {
-    network.cut(oneWay(...oneAndRest(place, servers.length)))
+    network.cut(oneWay(...splitOffServer(place, servers.length)))
   },
   deaf: ({ network, servers }, { place }) => {
-    const [one, others] = oneAndRest(place, servers.length)
+    const [one, others] = splitOffServer(place, servers.length)
     network.cut(oneWay(others, one))
   },
   paused: (_, server) => server.pause(),

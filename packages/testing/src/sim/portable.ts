@@ -4,13 +4,13 @@
  */
 
 export {
+  CheckedState,
   CommittedLedger,
   checkLeaderAppendOnly,
   checkLogMatching,
   ElectionSafety,
   KnownEntries,
   LeaderCompleteness,
-  Seen,
   StateMachineSafety,
   VoteLedger,
 } from './checkers/figure-3-2.ts'
@@ -30,8 +30,8 @@ export type {
 export { SimConnections } from './network/connections.ts'
 export type { NetworkOptions } from './network/messages.ts'
 export { faultless, SimNetwork } from './network/messages.ts'
-export { ServerLines } from './network/server-lines.ts'
-export { among, bothWays, oneAndRest, oneWay } from './network/topology.ts'
+export { SimServerConnections } from './network/server-connections.ts'
+export { among, bothWays, oneWay, splitOffServer } from './network/topology.ts'
 export { messageIn } from './network/wire-format.ts'
 export { ScenarioCluster } from './scenario/cluster.ts'
 export type {
@@ -44,9 +44,9 @@ export type {
 } from './scenario/commands.ts'
 export { formatTerms } from './scenario/commands.ts'
 export { parseScenario, runScenario, ScenarioError } from './scenario/index.ts'
-export type { Actions, LogOutline, PlayServer } from './scenario/manual-cluster.ts'
+export type { Actions, LogOutline, ManualServer } from './scenario/manual-cluster.ts'
 export { ManualCluster, Tasks } from './scenario/manual-cluster.ts'
-export type { Carried, Datagram } from './scenario/network.ts'
+export type { Datagram, RoutedMessage } from './scenario/network.ts'
 export { ManualNetwork } from './scenario/network.ts'
 export type { ActionCommand } from './scenario/run.ts'
 export { addProtocol, isSetup, setupOf } from './scenario/run.ts'
@@ -68,5 +68,5 @@ export type { Broken, Failure } from './world/failure.ts'
 export type { FaultTarget } from './world/nemesis.ts'
 export { Nemesis } from './world/nemesis.ts'
 export type { FaultKind, RunOptions, WorkloadKind } from './world/options.ts'
-export { SeenStore } from './world/sim-client.ts'
+export { ClientStoreView } from './world/sim-client.ts'
 export type { Director } from './world/world.ts'

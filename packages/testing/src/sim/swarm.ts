@@ -15,8 +15,8 @@ import type { NetworkOptions } from './network/messages.ts'
 import { drawClients } from './world/clients.ts'
 import type {
   FaultKind,
+  FaultTiming,
   RunOptions,
-  Strike,
   WorkloadKind,
   WorkloadOptions,
 } from './world/options.ts'
@@ -271,7 +271,7 @@ function drawFaultTimings(
   electionTimeoutMinMs: Milliseconds,
   faults: readonly FaultKind[],
   kinds: readonly FaultKind[],
-): Record<FaultKind, Strike> {
+): Record<FaultKind, FaultTiming> {
   const striking = faults.map(faultNamed).filter((fault) => fault.strike ?? fault.strikeServer)
   const pace = drawLogUniform(random, 0.15, 1.5) * Math.max(1, striking.length)
   const strikes = kinds.map((kind) => {

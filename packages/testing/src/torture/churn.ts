@@ -6,7 +6,7 @@
 import { sleep } from '@kontiki/server/internal/cli/signals.js'
 import { type Admin, KontikiError, OptionError, openAdmin } from 'kontiki'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { restUntil } from '../process/index.ts'
+import { sleepUnlessAborted } from '../process/index.ts'
 import type { TortureCluster } from './cluster.ts'
 import type { Observations } from './observation.ts'
 
@@ -62,7 +62,7 @@ export class Churn {
       while (!over.aborted) {
         await this.#applyChange(this.#pickChange(), over)
         if (this.#firstChanges.length > 0) continue
-        await restUntil(over, this.#random.integer(0, longestRestMs))
+        await sleepUnlessAborted(over, this.#random.integer(0, longestRestMs))
       }
     } finally {
       await this.#admin.close()

@@ -6,9 +6,9 @@
 import { KontikiError, OptionError } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { everyKey, type Operation, wholeRange } from 'kontiki/internal/store'
+import { defaultRange, everyKey, type Operation } from 'kontiki/internal/store'
 import { putOf, StoreClient } from 'kontiki/internal/store-api'
-import { restUntil } from '../process/index.ts'
+import { sleepUnlessAborted } from '../process/index.ts'
 import type { Recorder } from './recorder.ts'
 
 /**
@@ -89,7 +89,7 @@ export class TortureClient {
       if (error !== null && (isPatient || !isCausedByFault(error))) {
         report(`${name} got no valid answer to a ${request.kind}: ${error.message}`)
       }
-      await restUntil(over, random.integer(0, pauseMaxMs))
+      await sleepUnlessAborted(over, random.integer(0, pauseMaxMs))
     }
   }
 
@@ -101,7 +101,7 @@ export class TortureClient {
     const put = { ...putOf(first, serial, 0n), withPrevious: true }
     const keys = { kind: 'key', key: third } as const
     const remove = { kind: 'delete', keys, withPrevious: true } as const
-    const range = { ...wholeRange, keys: random.pick([keys, everyKey]) }
+    const range = { ...defaultRange, keys: random.pick([keys, everyKey]) }
     if (this.#behaviour === 'reader') return range
     if (random.chance(0.5)) return random.pick([put, put, remove, range, range])
     const conditions = [this.#environment.recorder.seen.condition(first, random)]
@@ -142,7 +142,7 @@ export async function compactHistory(
 ): Promise<void> {
   const client = new StoreClient({ servers })
   for (;;) {
-    await restUntil(over, compactEveryMs)
+    await sleepUnlessAborted(over, compactEveryMs)
     if (over.aborted) return client.close()
     // A failed compaction is ignored: the next one covers its revisions too.
     await client.propose({ kind: 'compact', revision: watchedRevision() }).catch(() => {})
@@ -168,8 +168,8 @@ export async function holdLeases(
       const put = putOf(key, key, lease.id)
       // The put may fail: without a leader, the lease can expire before the key is written.
       if ((await recorder.perform('leases', client, put, longestHoldMs)) !== null) continue
-      await restUntil(over, random.integer(0, longestHoldMs))
-      const { count } = await client.range({ ...wholeRange, keys: { kind: 'key', key } })
+      await sleepUnlessAborted(over, random.integer(0, longestHoldMs))
+      const { count } = await client.range({ ...defaultRange, keys: { kind: 'key', key } })
       if (count === 0 && !lease.signal.aborted) {
         report(`a key was deleted while its lease ${lease.id} was renewed`)
       }

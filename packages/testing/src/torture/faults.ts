@@ -5,7 +5,7 @@
  */
 
 import type { Random } from 'kontiki/internal/base/random.js'
-import { restUntil, waitUntil } from '../process/index.ts'
+import { sleepUnlessAborted, waitUntil } from '../process/index.ts'
 import type { TortureCluster } from './cluster.ts'
 import {
   blockClientResponses,
@@ -190,7 +190,7 @@ export async function injectFaults(
   let problem: unknown = null
   let changesDue = 0
   for (const { afterMs, fault } of plan) {
-    await restUntil(over, afterMs)
+    await sleepUnlessAborted(over, afterMs)
     const mayGoOn = (): boolean =>
       progress.changes >= changesDue || over.aborted || problem !== null
     await waitUntil(mayGoOn, { timeoutMs: Infinity })
@@ -231,7 +231,7 @@ async function runFault(
   const linkFault = createLinkFault?.(ids, delayMs) ?? null
   if (linkFault !== null) target.network.add(linkFault)
   await Promise.all(slots.map((slot) => begin?.(target, slot)))
-  await restUntil(over, forMs)
+  await sleepUnlessAborted(over, forMs)
   if (linkFault !== null) target.network.remove(linkFault)
   await Promise.all(slots.map((slot) => end?.(target, slot)))
 }

@@ -5,7 +5,7 @@
  * This needs no search, so it also works for the millions of operations of an hour.
  */
 import { bytesEqual, latin1Decode } from 'kontiki/internal/base/bytes.js'
-import { encodeStoreResult, type StoreResult, wholeWatch } from 'kontiki/internal/store'
+import { defaultWatch, encodeStoreResult, type StoreResult } from 'kontiki/internal/store'
 import {
   byRevision,
   changesText,
@@ -42,14 +42,14 @@ export function judge(
   const history = new StoreHistory({ ...emptyStore, leases: null })
   for (const [, changes] of byRevision(watches[0]?.changes ?? [])) history.addChanges(changes)
   const ofWatches = watches.flatMap(({ keys, changes }) => {
-    const rules = new WatchCheck({ ...wholeWatch, keys }, history, firstChangeRevision)
+    const rules = new WatchCheck({ ...defaultWatch, keys }, history, firstChangeRevision)
     const problem = rules.received(changes) ?? rules.progressed(history.last.revision)
     return problem === null ? [] : [`a watch is wrong: ${problem}`]
   })
   const isComplete = watches.length > 0 && ofWatches.length === 0
   for (const { keys, listRevision, checks } of isComplete ? informers : []) {
     const rules = new WatchCheck(
-      { ...wholeWatch, keys, withPrevious: true },
+      { ...defaultWatch, keys, withPrevious: true },
       history,
       listRevision + 1,
     )

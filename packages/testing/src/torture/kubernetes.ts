@@ -8,16 +8,16 @@ import { concatBytes, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import {
   type Change,
+  defaultRange,
   everyKey,
   type KeyRange,
   keysWithPrefix,
   type Operation,
   type RangeResult,
   type StoreResult,
-  wholeRange,
 } from 'kontiki/internal/store'
 import { putOf } from 'kontiki/internal/store-api'
-import { restUntil } from '../process/index.ts'
+import { sleepUnlessAborted } from '../process/index.ts'
 import type { ClientEnvironment } from './client.ts'
 import { CallFailure, EtcdConnection, entryOf, rangeFields } from './etcd-connection.ts'
 import type { Informer } from './watches.ts'
@@ -81,7 +81,7 @@ export class KubernetesClients {
         await step({ name, random, etcd })
           .catch(ignoreFaultError)
           .catch((error: Error) => report(`${name} got no valid answer: ${error.message}`))
-        await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
+        await sleepUnlessAborted(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
       }
       etcd.disconnect()
     }
@@ -116,7 +116,7 @@ export class KubernetesClients {
   async #read(actor: Actor, keys: KeyRange, revision = 0): Promise<RangeResult | null> {
     const isGone = revision > 0 && revision < this.#compactionRevisions.done
     try {
-      const page = await this.#perform(actor, { ...wholeRange, keys, revision, limit: pageSize })
+      const page = await this.#perform(actor, { ...defaultRange, keys, revision, limit: pageSize })
       if (isGone) throw new Error(`revision ${revision} was read after its compaction`)
       return page as RangeResult
     } catch (error) {
@@ -139,12 +139,12 @@ export class KubernetesClients {
     }
     const keys = { kind: 'key', key: random.pick(keysInUse) } as const
     const operand = (await this.#read(actor, keys))?.entries[0]?.modRevision ?? 0
-    await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs / 4))
+    await sleepUnlessAborted(this.#stopSignal, random.integer(0, thinkTimeMaxMs / 4))
     await this.#perform(actor, {
       kind: 'transaction',
       conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
       success: [random.chance(0.2) ? { kind: 'delete', keys, withPrevious: false } : put(keys.key)],
-      failure: [{ ...wholeRange, keys }],
+      failure: [{ ...defaultRange, keys }],
     })
   }
 
@@ -155,7 +155,7 @@ export class KubernetesClients {
     let page = await this.#read(actor, keys)
     const listRevision = page?.revision ?? 0
     while (page?.more && keys.kind === 'range') {
-      await restUntil(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
+      await sleepUnlessAborted(this.#stopSignal, random.integer(0, thinkTimeMaxMs))
       const last = page.entries.slice(-1).map(({ key }) => key)
       const first = concatBytes([...last, Uint8Array.of(0)])
       page = await this.#read(actor, { ...keys, first }, listRevision)
@@ -174,7 +174,7 @@ export class KubernetesClients {
       }
       await etcd.stream(['Watch', 'Watch'], requests, receive).catch(ignoreFaultError)
       const restMs = random.chance(0.2) ? pauseMaxMs : thinkTimeMaxMs
-      await restUntil(this.#stopSignal, random.integer(0, restMs))
+      await sleepUnlessAborted(this.#stopSignal, random.integer(0, restMs))
     }
   }
 
@@ -218,7 +218,7 @@ export class KubernetesClients {
         await this.#perform(actor, putOf(key, key, ID))
       }
       for (let left = random.integer(0, 8); left > 0; left--) {
-        await restUntil(this.#stopSignal, (leaseSeconds * 1000) / 3)
+        await sleepUnlessAborted(this.#stopSignal, (leaseSeconds * 1000) / 3)
         const sentAt = performance.now()
         const renewal = await etcd.call(['Lease', 'LeaseKeepAlive'], { ID }).catch(ignoreFaultError)
         if (renewal?.TTL === 0) throw new Error(leaseNotFoundMessage)
@@ -236,7 +236,7 @@ export class KubernetesClients {
 
   /** Compacts the history, then reads at the compacted revision and at the one before it. */
   async #compact(actor: Actor): Promise<void> {
-    await restUntil(this.#stopSignal, actor.random.integer(0, pauseMaxMs))
+    await sleepUnlessAborted(this.#stopSignal, actor.random.integer(0, pauseMaxMs))
     const revision = this.#environment.watchedRevision()
     if (revision <= this.#compactionRevisions.sent) return
     this.#compactionRevisions.sent = revision

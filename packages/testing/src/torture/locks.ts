@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { connectStore, type HeldLock, KontikiError, OptionError } from 'kontiki'
 import { latin1Decode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
-import { Program, restUntil } from '../process/index.ts'
+import { Program, sleepUnlessAborted } from '../process/index.ts'
 import { programPath, type Warden } from './warden.ts'
 
 const lockName = 'lock'
@@ -136,7 +136,7 @@ export class LockClients {
   /** Skips `passing` lock acquisitions. Resolves to the next holder, or null if the run ends. */
   async #waitForHolder(passing: number, over: AbortSignal): Promise<Program | null> {
     const last = this.#holdIntervals.length + passing
-    for (; !over.aborted; await restUntil(over, stepMs)) {
+    for (; !over.aborted; await sleepUnlessAborted(over, stepMs)) {
       if (this.#holdIntervals.length <= last) continue
       const latest = this.#holdIntervals.at(-1)
       for (const [program, holding] of this.#programs) if (holding === latest) return program
@@ -145,7 +145,7 @@ export class LockClients {
   }
 
   async #pauseShortly(program: Program, over: AbortSignal): Promise<void> {
-    await this.#pause(program, () => restUntil(over, ttlMs / 2))
+    await this.#pause(program, () => sleepUnlessAborted(over, ttlMs / 2))
   }
 
   async #pauseLong(program: Program, over: AbortSignal): Promise<void> {
@@ -153,9 +153,9 @@ export class LockClients {
     const isOvertaken = (): boolean => this.#holdIntervals.length > before
     const hasHeld = await this.#pause(program, async () => {
       const endMs = performance.now() + pauseMaxMs
-      await restUntil(over, ttlMs)
+      await sleepUnlessAborted(over, ttlMs)
       while (!isOvertaken() && !over.aborted && performance.now() < endMs) {
-        await restUntil(over, stepMs)
+        await sleepUnlessAborted(over, stepMs)
       }
     })
     if (hasHeld && isOvertaken()) this.#counts.overtaken += 1

@@ -15,7 +15,7 @@ import {
   storeCodec,
   storeModel,
 } from '../linearizability/index.ts'
-import { SeenStore } from '../sim/index.ts'
+import { ClientStoreView } from '../sim/index.ts'
 import { isLockKey } from './locks.ts'
 import type { WatchReport } from './watches.ts'
 
@@ -45,7 +45,7 @@ export class Recorder {
   readonly attempts: Attempt[] = []
   readonly #history: HistoryBuilder<StoreInput, StoreOutput> = new HistoryBuilder()
   /** What all clients together have seen of the store. */
-  readonly seen: SeenStore = new SeenStore()
+  readonly seen: ClientStoreView = new ClientStoreView()
   readonly #file: WriteStream
   readonly #startedAt = performance.now()
   /** The time of the last acknowledged change, or of the start of the run. */

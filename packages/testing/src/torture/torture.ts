@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { reasonFor } from '@kontiki/server/internal/cli/errors.js'
 import type { ServerStatus } from 'kontiki'
 import { Random } from 'kontiki/internal/base/random.js'
-import { everyKey, wholeRange } from 'kontiki/internal/store'
+import { defaultRange, everyKey } from 'kontiki/internal/store'
 import { putOf, StoreClient } from 'kontiki/internal/store-api'
 import {
   byRevision,
@@ -290,7 +290,7 @@ export class Torture {
     if (this.#problems.length > 0) return []
     const timeoutMs = this.#options.recoverySeconds * 1000
     const client = new StoreClient({ servers: cluster.addresses })
-    const all = { ...wholeRange, keys: everyKey }
+    const all = { ...defaultRange, keys: everyKey }
     const haveEnded = async (): Promise<boolean> =>
       (await client.range(all, { timeoutMs })).entries.every(({ leaseId }) => leaseId === 0n)
     try {

@@ -5,7 +5,7 @@ import { bytesEqual, utf8Encode } from 'kontiki/internal/base/bytes.js'
 import { everyKey, type KeyRange, type KeyValue, keysWithPrefix } from 'kontiki/internal/store'
 import { StoreClient } from 'kontiki/internal/store-api'
 import type { WatchCheck } from '../linearizability/index.ts'
-import { restUntil } from '../process/index.ts'
+import { sleepUnlessAborted } from '../process/index.ts'
 
 /** The revision of the first change. */
 export const firstChangeRevision = 2
@@ -49,7 +49,7 @@ export function watchStore(
   const follow = async (report: WatchReport, visitMs: number | null): Promise<WatchReport> => {
     while (!(await watchWithNewClient(servers, report, visitMs, signal))) {
       if (signal.aborted) throw new Error('a watch has not reported the last change')
-      await restUntil(signal, 50)
+      await sleepUnlessAborted(signal, 50)
     }
     return report
   }

@@ -5,7 +5,7 @@
 
 import type { ServerStatus } from 'kontiki'
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
-import { everyKey, type KeyValue, type Operation, wholeRange } from 'kontiki/internal/store'
+import { defaultRange, everyKey, type KeyValue, type Operation } from 'kontiki/internal/store'
 import { putOf } from 'kontiki/internal/store-api'
 import { describe, expect, test } from 'vitest'
 import { emptyStore, executeInModel, StoreHistory } from '../../src/linearizability/index.ts'
@@ -18,7 +18,7 @@ describe('answers and changes', () => {
   const key = utf8Encode('k')
   const put = (serial: string) => putOf(key, utf8Encode(serial), 0n)
   const remove = { kind: 'delete', keys: { kind: 'key', key }, withPrevious: false } as const
-  const read = { ...wholeRange, keys: everyKey }
+  const read = { ...defaultRange, keys: everyKey }
 
   /** Executes the requests one after the other, and judges the run after `falsify`. */
   function judged(

@@ -14,7 +14,7 @@ import {
   realClock,
   sleep,
   warnOnce,
-  withFirstOf,
+  withAnySignal,
 } from '../../library/index.ts'
 import type { LogIndex } from '../../raft/index.ts'
 import {
@@ -46,7 +46,7 @@ import { OwnDeletions } from './own-deletions.ts'
 import { readEntries, readLeaseIds } from './pages.ts'
 import { PutBatch, type PutCaller, type PutSender } from './put-batches.ts'
 import { TransactionBatches } from './transaction-batches.ts'
-import { WatchBeginnings } from './watch-beginnings.ts'
+import { WatchStartRevisions } from './watch-start-revisions.ts'
 
 /** The longest request: a value of 1.5 MiB with its key, as in etcd. */
 export const requestBytesMax: number = 1.5 * 1024 * 1024
@@ -127,7 +127,7 @@ export abstract class StoreConnection {
     sharingMin: () => this.sharingMin,
     startDeadline: (settings) => Deadline.start(settings, this.runtime, this.timeoutMs),
   })
-  protected readonly beginnings: WatchBeginnings = new WatchBeginnings()
+  protected readonly beginnings: WatchStartRevisions = new WatchStartRevisions()
   readonly leases: Leases = new Leases(this, this.beginnings)
   readonly ownDeletions: OwnDeletions = new OwnDeletions()
   readonly #stepQueue = new StepQueue((step) => this.soon(step))
@@ -223,12 +223,12 @@ export abstract class StoreConnection {
         throw error
       }
     }
-    return signal === undefined ? run(this.closed) : withFirstOf([this.closed, signal], run)
+    return signal === undefined ? run(this.closed) : withAnySignal([this.closed, signal], run)
   }
 
   /** Sends a command. It throws synchronously for an invalid one, as `async` would cost memory. */
   propose(command: StoreCommand, settings?: ProposeSettings): Promise<StoreResult> {
-    return this.#propose(command, settings, (result) => this.inTurns(withArrays(result)))
+    return this.#propose(command, settings, (result) => this.timeSlice(withArrays(result)))
   }
 
   /** Like `propose`, but a large result may list its keys lazily instead of in arrays. */
@@ -246,7 +246,7 @@ export abstract class StoreConnection {
   }
 
   /** Runs the first step now, and the other steps in later turns of the event loop. */
-  inTurns<Result>(steps: Steps<Result>): Result | Promise<Result> {
+  timeSlice<Result>(steps: Steps<Result>): Result | Promise<Result> {
     const first = steps.next()
     if (first.done === true) return first.value
     return new Promise((resolve, reject) => this.#stepQueue.add(steps, resolve, reject))

@@ -7,7 +7,7 @@ import { StoreError } from './errors.ts'
 import { lockLeaseId } from './internal-keys.ts'
 import { Lease } from './lease.ts'
 import { type Grant, needsRenewal, SpareLeases } from './spare-leases.ts'
-import type { WatchBeginnings } from './watch-beginnings.ts'
+import type { WatchStartRevisions } from './watch-start-revisions.ts'
 
 /** How long `close` waits for the holders of locks, whose signals it has aborted. */
 const lockHoldersTimeoutMs = 5000
@@ -37,7 +37,7 @@ export interface LockLeaseHooks {
 
 export class Leases {
   readonly #connection: StoreConnection
-  readonly #watchBeginnings: WatchBeginnings
+  readonly #watchBeginnings: WatchStartRevisions
   /** The leases that may still exist, each with a promise for the end of its lock's action. */
   readonly #leases = new BusyMap<Lease, Promise<unknown> | null>()
   /** The leases with a pending grant or renewal, for which a lock has already sent its keys. */
@@ -49,7 +49,7 @@ export class Leases {
     after: (ms, action) => this.#connection.runtime.after(ms, action),
   }
 
-  constructor(connection: StoreConnection, beginnings: WatchBeginnings) {
+  constructor(connection: StoreConnection, beginnings: WatchStartRevisions) {
     this.#connection = connection
     this.#watchBeginnings = beginnings
   }

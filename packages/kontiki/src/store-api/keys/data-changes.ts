@@ -1,7 +1,7 @@
 /** Leaves the keys of locks, elections, tasks and queues out of the changes of a watch. */
 import { latin1Decode, noBytes } from '../../base/bytes.ts'
 import type { Codec } from '../../state-machine/index.ts'
-import { type KeyRange, type KeyValue, wholeRange } from '../../store/index.ts'
+import { defaultRange, type KeyRange, type KeyValue } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { isInternal, isReserved, mayBeCandidate } from '../connection/internal-keys.ts'
@@ -52,13 +52,13 @@ export class DataFilter {
   /** Loads all lock keys in one scan. Otherwise each deleted key with a hex suffix needs a read. */
   #loadLockKeys(revision: number): Promise<void> {
     const connection = this.#connection
-    const range = { ...wholeRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }
+    const range = { ...defaultRange, keys: this.#keys, revision, limit: pageSize, keysOnly: true }
     return withRetry(connection, this.#signal, async (signal) => {
       try {
         for await (const { key, leaseId } of connection.entries(range, () => ({ signal }))) {
           if (isReserved(key) || !isInternal({ key, leaseId, value: noBytes }, this.#valueCodec))
             continue
-          const whole = { ...wholeRange, keys: { kind: 'key', key }, revision } as const
+          const whole = { ...defaultRange, keys: { kind: 'key', key }, revision } as const
           const [entry] = (await connection.range(whole, { signal })).entries
           if (entry && isInternal(entry, this.#valueCodec)) this.#lockKeys.add(latin1Decode(key))
         }

@@ -51,7 +51,7 @@ export function parseTtl(given: number | string): number {
 }
 
 /** Returns the expiry fields of a put for a `ttl`. Null removes the key's expiry and its lease. */
-export function endOfTtl(ttl: number | string | null): PutLifetime {
+export function expiryFieldsOf(ttl: number | string | null): PutLifetime {
   return ttl === null ? { leaseId: 0n } : { leaseId: 0n, ttlMs: parseTtl(ttl) }
 }
 

@@ -18,6 +18,7 @@ import {
 import { type Codec, jsonCodec } from '../../state-machine/index.ts'
 import {
   type Condition,
+  defaultRange,
   type KeyRange,
   type KeyValue,
   keysWithPrefix,
@@ -26,7 +27,6 @@ import {
   rangeWithExpiries,
   type StoreResult,
   type TransactionRequest,
-  wholeRange,
 } from '../../store/index.ts'
 import {
   bytesOf,
@@ -48,7 +48,7 @@ import {
   type StoreEntry,
   tryDecodeEntry,
 } from './entries.ts'
-import { ExpiringWrites, endOfTtl, parseTtl } from './expiring.ts'
+import { ExpiringWrites, expiryFieldsOf, parseTtl } from './expiring.ts'
 import { Updates } from './updates.ts'
 
 export type { StoreEntry }
@@ -403,7 +403,7 @@ export class Keyspace<Value = unknown> {
         value: null,
         withPrevious: false,
       } as const
-      await this.#writers.expiring.put({ ...put, ...endOfTtl(ttl) }, known)
+      await this.#writers.expiring.put({ ...put, ...expiryFieldsOf(ttl) }, known)
       return true
     } catch (error) {
       if (error instanceof StoreError && error.code === 'keyNotFound') return false
@@ -497,7 +497,7 @@ export class Keyspace<Value = unknown> {
         checkUpdateResult(value)
         return encodeStored(this.#valueCodec, value)
       }
-      const end = known.ttl === undefined ? undefined : endOfTtl(known.ttl)
+      const end = known.ttl === undefined ? undefined : expiryFieldsOf(known.ttl)
       await this.#writers.updates.run(bytes, { change: changeBytes, end }, known)
       return value as Value
     } catch (error) {
@@ -682,7 +682,7 @@ export class Keyspace<Value = unknown> {
       if (typeof operation.get === 'object') {
         warnOfIgnored("a transaction's get returns only the first key of a prefix: use entries")
       }
-      return { ...wholeRange, keys: this.#rangeOf(operation.get) }
+      return { ...defaultRange, keys: this.#rangeOf(operation.get) }
     }
     if ('delete' in operation) {
       return { kind: 'delete', keys: this.#rangeOf(operation.delete), withPrevious: false }

@@ -9,13 +9,13 @@ import { checkSwitch } from '../../base/options.ts'
 import { checkTime, KontikiError } from '../../client/index.ts'
 import { checkSignal, onAbort, type ProposeSettings } from '../../library/index.ts'
 import {
+  defaultRange,
   type KeyValue,
   type RangeRequest,
   type RangeResult,
   rangeWithExpiries,
   type StoreResult,
   type TransactionRequest,
-  wholeRange,
 } from '../../store/index.ts'
 import { putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
@@ -292,7 +292,7 @@ export class Updates {
       conditions: [{ keys, comparison: 'equal', target: 'modRevision', operand }],
       success: [Object.assign(putOf(queue.key, value, null), end)],
       // Only reads with a `limit` can be batched with other transactions (transaction-batches.ts).
-      failure: [{ ...wholeRange, keys, limit: 1 }],
+      failure: [{ ...defaultRange, keys, limit: 1 }],
     }
     round.isWriting = true
     const result = await this.#send(round, 'transaction', (limits) => {

@@ -21,7 +21,7 @@ interface ConnectionIdentity {
 }
 
 /** Returns the process of a connection. A simulated program has its name as host, and the pid 0. */
-export function ownHolder({ name, runtime }: ConnectionIdentity): LockHolder {
+export function ownLockHolder({ name, runtime }: ConnectionIdentity): LockHolder {
   if (runtime.instance === undefined) return { host: name, pid: 0 }
   const { host, pid } = runtime.instance
   if (name === `${host}:${pid}`) return { host, pid }

@@ -12,7 +12,7 @@ import {
   timerMsMax,
   waitAtMost,
   warnOnce,
-  withFirstOf,
+  withAnySignal,
 } from '../../library/index.ts'
 import { bytesOf, type StoreConnection } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
@@ -41,7 +41,7 @@ export interface LockSettings {
 }
 
 /** The locks that one `lock` call holds under one lease. `key` is that of the first lock. */
-export interface Holding extends Place, HeldKeys {
+export interface HeldLocks extends Place, HeldKeys {
   readonly lease: Lease
   /** Resolves with false if a lock was lost. In an outage, the lease's local expiry decides. */
   wasKept(): Promise<boolean>
@@ -90,7 +90,7 @@ export async function acquire(
   value: Uint8Array,
   { ttl = '10s', signal, wait }: LockSettings,
   sharesLease = false,
-): Promise<Holding> {
+): Promise<HeldLocks> {
   checkSignal(signal)
   const queues = names.map((name) => lockQueueOf(connection, name))
   const waitMs = waitMsOf(wait)
@@ -149,14 +149,14 @@ class LockAttempt {
   }
 
   /** Resolves with null if a key or the lease was lost while waiting. The caller then requeues. */
-  async run(): Promise<Holding | null> {
+  async run(): Promise<HeldLocks | null> {
     const connection = this.#connection
     const { signal } = this.#request
     const lease = await this.#obtainLease()
     try {
       await this.#enterQueues(lease)
       if (this.#blockedQueues.size > 0) {
-        await withFirstOf([lease.signal, signal], (ended) => this.#waitForTurns(ended))
+        await withAnySignal([lease.signal, signal], (ended) => this.#waitForTurns(ended))
       }
       if (!lease.isValid) throw new StoreError('leaseNotFound')
       return this.#createHolding(lease)
@@ -218,7 +218,7 @@ class LockAttempt {
     const candidate = { leaseId, value, ifFree: waitMs === 0 }
     const put = (ended: AbortSignal) =>
       LockQueue.enterAll(queues, candidate, this.#requestSettings(ended))
-    return signal ? withFirstOf([closed, signal], put) : put(closed)
+    return signal ? withAnySignal([closed, signal], put) : put(closed)
   }
 
   #putKeysEarly(leaseId: bigint): void {
@@ -256,7 +256,7 @@ class LockAttempt {
 
   #waitForTurns(ended: AbortSignal): Promise<unknown> {
     const over = new AbortController()
-    return withFirstOf([ended, over.signal], (signal) => {
+    return withAnySignal([ended, over.signal], (signal) => {
       const turns = [...this.#blockedQueues].map(async (queue) => {
         const revision = await queue.waitForTurn(
           this.#queuePlaces.get(queue) as EnteredPlace,
@@ -319,7 +319,7 @@ class LockAttempt {
     }
   }
 
-  #createHolding(lease: Lease): Holding {
+  #createHolding(lease: Lease): HeldLocks {
     assert(
       this.#queuePlaces.size === this.#request.queues.length,
       'a holder has a key for each lock',

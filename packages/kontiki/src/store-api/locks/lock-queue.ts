@@ -8,13 +8,13 @@ import type { OperationSettings, ProposeSettings, QuerySettings } from '../../li
 import { quoted, warnOnce } from '../../library/index.ts'
 import {
   type Condition,
+  defaultRange,
   type KeyRange,
   type KeyValue,
   keysWithPrefix,
   type Operation,
   type RangeRequest,
   type StoreResult,
-  wholeRange,
 } from '../../store/index.ts'
 import { putOf, type StoreConnection, textOf, unexpected } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
@@ -68,7 +68,7 @@ export class LockQueue {
     this.#blockers = blockers
     this.prefix = concatBytes([name, utf8Encode('/')])
     this.keys = keysWithPrefix(this.prefix)
-    this.oldest = { ...wholeRange, keys: this.keys, limit: 1, sortBy: 'createRevision' }
+    this.oldest = { ...defaultRange, keys: this.keys, limit: 1, sortBy: 'createRevision' }
   }
 
   get name(): string {
@@ -239,7 +239,13 @@ export class LockQueue {
   ): Promise<KeyValue | undefined> {
     if (found === undefined || this.#isBlocker(found)) return found
     const { descending, minCreateRevision, maxCreateRevision } = query
-    const all = { ...wholeRange, keys: this.keys, keysOnly: true, limit: searchPageKeys, revision }
+    const all = {
+      ...defaultRange,
+      keys: this.keys,
+      keysOnly: true,
+      limit: searchPageKeys,
+      revision,
+    }
     let first: KeyValue | undefined
     try {
       for await (const entry of this.#connection.entries(all, () => settings)) {
@@ -285,7 +291,7 @@ function isRevisionJump(revisions: number, elapsedMs: number): boolean {
 const isAbsent = { comparison: 'equal', target: 'createRevision', operand: 0 } as const
 
 function queryWithoutValue(key: Uint8Array): RangeRequest {
-  return { ...wholeRange, keys: { kind: 'key', key }, keysOnly: true }
+  return { ...defaultRange, keys: { kind: 'key', key }, keysOnly: true }
 }
 
 function transaction(

@@ -12,15 +12,15 @@ import {
   type QuerySettings,
   queryOptions,
   quoted,
-  withFirstOf,
+  withAnySignal,
 } from '../../library/index.ts'
 import { type StoreConnection, textOf } from '../connection/connection.ts'
 import { LockBusyError, LockLostError } from '../connection/lock-errors.ts'
 import { markPermanent, waitForChange, withRetry } from '../connection/retry.ts'
-import { encodeHolder, ownHolder } from './holder.ts'
-import { acquire, type Holding, type LockSettings, lockQueueOf } from './lock-acquisition.ts'
+import { encodeHolder, ownLockHolder } from './holder.ts'
+import { acquire, type HeldLocks, type LockSettings, lockQueueOf } from './lock-acquisition.ts'
 
-export type { Holding, LockSettings }
+export type { HeldLocks, LockSettings }
 export { LockBusyError, LockLostError }
 
 /** What the holder of a lock needs to know. */
@@ -75,7 +75,7 @@ const usageKey = Symbol('use')
 
 /** The lease of a lock handle, and whether the action has read `signal` or called `isHeld`. */
 interface HandleUsage {
-  readonly lease: Holding['lease']
+  readonly lease: HeldLocks['lease']
   checksForLoss: boolean
 }
 
@@ -96,7 +96,7 @@ const lazySignalProperty: PropertyDescriptor = {
 }
 
 function handleFor(
-  { revision, lease }: Holding,
+  { revision, lease }: HeldLocks,
   use: HandleUsage = { lease, checksForLoss: false },
 ): LockHandle {
   const isHeld = (): boolean => {
@@ -116,9 +116,9 @@ export async function runLocked<Result>(
 ): Promise<Result> {
   const names = checkedNames(given)
   checkAction(action)
-  let held: Holding
+  let held: HeldLocks
   try {
-    held = await acquire(connection, names, encodeHolder(ownHolder(connection)), settings, true)
+    held = await acquire(connection, names, encodeHolder(ownLockHolder(connection)), settings, true)
   } catch (error) {
     if (error instanceof LockBusyError) throw copyError(error)
     if (error === settings.signal?.reason) throw error
@@ -145,10 +145,10 @@ export async function runLocked<Result>(
 export async function holdLock<Result>(
   connection: StoreConnection,
   name: string,
-  action: (lock: LockHandle, held: Holding) => Promise<Result> | Result,
+  action: (lock: LockHandle, held: HeldLocks) => Promise<Result> | Result,
   settings: LockSettings,
 ): Promise<Result> {
-  const held = await acquire(connection, [name], encodeHolder(ownHolder(connection)), settings)
+  const held = await acquire(connection, [name], encodeHolder(ownLockHolder(connection)), settings)
   return await connection.leases.holding(held.lease, () => action(handleFor(held), held))
 }
 
@@ -232,7 +232,7 @@ export class Election {
     for (;;) {
       const held = await this.#waitUntilElected(known)
       const { lease } = held
-      const outcome = await withFirstOf([lease.signal, known.signal], (signal) => {
+      const outcome = await withAnySignal([lease.signal, known.signal], (signal) => {
         return this.#connection.leases.holding(lease, async () => {
           try {
             const run = () => action({ ...handleFor(held), signal })
@@ -293,7 +293,7 @@ export class Election {
     return lockQueueOf(this.#connection, this.#name)
   }
 
-  async #waitUntilElected(settings: CampaignSettings): Promise<Holding> {
+  async #waitUntilElected(settings: CampaignSettings): Promise<HeldLocks> {
     const { candidate = this.#connection.name, signal } = settings
     const value = utf8Encode(checkedName('a candidate', candidate))
     try {

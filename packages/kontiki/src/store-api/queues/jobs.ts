@@ -5,7 +5,7 @@
 import { unescape as decodeName } from 'node:querystring'
 import { concatBytes, noBytes } from '../../base/bytes.ts'
 import type { OperationSettings, QuerySettings } from '../../library/index.ts'
-import { type KeyValue, keysWithPrefix, type RangeResult, wholeRange } from '../../store/index.ts'
+import { defaultRange, type KeyValue, keysWithPrefix, type RangeResult } from '../../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
 import { queuesPrefix } from '../connection/internal-keys.ts'
 import {
@@ -121,7 +121,7 @@ export async function countKeys<Name extends Exclude<Folder, 'jobs'>>(
   settings?: QuerySettings,
 ): Promise<Record<Name, number>> {
   const ranges = folders.map((folder) => {
-    return { ...wholeRange, keys: keysWithPrefix(keys.of(folder)), countOnly: true }
+    return { ...defaultRange, keys: keysWithPrefix(keys.of(folder)), countOnly: true }
   })
   const counted = readsOf(await connection.ask(when([], ranges), settings))
   const counts = folders.map((folder, at) => [folder, counted[at]?.count])

@@ -18,7 +18,7 @@ import {
   type QuerySettings,
   queryOptions,
   quoted,
-  withFirstOf,
+  withAnySignal,
 } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
@@ -159,7 +159,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       report: createErrorReporter(this.#access, settings.onError),
     }
     const signals = [this.#access.connection.closed, settings.signal]
-    return withFirstOf(signals, (stopped) => work(worker, stopped))
+    return withAnySignal(signals, (stopped) => work(worker, stopped))
   }
 
   /**
@@ -190,7 +190,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
         const { job, revision } = await readJob(this.#access, id, { signal })
         const isOpen = job?.state === 'waiting' || job?.state === 'running'
         if (!isOpen || late.signal.aborted) return job as Job<Input, Result> | null
-        await withFirstOf([signal, late.signal], (ended) => {
+        await withAnySignal([signal, late.signal], (ended) => {
           return waitForChange(connection, record, revision, ended).catch((error) => {
             // The next read returns the job, or reports the abort.
             if (!ended.aborted) throw error

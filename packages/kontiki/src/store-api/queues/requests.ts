@@ -3,13 +3,13 @@ import { concatBytes } from '../../base/bytes.ts'
 import type { QuerySettings } from '../../library/index.ts'
 import {
   type Condition,
+  defaultRange,
   type KeyValue,
   keysWithPrefix,
   type Operation,
   type RangeResult,
   type StoreResult,
   type TransactionRequest,
-  wholeRange,
 } from '../../store/index.ts'
 import { putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
 
@@ -18,7 +18,7 @@ export type StoreReader = Pick<StoreConnection, 'runtime' | 'ask'>
 
 /** Returns a read of one key. It has a limit, so that its transaction can be batched. */
 export function get(key: Uint8Array): Operation {
-  return { ...wholeRange, keys: { kind: 'key', key }, limit: 1 }
+  return { ...defaultRange, keys: { kind: 'key', key }, limit: 1 }
 }
 
 export function put(key: Uint8Array, value: Uint8Array, ttlMs?: number): Operation {

@@ -5,7 +5,7 @@
  */
 import { bytesEqual, latin1Encode, noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
-import { onAbort, waitAtMost, withFirstOf } from '../../library/index.ts'
+import { onAbort, waitAtMost, withAnySignal } from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
 import { putOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
@@ -95,7 +95,9 @@ export class Shift {
       if (this.#worker.rules.graceMs === 0) this.#interrupt('returned', stopped.reason)
     })
     try {
-      await withFirstOf([stopped, this.#lossController.signal], (signal) => this.#claimJobs(signal))
+      await withAnySignal([stopped, this.#lossController.signal], (signal) =>
+        this.#claimJobs(signal),
+      )
     } finally {
       await this.#drain(stopped)
       forget()

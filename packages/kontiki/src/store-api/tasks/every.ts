@@ -6,7 +6,7 @@
 import { withSubject } from '../../base/errors.ts'
 import { checkCount } from '../../base/options.ts'
 import { KontikiError } from '../../client/index.ts'
-import { onAbort, quoted, withFirstOf } from '../../library/index.ts'
+import { onAbort, quoted, withAnySignal } from '../../library/index.ts'
 import { jsonCodec } from '../../state-machine/index.ts'
 import type { Condition, KeyValue, StoreCommand, StoreResult } from '../../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, unexpected } from '../connection/connection.ts'
@@ -15,7 +15,7 @@ import { StoreError } from '../connection/errors.ts'
 import { tasksPrefix } from '../connection/internal-keys.ts'
 import { withRetry } from '../connection/retry.ts'
 import { exists } from '../locks/lock-queue.ts'
-import { type HeldLock, type Holding, holdLock } from '../locks/locks.ts'
+import { type HeldLock, type HeldLocks, holdLock } from '../locks/locks.ts'
 import type { Schedule } from './schedule.ts'
 import { type Attempt, ifWrittenAt, restoreOp, TaskAttempts } from './task-attempts.ts'
 import { type Slot, TaskRunner } from './task-runner.ts'
@@ -142,7 +142,7 @@ export class PeriodicTask {
   /** Competes for each slot and each requested run, until the signal aborts. */
   async repeat(signal: AbortSignal): Promise<void> {
     const stop = new AbortController()
-    await withFirstOf([signal, stop.signal], (ended) => {
+    await withAnySignal([signal, stop.signal], (ended) => {
       const loops = [this.#followSchedule(ended), this.#followRequests(ended)]
       return Promise.all(loops.map((loop) => loop.finally(() => stop.abort())))
     })
@@ -150,7 +150,7 @@ export class PeriodicTask {
 
   async #followSchedule(ended: AbortSignal): Promise<void> {
     const connection = this.#connection
-    const runOnce = (lock: HeldLock, held: Holding): Promise<void> => {
+    const runOnce = (lock: HeldLock, held: HeldLocks): Promise<void> => {
       return this.#runOnce(lock, held, ended)
     }
     while (!ended.aborted) {
@@ -176,7 +176,7 @@ export class PeriodicTask {
   async #followRequests(ended: AbortSignal): Promise<void> {
     const connection = this.#connection
     const keys = { kind: 'key', key: bytesOf(this.#requestKey) } as const
-    const runRequested = (lock: HeldLock, held: Holding): Promise<void> => {
+    const runRequested = (lock: HeldLock, held: HeldLocks): Promise<void> => {
       return this.#runRequested(lock, held, ended)
     }
     const followOne = async (): Promise<unknown> => {
@@ -197,7 +197,7 @@ export class PeriodicTask {
   }
 
   /** Claims an operator's request by deleting its key, and runs the task. */
-  async #runRequested(lock: HeldLock, held: Holding, ended: AbortSignal): Promise<void> {
+  async #runRequested(lock: HeldLock, held: HeldLocks, ended: AbortSignal): Promise<void> {
     const keys = { kind: 'key', key: bytesOf(this.#requestKey) } as const
     const isRequested = { keys, comparison: 'greater', target: 'version', operand: 0 } as const
     const success = [{ kind: 'delete', keys, withPrevious: false }] as const
@@ -209,7 +209,7 @@ export class PeriodicTask {
     )
     if (claim.kind !== 'transaction' || !claim.succeeded) return
     const slotMs = this.#schedule.slotAt(this.#connection.runtime.wallClock())
-    await withFirstOf([lock.signal, ended], async (signal) => {
+    await withAnySignal([lock.signal, ended], async (signal) => {
       if (!held.lease.isValid || signal.aborted) return
       const slot = { time: new Date(slotMs), fencingToken: claim.revision, signal }
       await this.#runner.run(slot, held, true, ended).finally(() => releaseLock(held))
@@ -228,7 +228,7 @@ export class PeriodicTask {
     }
   }
 
-  async #runOnce(lock: HeldLock, held: Holding, ended: AbortSignal): Promise<void> {
+  async #runOnce(lock: HeldLock, held: HeldLocks, ended: AbortSignal): Promise<void> {
     const keys = { kind: 'key', key: bytesOf(this.#key) } as const
     const { entry: last } = await readKey(this.#connection, this.#key)
     // Read the clock after the stored time, or a time just written could seem to be in the future.
@@ -260,7 +260,7 @@ export class PeriodicTask {
     this.#firstDueSlotMs = nextMs
     const why = 'the store was not available, a run took longer, or its instance has crashed'
     this.#reportMissed(dueMs, ownMs, why)
-    await withFirstOf([lock.signal, ended], async (signal) => {
+    await withAnySignal([lock.signal, ended], async (signal) => {
       if (!held.lease.isValid || signal.aborted) {
         const why = 'the lock was lost or the task was stopped before the run began'
         this.#reportMissed(ownMs, nextMs, why, signal.reason)
@@ -275,7 +275,7 @@ export class PeriodicTask {
   async #runAttempt(
     slot: Omit<Slot, 'isHeld'>,
     { number }: Attempt,
-    held: Holding,
+    held: HeldLocks,
     ended: AbortSignal,
   ): Promise<void> {
     if (await this.#runner.run(slot, held, false, ended)) {
@@ -351,7 +351,7 @@ export class PeriodicTask {
 }
 
 /** Releases the lock. That aborts the run's signal, which stops any work left running. */
-function releaseLock(held: Holding): void {
+function releaseLock(held: HeldLocks): void {
   void held.lease.close()
 }
 

@@ -1,8 +1,8 @@
 /** Runs the function of a periodic task within its time limit, and reports how the run went. */
 import { KontikiError } from '../../client/index.ts'
-import { quoted, withFirstOf } from '../../library/index.ts'
+import { quoted, withAnySignal } from '../../library/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
-import type { HeldLock, Holding } from '../locks/locks.ts'
+import type { HeldLock, HeldLocks } from '../locks/locks.ts'
 import type { Schedule } from './schedule.ts'
 import { StatusWriter, taskKeys } from './task-status.ts'
 
@@ -50,7 +50,7 @@ export class TaskRunner {
   /** Resolves with whether the function has succeeded. `ended` aborts when the task is stopped. */
   async run(
     slot: Omit<Slot, 'isHeld'>,
-    held: Holding,
+    held: HeldLocks,
     isRequested: boolean,
     ended: AbortSignal,
   ): Promise<boolean> {
@@ -88,7 +88,7 @@ export class TaskRunner {
     if (timeLimitMs === null) return task(slot)
     const title = this.#describeRun(+slot.time)
     const own = new AbortController()
-    return withFirstOf([slot.signal, own.signal], async (signal) => {
+    return withAnySignal([slot.signal, own.signal], async (signal) => {
       let cancel = (): void => {}
       const late = new Promise((_, reject) => {
         cancel = this.#connection.runtime.after(timeLimitMs, () => {

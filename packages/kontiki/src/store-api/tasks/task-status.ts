@@ -3,10 +3,10 @@
  * decision of `every` depends on the status, so a task also runs if its status cannot be written.
  */
 import { inspect } from 'node:util'
-import { type KeyValue, wholeRange } from '../../store/index.ts'
+import { defaultRange, type KeyValue } from '../../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
 import { tasksPrefix } from '../connection/internal-keys.ts'
-import { decodeHolder, encodeHolder, type LockHolder, ownHolder } from '../locks/holder.ts'
+import { decodeHolder, encodeHolder, type LockHolder, ownLockHolder } from '../locks/holder.ts'
 import type { Schedule } from './schedule.ts'
 
 /** The keys of one task. */
@@ -111,7 +111,7 @@ export async function readKey(
   key: string,
 ): Promise<{ readonly entry: KeyValue | undefined; readonly revision: number }> {
   const keys = { kind: 'key', key: bytesOf(key) } as const
-  const { entries, revision } = await connection.range({ ...wholeRange, keys })
+  const { entries, revision } = await connection.range({ ...defaultRange, keys })
   return { entry: entries[0], revision }
 }
 
@@ -155,7 +155,11 @@ export class StatusWriter {
     given: Pick<TaskRun, 'lock' | 'slotAt' | 'isRequested'>,
   ): (outcome: EndedRun['outcome'], value: unknown) => Promise<void> {
     const { runtime } = this.#connection
-    const run = { ...given, beganAt: runtime.wallClock(), instance: ownHolder(this.#connection) }
+    const run = {
+      ...given,
+      beganAt: runtime.wallClock(),
+      instance: ownLockHolder(this.#connection),
+    }
     const beganMs = runtime.now()
     const begun = this.#updateStatus((status) => withRunStarted(status, run)).catch(() => {})
     return async (outcome, value) => {

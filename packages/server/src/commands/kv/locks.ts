@@ -9,7 +9,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { type HeldLock, LockLostError, StoreError } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { isWindows } from 'kontiki/internal/disk'
-import { withFirstOf } from 'kontiki/internal/library'
+import { withAnySignal } from 'kontiki/internal/library'
 import { randomLeaseId, unexpected } from 'kontiki/internal/store-api'
 import { duration } from '../../cli/arguments.ts'
 import { printLines } from '../../cli/output.ts'
@@ -172,7 +172,7 @@ async function lock(
     return runWhileHeld(context, what, lock, command)
   }
   try {
-    return await withFirstOf([ended, limit], (signal) => {
+    return await withAnySignal([ended, limit], (signal) => {
       return context.store.lock(name, action, { ttl, signal })
     })
   } catch (error) {
@@ -226,7 +226,7 @@ async function runWhileHeld(
   { fencingToken, signal: lost }: HeldLock,
   command: readonly string[],
 ): Promise<KvReply> {
-  const status = await withFirstOf([signal, lost], async (ended) => {
+  const status = await withAnySignal([signal, lost], async (ended) => {
     if (command.length > 0) {
       return runProgram(command, { KONTIKI_FENCING_TOKEN: String(fencingToken) }, ended)
     }

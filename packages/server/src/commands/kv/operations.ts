@@ -8,11 +8,11 @@ import { compareBytes } from 'kontiki/internal/base/bytes.js'
 import { counted } from 'kontiki/internal/base/counted.js'
 import {
   type Condition,
+  defaultRange,
   type KeyRange,
   type KeyValue,
   keysWithPrefix,
   type Operation,
-  wholeRange,
 } from 'kontiki/internal/store'
 import { bytesOf, putOf, textOf, unexpected } from 'kontiki/internal/store-api'
 import { printLines } from '../../cli/output.ts'
@@ -70,7 +70,7 @@ export async function list(
   { consistency, limit, after, keysOnly }: ListOptions,
 ): Promise<KvReply> {
   const range = {
-    ...wholeRange,
+    ...defaultRange,
     keys: keysAfter(prefix, after),
     limit: Math.min(limit + 1, defaultLimit),
     keysOnly,
@@ -238,7 +238,7 @@ async function changeIf(
   conditions: readonly Condition[],
   change: Operation,
 ): Promise<ChangeResult> {
-  const look = { ...wholeRange, keys: keyRange(key), keysOnly: true }
+  const look = { ...defaultRange, keys: keyRange(key), keysOnly: true }
   const failure = [{ ...look, keysOnly: false }]
   const success = change.kind === 'put' ? [change, look] : [look, change]
   const transaction = { kind: 'transaction', conditions, success, failure } as const

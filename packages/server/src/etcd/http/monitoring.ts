@@ -9,7 +9,7 @@ import type { ConnectionPlaces } from '@kontiki/grpc'
 import type { HostAndPort } from 'kontiki/internal/base/server-address.js'
 import { credentialsOf, type TlsSetting } from 'kontiki/internal/library'
 import type { RunningStore } from 'kontiki/internal/store-api'
-import { assumedFilesMax, defaultTcpListenerOptions, Places } from 'kontiki/internal/transport'
+import { assumedFilesMax, defaultTcpListenerOptions, SlotPool } from 'kontiki/internal/transport'
 import { EtcdBackend } from '../services/backend.ts'
 import { httpListener } from './http.ts'
 import { type CountedCalls, Metrics } from './metrics.ts'
@@ -34,7 +34,7 @@ export function monitoringConnectionSlots(): ConnectionPlaces {
     connectionsMax,
     Math.ceil((defaultTcpListenerOptions.openFilesMax() ?? assumedFilesMax) / 32),
   )
-  const places = new Places<{ address: string; socket: Socket }>(max, Math.ceil((3 / 4) * max))
+  const places = new SlotPool<{ address: string; socket: Socket }>(max, Math.ceil((3 / 4) * max))
   return {
     add(socket) {
       const incoming = { address: socket.remoteAddress ?? 'unknown', socket }

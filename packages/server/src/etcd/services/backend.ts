@@ -17,7 +17,7 @@ import {
 import { type AdminSettings, KontikiError, type TlsSetting } from 'kontiki'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import type { Steps } from 'kontiki/internal/base/steps.js'
-import { anonymous, clusterMember, type StoreMachine, wholeWatch } from 'kontiki/internal/store'
+import { anonymous, clusterMember, defaultWatch, type StoreMachine } from 'kontiki/internal/store'
 import type { ByteServer, RunningStore } from 'kontiki/internal/store-api'
 import { certifiedUser, type StoreGuard } from 'kontiki/internal/store-api'
 import { putVarint, varintLength } from 'kontiki/internal/wire'
@@ -215,13 +215,13 @@ export class EtcdBackend {
     name: Name,
     message: Given<Name>,
   ): Answer | Promise<Answer> {
-    return this.inTurns(call, responseOf(name, message))
+    return this.timeSlice(call, responseOf(name, message))
   }
 
   /** Runs the first step now, the others in later event-loop turns. Rejects if the call ends. */
-  inTurns<Result>(call: Call, steps: Steps<Result>): Result | Promise<Result> {
+  timeSlice<Result>(call: Call, steps: Steps<Result>): Result | Promise<Result> {
     const first = steps.next()
-    return first.done === true ? first.value : this.store.inTurns(untilCallEnds(call, steps))
+    return first.done === true ? first.value : this.store.timeSlice(untilCallEnds(call, steps))
   }
 
   /** The URLs at which clients reach a member. */
@@ -460,7 +460,10 @@ export class EtcdBackend {
   /** Resolves when this member, which is a follower, has applied a change. */
   async #whenApplied(revision: number): Promise<void> {
     const wait = createDeferred()
-    const watch = this.machine.watches.open({ ...wholeWatch, fromRevision: revision }, wait.resolve)
+    const watch = this.machine.watches.open(
+      { ...defaultWatch, fromRevision: revision },
+      wait.resolve,
+    )
     await this.#withTimeout(wait).finally(() => watch.close())
   }
 

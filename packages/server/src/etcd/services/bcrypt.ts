@@ -2,7 +2,7 @@
 import { on } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
-import type { OtherHashes } from 'kontiki/internal/store-api'
+import type { OtherHasher } from 'kontiki/internal/store-api'
 
 /** The accepted costs. Each step doubles the time; the highest delays other logins by seconds. */
 export const bcryptCosts = { min: 4, max: 15 } as const
@@ -16,7 +16,7 @@ export function isBcrypt(hash: string): boolean {
 }
 
 /** Returns the functions that check bcrypt hashes. With a `cost`, new passwords use bcrypt too. */
-export function bcryptHashes(cost?: number): OtherHashes {
+export function bcryptHashes(cost?: number): OtherHasher {
   return {
     accepts: isBcrypt,
     repeat: (password, hash) => hashInWorker(password, hash.slice(0, saltLength)),

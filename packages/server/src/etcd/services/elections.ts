@@ -6,7 +6,7 @@
 import { GrpcError, Status } from '@kontiki/grpc'
 import { StoreError } from 'kontiki'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
-import { withFirstOf } from 'kontiki/internal/library'
+import { withAnySignal } from 'kontiki/internal/library'
 import type { KeyRange, KeyValue, Operation } from 'kontiki/internal/store'
 import { exists, LockQueue, type Place } from 'kontiki/internal/store-api'
 import { encode, type Message } from '../protocol/messages.ts'
@@ -168,7 +168,7 @@ async function enqueueAndWait(
   const over = new AbortController()
   try {
     // Also watch the candidate's own key, so that it fails at once if its lease ends.
-    const revision = await withFirstOf([signal, over.signal], (ended) => {
+    const revision = await withAnySignal([signal, over.signal], (ended) => {
       const gone = queue.waitForEnd(place, ended).then(() => null)
       return Promise.race([queue.waitForTurn(place, ended), gone]).finally(() => over.abort())
     })

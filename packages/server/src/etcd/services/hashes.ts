@@ -130,7 +130,7 @@ export class HashComparison {
     // After another compaction the checksums are not comparable, so answer without one.
     const isComparable = watches.compactRevision === Number(compactRevision)
     if (!isComparable || watches.revision < Number(revision)) return member.publishList(name, [id])
-    const hash = await member.store.inTurns(hashOf(member, Number(revision)))
+    const hash = await member.store.timeSlice(hashOf(member, Number(revision)))
     await member.publishList(name, [id, `${hash}`])
   }
 

@@ -49,7 +49,7 @@ export function keyValueMethods(member: EtcdBackend, requestBytesMax: number): M
       },
     ),
     '/etcdserverpb.KV/Put': member.unaryOfBytes((bytes, call, by) => {
-      const plain = plainPutOf(bytes)
+      const plain = decodeSimplePut(bytes)
       return plain === null ? put(member, call, by, bytes).catch(throwEtcdError) : by.put(plain)
     }, requestBytesMax),
     '/etcdserverpb.KV/DeleteRange': member.unary(
@@ -93,7 +93,7 @@ async function sendRange(
     await Promise.all([call.drained(), nextTurn()])
   }
   for (let start = 0, end = 0; start < entries.length; start = end) {
-    end = await member.inTurns(call, endOfMessage(entries, start, bytesOf, streamMessageBytes))
+    end = await member.timeSlice(call, endOfMessage(entries, start, bytesOf, streamMessageBytes))
     await send({ kvs: listed(entries, keyValueOf, start, end) })
   }
   await send({ header: member.header(revision), more, count })
@@ -230,7 +230,7 @@ const keyTag = 0x0a
 const valueTag = 0x12
 
 /** Decodes a put with only a key and a value, faster than `decode`. Returns null for other puts. */
-export function plainPutOf(bytes: Uint8Array): PutRequest | null {
+export function decodeSimplePut(bytes: Uint8Array): PutRequest | null {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== keyTag) return null
   const key = reader.bytes()

@@ -24,9 +24,9 @@ import { SectionReader, SessionMachine, writeSection } from 'kontiki/internal/st
 import {
   type AccessState,
   accessFeature,
-  firstFeatures,
   firstQuotaBytes,
   firstRevision,
+  initialStoreFeatures,
   type KeyValue,
   type SnapshotHeader,
   StoreMachine,
@@ -273,7 +273,7 @@ export class EtcdSnapshot {
     const others = { clientUrls: new Map(), quotaBytes: firstQuotaBytes, isFull: false }
     const access = this.#readAccessState()
     this.header = {
-      features: { ...firstFeatures, names: access === undefined ? [] : [accessFeature] },
+      features: { ...initialStoreFeatures, names: access === undefined ? [] : [accessFeature] },
       revision,
       compactRevision,
       leases: this.#leases(),

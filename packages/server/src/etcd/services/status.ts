@@ -66,13 +66,13 @@ export function statusMethods(member: EtcdBackend): Methods {
       })
     }),
     '/etcdserverpb.Maintenance/Defragment': member.unary('DefragmentRequest', async (_, call) => {
-      await member.inTurns(call, member.machine.defragment())
+      await member.timeSlice(call, member.machine.defragment())
       return encode('DefragmentResponse', {})
     }),
     '/etcdserverpb.Maintenance/Hash': member.unary('HashRequest', async (_, call) => {
       await member.replayed()
       const { revision } = member.machine.watches
-      const hash = await member.inTurns(call, hashOf(member, revision))
+      const hash = await member.timeSlice(call, hashOf(member, revision))
       return encode('HashResponse', { header: member.header(revision), hash })
     }),
     '/etcdserverpb.Maintenance/HashKV': member.unary('HashKVRequest', async (request, call) => {
@@ -81,7 +81,7 @@ export function statusMethods(member: EtcdBackend): Methods {
       const revision = request.revision > 0 ? request.revision : current
       return encode('HashKVResponse', {
         header: member.header(current),
-        hash: await member.inTurns(call, hashOf(member, revision)),
+        hash: await member.timeSlice(call, hashOf(member, revision)),
         compact_revision: compactRevision,
         hash_revision: revision,
       })

@@ -10,10 +10,10 @@ import { defaultStepWork, type Steps } from 'kontiki/internal/base/steps.js'
 import {
   bytesOfChange,
   type Change,
+  defaultRange,
   type KeyRange,
   type List,
   type WatchMessage,
-  wholeRange,
 } from 'kontiki/internal/store'
 import { decode, encode, type Given, type Message } from '../protocol/messages.ts'
 import { endOfMessage, listed, responseOf } from '../protocol/responses.ts'
@@ -248,7 +248,7 @@ class WatchStream {
   #accessErrorFor(keys?: KeyRange): string | null {
     if (!this.#member.machine.access.isEnabled) return null
     try {
-      this.#requester().require(keys === undefined ? 'user' : { ...wholeRange, keys })
+      this.#requester().require(keys === undefined ? 'user' : { ...defaultRange, keys })
       return null
     } catch (cause) {
       const error = etcdErrorOf(cause)
@@ -308,7 +308,7 @@ class WatchStream {
       const canSend = typeof reported === 'boolean' ? reported : await reported
       sent += 1
       // Reading history is slow, so queue behind other long work, which runs one step per turn.
-      if (isHistory || message.kind === 'searching') await this.#member.store.inTurns(pause())
+      if (isHistory || message.kind === 'searching') await this.#member.store.timeSlice(pause())
       else if (sent % messagesPerTurn === 0) await nextTurn()
       // `drained` rejects if the call has ended.
       if (!canSend) await this.#call.drained().catch(() => this.close())
@@ -373,7 +373,7 @@ class WatchStream {
     if (response !== null) return this.#call.write(response)
     const header = this.#member.header(message.revision)
     this.#sendingWatch = one
-    const answers = this.#member.inTurns(this.#call, responsesOf(one, header, message.changes))
+    const answers = this.#member.timeSlice(this.#call, responsesOf(one, header, message.changes))
     if (!(answers instanceof Promise)) return this.#write(one, answers)
     return answers.then(
       (late) => this.#write(one, late),

@@ -19,12 +19,13 @@ import {
 } from 'kontiki/internal/raft'
 import {
   checkDurableBeforeSent,
+  checkEarlyCommit,
   checkMatchIndex,
-  checkOffer,
   checkOwnDurableIndex,
   DurabilityTracker,
 } from './durability.ts'
 import {
+  CheckedState,
   CommittedLedger,
   checkLeaderAppendOnly,
   checkLogMatching,
@@ -38,7 +39,6 @@ import {
   LogWithDroppedEntries,
   requireCommitted,
   requireQuorum,
-  Seen,
   StateMachineSafety,
   VoteLedger,
 } from './figure-3-2.ts'
@@ -63,7 +63,7 @@ export interface CheckersOptions {
 
 interface TrackedServer {
   readonly view: CheckedServer
-  seen: Seen
+  seen: CheckedState
   /** The configurations in the log of the running process. */
   configurations: ConfigurationTracker
   disk: DurabilityTracker
@@ -103,7 +103,7 @@ export class Checkers {
       const configurations = new ConfigurationTracker(id, this.#initialConfiguration)
       this.#servers.set(id, {
         view,
-        seen: new Seen(id),
+        seen: new CheckedState(id),
         configurations,
         disk: new DurabilityTracker(id, this.ledger),
         pastDisks: new Map(),
@@ -188,7 +188,7 @@ export class Checkers {
     const leader = state.role.kind === 'leader' ? state.role : null
     const log = new LogWithDroppedEntries(id, state.log, this.ledger, this.#knownEntries)
     checkSnapshot(seen, state, this.ledger)
-    const change = seen.look(log, state.log.tailIndex - 1)
+    const change = seen.diffLog(log, state.log.tailIndex - 1)
     const added = change === null ? noEntries : this.#checkLogChange(seen, log, leader, change)
     if (leader !== null && seen.role !== leader) this.#checkElection(seen, state, log, leader)
     seen.role = state.role
@@ -196,7 +196,7 @@ export class Checkers {
     for (const entry of added) this.#checkConfigEntry(id, entry, state, leader)
     checkOwnDurableIndex(seen, state, log, disk)
     if (leader !== null) checkMatchIndex(seen, state, leader, log, this.#diskOf)
-    checkOffer(state, log)
+    checkEarlyCommit(state, log)
     disk.settle()
   }
 
@@ -219,11 +219,11 @@ export class Checkers {
   }
 
   /** Returns the last observed state of the server's current process. */
-  #observedState(id: ServerId): Seen {
+  #observedState(id: ServerId): CheckedState {
     const tracked = this.#trackedServer(id)
     const { state } = tracked.view
     if (tracked.seen.state !== state) {
-      tracked.seen = new Seen(id, state)
+      tracked.seen = new CheckedState(id, state)
       tracked.configurations = new ConfigurationTracker(id, this.#initialConfiguration)
     }
     return tracked.seen
@@ -231,7 +231,7 @@ export class Checkers {
 
   /** Checks a changed log. Returns the configuration entries that were added. */
   #checkLogChange(
-    seen: Seen,
+    seen: CheckedState,
     log: LogView,
     leader: Leader | null,
     change: LogChange,
@@ -243,7 +243,7 @@ export class Checkers {
     return this.#trackedServer(seen.id).configurations.logChanged(log, change.from)
   }
 
-  #checkElection(seen: Seen, state: RaftState, log: LogView, leader: Leader): void {
+  #checkElection(seen: CheckedState, state: RaftState, log: LogView, leader: Leader): void {
     const lastIndex = leader.firstIndexOfTerm - 1
     const election = {
       term: state.currentTerm,
@@ -262,7 +262,7 @@ export class Checkers {
   }
 
   /** Checks the entries committed since the last check. */
-  #checkNewCommits(seen: Seen, state: RaftState, log: LogView): void {
+  #checkNewCommits(seen: CheckedState, state: RaftState, log: LogView): void {
     let last: Entry | null = null
     for (let index = seen.commitIndex + 1; index <= state.commitIndex; index++) {
       const entry = log.entryAt(index)
@@ -309,7 +309,7 @@ export class Checkers {
 }
 
 /** Checks that a new snapshot covers only committed entries, and more than the previous one. */
-function checkSnapshot(seen: Seen, { snapshot }: RaftState, ledger: CommittedLedger): void {
+function checkSnapshot(seen: CheckedState, { snapshot }: RaftState, ledger: CommittedLedger): void {
   const lastIndex = snapshot?.lastIndex ?? 0
   if (snapshot === null || lastIndex === seen.snapshotIndex) return
   if (lastIndex < seen.snapshotIndex) {

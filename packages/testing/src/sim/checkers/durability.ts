@@ -15,7 +15,7 @@ import {
   type Snapshot,
   type Term,
 } from 'kontiki/internal/raft'
-import { CommittedLedger, type LogView, requireCommitted, type Seen } from './figure-3-2.ts'
+import { type CheckedState, CommittedLedger, type LogView, requireCommitted } from './figure-3-2.ts'
 import { InvariantError } from './invariant-error.ts'
 
 export class DurabilityTracker {
@@ -326,7 +326,7 @@ function notDurableError(message: Message, why: string): InvariantError {
 
 /** Checks a server's own durableIndex, and updates `seen.durableIndex`. */
 export function checkOwnDurableIndex(
-  seen: Seen,
+  seen: CheckedState,
   { durableIndex }: RaftState,
   log: LogView,
   disk: DurabilityTracker,
@@ -342,7 +342,10 @@ export function checkOwnDurableIndex(
 }
 
 /** Checks that a follower commits ahead of its leader only in the entry's own term (§3.6.2). */
-export function checkOffer({ id, role, currentTerm, commitIndex }: RaftState, log: LogView): void {
+export function checkEarlyCommit(
+  { id, role, currentTerm, commitIndex }: RaftState,
+  log: LogView,
+): void {
   // `offeredIndex` may be missing in a state that a user's test has built by hand.
   const index = role.kind === 'follower' ? (role.offeredIndex ?? 0) : 0
   if (index <= commitIndex) return
@@ -355,7 +358,7 @@ export function checkOffer({ id, role, currentTerm, commitIndex }: RaftState, lo
 
 /** Checks a leader's matchIndex for each peer, and updates `seen.matchIndex`. */
 export function checkMatchIndex(
-  seen: Seen,
+  seen: CheckedState,
   state: RaftState,
   leader: Leader,
   log: LogView,

@@ -255,7 +255,7 @@ function mixHash(hash: number, value: number): number {
 // term back to the durable one, but no further; see durability.ts.
 
 /** Checks that term and indexes have not decreased. Stores the term and lastApplied in `seen`. */
-export function checkMonotonicState(seen: Seen, state: RaftState): void {
+export function checkMonotonicState(seen: CheckedState, state: RaftState): void {
   if (state.currentTerm < seen.currentTerm) {
     throw regressionError(seen, 'currentTerm', seen.currentTerm, state.currentTerm)
   }
@@ -269,7 +269,12 @@ export function checkMonotonicState(seen: Seen, state: RaftState): void {
   seen.lastApplied = state.lastApplied
 }
 
-function regressionError(seen: Seen, what: string, before: number, now: number): InvariantError {
+function regressionError(
+  seen: CheckedState,
+  what: string,
+  before: number,
+  now: number,
+): InvariantError {
   return new InvariantError(
     'never backwards',
     `${what} of ${seen.id} went from ${before} to ${now}`,
@@ -433,7 +438,7 @@ export interface LogChange {
   readonly removed: readonly Entry[]
 }
 
-export class Seen {
+export class CheckedState {
   readonly id: ServerId
   /** The state of the process; null before the first start and while the server is down. */
   readonly state: RaftState | null
@@ -460,7 +465,7 @@ export class Seen {
    * `coveredIndex` may have been dropped from memory and read again as new objects, so they are
    * compared by index and term instead of by identity.
    */
-  look(log: LogView, coveredIndex: LogIndex = 0): LogChange | null {
+  diffLog(log: LogView, coveredIndex: LogIndex = 0): LogChange | null {
     const before = this.#log
     if (log.epoch === this.#epoch && log.lastIndex === before.length) return null
     this.#epoch = log.epoch

@@ -5,13 +5,13 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Platform } from './platform.ts'
-import { Outsider } from './platform-outsider.ts'
+import { ForeignInstance } from './platform-foreign-instance.ts'
 
 export class CopiedDirectories implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   /** Instances of a second service, whose container image includes a developer's data directory. */
-  #imageClones: Outsider[] = []
+  #imageClones: ForeignInstance[] = []
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -21,7 +21,7 @@ export class CopiedDirectories implements Workload {
   begin(): void {
     if (!this.#random.chance(0.3)) return
     const common = { id: 'laptop', size: 3, dnsName: 'image.test' }
-    const laptop = new Outsider(this.#world, { ...common, name: 'laptop', lookUp: null })
+    const laptop = new ForeignInstance(this.#world, { ...common, name: 'laptop', lookUp: null })
     laptop.start()
     this.#world.later(1000, () => laptop.close(() => this.#deployImage(laptop, common)))
   }
@@ -77,7 +77,7 @@ export class CopiedDirectories implements Workload {
     if (world.options.hasLedger || !original.isActive) return
     const lookUp = (): readonly string[] | Error => platform.names.answer()
     const settings = { id: original.id, name: 'clone', size: platform.size, dnsName: '', lookUp }
-    const clone = new Outsider(world, settings)
+    const clone = new ForeignInstance(world, settings)
     clone.disk.putBack(original.disk.copy())
     clone.start()
     platform.names.addStale(clone.address, 6000)
@@ -95,13 +95,16 @@ export class CopiedDirectories implements Workload {
     yield* world.waitForRecovery('a copy of a directory')
   }
 
-  #deployImage(laptop: Outsider, common: { id: string; size: number; dnsName: string }): void {
+  #deployImage(
+    laptop: ForeignInstance,
+    common: { id: string; size: number; dnsName: string },
+  ): void {
     const world = this.#world
     const random = this.#random
     const listedAt = world.now + random.pick([0, 4000])
     const lookUp = (): string[] => (world.now < listedAt ? [] : pods.map(({ address }) => address))
     const pods = ['pod1', 'pod2', 'pod3'].map((name) => {
-      return new Outsider(world, { ...common, name, lookUp })
+      return new ForeignInstance(world, { ...common, name, lookUp })
     })
     const withinMs = random.pick([0, 2000, 9000])
     for (const pod of pods) {

@@ -11,7 +11,7 @@ import type { GivenParts } from '../hosts/sim-host.ts'
 import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Platform } from './platform.ts'
-import { Outsider } from './platform-outsider.ts'
+import { ForeignInstance } from './platform-foreign-instance.ts'
 
 export const nameFaults: readonly Fault[] = [
   {
@@ -47,7 +47,7 @@ export class DnsAndAddressFaults implements Workload {
   /** The cluster name and DNS name of the instances that start from now on. */
   #namesForNewInstances = { clusterName: '', dnsName: 'shop.test' }
   /** A single instance of another environment, such as staging, on the same network. */
-  #otherEnvironment: Outsider | null = null
+  #otherEnvironment: ForeignInstance | null = null
 
   constructor(world: HostWorld) {
     this.#world = world
@@ -73,7 +73,7 @@ export class DnsAndAddressFaults implements Workload {
       return [neighbor, ...(isStale ? world.running : [])].map(({ address }) => address)
     }
     const settings = { id: 'preview', name: 'preview', size: 1, dnsName: 'preview.test', lookUp }
-    const neighbor: Outsider = new Outsider(world, settings)
+    const neighbor: ForeignInstance = new ForeignInstance(world, settings)
     neighbor.start()
     this.#otherEnvironment = neighbor
   }

@@ -7,7 +7,7 @@ import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore } from 'kontiki/internal/client'
 import type { Message, Milliseconds, ServerId, Term } from 'kontiki/internal/raft'
-import { type StoreCommand, type StoreQuery, wholeRange } from 'kontiki/internal/store'
+import { defaultRange, type StoreCommand, type StoreQuery } from 'kontiki/internal/store'
 import type { WorldServer } from '../hosts/server.ts'
 import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
@@ -188,4 +188,4 @@ function putOfSize(bytes: number): StoreCommand {
   return { kind: 'put', key, value, leaseId: 0n, withPrevious: false }
 }
 
-const smallRead: StoreQuery = { ...wholeRange, keys: { kind: 'key', key: utf8Encode('k1') } }
+const smallRead: StoreQuery = { ...defaultRange, keys: { kind: 'key', key: utf8Encode('k1') } }

@@ -4,7 +4,7 @@ import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
 import { ownClientOptions } from 'kontiki/internal/library'
 import type { Start } from 'kontiki/internal/member'
 import type { Milliseconds, RaftState, ServerId } from 'kontiki/internal/raft'
-import { storeWith } from 'kontiki/internal/store-api'
+import { memberMachine } from 'kontiki/internal/store-api'
 import type { Checkers } from '../checkers/index.ts'
 import type { CrashKind } from '../disk/disk.ts'
 import type { ClusterProcess } from '../time/process.ts'
@@ -143,7 +143,7 @@ export class WorldServer extends SimHost implements FaultTarget {
       // Without the cluster id, a joining server could join an unauthenticated peer's cluster.
       clusterId: this.startsBy === 'join' ? this.#world.clusterId : '',
       rebuild: true,
-      machine: storeWith(),
+      machine: memberMachine(),
       client: ownClientOptions(),
       ...{ raft, service, snapshots, segmentBytes, reserveBytes, tailBytes },
     }

@@ -12,14 +12,14 @@ import type { Milliseconds, RaftState, ServerId } from 'kontiki/internal/raft'
 import { type CrashKind, type DiskOptions, SimDisk } from '../disk/disk.ts'
 import { DiskSession } from '../disk/session.ts'
 import type { SimConnections } from '../network/connections.ts'
-import type { ServerLines } from '../network/server-lines.ts'
+import type { SimServerConnections } from '../network/server-connections.ts'
 import { ClusterProcess } from '../time/process.ts'
 import type { Simulation } from '../time/simulation.ts'
 
 /** What a server needs from its simulation. */
 export interface HostSimulation extends Simulation {
   readonly connections: SimConnections
-  readonly lines: ServerLines
+  readonly lines: SimServerConnections
   /** Records an event as a line of text. */
   tell(line: string): void
   /** Called when a server has stopped with an error. Its process ends soon afterwards. */

@@ -15,7 +15,7 @@ import { type Milliseconds, makeConfiguration, type ServerId } from 'kontiki/int
 import { decodeDatagram } from 'kontiki/internal/wire'
 import { Checkers } from '../checkers/index.ts'
 import { SimConnections } from '../network/connections.ts'
-import { ServerLines } from '../network/server-lines.ts'
+import { SimServerConnections } from '../network/server-connections.ts'
 import { ClusterProcess } from '../time/process.ts'
 import type { Marks } from '../trace/coverage.ts'
 import type { Trace } from '../trace/trace.ts'
@@ -45,7 +45,7 @@ export class HostWorld extends CheckedSimulation {
   readonly marks: Marks
   readonly options: HostOptions
   readonly connections: SimConnections
-  readonly lines: ServerLines
+  readonly lines: SimServerConnections
   readonly network: ReturnType<typeof blockedLinks>
   readonly servers: readonly WorldServer[]
   readonly serverIds: readonly ServerId[]
@@ -83,7 +83,7 @@ export class HostWorld extends CheckedSimulation {
     const delayMs = (): number => -delayMeanMs * Math.log(1 - this.connections.random.float())
     const network = { delayMs, breakChance, halfOpenChance: 0.2, bufferBytesMax: 2 ** 24 }
     this.connections = new SimConnections(network, random.fork('connections'), this)
-    this.lines = new ServerLines(this.connections, (from, to, bytes) =>
+    this.lines = new SimServerConnections(this.connections, (from, to, bytes) =>
       this.#checkSentMessage(from, to, bytes),
     )
     this.serverIds = Array.from({ length: servers }, (_, place) => `s${place + 1}`)

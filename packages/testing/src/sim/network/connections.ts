@@ -13,7 +13,7 @@ import type {
   Dialer,
   Listener,
 } from 'kontiki/internal/ports'
-import { receiptBytes, receiptMs, serverSilenceMaxMs } from 'kontiki/internal/ports'
+import { pingEveryBytes, progressPongEveryMs, serverSilenceMaxMs } from 'kontiki/internal/ports'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import type { CrashKind } from '../disk/disk.ts'
 import type { Simulation } from '../time/simulation.ts'
@@ -439,8 +439,8 @@ class ConnectionEnd implements Connection {
       advanced: () => this.#reportProgress(),
       left: () => {
         this.#unconfirmedBytes += bytes
-        if (this.#unconfirmedBytes >= receiptBytes) this.#transmit(() => this.#acknowledgeBytes())
-        this.#unconfirmedBytes %= receiptBytes
+        if (this.#unconfirmedBytes >= pingEveryBytes) this.#transmit(() => this.#acknowledgeBytes())
+        this.#unconfirmedBytes %= pingEveryBytes
         left()
       },
     })
@@ -450,7 +450,8 @@ class ConnectionEnd implements Connection {
   #reportProgress(): boolean {
     const { now } = this.#network.world
     this.#hasLostFrame ||= this.isOver || this.other.isOver || this.line.isBroken
-    if (this.#hasLostFrame || now < this.#progressReportedAt + receiptMs) return !this.#hasLostFrame
+    if (this.#hasLostFrame || now < this.#progressReportedAt + progressPongEveryMs)
+      return !this.#hasLostFrame
     this.#progressReportedAt = now
     this.#transmit(() => {
       if (!this.other.isOver) this.other.handlers?.arriving?.('here')

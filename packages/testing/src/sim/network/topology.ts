@@ -49,6 +49,6 @@ export function randomPairLinks(random: Random, servers: number): Link[] {
 }
 
 /** Splits the servers into one server and all others. */
-export function oneAndRest(server: number, servers: number): [number[], number[]] {
+export function splitOffServer(server: number, servers: number): [number[], number[]] {
   return [[server], places(servers).filter((place) => place !== server)]
 }

@@ -13,7 +13,7 @@ import {
 import { encodeMessage, sizeOfEntry } from 'kontiki/internal/wire'
 import { messageIn } from '../network/wire-format.ts'
 import { type DiskMode, type Expectation, isOfSort } from './commands.ts'
-import { whatIsWrongInRaft } from './expectations.ts'
+import { raftExpectationFailure } from './expectations.ts'
 import { type Actions, ManualCluster } from './manual-cluster.ts'
 import type { ClusterSetup } from './run.ts'
 import { impossible, Problem } from './scenario.ts'
@@ -144,8 +144,8 @@ export class ScenarioCluster extends ManualCluster<Message, ScenarioServer> {
     return up.filter(isElectable).map(({ id }) => id)
   }
 
-  whatIsWrong(expectation: Expectation): string | null {
-    return whatIsWrongInRaft(this, expectation)
+  expectationFailure(expectation: Expectation): string | null {
+    return raftExpectationFailure(this, expectation)
   }
 
   protected afterEvent(): void {

@@ -6,16 +6,16 @@ import { broken } from 'kontiki/internal/base/assert.js'
 import type { Configuration, ServerId } from 'kontiki/internal/raft'
 import type { ScenarioCluster } from './cluster.ts'
 import { type Expectation, formatTerms, isOn } from './commands.ts'
-import type { LogOutline, ManualCluster, PlayServer } from './manual-cluster.ts'
-import type { Carried, Datagram } from './network.ts'
+import type { LogOutline, ManualCluster, ManualServer } from './manual-cluster.ts'
+import type { Datagram, RoutedMessage } from './network.ts'
 
 /** Returns null if the expectation holds, otherwise what is wrong. */
-export function whatIsWrong<M extends Carried>(
-  cluster: ManualCluster<M, PlayServer>,
+export function expectationFailure<M extends RoutedMessage>(
+  cluster: ManualCluster<M, ManualServer>,
   expectation: Expectation,
 ): string | null {
   const { network, running } = cluster
-  const server = (id: ServerId): PlayServer => cluster.server(id)
+  const server = (id: ServerId): ManualServer => cluster.server(id)
   switch (expectation.kind) {
     case 'leader':
       return mismatch('the leader', latestLeader(running.map(server)), expectation.id ?? 'none')
@@ -55,12 +55,12 @@ export function whatIsWrong<M extends Carried>(
     case 'invariants':
       return null // Checked after every event. An unexpected breach fails the scenario.
     default:
-      return cluster.whatIsWrong(expectation)
+      return cluster.expectationFailure(expectation)
   }
 }
 
 /** Checks a Raft-specific expectation. Returns what is wrong, or null if it holds. */
-export function whatIsWrongInRaft(
+export function raftExpectationFailure(
   cluster: ScenarioCluster,
   expectation: Expectation,
 ): string | null {
@@ -111,7 +111,7 @@ function mismatch(what: string, found: number | string, value: number | string):
 }
 
 /** The leader of the highest term that has a leader. */
-function latestLeader(servers: readonly PlayServer[]): ServerId | 'none' {
+function latestLeader(servers: readonly ManualServer[]): ServerId | 'none' {
   const leaders = servers.filter(({ roleName }) => roleName === 'leader')
   const latest = Math.max(...leaders.map((server) => Number(server.field('term'))))
   return leaders.find((server) => server.field('term') === latest)?.id ?? 'none'
@@ -126,7 +126,7 @@ function formatLog({ terms, after }: LogOutline): string {
  * Compares the terms of all logs. By Log Matching, entries with the same index and term are equal.
  * Entries that one of the servers has dropped are committed and not compared.
  */
-function logsEqual(servers: readonly PlayServer[]): string | null {
+function logsEqual(servers: readonly ManualServer[]): string | null {
   const logs = servers.map((server) => server.outline(false))
   const after = Math.max(...logs.map((log) => log.after))
   const rests = logs.map((log) => {

@@ -14,15 +14,15 @@ import {
   type Sight,
   untilQuiet,
 } from './commands.ts'
-import { whatIsWrong } from './expectations.ts'
-import { type Carried, type Datagram, type IsOfSort, ManualNetwork } from './network.ts'
+import { expectationFailure } from './expectations.ts'
+import { type Datagram, type IsOfSort, ManualNetwork, type RoutedMessage } from './network.ts'
 import type { ActionCommand } from './run.ts'
 import { impossible, Problem } from './scenario.ts'
 import type { ManualClock } from './server.ts'
 import { showMessages, Transcript } from './transcript.ts'
 
 /** A server of a scenario, in any protocol. */
-export interface PlayServer {
+export interface ManualServer {
   readonly id: ServerId
   readonly clock: ManualClock
   readonly isDown: boolean
@@ -59,7 +59,7 @@ export type Actions<C> = {
 }
 
 /** The parts of a cluster that do not depend on the protocol's messages. */
-type AnyCluster = Omit<ManualCluster<never, PlayServer>, 'network' | 'transcript' | 'act'> & {
+type AnyCluster = Omit<ManualCluster<never, ManualServer>, 'network' | 'transcript' | 'act'> & {
   readonly network: Pick<
     ManualNetwork,
     | ('deliver' | 'drop' | 'hold' | 'release' | 'repeat')
@@ -102,7 +102,7 @@ const commonActions: Actions<AnyCluster> = {
   expect: (cluster, { expectation }) => cluster.expect(expectation),
 }
 
-export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
+export abstract class ManualCluster<M extends RoutedMessage, S extends ManualServer> {
   readonly ids: readonly ServerId[]
   readonly network: ManualNetwork<M>
   readonly transcript: Transcript<M>
@@ -137,7 +137,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
   /** The running servers that could win an election now. */
   abstract electable(): readonly ServerId[]
   /** Checks an expectation that only this protocol has. Returns what is wrong, or null. */
-  abstract whatIsWrong(expectation: Expectation): string | null
+  abstract expectationFailure(expectation: Expectation): string | null
 
   server(id: ServerId): S {
     return this.servers.get(id) as S
@@ -177,7 +177,7 @@ export abstract class ManualCluster<M extends Carried, S extends PlayServer> {
 
   /** Checks an expectation. Throws an `EXPECTATION` problem if it does not hold. */
   expect(expectation: Expectation): void {
-    const wrong = whatIsWrong(this, expectation)
+    const wrong = expectationFailure(this, expectation)
     if (wrong !== null) throw new Problem('EXPECTATION', wrong)
   }
 

@@ -9,17 +9,17 @@ import { impossible } from './scenario.ts'
 import type { Transcript } from './transcript.ts'
 
 /** The fields of a message that the network uses. */
-export interface Carried {
+export interface RoutedMessage {
   readonly from: ServerId
   readonly to: ServerId
   readonly kind: string
 }
 
 /** Whether a message of this kind matches `sort`, such as `request`, in a command. */
-export type IsOfSort<M extends Carried> = (sort: MessageSort, kind: M['kind']) => boolean
+export type IsOfSort<M extends RoutedMessage> = (sort: MessageSort, kind: M['kind']) => boolean
 
 /** A message in flight. */
-export interface Datagram<M extends Carried = Message> {
+export interface Datagram<M extends RoutedMessage = Message> {
   readonly from: ServerId
   readonly to: ServerId
   readonly message: M
@@ -33,7 +33,7 @@ export interface Datagram<M extends Carried = Message> {
 /** Number of rounds after which a delivery fails, because the network never becomes quiet. */
 const roundsMax = 10_000
 
-export class ManualNetwork<M extends Carried = Message> {
+export class ManualNetwork<M extends RoutedMessage = Message> {
   readonly isOfSort: IsOfSort<M>
   /**
    * Stops a delivery after one round. Set while several commands run as one turn, because the

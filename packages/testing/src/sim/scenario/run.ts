@@ -9,7 +9,7 @@ import type { RaftOptions, ServerId } from 'kontiki/internal/raft'
 import type { Breach } from '../checkers/index.ts'
 import { ScenarioCluster } from './cluster.ts'
 import { type Command, placeholderEntry, type SetupCommand } from './commands.ts'
-import type { ManualCluster, PlayServer } from './manual-cluster.ts'
+import type { ManualCluster, ManualServer } from './manual-cluster.ts'
 import {
   impossible,
   Problem,
@@ -250,6 +250,6 @@ export type ActionCommand = Exclude<Command, SetupCommand>
 
 /** The parts of a cluster that a run uses, whatever the protocol. */
 type RunnableCluster = Pick<
-  ManualCluster<never, PlayServer>,
+  ManualCluster<never, ManualServer>,
   'act' | 'together' | 'takeOutput' | 'breaches' | 'stuck' | 'end'
 >

@@ -29,7 +29,7 @@ import { encodeMessage } from 'kontiki/internal/wire'
 import { asCourseMessage } from '../network/wire-format.ts'
 import { type ExpectedField, membershipOf, type RequestedChange, type Sight } from './commands.ts'
 import { DiskFailure, ManualDisk } from './disk.ts'
-import type { LogOutline, PlayServer, Tasks } from './manual-cluster.ts'
+import type { LogOutline, ManualServer, Tasks } from './manual-cluster.ts'
 import { impossible } from './scenario.ts'
 import {
   describeDurable,
@@ -63,7 +63,7 @@ export interface ServerEnvironment {
   readonly contradicted: (notice: string) => void
 }
 
-export class ScenarioServer implements PlayServer {
+export class ScenarioServer implements ManualServer {
   readonly id: ServerId
   readonly clock: ManualClock
   readonly disk: ManualDisk

@@ -23,7 +23,7 @@ import {
 } from 'kontiki/internal/raft'
 import { type CheckedServer, Checkers } from '../checkers/index.ts'
 import { formatTerms, type Sight } from './commands.ts'
-import type { Carried, ManualNetwork } from './network.ts'
+import type { ManualNetwork, RoutedMessage } from './network.ts'
 import { type ScenarioServer, stateToPersist } from './server.ts'
 
 /** Lists with more entries than this show only the first two, the last and the total count. */
@@ -32,7 +32,7 @@ const entriesShownMax = 4
 /** Longer commands are shortened to their beginning and their length. */
 const charactersShownMax = 24
 
-export class Transcript<M extends Carried = Message> {
+export class Transcript<M extends RoutedMessage = Message> {
   readonly #describeMessage: (message: M) => string
   readonly #subjectWidth: number
   #lines: string[] = []
@@ -188,7 +188,7 @@ function timeLeftText(deadline: Milliseconds, now: Milliseconds): string {
 }
 
 /** Writes all messages in flight, in the order in which they were sent. */
-export function showMessages<M extends Carried>(
+export function showMessages<M extends RoutedMessage>(
   network: ManualNetwork<M>,
   transcript: Transcript<M>,
 ): void {

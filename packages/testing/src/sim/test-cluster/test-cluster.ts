@@ -16,7 +16,7 @@ import type { GivenServiceOptions, GivenSnapshotOptions } from 'kontiki/internal
 import { type ByteMachine, type Runner, runnerOf } from 'kontiki/internal/state-machine'
 import type { CrashKind } from '../disk/disk.ts'
 import type { HostSimulation } from '../hosts/sim-host.ts'
-import { ServerLines } from '../network/server-lines.ts'
+import { SimServerConnections } from '../network/server-connections.ts'
 import { ClusterProcess } from '../time/process.ts'
 import { Simulation } from '../time/simulation.ts'
 import { Examiner, ReplicaComparison } from './examiner.ts'
@@ -66,7 +66,7 @@ export class TestCluster extends Simulation implements HostSimulation {
   readonly servers: readonly TestServer[]
   readonly client: ClientCore
   readonly connections: TestConnections
-  readonly lines: ServerLines
+  readonly lines: SimServerConnections
   readonly configuration: Configuration
   readonly options: TestClusterOptions
   /** The first failure. */
@@ -87,7 +87,7 @@ export class TestCluster extends Simulation implements HostSimulation {
     const addresses = new Map(ids.map((id) => [id, `${id}:1`]))
     this.configuration = makeConfiguration(ids, null, [], addresses)
     this.connections = this.#makeConnections(isLossy)
-    this.lines = new ServerLines(this.connections, () => {})
+    this.lines = new SimServerConnections(this.connections, () => {})
     this.#replicaComparison = new ReplicaComparison((problem) => this.problem(problem))
     this.servers = ids.map((id) => new TestServer(this, id, this.random.fork(id)))
     this.client = this.makeClient(this.makeProcess(clientHost))

@@ -9,7 +9,7 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import { defineDiskMachine } from 'kontiki/internal/library'
 import { featuresOfMachine, isDamage, lostFiles, runnerOf } from 'kontiki/internal/state-machine'
-import { machinePrefix, storeWith } from 'kontiki/internal/store-api'
+import { machinePrefix, memberMachine } from 'kontiki/internal/store-api'
 import type { CrashKind } from '../disk/disk.ts'
 import { SimFolders } from '../disk/folders.ts'
 import type { WorldServer } from '../hosts/server.ts'
@@ -77,7 +77,7 @@ export class Ledger implements Workload {
     const { marks, options } = this.#world
     const open = (): never => broken('the simulator opens the files itself')
     const ledger = defineDiskMachine({ version: server.version, open })
-    const machine = options.hasStore ? storeWith({ [machineName]: ledger }) : ledger.create()
+    const machine = options.hasStore ? memberMachine({ [machineName]: ledger }) : ledger.create()
     const [runner] = runnerOf(machine).diskRunners().values()
     const schedule = (delayMs: number, callback: () => void) => process.after(delayMs, callback)
     const snapshotIndex = parts.data.snapshots.latest?.lastIndex ?? 0

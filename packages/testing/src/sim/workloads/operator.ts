@@ -5,7 +5,7 @@
  */
 import type { Random } from 'kontiki/internal/base/random.js'
 import { type ClientCore, type MembershipGoal, nextMembershipStep } from 'kontiki/internal/client'
-import { metClusterName } from 'kontiki/internal/member'
+import { clusterExistsMarkerName } from 'kontiki/internal/member'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { AdminAnswer, AdminQuestion, MembersAnswer } from 'kontiki/internal/wire'
 import type { WorldServer } from '../hosts/server.ts'
@@ -112,7 +112,7 @@ export class Operator implements Deployment {
    */
   excuses({ disk }: WorldServer, error: Error): boolean {
     if (this.#world.clusterId !== '' || error.name !== 'SecondClusterError') return false
-    disk.files.delete(metClusterName)
+    disk.files.delete(clusterExistsMarkerName)
     return true
   }
 

@@ -8,21 +8,21 @@ import type { ClientCore, RequestResult } from 'kontiki/internal/client'
 import type { LogIndex, Milliseconds } from 'kontiki/internal/raft'
 import {
   decodeStoreResult,
+  defaultRange,
   encodeStoreRequest,
   type StoreCommand,
   type StoreQuery,
-  wholeRange,
 } from 'kontiki/internal/store'
 import type { Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { HistoryRecorder } from '../world/client-observers.ts'
-import { SeenStore } from '../world/sim-client.ts'
+import { ClientStoreView } from '../world/sim-client.ts'
 
 export class StoreClients implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
   readonly #history = new HistoryRecorder()
-  readonly #seenStore = new SeenStore()
+  readonly #seenStore = new ClientStoreView()
   readonly #acknowledgedWrites: { readonly askedAt: Milliseconds; readonly index: LogIndex }[] = []
 
   constructor(world: HostWorld) {
@@ -83,7 +83,7 @@ export class StoreClients implements Workload {
   #drawRequest(): StoreCommand | StoreQuery {
     const random = this.#random
     const key = utf8Encode(`k${random.integer(1, 8)}`)
-    const range = { ...wholeRange, keys: { kind: 'key', key } } as const
+    const range = { ...defaultRange, keys: { kind: 'key', key } } as const
     if (random.chance(0.2)) return range
     const value = utf8Encode(String(this.#history.calls).padEnd(random.pick([0, 100]), '.'))
     const put = { kind: 'put', key, value, leaseId: 0n, withPrevious: false } as const

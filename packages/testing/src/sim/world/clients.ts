@@ -189,7 +189,7 @@ export class Clients {
 
   /** Sends a command that must succeed, from a separate client, to test liveness. */
   probe(): Probe {
-    this.#probeClient ??= patientClient(this.#world, 'prober', this.#random.fork('prober'))
+    this.#probeClient ??= longTimeoutClient(this.#world, 'prober', this.#random.fork('prober'))
     this.#probeCount += 1
     const key = utf8Encode(`probe${this.#probeCount}`)
     const probe = { askedAt: this.#world.now, status: 'accepted' as ProposalStatus, index: 0 }
@@ -496,7 +496,7 @@ export function clientProcess(world: World, host: string): ClusterProcess {
 }
 
 /** Creates a client with long timeouts, so that its requests normally get an answer. */
-export function patientClient(world: World, name: string, random: Random): ClientCore {
+export function longTimeoutClient(world: World, name: string, random: Random): ClientCore {
   const timeoutMs = world.options.raft.electionTimeoutMaxMs as Milliseconds
   const process = clientProcess(world, name)
   return new ClientCore({

@@ -6,7 +6,7 @@ import type { Random } from 'kontiki/internal/base/random.js'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import type { CrashKind } from '../disk/disk.ts'
 import type { Link, SimNetwork } from '../network/messages.ts'
-import { bothWays, oneAndRest, twoGroups } from '../network/topology.ts'
+import { bothWays, splitOffServer, twoGroups } from '../network/topology.ts'
 import type { Trace } from '../trace/trace.ts'
 import type { SimServer } from './machine.ts'
 import type { FaultKind, RunOptions, WorkloadKind } from './options.ts'
@@ -196,7 +196,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     if (servers.length < 2) return
     const [some, others] = random.chance(0.5)
       ? twoGroups(random, servers.length)
-      : oneAndRest(victim.place, servers.length)
+      : splitOffServer(victim.place, servers.length)
     const links = choose(random, some, others)
     const used = links.filter(({ from, to }) => servers[from]?.lives && servers[to]?.lives)
     const names = used.map(({ from, to }) => `${serverIds[from]}→${serverIds[to]}`).join(' ')
@@ -235,7 +235,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
 
   #isolate(victim: S, forMs: Milliseconds): void {
     this.cut(victim, forMs, 'ambushes', () => {
-      return bothWays(...oneAndRest(victim.place, this.world.servers.length))
+      return bothWays(...splitOffServer(victim.place, this.world.servers.length))
     })
   }
 }

@@ -17,7 +17,7 @@ export type HostRunKind = (typeof hostRunKinds)[number]
 export type WorkloadKind = 'sessions' | 'commands'
 
 /** The mean time between two occurrences of a fault in the cluster, and its mean duration. */
-export interface Strike {
+export interface FaultTiming {
   readonly everyMs: Milliseconds
   readonly forMs: Milliseconds
 }
@@ -52,7 +52,7 @@ export interface RunOptions {
   /** The kinds of faults that can occur in this run. */
   readonly faults: readonly FaultKind[]
   /** The timing of the faults that occur at random times. The other faults are always active. */
-  readonly strikes: Readonly<Record<FaultKind, Strike>>
+  readonly strikes: Readonly<Record<FaultKind, FaultTiming>>
   /** The mean time for which a crashed server stays down. */
   readonly downMs: Milliseconds
   /** Chance of a fault right after a server has become leader or accepted a command. */

@@ -10,6 +10,7 @@ import type { Milliseconds } from 'kontiki/internal/raft'
 import {
   type Condition,
   type DeleteRequest,
+  defaultRange,
   encodeStoreRequest,
   type KeyRange,
   type KeyValue,
@@ -21,7 +22,6 @@ import {
   type StoreQuery,
   type StoreResult,
   type TransactionRequest,
-  wholeRange,
 } from 'kontiki/internal/store'
 import type { ClusterProcess } from '../time/process.ts'
 import { type Clients, type ClientsOptions, clientProcess, keepAliveIntervalMs } from './clients.ts'
@@ -44,7 +44,7 @@ export class SimClient {
   #startCount = 0
   #process: ClusterProcess
   #core: ClientCore
-  #seenStore = new SeenStore()
+  #seenStore = new ClientStoreView()
   /** The leases that this client renews. */
   #leases = new Set<bigint>()
 
@@ -165,7 +165,7 @@ export class SimClient {
     this.#startCount += 1
     const random = this.#random.fork(`life ${this.#startCount}`)
     this.#process = clientProcess(this.#world, this.name)
-    this.#seenStore = new SeenStore()
+    this.#seenStore = new ClientStoreView()
     this.#leases = new Set()
     const servers = serverIds.map((id) => ({ id, address: addressOf(id) }))
     const { client } = this.#options
@@ -193,7 +193,7 @@ export function addressOf(id: string): string {
  * The keys and revisions that a client has seen. The client builds the conditions of its
  * transactions and its reads of old revisions from them.
  */
-export class SeenStore {
+export class ClientStoreView {
   revision = 1
   /** The entries that the client has read, by their keys as text. They may be outdated. */
   readonly #entries = new Map<string, KeyValue>()
@@ -240,7 +240,7 @@ class RequestGenerator {
   }
 
   /** Draws a command. `leases` are the leases that the client holds. */
-  command(serial: number, seenStore: SeenStore, leases: readonly bigint[]): StoreCommand {
+  command(serial: number, seenStore: ClientStoreView, leases: readonly bigint[]): StoreCommand {
     const random = this.#random
     switch (random.pick(commandKinds)) {
       case 'put':
@@ -264,13 +264,13 @@ class RequestGenerator {
     }
   }
 
-  query(seenStore: SeenStore): StoreQuery {
+  query(seenStore: ClientStoreView): StoreQuery {
     const random = this.#random
     if (random.chance(0.05)) return { kind: 'leases' }
     const keys = random.chance(0.7) ? keyRange(random.pick(this.#keys)) : allKeys
     const isOld = random.chance(0.2)
     const range: RangeRequest = {
-      ...wholeRange,
+      ...defaultRange,
       keys,
       revision: isOld ? Math.max(0, seenStore.revision - random.integer(0, 10)) : 0,
       limit: random.pick([0, 0, 1, 2]),
@@ -303,7 +303,7 @@ class RequestGenerator {
   /** Draws a compare-and-swap transaction, as most users of etcd send. */
   #drawTransaction(
     serial: number,
-    seenStore: SeenStore,
+    seenStore: ClientStoreView,
     leases: readonly bigint[],
   ): TransactionRequest {
     const random = this.#random
@@ -314,8 +314,8 @@ class RequestGenerator {
       const put = this.#drawPut(second, `${serial},2,`, leases)
       success.push(isDeletion ? this.#drawDelete(keyRange(second)) : put)
     }
-    if (random.chance(0.2)) success.push({ ...wholeRange, keys: allKeys })
-    const failure: Operation[] = [{ ...wholeRange, keys: keyRange(first) }]
+    if (random.chance(0.2)) success.push({ ...defaultRange, keys: allKeys })
+    const failure: Operation[] = [{ ...defaultRange, keys: keyRange(first) }]
     const conditions = [seenStore.condition(first, random)]
     if (random.chance(0.2)) conditions.push(seenStore.condition(random.pick(this.#keys), random))
     if (random.chance(0.9)) return { kind: 'transaction', conditions, success, failure }

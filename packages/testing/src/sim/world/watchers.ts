@@ -9,6 +9,8 @@ import type { ClientCore } from 'kontiki/internal/client'
 import type { Milliseconds } from 'kontiki/internal/raft'
 import {
   decodeStoreResult,
+  defaultRange,
+  defaultWatch,
   encodeStoreRequest,
   encodeStoreResult,
   type KeyRange,
@@ -17,12 +19,10 @@ import {
   type StoreResult,
   type Watch,
   type WatchRequest,
-  wholeRange,
-  wholeWatch,
 } from 'kontiki/internal/store'
 import { executeInModel, type StoreHistory, WatchCheck } from '../../linearizability/index.ts'
 import type { SimProcess } from '../network/connections.ts'
-import { patientClient } from './clients.ts'
+import { longTimeoutClient } from './clients.ts'
 import type { SimServer } from './machine.ts'
 import type { ServerProcess } from './process.ts'
 import type { World } from './world.ts'
@@ -142,7 +142,7 @@ export class SimWatcher {
 
   /** Reads the watched keys again, and starts a new watch after the revision of that read. */
   #relistAndWatch(connection: WatchConnection): void {
-    const query = { ...wholeRange, keys: this.#request.keys }
+    const query = { ...defaultRange, keys: this.#request.keys }
     const listed = connection.host.machine.answer(query)
     if (listed.kind !== 'range') return
     const state = this.#history.at(listed.revision)
@@ -184,12 +184,12 @@ export class RemoteWatcher {
     this.#history = history
     this.#random = random
     this.#keys = drawKeys(random)
-    this.#check = new WatchCheck({ ...wholeWatch, keys: this.#keys }, history, 2)
+    this.#check = new WatchCheck({ ...defaultWatch, keys: this.#keys }, history, 2)
   }
 
   /** Watches through one client for a while, then replaces the client, and so on. */
   begin(): void {
-    const core = patientClient(this.#world, this.#name, this.#random)
+    const core = longTimeoutClient(this.#world, this.#name, this.#random)
     this.#core = core
     this.#pollChanges(core)
     this.#world.later(this.#timeoutMs * this.#random.between(5, 50), () => {

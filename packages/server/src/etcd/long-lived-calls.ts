@@ -12,7 +12,7 @@ type Handler = (...parts: [Uint8Array, Call] | [Call]) => unknown
 
 const serverStoppedError = (): Error => etcdError(Status.UNAVAILABLE, 'server stopped')
 
-export class EndlessCalls {
+export class LongLivedCalls {
   readonly #running = new Set<(error: Error) => void>()
   #hasEnded = false
 

@@ -14,7 +14,7 @@ interface RevisionBound {
   next: RevisionBound | null
 }
 
-export class WatchBeginnings {
+export class WatchStartRevisions {
   /** The number of watches that wait for the current revision. */
   #waitingWatchCount = 0
   /** The empty tail of the list. A waiting watch keeps the node that was the tail at its start. */

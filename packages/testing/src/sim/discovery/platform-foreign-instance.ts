@@ -9,12 +9,12 @@ import { noAddress } from 'kontiki/internal/discovery'
 import type { HostParts, HostPlan, ServerEvents } from 'kontiki/internal/host'
 import { ownClientOptions } from 'kontiki/internal/library'
 import type { ServerId } from 'kontiki/internal/raft'
-import { storeWith } from 'kontiki/internal/store-api'
+import { memberMachine } from 'kontiki/internal/store-api'
 import { type GivenParts, SimHost } from '../hosts/sim-host.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import type { ClusterProcess } from '../time/process.ts'
 
-export interface OutsiderSettings {
+export interface ForeignInstanceSettings {
   readonly id: ServerId
   /** The instance's host name in the simulated network. */
   readonly name: string
@@ -24,15 +24,15 @@ export interface OutsiderSettings {
   readonly lookUp: (() => readonly string[] | Error) | null
 }
 
-export class Outsider extends SimHost {
+export class ForeignInstance extends SimHost {
   /** Whether the instance has ever led a cluster. */
   hasLed = false
   /** Whether the instance has reported that its directory is a copy. */
   hasWithdrawn = false
   readonly #world: HostWorld
-  readonly #settings: OutsiderSettings
+  readonly #settings: ForeignInstanceSettings
 
-  constructor(world: HostWorld, settings: OutsiderSettings) {
+  constructor(world: HostWorld, settings: ForeignInstanceSettings) {
     const { id, name, lookUp } = settings
     super(world, id, world.random.fork(name), { disk: world.options.disk, clockDriftMax: 0, name })
     if (lookUp === null) this.address = noAddress
@@ -45,7 +45,7 @@ export class Outsider extends SimHost {
     const { raft, service, snapshots, segmentBytes, reserveBytes } = this.#world.options
     const plan: HostPlan = {
       ...{ id: this.id, start: lookUp ? 'discover' : 'alone', clusterId: '', rebuild: false },
-      ...{ machine: storeWith(), client: ownClientOptions() },
+      ...{ machine: memberMachine(), client: ownClientOptions() },
       ...{ raft, service, snapshots, segmentBytes, reserveBytes },
     }
     const discovery: HostParts['discovery'] = lookUp && {

@@ -25,7 +25,7 @@ type ControlFrame = Hello | Welcome | Refusal
 /** Called for each message from one server to another. */
 type SendObserver = (from: ServerId, to: ServerId, bytes: Uint8Array) => void
 
-export class ServerLines {
+export class SimServerConnections {
   readonly #connections: SimConnections
   readonly #onSent: SendObserver
   readonly #controlFrames = new WeakMap<Uint8Array, ControlFrame>()
