@@ -50,7 +50,7 @@ test('the copy is sent as soon as all members agree', async () => {
   expect(await timeOfCopy(100, { b: ['right', 100], c: ['right', 200] })).toBeLessThan(400)
 })
 
-test('a member that restarts or diverges during the comparison delays the copy by 5 s', async () => {
+test('a member that restarts or diverges during a comparison delays the copy by 5 s', async () => {
   for (const b of [['right', 0], never] as const) {
     const ms = await timeOfCopy(10, { b, c: never })
     expect(ms).toBeGreaterThan(5000)

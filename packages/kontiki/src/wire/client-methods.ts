@@ -11,7 +11,7 @@ import type { LogIndex, ServerId } from '../raft/index.ts'
 
 /** The definition of one client request and its response: a row of `clientMethods`. */
 export interface ClientMethodRow {
-  /** The protobuf messages are `<messages>Request` and `<messages>Response` in proto/raft.proto. */
+  /** The protobuf messages are `<messages>Request` and `<messages>Response` in raft.proto. */
   readonly messages: string
   /** The name of the operation in error messages. */
   readonly title: string

@@ -12,7 +12,7 @@ import type { Jobs } from './jobs.ts'
 import type { TrialJobs } from './trial-jobs.ts'
 
 /** A helper that only one trial uses, until the trial gives it back or kills it. */
-export interface LentHelper {
+export interface LentProcess {
   readonly isBusy: boolean
   run<Name extends keyof TrialJobs>(
     job: [Name, ...Parameters<TrialJobs[Name]>],
@@ -64,7 +64,7 @@ export class HelperPool {
     return valueOrThrow(reply) as ReturnType<Jobs[Name]>
   }
 
-  lend(): LentHelper {
+  lend(): LentProcess {
     const child = this.#takeOrStartHelper()
     const helper = {
       isBusy: false,

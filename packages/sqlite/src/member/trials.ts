@@ -17,7 +17,7 @@ import type { Procedures } from '../engine/procedures.ts'
 import type { Place, Ticket, TrialRequest } from '../engine/requests.ts'
 import type { Runtime } from '../engine/runtime.ts'
 import { Trial, type TrialEnd } from '../engine/trial.ts'
-import type { HelperPool, LentHelper } from './helper-pool.ts'
+import type { HelperPool, LentProcess } from './helper-pool.ts'
 import { requireFile } from './jobs.ts'
 
 /** What trials use of a server's copy of the database. */
@@ -248,7 +248,7 @@ export class Trials {
     session.cleanUps.push(() => trial.end())
   }
 
-  #lendHelper(session: Session): LentHelper {
+  #lendHelper(session: Session): LentProcess {
     const helper = this.#host.current().helpers.lend()
     session.run = (request) => helper.run(['runTrial', request])
     session.cleanUps.push(async () => {

@@ -199,8 +199,7 @@ class PendingState {
       case 'revokeLease':
         this.#requireLease(request.leaseId)
         if (request.term !== null && request.term !== term) throw new Refusal('notLeader')
-        for (const { key } of this.#entriesOf(request.leaseId))
-          this.#change(deletion(key, revision))
+        for (const kv of this.#entriesOf(request.leaseId)) this.#change(deletion(kv.key, revision))
         this.#setLease(request.leaseId, null)
         return { kind: 'done', revision: this.#revision }
       case 'lease': {
