@@ -99,14 +99,14 @@ export class ClusterRun extends RecordedRun {
     selectMistake(plan.mistake)
     const script = readScript(plan.script, protocol)
     const seed = { kind: 'seed', seed: String(plan.seed) } as const
-    const setup: SetupCommand[] = [seed, ...script.setupCommands.filter(isSetup)]
+    const setup: SetupCommand[] = [seed, ...script.openingCommands.filter(isSetup)]
     // With a deliberate bug, the core's assertions would end the run before any harm is visible.
     const isVerified = plan.mistake === null
     this.#subject =
       protocol === 'raft' ? new RaftSubject(setup, isVerified) : new AlpoSubject(setup)
     this.#cluster = this.#subject.cluster
     this.#cluster.transcript.isBrief = true
-    for (const command of script.setupCommands) if (!isSetup(command)) this.#cluster.act(command)
+    for (const command of script.openingCommands) if (!isSetup(command)) this.#cluster.act(command)
     this.#random = new Random(`${plan.seed}/page`)
     this.#guarantees = protocol === 'raft' ? new Guarantees(plan.mistake !== null) : null
     this.#events = this.#playScript(script.parts)
@@ -493,7 +493,7 @@ interface ScriptStep {
 
 interface Script {
   /** The commands that set up the cluster, including its initial leader. */
-  readonly setupCommands: readonly Command[]
+  readonly openingCommands: readonly Command[]
   readonly parts: readonly ScriptStep[]
 }
 
@@ -508,7 +508,7 @@ function readScript(text: string, protocol: Protocol): Script {
     .flatMap((block) => block.steps)
     .filter((one) => appliesToProtocol(one, protocol))
   const firsts = new Set(blocks.map((block) => block.steps[0]))
-  const first = own.findIndex(({ commands }) => !commands.every(isSetupCommand))
+  const first = own.findIndex(({ commands }) => !commands.every(isOpeningCommand))
   const split = first < 0 ? own.length : first
   let usedLines = own[split - 1]?.line ?? 0
   const parts = own.slice(split).map((step) => {
@@ -517,10 +517,10 @@ function readScript(text: string, protocol: Protocol): Script {
     usedLines = Math.max(usedLines, line)
     return { commands: commands.filter(isAction), chapter, startsParagraph: firsts.has(step), line }
   })
-  return { setupCommands: own.slice(0, split).flatMap(({ commands }) => commands), parts }
+  return { openingCommands: own.slice(0, split).flatMap(({ commands }) => commands), parts }
 }
 
-function isSetupCommand(command: Command): boolean {
+function isOpeningCommand(command: Command): boolean {
   return isSetup(command) || command.kind === 'leader'
 }
 

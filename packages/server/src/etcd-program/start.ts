@@ -166,7 +166,7 @@ function hasName({ id }: MemberIdentity, name: string): boolean {
   return nameOf(id) === name || id === name
 }
 
-/** Warns if `--name` is not the stored name. Throws if the flags show another member's data. */
+/** Accepts another `--name`, as etcd does, but warns. Throws if the data is another member's. */
 function checkNameMismatch(
   place: MemberIdentity,
   given: ServeSettings,

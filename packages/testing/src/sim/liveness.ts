@@ -171,7 +171,7 @@ function awaitRecovery(
   return null
 }
 
-/** Whether to send another test command: none is committed, and no recent one is pending. */
+/** Whether to send another test command: none is committed, or pending and sent after `since`. */
 function needsAnotherProbe(probes: readonly Probe[], since: Milliseconds): boolean {
   if (probes.some(({ status }) => status === 'committed')) return false
   return !probes.some(({ status, askedAt }) => status === 'accepted' && askedAt > since)

@@ -427,7 +427,7 @@ export class EtcdBackend {
     return this.machine.watches.revision >= revision
   }
 
-  /** Resolves when this member has compacted its history up to `revision`. */
+  /** Resolves when this member has compacted up to `revision`. A compaction adds no revision. */
   async waitForCompaction(revision: number): Promise<void> {
     while (this.machine.watches.compactRevision < revision) await this.#whenCompacted()
   }

@@ -166,7 +166,7 @@ function bucketsOf(
     lease: leaseItems(leases),
     members: members.map(memberItem).sort(byKey),
     members_removed: [],
-    meta: [{ key: Buffer.from(indexKey), value: encodeUint64(BigInt(lastIndex)) }, ...compaction],
+    meta: [{ key: Buffer.from(indexKey), value: encodeInt64(BigInt(lastIndex)) }, ...compaction],
   }
 }
 
@@ -187,7 +187,7 @@ function accessBuckets(access: AccessState | undefined): Buckets {
   return {
     auth: [
       { key: Buffer.from(authEnabledKey), value: Uint8Array.of(Number(access.isEnabled)) },
-      { key: Buffer.from(accessRevisionKey), value: encodeUint64(BigInt(access.revision + 1)) },
+      { key: Buffer.from(accessRevisionKey), value: encodeInt64(BigInt(access.revision + 1)) },
     ],
     authRoles: roles.sort(byKey),
     authUsers: users.sort(byKey),
@@ -204,7 +204,7 @@ function byKey(a: BoltItem, b: BoltItem): number {
   return Buffer.compare(a.key, b.key)
 }
 
-function encodeUint64(value: bigint): Buffer {
+function encodeInt64(value: bigint): Buffer {
   const bytes = Buffer.alloc(8)
   bytes.writeBigInt64BE(value)
   return bytes
@@ -237,7 +237,7 @@ function* leaseItems(leases: SnapshotHeader['leases']): Generator<BoltItem> {
   const seconds = new Map(leases.map(({ leaseId, ttlSeconds }) => [leaseId, ttlSeconds]))
   // bbolt needs the keys in ascending byte order, so sort the ids as unsigned numbers.
   for (const ID of new BigInt64Array(BigUint64Array.from(seconds.keys()).sort())) {
-    yield { key: encodeUint64(ID), value: encode('StoredLease', { ID, TTL: seconds.get(ID) ?? 0 }) }
+    yield { key: encodeInt64(ID), value: encode('StoredLease', { ID, TTL: seconds.get(ID) ?? 0 }) }
   }
 }
 
@@ -350,7 +350,7 @@ export class EtcdSnapshot {
       return [name, keyPermission.flatMap((one) => permissionOf(one) ?? [])] as const
     })
     if (!isEnabled && users.length + roles.length === 0) return undefined
-    const stored = this.#readUint64(Buffer.from(setting(accessRevisionKey) ?? encodeUint64(0n)))
+    const stored = this.#readUint64(Buffer.from(setting(accessRevisionKey) ?? encodeInt64(0n)))
     const revision = Math.max(1, stored - 1)
     // All servers need the same secret. It must not be derivable from the public digest.
     const secret = isEnabled ? sha256Of('secret', this.#file).toString('base64url') : ''

@@ -1,7 +1,7 @@
 /**
  * Slow links and silent connections. During the other faults, some hosts have little bandwidth.
- * After the recovery, two phases check that slowness alone causes no election: a large write over
- * slow links, and a pause of the leader that is shorter than the election timeout.
+ * After the recovery, some runs check that slowness alone causes no election: either a large write
+ * over slow links, or a pause of the leader that is shorter than the election timeout.
  */
 import { utf8Encode } from 'kontiki/internal/base/bytes.js'
 import type { Random } from 'kontiki/internal/base/random.js'
