@@ -140,6 +140,15 @@ export function readMark(
   }
 }
 
+/** Whether any sector of a segment begins like a frame or a seal. The header may be damaged. */
+export function hasAnyMark(segment: Uint8Array): boolean {
+  const view = viewOf(segment)
+  for (let at = sectorBytes; at + 4 <= segment.length; at += sectorBytes) {
+    if (view.getUint32(at, true) === magic) return true
+  }
+  return false
+}
+
 /** Recovers the salt of a frame header or a seal by reversing its CRC-32; null for other bytes. */
 export function saltOfMark(mark: Uint8Array): number | null {
   const view = viewOf(mark)

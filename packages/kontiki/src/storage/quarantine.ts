@@ -11,7 +11,7 @@ import { readDurableFrames } from './committed.ts'
 import { type TermBound, termMargin, writeTermBound } from './directory-files.ts'
 import { reserveName } from './disk-full.ts'
 import { isDamage, isFull, isMissing, isUnreadable, StorageError } from './errors.ts'
-import { encodeFrame, markBytes, RecordBuffer } from './format.ts'
+import { encodeFrame, hasAnyMark, markBytes, RecordBuffer } from './format.ts'
 import { reconcile, recoverLog } from './recovery.ts'
 import {
   encodeHeader,
@@ -91,16 +91,27 @@ export function quarantineRedundant(disk: Disk, logId: LogId, checksum: Checksum
       return true
     }
     const others = numbers.slice(0, -1)
-    if (broken === all.at(-1) && logEndsIn(disk, others, logId, checksum)) numbers = others
+    const mayBeUnused = broken === all.at(-1) && !showsWrites(disk, broken)
+    if (mayBeUnused && logEndsIn(disk, others, logId, checksum)) numbers = others
     else if (snapshot === null || broken < (numbers[0] as number)) break
     else numbers = numbers.filter((number) => number > broken)
   }
   return false
 }
 
+/** Whether a damaged segment still has a trace of a frame or a seal. */
+function showsWrites(disk: ReadableDisk, number: number): boolean {
+  try {
+    return hasAnyMark(disk.read(segmentName(number)))
+  } catch (error) {
+    if (isUnreadable(error) || isMissing(error)) return false
+    throw error
+  }
+}
+
 /**
  * Whether the log ends in these segments, with a seal. If the log had continued in a later segment,
- * a `continued` mark would have replaced that seal.
+ * a `continued` mark would have replaced that seal, unless a crash came just before that write.
  */
 function logEndsIn(
   disk: ReadableDisk,

@@ -1,18 +1,19 @@
 /** A start quarantines a damaged file only if the other files hold all entries. */
 import { expect, test } from 'vitest'
 import { quarantineRedundant } from '../../src/storage/index.ts'
+import { segmentName } from '../../src/storage/segments.ts'
 import { diskWith, FakeDisk } from './fake-disk.ts'
 import { checksum, openLog, recoverState } from './harness.ts'
 import { batch, contentAt, entries, finished, point, wait } from './snapshot-harness.ts'
 
 const lastIndex = 8
 
-/** Four segments with two entries each, an unused one, and a snapshot through `covered`. */
-function written(covered: number) {
+/** Segments with two entries each, an unused one, and a snapshot through `covered`. */
+function written(covered: number, count = lastIndex) {
   const disk = new FakeDisk()
   const log = openLog(disk)
   log.recover()
-  for (const one of entries(lastIndex)) {
+  for (const one of entries(count)) {
     wait(disk, (done) => log.save([{ ...batch, entries: [one] }], done))
   }
   if (covered > 0) {
@@ -47,4 +48,22 @@ test.each([
     expect(found.entries).toEqual(entries(lastIndex).slice(found.snapshot?.lastIndex ?? 0))
   }
   expect(redundant.sort()).toEqual(expected)
+})
+
+test.each<[string, (bytes: Uint8Array) => Uint8Array]>([
+  ['a flipped bit in its header', (bytes) => bytes.with(114, 1)],
+  ['a zeroed header', (bytes) => bytes.slice().fill(0, 0, 512)],
+  ['a zeroed header and first frame', (bytes) => bytes.slice().fill(0, 0, 1024)],
+  ['a cut after its first frame', (bytes) => bytes.slice(0, 1024)],
+  ['a cut inside its first frame', (bytes) => bytes.slice(0, 520)],
+])('a segment begun just before a kill is not taken for unused, with %s', (_, damage) => {
+  // The kill came before the mark `continued` in segment 1, and before segment 3 was created.
+  const { files, logId } = written(0, 3)
+  const sealed = written(0, 2).files.get(segmentName(1)) as Uint8Array
+  const left = new Map(files).set(segmentName(1), sealed)
+  left.delete(segmentName(3))
+  expect(recoverState(diskWith(left)).entries).toEqual(entries(3))
+
+  left.set(segmentName(2), damage(left.get(segmentName(2)) as Uint8Array))
+  expect(quarantineRedundant(diskWith(left), logId, checksum)).toBe(false)
 })
