@@ -10,7 +10,7 @@ test.each([
   ['scripts/mutants/run.mjs', '`npm run mutants` applies each mutant'],
   ['scripts/repeat-tests.mjs', 'Checks whether the tests pass every time.'],
   ['scripts/replace-cluster.mjs', 'Replaces all servers of a running cluster'],
-  ['scripts/stranger.mjs', 'Attacks three `kontiki serve`'],
+  ['scripts/unauthenticated.mjs', 'Attacks three `kontiki serve`'],
   ['scripts/test.mjs', 'Runs the fast tests'],
 ])('%s --help', (script, start) => {
   const { status, stdout } = spawnSync(process.execPath, [script, '--help'], { encoding: 'utf8' })

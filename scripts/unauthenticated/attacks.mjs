@@ -1,4 +1,4 @@
-// The attacker of scripts/stranger.mjs: a process in another network namespace. It carries out one
+// The attacker of scripts/unauthenticated.mjs: a process in another network namespace. It carries out one
 // order at a time, and answers with the result.
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
@@ -73,8 +73,8 @@ const orders = {
   begin(hasTls) {
     disguises = hasTls ? [undefined, 'unverified', forged] : [undefined]
     timeoutMs = hasTls ? 3000 : 30_000
-    ip(`address add ${attackerHost}/24 dev stranger`)
-    for (const link of ['lo', 'stranger']) ip(`link set ${link} up`)
+    ip(`address add ${attackerHost}/24 dev attacker`)
+    for (const link of ['lo', 'attacker']) ip(`link set ${link} up`)
     relay({ host: hosts.c, port })
     relay({ host: hosts.a, port: etcdPort })
   },
@@ -87,8 +87,8 @@ const orders = {
   },
   async write() {
     await inEachDisguise((tls) => [
-      asClient(tls, (store) => store.put('stranger', 1)),
-      put(hosts.a, tls, 'stranger', '1'),
+      asClient(tls, (store) => store.put('attacker', 1)),
+      put(hosts.a, tls, 'attacker', '1'),
     ])
   },
   async join() {

@@ -4,7 +4,7 @@
 // a second. Without TLS, each must succeed, which shows that the attacks are real. Otherwise the
 // exit status is 1.
 //
-//   npm run stranger
+//   npm run unauthenticated
 //
 // It needs Linux with user namespaces, `unshare` and `ip`, but not root. The network of the machine
 // is not changed.
@@ -17,7 +17,16 @@ import { StoreProcesses, waitFor } from '@kontiki/testing/internal/process'
 import { connectStore, openAdmin } from 'kontiki'
 import { writeCertificates } from '../packages/server/dist/certificates/authority.js'
 import { helpIfAsked } from './help.mjs'
-import { attackerHost, etcdPort, get, hosts, ip, port, put, secret } from './stranger/network.mjs'
+import {
+  attackerHost,
+  etcdPort,
+  get,
+  hosts,
+  ip,
+  port,
+  put,
+  secret,
+} from './unauthenticated/network.mjs'
 
 helpIfAsked(import.meta.url)
 
@@ -40,7 +49,7 @@ const attacks = {
   'overhear the servers': ({ attacker }) => attacker('overhear'),
   write: async ({ attacker, tls }) => {
     await attacker('write')
-    return (await get(hosts.a, tls, 'stranger')) !== undefined
+    return (await get(hosts.a, tls, 'attacker')) !== undefined
   },
   'replay recorded traffic': async ({ attacker, tls }) => {
     await put(attackerHost, tls, 'door', 'open')
@@ -77,11 +86,11 @@ const attacks = {
 
 /** Starts the attacker in a namespace of its own, with a cable to this one. */
 async function startAttacker(folder) {
-  const command = ['--net', process.execPath, pathOf('stranger/attacks.mjs'), folder]
+  const command = ['--net', process.execPath, pathOf('unauthenticated/attacks.mjs'), folder]
   const child = spawn('unshare', command, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] })
   child.on('exit', () => child.killed || process.exit(1))
   await once(child, 'message')
-  ip(`link add servers type veth peer name stranger netns ${child.pid}`)
+  ip(`link add servers type veth peer name attacker netns ${child.pid}`)
   for (const host of Object.values(hosts)) ip(`address add ${host}/24 dev servers`)
   ip('link set servers up')
   const attacker = async (...order) => {
@@ -179,10 +188,10 @@ function enterNamespace() {
   try {
     execFileSync('unshare', [...flags, 'ip', 'link', 'add', 'type', 'veth'], { stdio: 'ignore' })
   } catch {
-    console.error('stranger: needs Linux with user namespaces, and the programs unshare and ip')
+    console.error('this script needs Linux with user namespaces, and the programs unshare and ip')
     return 1
   }
-  const command = [process.execPath, pathOf('stranger.mjs'), '--in-namespace']
+  const command = [process.execPath, pathOf('unauthenticated.mjs'), '--in-namespace']
   return spawnSync('unshare', [...flags, ...command], { stdio: 'inherit' }).status ?? 1
 }
 
