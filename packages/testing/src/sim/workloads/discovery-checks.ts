@@ -3,7 +3,7 @@
  * found the first, and no healthy voter loses its vote.
  */
 import { probeValidMs } from 'kontiki/internal/discovery'
-import type { Configuration, Milliseconds } from 'kontiki/internal/raft'
+import { type Configuration, incarnationOf, type Milliseconds } from 'kontiki/internal/raft'
 import type { ClusterRecord } from 'kontiki/internal/storage'
 import { Platform } from '../discovery/platform.ts'
 import type { WorldServer } from '../hosts/server.ts'
@@ -77,7 +77,8 @@ export class DiscoveryChecks implements Workload {
   }
 
   /** Checks a configuration that a leader has just appended. */
-  #checkChange(leader: WorldServer, { voters, votersOld }: Configuration): void {
+  #checkChange(leader: WorldServer, configuration: Configuration): void {
+    const { voters, votersOld } = configuration
     const world = this.#world
     const fail = (what: string): void => world.fail('seats are kept', `${leader.id} ${what}`)
     const { sizeMax, displaced } = this.#platform
@@ -89,7 +90,10 @@ export class DiscoveryChecks implements Workload {
     if (votersOld.length > size && voters.length < votersOld.length) return
     world.marks.hit('voter replaced by its leader')
     const isDisturbed = removed.isDisturbed || leader.isDisturbed
-    if (!isDisturbed) fail(`takes the vote of ${removed.id}, which works`)
+    // An instance that runs with an emptied disk is not the voter of that name.
+    const isEmptied =
+      (incarnationOf(configuration, removed.id) ?? removed.incarnation) !== removed.incarnation
+    if (!isDisturbed && !isEmptied) fail(`takes the vote of ${removed.id}, which works`)
     if (voters.length < votersOld.length && !displaced.has(removed)) {
       fail(`removes ${removed.id} without a successor`)
     }
