@@ -2,6 +2,7 @@
  * Starts instances on copies of data directories, and checks that at most one clone participates.
  */
 import type { Random } from 'kontiki/internal/base/random.js'
+import { incarnationOf } from 'kontiki/internal/raft'
 import type { Script, Workload } from '../hosts/workload.ts'
 import type { HostWorld } from '../hosts/world.ts'
 import { Platform } from './platform.ts'
@@ -60,6 +61,9 @@ export class CopiedDirectories implements Workload {
       return `${server.id} acknowledges nothing new`
     })
     if (world.isOver || leader?.state?.role.kind !== 'leader') return
+    // The leader cannot tell which of a learner's two directories sent an acknowledgement.
+    const isUnlisted = incarnationOf(leader.state.configuration, server.id) === null
+    if (isUnlisted && platform.displaced.has(server)) return
     server.crash('kill')
     server.disk.putBack(copy)
     server.isOutdated = true
