@@ -14,7 +14,7 @@ export class HttpConnection {
   #isDraining = false
   /** The response to the last request, until it is sent. */
   #lastResponse: ServerResponse | null = null
-  #acceptedBytes = 0
+  #flushedBytes = 0
   #stalledMs = 0
 
   constructor(socket: Socket, { stalledMs, silentMs }: Limits) {
@@ -47,9 +47,9 @@ export class HttpConnection {
   /** Runs every {@link tickMs}: closes the connection if the client does not read. */
   tick(): void {
     const { bytesWritten, writableLength } = this.#socket
-    const acceptedBytes = bytesWritten - writableLength
-    const isStalled = writableLength > 0 && acceptedBytes === this.#acceptedBytes
-    this.#acceptedBytes = acceptedBytes
+    const flushedBytes = bytesWritten - writableLength
+    const isStalled = writableLength > 0 && flushedBytes === this.#flushedBytes
+    this.#flushedBytes = flushedBytes
     this.#stalledMs = isStalled ? this.#stalledMs + tickMs : 0
     if (this.#stalledMs >= this.#stalledMaxMs) this.#socket.destroy()
   }

@@ -60,7 +60,7 @@ const divergenceMemoryMs = 24 * 60 * 60 * 1000
 
 /** A repair requests a snapshot in each of its first checks, up to this many, then less often. */
 const eagerSnapshotChecks = 5
-const checksPerLateSnapshot = 15
+const snapshotRetryChecks = 15
 
 export class Repairs {
   readonly #parts: MemberParts
@@ -530,7 +530,7 @@ export class Repairs {
     const replica = this.#member.replica()
     const { rewrite } = this.#progress
     const checks = rewrite === null ? 0 : rewrite.checks++
-    if (replica === null || (checks >= eagerSnapshotChecks && checks % checksPerLateSnapshot !== 0))
+    if (replica === null || (checks >= eagerSnapshotChecks && checks % snapshotRetryChecks !== 0))
       return
     const isBehind = replica.lastApplied < snapshotThrough
     if ((save || isBehind) && !replica.appendEntry()) this.#parts.appendEntry?.()

@@ -143,7 +143,7 @@ export interface ServerConnectionEvents {
   answered(answer: Welcome | Refusal | null): void
   /** A message from the other end has arrived. */
   frame(bytes: Uint8Array): void
-  /** See {@link ConnectionHandlers.arriving}. */
+  /** Reports the progress of a slow transfer: see {@link ConnectionHandlers.arriving}. */
   arriving?(where: ArrivalPlace): void
   /** The connection has ended. Called once, last. `problem` is null after a normal close. */
   closed(problem: ConnectionProblem | null): void

@@ -40,7 +40,7 @@ export interface Inspection {
   readonly snapshot: Part<Snapshot>
   /** How often the directory was opened. */
   readonly starts: Part<StartRecord>
-  /** The bound on the log's terms, and whether the log is being rebuilt. */
+  /** `terms.json`: an upper bound on the server's terms, and whether its log is being rebuilt. */
   readonly terms: Part<TermBound>
   readonly segments: readonly SegmentFile[]
 }

@@ -121,7 +121,7 @@ export class NodeClock implements Clock {
     this.#timer = null
     const delayMs = deadline - this.now()
     if (!(delayMs > 0)) {
-      this.#waitForInput(-delayMs > this.#options.lateMs, 0)
+      this.#fireAfterPendingIo(-delayMs > this.#options.lateMs, 0)
       return
     }
     this.#timerDeadline = deadline
@@ -134,7 +134,7 @@ export class NodeClock implements Clock {
     if (this.#deadline !== null) this.#arm(this.#deadline)
   }
 
-  #waitForInput(isLate: boolean, turns: number): void {
+  #fireAfterPendingIo(isLate: boolean, turns: number): void {
     const inputCount = this.#options.inputCount()
     this.#immediate = setImmediate(() => {
       this.#immediate = null
@@ -142,7 +142,7 @@ export class NodeClock implements Clock {
       const moved = this.#options.inputCount() !== inputCount
       if (this.#deadline > this.now()) this.#arm(this.#deadline)
       else if (isLate && moved && turns < this.#options.catchUpTurnsMax) {
-        this.#waitForInput(true, turns + 1)
+        this.#fireAfterPendingIo(true, turns + 1)
       } else this.#fire()
     })
   }

@@ -338,7 +338,7 @@ class LockAttempt {
       }
       // A lease that ended because the store was closed does not count as a lost lock.
       if (!lease.isValid) return closed.aborted && lease.signal.reason === closed.reason
-      // The watch may not have reported a deletion yet, for example after a synchronous action.
+      // The watch may not have reported a deletion yet, as when the holder blocked the event loop.
       return await this.#confirmKeysExist(requestTimeoutMinMs).then(
         () => true,
         (error) => !isLeaseNotFound(error),

@@ -26,7 +26,7 @@ interface OwningProcess {
   restored(): void
 }
 
-/** The ledger's files, which outlive processes. A command returns the new length of the list. */
+/** The simulated files of the ledger, an append-only list of commands. They outlive processes. */
 export class LedgerFiles {
   lines: LedgerLine[] = []
   /** A fault of these files only, not of the log: writes fail for lack of space, or hang. */
