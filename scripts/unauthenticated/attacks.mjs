@@ -1,5 +1,5 @@
-// The attacker of scripts/unauthenticated.mjs: a process in another network namespace. It carries out one
-// order at a time, and answers with the result.
+// The attacker of scripts/unauthenticated.mjs: a process in another network namespace. It carries
+// out one order at a time, and answers with the result.
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { connectStore, openAdmin, openStore } from 'kontiki'
