@@ -83,11 +83,10 @@ export class SlowLinks implements Workload {
       this.#sendCounts.size > 0 ? null : 'a large write does not reach the leader',
     )
     if (!bandwidth.hasSharedQueues) {
-      this.#requireWithin(
-        'a read beside a large write',
-        yield* this.#callAndWait('a read', reader, smallRead),
-        slackMs / 2,
-      )
+      // The leader's pings may be lost on a connection that an earlier fault has left half-open.
+      const limitMs = world.connections.hasHalfOpen(leader.name) ? Infinity : slackMs / 2
+      const readMs = yield* this.#callAndWait('a read', reader, smallRead)
+      this.#requireWithin('a read beside a large write', readMs, limitMs)
     }
     yield* world.waitUntil(() => (written() === null ? 'a large write is not acknowledged' : null))
     this.#requireWithin('a large write', written() ?? 0, 1.5 * hosts.length * copyMs + slackMs)
