@@ -11,7 +11,11 @@ import { SimulatedClock } from './clock.ts'
 type Report = readonly [sum: string, delayMs: number]
 
 /** Copies a file from the leader a. Every member answers the first, empty comparison at once. */
-async function timeOfCopy(checksumMs: number, others: Record<string, Report>): Promise<number> {
+async function timeOfCopy(
+  checksumMs: number,
+  others: Record<string, Report>,
+  status: object = {},
+): Promise<number> {
   const clock = new SimulatedClock()
   const reports = new Map<string, Map<string, string>>()
   const propose = async (command: Uint8Array): Promise<Uint8Array> => {
@@ -26,9 +30,10 @@ async function timeOfCopy(checksumMs: number, others: Record<string, Report>): P
     return encode([['', null]])
   }
   const peers = Object.keys(others).map((id) => ({ id, contactMs: 0, matchIndex: 1 }))
+  const usual = { id: 'a', voters: ['a', 'b', 'c'], votersOld: null, peers, firstLogIndex: 1 }
   const copies = new IndependentCopies(
     { propose } as DiskCalls,
-    { id: 'a', status: () => ({ peers, firstLogIndex: 1 }) } as unknown as DiskMember['server'],
+    { id: 'a', status: () => ({ ...usual, ...status }) } as unknown as DiskMember['server'],
     {
       runtime: clock,
       requests: {},
@@ -65,4 +70,24 @@ test('a slower member gets time in proportion to the size of the database', asyn
 
 test('the copy of a large database waits at most a minute for a report', async () => {
   expect(await timeOfCopy(50_000, { b: never, c: never })).toBeLessThan(111_000)
+})
+
+const learner = { id: 'd', contactMs: 0, matchIndex: 9 }
+const behind = { id: 'b', contactMs: 0, matchIndex: 2 }
+
+test.each([
+  [
+    'the third voter is down',
+    { peers: [behind, { ...learner, id: 'c', contactMs: null }, learner] },
+  ],
+  [
+    'the third voter has a full disk',
+    { peers: [behind, { ...learner, id: 'c', diskIsFull: true }, learner] },
+  ],
+  [
+    'the old voters are no majority',
+    { voters: ['a', 'd'], votersOld: ['a', 'b'], peers: [behind, learner] },
+  ],
+])('a voter that every commit needs gets its copy at once: %s', async (_, status) => {
+  expect(await timeOfCopy(60_000, { d: never }, { firstLogIndex: 5, ...status })).toBe(0)
 })

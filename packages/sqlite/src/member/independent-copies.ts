@@ -115,7 +115,17 @@ export class IndependentCopies {
   }
 
   #mayHaveIndependentCopy(): boolean {
-    return !this.#file.isClosed && this.#reachablePeers().length > 0
+    return !this.#file.isClosed && this.#reachablePeers().length > 0 && this.#canCommit()
+  }
+
+  /** Whether the checksums can be committed without the members that wait for the copy. */
+  #canCommit(): boolean {
+    const { id, voters, votersOld, peers } = this.#server.status()
+    const full = (peers ?? []).filter(({ diskIsFull }) => diskIsFull).map((peer) => peer.id)
+    const saving = [id, ...this.#reachablePeers()].filter((member) => !full.includes(member))
+    return [voters, votersOld ?? voters].every(
+      (group) => 2 * group.filter((voter) => saving.includes(voter)).length > group.length,
+    )
   }
 
   /** The peers that answer, and receive the log. */
