@@ -54,7 +54,7 @@ const reconnectingMs = 1500
 export class SelfRepair implements Workload {
   readonly #world: HostWorld
   readonly #random: Random
-  /** For each data directory, by incarnation, the highest term in which it began a rebuild. */
+  /** For each data directory, by incarnation, the term in which it began its latest rebuild. */
   readonly #rebuildTerms = new Map<number, Term>()
   /** The `rebuildTerm` of each running server after its previous event. */
   readonly #seenRebuildTerms = new WeakMap<RaftState, Term>()
@@ -98,7 +98,10 @@ export class SelfRepair implements Workload {
     const { state, incarnation } = server
     if (state === null) return
     this.#seenRebuildTerms.set(state, state.rebuildTerm)
-    const known = Math.max(this.#rebuildTerms.get(incarnation) ?? 0, state.rebuildTerm)
+    // A rebuild that begins again without `terms.json` may get a lower term. The checkers compare
+    // that term with the server's votes.
+    const earlier = isRebuilding(state) ? 0 : (this.#rebuildTerms.get(incarnation) ?? 0)
+    const known = Math.max(earlier, state.rebuildTerm)
     if (known === 0) return
     this.#rebuildTerms.set(incarnation, known)
     if (state.log.lastTerm < known && !isRebuilding(state)) {
