@@ -77,7 +77,7 @@ export function runLiveness(world: World): Milliseconds | null {
   const without = random.chance(0.5) ? currentLeader(world) : null
   const healed = drawHealedServers(world, random, without)
   const rest = world.servers.filter((server) => !healed.includes(server))
-  const ways = rest.map((server) => applyPermanentFault(world, random, server))
+  const ways = rest.map((server) => applyPermanentFault(world, random, server, healed))
   healServers(world, healed)
   world.director = restartingDirector(world, healed)
   const healedMs = awaitRecovery(world, random, healed)
@@ -189,8 +189,18 @@ function pendingRequestsOf(healed: readonly SimServer[]): number {
   return healed.reduce((sum, { life }) => sum + (life?.pendingCount ?? 0), 0)
 }
 
-function applyPermanentFault(world: World, random: Random, server: SimServer): string {
-  const way = server.isUp ? random.pick(Object.keys(permanentFaults)) : 'down'
+function applyPermanentFault(
+  world: World,
+  random: Random,
+  server: SimServer,
+  healed: readonly SimServer[],
+): string {
+  const drawn = server.isUp ? random.pick(Object.keys(permanentFaults)) : 'down'
+  // A leader with a full disk cannot hand over to a server that speaks only the course's protocol.
+  const { servers, foreign } = world.options
+  const hasSuccessor = healed.some(({ place }) => place < servers - foreign)
+  const staysFull = drawn === 'full' || (drawn === 'as it was' && server.disk.isFull)
+  const way = staysFull && !hasSuccessor ? 'down' : drawn
   world.trace.add('fault', server.place, `stays faulty: ${way}`)
   permanentFaults[way]?.(world, server, random)
   // Reset the clock's speed. Without pre-vote, a server that receives nothing and always times out
