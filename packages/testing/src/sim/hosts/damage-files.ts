@@ -66,7 +66,7 @@ function bytesBeforeLastFrames(segment: SectorFile): number {
 
 /** Whether a segment is so new that its loss is undetectable: no other segment refers to it. */
 function isLossUndetectable(disk: SimDisk, name: string, segment: SectorFile): boolean {
-  if (!name.endsWith('.log') || bytesBeforeLastFrames(segment) > sectorBytes) return false
+  if (!name.endsWith('.log')) return false
   const before = disk.files.get(
     name.replace(/\d+/, (n) => `${Number(n) - 1}`.padStart(n.length, '0')),
   )
