@@ -190,7 +190,7 @@ test('a damaged file is replaced when another voter has an intact one', async ()
 test.each(['a', 'b'])(
   'a member that alone lacks a write sends no wrong result, while %s leads',
   async (leader) => {
-    const [a] = await pairWithZeroedPage(['a'])
+    const [a, b] = await pairWithZeroedPage(['a'])
     const admin = openAdmin({ servers: a.server.address })
     onTestFinished(() => admin.close())
     await admin.transferLeadership(leader)
@@ -199,7 +199,10 @@ test.each(['a', 'b'])(
     const first = a.batch([{ sql: "UPDATE t SET x = '' WHERE rowid = 2000" }, insert])
     const [earlier, second] = await Promise.allSettled([first, a.batch([insert])])
     const conflict = { reason: { code: 'SQLITE_CONSTRAINT_PRIMARYKEY' } }
-    expect(second, `after ${JSON.stringify(earlier)}`).toMatchObject(conflict)
+    // The first write may also fail in its trial on the damaged copy, or come second.
+    const wasApplied = (await b.get('SELECT x FROM t WHERE rowid = 2000'))?.x === ''
+    const expected = wasApplied ? conflict : { status: 'fulfilled' }
+    expect(second, `after ${JSON.stringify(earlier)}`).toMatchObject(expected)
   },
   120_000,
 )
