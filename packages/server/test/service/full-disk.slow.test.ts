@@ -51,6 +51,8 @@ function untilStatus(status: number, args: readonly string[]): Promise<Ended> {
 test('with a full disk a server refuses commands, answers queries, and recovers', async () => {
   const server = await serve()
   expect((await untilStatus(0, ['kv', 'put', 'color', 'green'])).status).toBe(0)
+  // With this value, no snapshot fits into the reserve, which has the size of two segments.
+  expect((await run(['kv', 'put', 'large', '-'], 'x'.repeat(64 * 1024))).status).toBe(0)
   disk.fill('data-a')
 
   const value = 'x'.repeat(4096)
