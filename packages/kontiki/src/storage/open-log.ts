@@ -66,7 +66,7 @@ export interface SegmentedLogOptions {
   /** Calls back later: `Clock.soon`. */
   readonly soon: (callback: () => void) => void
   /**
-   * Calls back after about 50 ms. A seal is written only if no save follows within this time.
+   * Calls back after about 25 ms. A seal is written only if no save follows within this time.
    * Default: `soon`.
    */
   readonly later?: (callback: () => void) => void

@@ -1,7 +1,7 @@
 /**
  * Compares a leader's rows with those of the other members before its file is copied to a member.
- * SQLite has no checksums, so only an independent copy shows a changed value. Without one, the
- * transfer goes ahead, because the cluster may need the waiting member for its majority.
+ * SQLite has no checksums, so only an independent copy shows a changed value. If no
+ * comparison is possible, the transfer goes ahead: the cluster may need the member for a majority.
  */
 import { type DiskCalls, type DiskMember, KontikiError } from 'kontiki'
 import { sleep } from 'kontiki/internal/library'
@@ -79,7 +79,7 @@ export class IndependentCopies {
     for (let at: Position | null = from; at !== null; yield) {
       // Wait for a migration, whose trial run a checksum entry would restart.
       yield* this.#pollUntil(Number.POSITIVE_INFINITY, () => !this.#file.requests.hasExclusiveLock)
-      if (!this.#mayHaveIndependentCopy()) return false
+      if (!this.#canCompare()) return false
       const part: Promise<Position | null | false> = this.#propose(at, run)
       if (!(yield* this.#waitFor(part))) return false
       const next: Position | null | false = await part
@@ -99,22 +99,22 @@ export class IndependentCopies {
   async *#waitFor(promise: Promise<unknown>): Steps<boolean> {
     const ended = promise.then(() => true)
     while (!(await Promise.race([ended, sleep(this.#file.runtime, pollEveryMs)]))) {
-      if (!this.#mayHaveIndependentCopy()) return false
+      if (!this.#canCompare()) return false
       yield
     }
     return true
   }
 
-  /** Waits for `isDone`. Returns false after `ms`, or if no member is left to compare with. */
+  /** Waits for `isDone`. Returns false after `ms`, or once no comparison is possible. */
   async *#pollUntil(ms: number, isDone: () => boolean): Steps<boolean> {
     const { runtime } = this.#file
     for (const deadline = runtime.now() + ms; !isDone(); yield await sleep(runtime, pollEveryMs)) {
-      if (runtime.now() >= deadline || !this.#mayHaveIndependentCopy()) return false
+      if (runtime.now() >= deadline || !this.#canCompare()) return false
     }
     return true
   }
 
-  #mayHaveIndependentCopy(): boolean {
+  #canCompare(): boolean {
     return !this.#file.isClosed && this.#reachablePeers().length > 0 && this.#canCommit()
   }
 
