@@ -72,10 +72,10 @@ test('an update has the same result on each old copy as on a current one', async
   ]
   for (const [at, change] of changes.entries()) {
     for (const [old, current] of histories) {
-      const [key, twin] = [`${at} ${old} ${current}`, `twin ${at} ${old} ${current}`]
+      const [key, reference] = [`${at} ${old} ${current}`, `reference ${at} ${old} ${current}`]
       const set = (store: typeof leader, value?: number) => {
         const write = (name: string) => (value ? store.put(name, value) : store.delete(name))
-        return finish(Promise.all([key, twin].map(write)))
+        return finish(Promise.all([key, reference].map(write)))
       }
       const update = async (store: typeof leader, name: string) => {
         const result = await store.update(name, change as () => number).catch(() => 'error')
@@ -88,7 +88,7 @@ test('an update has the same result on each old copy as on a current one', async
       const updated = update(follower, key)
       await cluster.run(1)
       cluster.heal()
-      expect(await finish(updated), key).toEqual(await finish(update(leader, twin)))
+      expect(await finish(updated), key).toEqual(await finish(update(leader, reference)))
     }
   }
 })

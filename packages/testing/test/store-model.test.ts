@@ -48,9 +48,9 @@ function ask(machine: StoreMachine, one: StoreQuery): StoreResult | null {
 }
 
 function restored(machine: StoreMachine): StoreMachine {
-  const twin = new StoreMachine(sizes)
-  twin.restore(machine.snapshot())
-  return twin
+  const replica = new StoreMachine(sizes)
+  replica.restore(machine.snapshot())
+  return replica
 }
 
 const steps = long(fc.tuple(command, query, fc.nat({ max: 9 })))

@@ -19,20 +19,20 @@ describe('a ring of numbers', () => {
     fc.assert(
       fc.property(fc.oneof(ascending, any), stays, (numbers, chances) => {
         const ring = new NumberRing<string>()
-        const twin = new Map<number, string>()
+        const reference = new Map<number, string>()
         for (const number of numbers) {
           ring.set(number, `${number}`)
-          twin.set(number, `${number}`)
-          for (const other of [...twin.keys()]) {
+          reference.set(number, `${number}`)
+          for (const other of [...reference.keys()]) {
             if ((chances.next().value as number) > 2) continue
-            expect(ring.delete(other)).toBe(twin.delete(other))
+            expect(ring.delete(other)).toBe(reference.delete(other))
             expect(ring.delete(other)).toBe(false)
           }
-          expect(ring.size).toBe(twin.size)
+          expect(ring.size).toBe(reference.size)
           expect(ring.entries().sort(([a], [b]) => a - b)).toEqual(
-            [...twin].sort(([a], [b]) => a - b),
+            [...reference].sort(([a], [b]) => a - b),
           )
-          for (const other of numbers) expect(ring.get(other)).toBe(twin.get(other) ?? null)
+          for (const other of numbers) expect(ring.get(other)).toBe(reference.get(other) ?? null)
         }
       }),
       { numRuns: 60 },

@@ -120,16 +120,16 @@ describe('any history', () => {
         for (const command of commands.slice(0, middle)) log.session(command)
         const taken = bytesOf(log.machine.snapshot())
         const takenLate = log.machine.snapshot()
-        const twin = new SessionLog()
-        twin.machine.restore(pieces(taken, piece))
-        twin.lastIndex = middle
-        expect(twin.machine.digest).toBe(log.machine.digest)
+        const replica = new SessionLog()
+        replica.machine.restore(pieces(taken, piece))
+        replica.lastIndex = middle
+        expect(replica.machine.digest).toBe(log.machine.digest)
         for (const command of commands.slice(middle)) {
-          expect(twin.session(command)).toEqual(log.session(command))
+          expect(replica.session(command)).toEqual(log.session(command))
         }
-        expect(twin.machine.digest).toBe(log.machine.digest)
-        expect(twin.machine.rules).toEqual(log.machine.rules)
-        expect(bytesOf(twin.machine.snapshot())).toEqual(bytesOf(log.machine.snapshot()))
+        expect(replica.machine.digest).toBe(log.machine.digest)
+        expect(replica.machine.rules).toEqual(log.machine.rules)
+        expect(bytesOf(replica.machine.snapshot())).toEqual(bytesOf(log.machine.snapshot()))
         expect(bytesOf(takenLate)).toEqual(taken)
       }),
       { numRuns: 500 },
@@ -168,9 +168,9 @@ describe('a snapshot', () => {
     const taken = log.machine.snapshot()
     const numbers = { clientId: 1, sequenceNum: 5, lowestUnanswered: 1 }
     log.session({ kind: 'request', timeMs: 3000, ...numbers, command: utf8Encode('later') })
-    const twin = new SessionLog()
-    twin.machine.restore(taken)
-    expect(twin.inner.executed).toEqual(['3'])
+    const replica = new SessionLog()
+    replica.machine.restore(taken)
+    expect(replica.inner.executed).toEqual(['3'])
   })
 
   test('is equal for equal states, in whatever order the responses arrived', () => {
@@ -210,10 +210,10 @@ describe('a snapshot', () => {
     }
     const chunks = [...log.machine.snapshot()]
     expect(Math.max(...chunks.map((chunk) => chunk.length))).toBeLessThan(70_000)
-    const twin = new SessionLog()
-    twin.machine.restore(chunks)
-    expect(twin.machine.sessionCount).toBe(30_000)
+    const replica = new SessionLog()
+    replica.machine.restore(chunks)
+    expect(replica.machine.sessionCount).toBe(30_000)
     const keepAlive = encodeSessionCommand({ kind: 'keepAlive', timeMs: 30_000, clientId: 17 })
-    expect(twin.machine.apply(entry(30_001, 1, 'session', keepAlive)).kind).toBe('keptAlive')
+    expect(replica.machine.apply(entry(30_001, 1, 'session', keepAlive)).kind).toBe('keptAlive')
   })
 })

@@ -41,10 +41,10 @@ describe('any valid requests', () => {
         const chunks = machine.snapshot()
         for (const one of after) execute(machine, one)
         expect([...chunks]).toEqual(expected)
-        const twin = restored(expected)
-        expect([...twin.snapshot()]).toEqual(expected)
-        for (const one of after) execute(twin, one)
-        expect(bytesOf(twin.snapshot())).toEqual(bytesOf(machine.snapshot()))
+        const replica = restored(expected)
+        expect([...replica.snapshot()]).toEqual(expected)
+        for (const one of after) execute(replica, one)
+        expect(bytesOf(replica.snapshot())).toEqual(bytesOf(machine.snapshot()))
       }),
       { numRuns: 50 },
     )

@@ -55,27 +55,29 @@ describe('between two steps', () => {
 
   test('of a command, queries, watches and snapshots show the state before it', () => {
     const property = fc.property(actions, (given) => {
-      const [machine, twin] = [filled(6, tiny), filled(6)]
+      const [machine, reference] = [filled(6, tiny), filled(6)]
       for (const [drawn, asked, watched] of given) {
-        const one = nearby(drawn, twin.watches.revision)
+        const one = nearby(drawn, reference.watches.revision)
         const bytes = encodeStoreRequest(one)
-        const request = { ...defaultWatch, keys: watched, fromRevision: twin.watches.revision }
-        const expected = twin.watches.open(request, () => {})
+        const request = { ...defaultWatch, keys: watched, fromRevision: reference.watches.revision }
+        const expected = reference.watches.open(request, () => {})
         const watches = [{ watch: machine.watches.open(request, () => {}), seen: [] as unknown[] }]
-        const before = bytesOf(twin.snapshot())
+        const before = bytesOf(reference.snapshot())
         const steps = machine.applyInSteps(bytes, context)
         let step = steps.next()
         for (; step.done !== true; step = steps.next()) {
           if (one.kind === 'batch') continue
           for (const question of [asked, { kind: 'lease', leaseId: 1n } as const]) {
-            expect(comparable(machine.answer(question))).toEqual(comparable(twin.answer(question)))
+            expect(comparable(machine.answer(question))).toEqual(
+              comparable(reference.answer(question)),
+            )
           }
           expect(bytesOf(machine.snapshot())).toEqual(before)
           watches.push({ watch: machine.watches.open(request, () => {}), seen: [] })
           for (const { watch, seen } of watches.slice(-2)) seen.push(...drained(watch))
         }
         const messages = one.kind === 'compact' ? [] : drained(expected)
-        expect(step.value).toEqual(twin.apply(bytes, context))
+        expect(step.value).toEqual(reference.apply(bytes, context))
         messages.push(...drained(expected))
         for (const { watch, seen } of [...watches.slice(0, 1), ...watches.slice(1).slice(-2)]) {
           if (watches.length > 1) expect([...seen, ...drained(watch)]).toEqual(messages)
@@ -118,9 +120,9 @@ describe('between two steps', () => {
     expect(() => sessions.snapshot()).toThrow('between two entries')
     sessions.restore([snapshot])
     expect(bytesOf(sessions.snapshot())).toEqual(snapshot)
-    const twin = new SessionMachine(filled(20))
-    expect(sessions.apply(entry)).toEqual(twin.apply(entry))
-    expect(bytesOf(sessions.snapshot())).toEqual(bytesOf(twin.snapshot()))
+    const reference = new SessionMachine(filled(20))
+    expect(sessions.apply(entry)).toEqual(reference.apply(entry))
+    expect(bytesOf(sessions.snapshot())).toEqual(bytesOf(reference.snapshot()))
   })
 })
 
