@@ -152,6 +152,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     const worker = {
       ...this.#access,
       space: this.#context.space,
+      send: this.#context.parts.send,
       retention: this.#retention,
       rules: workerConfigOf(settings),
       handle: handle as (input: unknown, run: JobRun) => unknown,

@@ -26,7 +26,7 @@ export async function sendWithRetry(
   for (let ms = pauseMs.first; ; ms = Math.min(2 * ms, pauseMs.longest)) {
     signal.throwIfAborted()
     try {
-      return asTransaction(await worker.connection.propose(command, noTimeout))
+      return asTransaction(await worker.send(command, noTimeout))
     } catch (error) {
       if (!isTransient(error)) throw error
       if (error instanceof StoreError && ms === pauseMs.longest) worker.report(error)

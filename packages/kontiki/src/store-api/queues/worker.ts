@@ -4,6 +4,7 @@ import { quoted, waitAtMost } from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
 import { StoreError } from '../connection/errors.ts'
 import { isTemporary, retryMs, withRetry } from '../connection/retry.ts'
+import type { TransactionParts } from '../keys/keyspace.ts'
 import type { JobRun } from './attempt.ts'
 import { messageOf } from './endings.ts'
 import type { QueueAccess } from './jobs.ts'
@@ -24,6 +25,8 @@ const reportIntervalMs = 60_000
 /** What the parts of a worker share. */
 export interface Worker extends QueueAccess {
   readonly space: StoreSpace
+  /** Sends a transaction. Leases replace its expiries until those are active in the cluster. */
+  readonly send: TransactionParts<unknown>['send']
   readonly retention: Retention
   readonly rules: WorkerConfig
   readonly handle: (input: unknown, run: JobRun) => unknown
