@@ -91,12 +91,12 @@ groups:
           description: Delete keys, or raise --quota-bytes.
 
       - alert: KontikiStoreAlmostFull
-        expr: max by (job) (etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*kontiki.*"} / etcd_server_quota_backend_bytes) > 0.8
+        expr: max by (job) (etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*kontiki.*"} / etcd_server_quota_backend_bytes) > 0.7
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The store of {{ $labels.job }} uses more than 80% of its quota.
-          description: Delete keys, or raise --quota-bytes.
+          summary: The store of {{ $labels.job }} uses more than 70% of its quota.
+          description: Queues refuse jobs at 80%. Delete keys, or raise --quota-bytes.
 
       - alert: KontikiProcessPauses
         expr: increase(kontiki_event_loop_pauses_total{job=~".*kontiki.*"}[15m]) > 3

@@ -28,6 +28,7 @@ export {
 export { expiryFeature } from './expiries.ts'
 export { asksForTimestamp } from './expiry-clock.ts'
 export { checkpointsFeature } from './lease-checkpoints.ts'
+export { quotaShares, type Shortage, shortageOf, shortageTexts } from './quota-warnings.ts'
 export { isPlainRange } from './ranges.ts'
 export type {
   ChangesRequest,

@@ -1,9 +1,31 @@
-/** The warnings of a member whose store is nearly full, or full. */
+/** How close a store is to its quota. Warnings, queues, `explain` and the console all ask here. */
 import type { Milliseconds } from '../raft/index.ts'
 import type { StoreStats } from './requests.ts'
 
-/** A store is nearly full at this fraction of the quota. */
-const nearlyFullShare = 0.8
+/** The fractions of the quota at which members warn, and above which queues refuse new jobs. */
+export const quotaShares = { warning: 0.7, jobs: 0.8 } as const
+
+/** A job is refused if it would exceed the limit, so jobs fill a store only to just below it. */
+const jobsMarginShare = 0.02
+
+/** Each shortage of space, as the end of a sentence about the store. */
+export const shortageTexts = {
+  nearlyFull: 'is nearly full',
+  fullForJobs: 'is nearly full, and at its limit for new jobs',
+  full: 'is full, and rejects puts and new locks',
+} as const
+
+export type Shortage = keyof typeof shortageTexts
+
+/** Returns null if there is enough space. History counts only if it is never compacted. */
+export function shortageOf(stats: StoreStats, keepsHistory: boolean): Shortage | null {
+  const { bytes, historyBytes, quotaBytes, isFull } = stats
+  const dataBytes = bytes - historyBytes
+  if (isFull) return 'full'
+  if (dataBytes >= (quotaShares.jobs - jobsMarginShare) * quotaBytes) return 'fullForJobs'
+  const lastingBytes = keepsHistory ? bytes : dataBytes
+  return lastingBytes >= quotaShares.warning * quotaBytes ? 'nearlyFull' : null
+}
 
 /** A warning is repeated only if its cause has been absent for this time. */
 const repeatAfterAbsenceMs = 60_000
@@ -19,14 +41,14 @@ export class QuotaWarnings {
   }
 
   check(nowMs: Milliseconds, stats: StoreStats, warn: (code: string, text: string) => void): void {
-    const { bytes, historyBytes, quotaBytes, isFull } = stats
-    const lastingBytes = this.#keepsHistory ? bytes : bytes - historyBytes
-    if (!isFull && lastingBytes < nearlyFullShare * quotaBytes) return
+    const { bytes, quotaBytes, isFull } = stats
+    const shortage = shortageOf(stats, this.#keepsHistory)
+    if (shortage === null) return
     const code = isFull ? 'STORE_FULL' : 'STORE_NEARLY_FULL'
     const isNew = nowMs - (this.#causeSeenAtMs.get(code) ?? -Infinity) > repeatAfterAbsenceMs
     this.#causeSeenAtMs.set(code, nowMs)
     if (!isNew) return
-    const state = isFull ? 'is full, and rejects puts and new locks' : 'is nearly full'
+    const state = shortageTexts[shortage]
     const size = `${Math.floor((100 * bytes) / quotaBytes)} % of its ${quotaBytes} bytes are used`
     const remedy = this.#keepsHistory ? 'delete keys and compact the history' : 'delete keys'
     warn(code, `the store ${state}: ${size}; ${remedy}, or raise the quota on all members`)

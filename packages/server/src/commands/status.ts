@@ -9,6 +9,7 @@ import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
 import { noAddress } from 'kontiki/internal/library'
+import { shortageTexts } from 'kontiki/internal/store'
 import {
   accessSettings,
   addressList,
@@ -35,6 +36,7 @@ import {
 } from '../diagnosis/cluster-view.ts'
 import { deployLines } from '../diagnosis/deploys.ts'
 import { type MachineSummary, summarizeMachines } from '../diagnosis/machines.ts'
+import { quotaLine } from '../diagnosis/resources.ts'
 import { timeoutLines } from '../diagnosis/timeouts.ts'
 
 export interface StatusFlags extends ClusterFlags {
@@ -267,17 +269,19 @@ export function leaderLine(view: ClusterView): string {
 }
 
 /** Describes the store's size, as the leader reports it. Empty for other state machines. */
-function storeLines({ leader }: ClusterView): string[] {
-  const { keys, revision, compactRevision, ...sizes } = leader?.machine ?? {}
-  const { bytes, historyBytes, quotaBytes, isFull } = sizes
+function storeLines(view: ClusterView): string[] {
+  const { keys, revision, compactRevision, ...sizes } = view.leader?.machine ?? {}
+  const { bytes, historyBytes, quotaBytes } = sizes
   if (typeof bytes !== 'number' || typeof quotaBytes !== 'number') return []
   const size = `${sizeText(bytes)} of ${sizeText(quotaBytes)}`
   const from = Number(compactRevision) > 0 ? `from revision ${compactRevision}` : 'from the start'
   const history = `${sizeText(Number(historyBytes))} of it for the history ${from}`
-  const full = 'the store is full and rejects new data: delete keys, or raise --quota-bytes'
+  const shortage = quotaLine(view)?.shortage
+  const state =
+    shortage === 'full' ? 'is full and rejects new data' : shortage && shortageTexts[shortage]
   return [
     `the store has ${counted(Number(keys), 'key')} at revision ${revision}, ${size}, ${history}`,
-    ...(isFull === true ? [full] : []),
+    ...(state ? [`the store ${state}: delete keys, or raise --quota-bytes`] : []),
   ]
 }
 

@@ -1,8 +1,9 @@
 /** Summarizes the problems of a cluster for the console's health line, the worst first. */
 import { majorityOf } from 'kontiki/internal/raft'
+import { shortageTexts } from 'kontiki/internal/store'
 import { answeringVoters, type ClusterView } from '../diagnosis/cluster-view.ts'
 import { type Finding, fault, leaderFindings } from '../diagnosis/findings.ts'
-import { storeStatsOf } from '../diagnosis/resources.ts'
+import { quotaLine } from '../diagnosis/resources.ts'
 import type { HealthProblem, MemberRow } from './messages.ts'
 
 /** A member counts as reachable if the leader has heard from it within this time. */
@@ -36,7 +37,8 @@ export function problemsOf(
   findings: readonly Finding[],
   alarms: readonly string[],
 ): HealthProblem[] {
-  const outages = [outageOf(view), storeStatsOf(view)?.isFull ? 'The store is full' : null]
+  const shortage = quotaLine(view)?.shortage
+  const outages = [outageOf(view), shortage === 'full' ? 'The store is full' : null]
   outages.push(...alarms.map((kind) => `Alarm ${kind}`))
   const named = (state: string, has: (member: MemberRow) => boolean): string | null => {
     const ids = members.filter(has).map(({ id }) => id)
@@ -50,6 +52,7 @@ export function problemsOf(
     named('out of disk space', hasDisk('full')),
     named('stalled on disk writes', hasDisk('silent')),
     named('lagging', ({ isLagging }) => isLagging),
+    shortage && shortage !== 'full' ? `The store ${shortageTexts[shortage]}` : null,
   ]
   const problems = [
     ...outages.flatMap((text) => (text === null ? [] : [{ text, isOutage: true }])),

@@ -210,7 +210,8 @@ function resourceFindings(view: ClusterView): Finding[] {
     const line = expiryLine(status?.certificateExpiresAt)
     return line === null ? [] : [note(id, line)]
   })
-  return quota === null ? expiries : [(quota.isFull ? fault : note)(null, quota.text), ...expiries]
+  if (quota === null) return expiries
+  return [(quota.shortage === 'nearlyFull' ? note : fault)(null, quota.text), ...expiries]
 }
 
 /** Reports servers that have applied the same entries and have different digests. */

@@ -1,11 +1,11 @@
 /** What a cluster can run out of: the quota of its store, and the validity of its certificates. */
 
 import { sizeText } from 'kontiki/internal/base/space.js'
-import type { StoreStats } from 'kontiki/internal/store'
+import { type Shortage, type StoreStats, shortageOf, shortageTexts } from 'kontiki/internal/store'
 import type { ClusterView } from './cluster-view.ts'
 
-/** A store is nearly full at this fraction of the quota. */
-const nearlyFullFraction = 0.9
+/** A status lacks the retention. Above this share of the quota, the history is assumed to stay. */
+const keptHistoryShare = 0.9
 
 const expiryWarningMs = 7 * 24 * 60 * 60_000
 
@@ -18,16 +18,17 @@ export function storeStatsOf({ servers }: ClusterView): StoreStats | null {
 }
 
 /** Describes a store that is full, or nearly so. */
-export function quotaLine(view: ClusterView): { isFull: boolean; text: string } | null {
+export function quotaLine(view: ClusterView): { shortage: Shortage; text: string } | null {
   const stats = storeStatsOf(view)
   if (stats === null) return null
-  const { isFull, bytes, historyBytes, quotaBytes } = stats
-  if (!isFull && bytes < nearlyFullFraction * quotaBytes) return null
-  const state = isFull ? 'is full, and rejects writes' : 'is nearly full'
+  const { bytes, historyBytes, quotaBytes } = stats
+  const shortage = shortageOf(stats, bytes >= keptHistoryShare * quotaBytes)
+  if (shortage === null) return null
+  const state = shortage === 'full' ? 'is full, and rejects writes' : shortageTexts[shortage]
   const size = `${sizeText(bytes)} of ${sizeText(quotaBytes)} are used`
   const remedy = 'delete keys, or raise --quota-bytes on all servers'
   const text = `the store ${state}: ${size}, ${sizeText(historyBytes)} by history; ${remedy}`
-  return { isFull, text }
+  return { shortage, text }
 }
 
 /** Describes a certificate that expires within a week. */
