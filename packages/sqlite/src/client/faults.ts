@@ -16,6 +16,7 @@ export interface Fault {
 const timeZoneReason =
   "the servers can have different time zones; store UTC, and use 'localtime' in queries"
 const endlessRecursionReason = 'it could be endless; write the WITH in the statement itself'
+const someWrites = 'writes that evaluate it'
 const noColumnReason = 'there is no such column; write strings in single quotes'
 const timeDependenceReason = 'an index, a CHECK or a generated column must not depend on the time'
 
@@ -27,13 +28,10 @@ export function findFaults(schema: Schema): Fault[] {
     if (!rowidNames.every((name) => parts.some((one) => one.tokens[0]?.name === name))) return false
     return !parts.some((one) => textOf(one.tokens).includes('without rowid'))
   })
-  return [
-    ...all.flatMap((definition) => faultsOf(definition, schema, computed)),
-    ...hiding.map((parts) => {
-      const reason = `one of the names ${rowidNames.join(', ')} must remain for it`
-      return { definition: parts.at(-1) as Definition, what: 'hiding the rowid', reason }
-    }),
-  ]
+  const reason = `one of the names ${rowidNames.join(', ')} must remain for it`
+  const what = 'hiding the rowid'
+  const hidden = hiding.map((parts) => ({ definition: parts.at(-1) as Definition, what, reason }))
+  return [...all.flatMap((definition) => faultsOf(definition, schema, computed)), ...hidden]
 }
 
 /** Returns a definition's faults. `computed` has `function table` for each of `storedCalls`. */
@@ -46,10 +44,8 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
     for (const { what, reason } of refusedInWrites(tokens)) add(what, reason, 'writes')
     for (const { text } of findMisquotedStrings(definition, schema))
       add(text, noColumnReason, 'all its uses')
-    const call = tokens.find(
-      ({ text }, i) => counterFunctions.test(text) && tokens[i + 1]?.text === '(',
-    )
-    if (call !== undefined) add(`${call.text}()`, 'a query follows no write', 'queries')
+    const counter = / (changes|last_insert_rowid) \(/.exec(textOf(tokens))?.[1]
+    if (counter !== undefined) add(`${counter}()`, 'a query follows no write', 'queries')
     return faults
   }
   for (const { name, zone, usesNow, branch } of storedCalls(definition)) {
@@ -64,29 +60,28 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
   const isOnInsert = /^((before|after) )?insert /.test(textOf(tokens.slice(0, 3)))
   const refusedIn = (used: readonly Token[]): RefusedExpression[] => [
     ...refusedInWrites(used),
-    ...timeCalls(used).flatMap(({ name, usesNow, alias, branch }) => {
+    ...timeCalls(used).flatMap(({ name, usesNow, branch }) => {
       if (!usesNow || !tables.some((one) => computed.has(`${name} ${one}`))) return []
       const isCertain = isOnInsert && computed.has(`${name} ${table}`)
       const reason = `an index, a CHECK or a column also uses ${name}(); use CURRENT_TIMESTAMP`
       const failsIn = isCertain ? branch : 'writes that compute both'
-      return { what: `${name}('now')`, reason, alias, branch: failsIn }
+      return { what: `${name}('now')`, reason, branch: failsIn }
     }),
   ]
   for (const one of refusedIn(evaluated)) add(one.what, one.reason, uses ?? one.branch)
   if (type !== 'trigger') return faults
-  for (const view of viewsOf(definition, schema)) {
+  const views = viewsOf(definition, schema)
+  for (const view of views) {
     for (const { text } of findMisquotedStrings(view, schema))
       add(`${text} of the view ${view.name}`, noColumnReason)
-    for (const { what, reason, alias, branch } of refusedIn(view.tokens)) {
-      const isRead = alias === undefined || readsColumn(tokens, alias)
-      add(`${what} of the view ${view.name}`, reason, isRead ? branch : `reads of ${alias}`)
-    }
+    // SQLite compiles a view's outer WITH for every read, but only the columns that are read.
+    const isRead = view.tokens[2]?.text === 'recursive' || readsOnlyColumn(tokens, views)
+    for (const { what, reason, branch } of refusedIn(view.tokens))
+      add(`${what} of the view ${view.name}`, reason, isRead ? branch : someWrites)
   }
   for (const { text } of findMisquotedStrings(definition, schema)) add(text, noColumnReason)
   return faults
 }
-
-const counterFunctions = /^(changes|last_insert_rowid)$/
 
 type RefusedExpression = Pick<Fault, 'what' | 'reason'> & Partial<TimeCall>
 
@@ -98,11 +93,13 @@ function refusedInWrites(tokens: readonly Token[]): RefusedExpression[] {
   )
 }
 
-/** Whether a statement reads a view's column. SQLite evaluates only the columns that are read. */
-function readsColumn(tokens: readonly Token[], column: string): boolean {
-  const isOfRow = (i: number): boolean => /^(new|old) \.$/.test(textOf(tokens.slice(i - 2, i)))
-  if (tokens.some(({ name }, i) => name === column && !isOfRow(i))) return true
-  return /(?<!exists \( )(select|,|\.) \*/.test(textOf(tokens))
+/** Whether the views have one column, and each run of a trigger reads that column. */
+function readsOnlyColumn(tokens: readonly Token[], views: readonly Definition[]): boolean {
+  const at = tokens.findIndex(({ name }) => name === views[0]?.name) - 1
+  const column = /select (?:\w+ \( )?(\w+)(?: \))?$/.exec(textOf(tokens.slice(0, at)))?.[1]
+  const only = new RegExp(`^as select (\\*|[^,]*\\b${column})( from \\S+)?$`)
+  const outer = views.map((view) => textOf(view.tokens.filter(({ depth }) => depth === 0)))
+  return !!column && !isInBranch(tokens, at) && outer.every((text) => only.test(text))
 }
 
 const tokenBeforeValuePattern = /^([(,=<>|+]|select|when|then|else|like|glob|is|not)$/
@@ -168,8 +165,6 @@ interface TimeCall {
   /** The modifier that depends on the time zone, with its quotes. */
   readonly zone: string | undefined
   readonly usesNow: boolean
-  /** In a view: the name of the column that contains the call, if any. */
-  readonly alias: string | undefined
   /** Set if the call is in a conditional branch: the warning's text for the writes that fail. */
   readonly branch: string | undefined
 }
@@ -189,33 +184,29 @@ function timeCalls(tokens: readonly Token[]): TimeCall[] {
       name,
       zone: modifiers.find((value) => /^'(localtime|utc)'$/.test(value)),
       usesNow: positions.some((at) => /^'(now|subsec|subsecond)'$/.test(values[at] ?? "'now'")),
-      alias: columnAt(tokens, i),
-      branch: isInBranch(tokens, i) ? 'writes that evaluate it' : undefined,
+      branch: isInBranch(tokens, i) ? someWrites : undefined,
     }
   })
 }
 
-/** Whether a token follows an OR, or is in a CASE or in a function that skips arguments. */
+/** Whether a write may skip a token. Only `WHERE id = NEW.id` counts as a condition that holds. */
 function isInBranch(tokens: readonly Token[], at: number): boolean {
+  const [head, tail] = [textOf(tokens.slice(0, at)), textOf(tokens.slice(at)).split(' ;')[0] ?? '']
+  if (/ when .* begin |\( ignore \)| (from|conflict|exists) [^;]*$/s.test(head)) return true
+  if (/ (where(?! (\S+) = (new|old) \. \2$)|having|limit|join) /.test(tail)) return true
+  const shortCircuits = tokens[0]?.text === 'check' ? /^or$/ : /^(or|and|in)$/
   let [depth, openCases] = [tokens[at]?.depth ?? 0, 0]
   for (let i = at - 1; i > 0 && !/^(;|begin)$/.test(tokens[i]?.text ?? ''); i--) {
     const { text, depth: own } = tokens[i] as Token
     const before = tokens[i - 1]?.text ?? ''
     if (own > depth) continue
     openCases += Number(text === 'case') - Number(text === 'end')
-    if (openCases > 0 || (text === 'or' && !/^(insert|update)$/.test(before))) return true
+    if (openCases > 0 || (shortCircuits.test(text) && !/^(insert|update)$/.test(before)))
+      return true
     if (own < depth && /^(coalesce|ifnull|iif|if)$/.test(before)) return true
     depth = own
   }
   return false
-}
-
-/** Returns the name of the view's column whose expression contains the token at `at`. */
-function columnAt(tokens: readonly Token[], at: number): string | undefined {
-  const isOuter = (words: RegExp) => (one: Token) => one.depth === 0 && words.test(one.text)
-  if (tokens.slice(0, at).findLast(isOuter(/^(select|from)$/))?.text !== 'select') return undefined
-  const end = tokens.slice(at).findIndex(isOuter(/^(,|from)$/))
-  return tokens.at(end === -1 ? -1 : at + end - 1)?.name
 }
 
 /** Returns the date function calls in an index, a CHECK or a generated column. */
