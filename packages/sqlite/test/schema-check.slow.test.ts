@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../scripts/sqlite/driver.ts'
 import { Database } from '../src/client/database.ts'
+import * as faults from '../src/client/faults.ts'
 import { openDriver } from '../src/engine/driver.ts'
 import { Engine, internalTablesSql } from '../src/engine/engine.ts'
 import { databaseFeatures } from '../src/engine/features.ts'
@@ -24,6 +25,7 @@ const touch = trigger(local)
 /** With each of these, the engine refuses `insert`. */
 const unusable = [
   touch,
+  trigger(`${local} WHERE id = new.id`),
   trigger("strftime('%H', new.x, '+1 day', ('UTC'))"),
   trigger(`(${counting} SELECT max(i) FROM n)`),
   trigger(`CASE WHEN 1 THEN 1 END || ifnull(1, 2) || ${local}`),
@@ -68,6 +70,21 @@ const restricted = [
   [trigger(`coalesce(new.x, ${local})`), 'INSERT INTO t DEFAULT VALUES'],
   [trigger(`CASE WHEN new.x IS NULL THEN ${local} END`), 'INSERT INTO t DEFAULT VALUES'],
   ["ALTER TABLE t ADD y CHECK (y IS NULL OR y < date('now'))", 'INSERT INTO t (y) VALUES (1)'],
+  ...[
+    touch.replace('BEGIN', 'WHEN new.x IS NULL BEGIN'),
+    touch.replace('BEGIN', 'BEGIN SELECT RAISE(IGNORE) WHERE new.x NOT NULL;'),
+    trigger(`${local} WHERE id = new.id AND x IS NULL`),
+    trigger(`(SELECT ${local} WHERE new.x IS NULL)`),
+    `CREATE TRIGGER touch INSERT ON t WHEN new.x IS NULL AND ${local} BEGIN SELECT 1; END`,
+    `CREATE VIEW v AS SELECT ${local} d; ${trigger('coalesce(new.x, (SELECT d FROM v))')}`,
+    "CREATE INDEX touch ON t (date(id, 'localtime')) WHERE x IS NULL",
+  ].map((script) => [script, 'INSERT INTO t DEFAULT VALUES'] as const),
+  ...[
+    `CREATE VIEW v AS SELECT x, ${local} AS at FROM t; ${trigger('(SELECT x FROM v)')}`,
+    `CREATE VIEW v AS SELECT ${local} AS at FROM t; ${trigger('(SELECT count(*) FROM v)')}`,
+    `CREATE VIEW v AS SELECT * FROM (SELECT x, ${local} at FROM t);
+      ${trigger('(SELECT x FROM v)')}`,
+  ].map((script) => [script, 'UPDATE t SET x = (SELECT at FROM v)'] as const),
 ] as const
 
 const usable = [
@@ -169,7 +186,7 @@ test('a definition that works in some uses causes a warning, and others cause no
     expect(codes, script).toEqual(failing === null ? [] : ['KONTIKI_RESTRICTED_DEFINITION'])
     await db.run(own(insert))
     if (failing !== null) await expect(db.run(own(failing)), script).rejects.toMatchObject(refused)
-    await db.run(own('DROP TABLE t'))
+    await db.batch(stepsOf(own('DROP TABLE t; DROP VIEW IF EXISTS v')))
   }
 })
 
@@ -252,4 +269,18 @@ test('a schema that exceeds one result is checked to its end', async () => {
   await expect(db.transaction((tx) => tx.exec(reading))).rejects.toMatchObject(refused)
   const steps = stepsOf('PRAGMA foreign_keys = OFF; PRAGMA foreign_keys = ON; DELETE FROM t')
   await db.transaction((tx) => tx.batch([...steps, { sql: trigger("'touched'") }]))
+})
+
+test('a statement that creates nothing does not have the whole schema checked', async () => {
+  const create = "CREATE TABLE IF NOT EXISTS log (at DEFAULT (datetime('now')))"
+  const { db } = new Copy({ migrations: [table, create, trigger('1')] })
+  await db.ready()
+  const checks = vi.spyOn(faults, 'findFaults')
+  onTestFinished(() => checks.mockRestore())
+  await db.run(create)
+  await db.transaction((tx) => tx.run(create))
+  expect(checks).not.toHaveBeenCalled()
+  const replace = `DROP TRIGGER touch; ${touch.replace('TRIGGER', 'TRIGGER IF NOT EXISTS')}`
+  await expect(db.batch(stepsOf(replace))).rejects.toMatchObject(refused)
+  expect(checks).toHaveBeenCalled()
 })

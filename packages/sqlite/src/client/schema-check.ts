@@ -28,13 +28,21 @@ export function needsSchemaCheck(sql: string): boolean {
   return /^(create|alter)\b/i.test(statementsOf(sql)[0] ?? '')
 }
 
-/** Returns the schema that the database has. */
-export function currentSchema(route: Route, deadline: Deadline): Promise<Schema> {
-  return readSchema(async (sql) => {
+/** Whether the statements create only objects that exist. This parses few of the definitions. */
+export async function createsNothing(all: string[], route: Route, end: Deadline): Promise<boolean> {
+  const checked = all.filter(needsSchemaCheck)
+  if (all.some((sql) => /\b(drop|alter)\b/i.test(sql))) return false
+  const named = await currentSchema(route, end, checked.join().slice(0, 100_000))
+  return schemaAfter(checked, named).size === named.size
+}
+
+/** Returns the schema that the database has; with `text`, only the objects that it names. */
+export function currentSchema(route: Route, deadline: Deadline, text = ''): Promise<Schema> {
+  return allRows(`${schemaQuery} AND (?1 = '' OR instr(?1, name))`, async (sql) => {
     const { settings } = deadline
-    const query = encode([sql, [], false, Math.min(settings.timeoutMs, 2 ** 31)])
+    const query = encode([sql, [text], false, Math.min(settings.timeoutMs, 2 ** 31)])
     return decodeResponse(await route.query(query, settings)) as PackedTable
-  })
+  }).then(schemaOf)
 }
 
 export async function readSchema(run: Run): Promise<Schema> {

@@ -51,7 +51,13 @@ import {
   runTrial,
   startDeadline,
 } from './route.ts'
-import { checkSchema, currentSchema, needsSchemaCheck, readSchema } from './schema-check.ts'
+import {
+  checkSchema,
+  createsNothing,
+  currentSchema,
+  needsSchemaCheck,
+  readSchema,
+} from './schema-check.ts'
 import { noParams, Statements } from './statements.ts'
 import type { WriteLock, WriteLockSettings } from './write-lock.ts'
 
@@ -59,8 +65,8 @@ import type { WriteLock, WriteLockSettings } from './write-lock.ts'
 export interface TransactionSettings extends OperationSettings {
   /**
    * How long the transaction keeps the write lock while none of its statements runs. It can still
-   * commit after that, unless another write has changed one of its results. Its next statement
-   * takes the lock again. Default: 2000, or 600,000 with `exclusive`.
+   * commit after that, unless another write has changed one of its results. Later statements take
+   * the lock again, until the next pause. Default: 2000, or 600,000 with `exclusive`.
    */
   readonly holdMs?: number | undefined
   /**
@@ -274,7 +280,10 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
 
   /** Checks the schema changes of the transaction, with queries that the commit does not replay. */
   async #checkSchema(): Promise<void> {
-    const before = await currentSchema(this.#route, startDeadline(this.#route, this.#settings))
+    const deadline = startDeadline(this.#route, this.#settings)
+    const statements = this.#statements.map(({ call: [sql] }) => sql)
+    if (await createsNothing(statements, this.#route, deadline)) return
+    const before = await currentSchema(this.#route, deadline)
     const [count, bytes] = [this.#statements.length, this.#recordedBytes]
     checkSchema(before, await readSchema((sql) => this.#record(copyCall(sql, [], 'all'), {})))
     this.#statements.length = count

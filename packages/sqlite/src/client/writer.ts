@@ -13,7 +13,7 @@ import { decodeResponse, encodeCommand } from '../engine/values.ts'
 import { schemaAfter } from './definitions.ts'
 import { type Estimate, Estimator, estimateCacheMs, type WriteCommand } from './estimator.ts'
 import { isUnknownToServer, type Route, startDeadline } from './route.ts'
-import { checkSchema, currentSchema, needsSchemaCheck } from './schema-check.ts'
+import { checkSchema, createsNothing, currentSchema, needsSchemaCheck } from './schema-check.ts'
 import type { WaitingWrite, WriteLockClient } from './write-lock-client.ts'
 import { WriteOrder } from './write-order.ts'
 import { type ResultIfApplied, WriteTrial } from './write-trial.ts'
@@ -83,6 +83,7 @@ export class Writer {
   async #checkSchema(command: WriteCommand, deadline: Deadline): Promise<void> {
     // Wait for the previous write, which can add a column or a view that this one uses.
     await waitForEarlierWrite(this.#lastSent, deadline)
+    if (await createsNothing(statementsOf(command), this.#route, deadline)) return
     const before = await currentSchema(this.#route, deadline)
     checkSchema(before, schemaAfter(statementsOf(command), before))
   }
