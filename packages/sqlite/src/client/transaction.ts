@@ -374,7 +374,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     await this.#route.runtime.pace?.()
     const { timeoutMs = this.#settings.timeoutMs, signal = this.#settings.signal } = settings
     const deadline = startDeadline(this.#route, { timeoutMs, signal })
-    if (this.#lock.hasLapsed) await this.#lock.regain(deadline)
+    if (this.#lock.shouldRegain) await this.#lock.regain(deadline)
     this.#checkOpen()
     const isWrite = parseSavepoint(sql) === null && !isRead(sql)
     this.#recordedBytes += bytes + statementOverheadBytes

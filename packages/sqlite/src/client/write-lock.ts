@@ -15,6 +15,9 @@ export interface WriteLockSettings {
   readonly holdMs: number
 }
 
+/** A transaction that has paused is likely to pause again, so it then releases the lock sooner. */
+const regainedHoldMs = 100
+
 export class WriteLock {
   readonly ticket: Ticket
   /** The leader's wall-clock time when it granted the lock. */
@@ -22,7 +25,8 @@ export class WriteLock {
   /** Returns for how long the transaction has had no call in progress. */
   idleMs: () => number = () => 0
   /** Whether the lock was released because the transaction was idle. */
-  hasLapsed = false
+  #hasLapsed = false
+  #regainedAt = -Infinity
   readonly #route: Route
   readonly #settings: WriteLockSettings
   readonly #waitForLock: (deadline: Deadline) => Promise<unknown>
@@ -44,7 +48,12 @@ export class WriteLock {
     this.#route = route
     this.#settings = settings
     this.#waitForLock = queue
-    this.#keepRenewing()
+    this.#keepRenewing(settings.holdMs)
+  }
+
+  /** Whether to call `regain`. Not too often: the transaction may await a write that it blocks. */
+  get shouldRegain(): boolean {
+    return this.#hasLapsed && this.#route.runtime.now() >= this.#regainedAt + leaseMs
   }
 
   /**
@@ -54,8 +63,11 @@ export class WriteLock {
   async regain({ leftMs, signal }: Deadline): Promise<void> {
     const timeoutMs = Math.max(1, Math.min(leaseMs, leftMs / 2))
     await this.#waitForLock(startDeadline(this.#route, { timeoutMs, signal })).catch(() => {})
+    const { claim, holdMs } = this.#settings
+    if (claim === '') this.#regainedAt = this.#route.runtime.now()
     // The transaction can have ended during the wait.
-    if (this.hasLapsed) this.#keepRenewing()
+    if (this.#hasLapsed)
+      this.#keepRenewing(claim === '' ? Math.min(holdMs, regainedHoldMs) : holdMs)
     else this.leave()
   }
 
@@ -63,7 +75,7 @@ export class WriteLock {
   leave(): void {
     const claim = this.#claim
     this.#claim = undefined
-    this.hasLapsed = false
+    this.#hasLapsed = false
     this.#stopRenewing()
     const leave = (): void => releaseWriteLock(this.#route, this.ticket, claim)
     // Wait for a renewal in flight, which would otherwise take the write lock again.
@@ -71,16 +83,16 @@ export class WriteLock {
     else void this.#renewal.then(leave)
   }
 
-  #keepRenewing(): void {
-    this.hasLapsed = false
+  #keepRenewing(holdMs: number): void {
+    this.#hasLapsed = false
     this.#claim = this.#settings.claim
     const renewed = (): void => {
       this.#renewal = null
     }
     this.#stopRenewing = repeat(this.#route.runtime, renewEveryMs, () => {
-      if (this.idleMs() >= this.#settings.holdMs) {
+      if (this.idleMs() >= holdMs) {
         this.leave()
-        this.hasLapsed = true
+        this.#hasLapsed = true
       } else this.#renewal ??= this.#renew().then(renewed, renewed)
     })
   }

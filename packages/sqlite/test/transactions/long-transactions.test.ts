@@ -6,7 +6,7 @@ import { requireDriver, SimulatedCopy } from './simulated.ts'
 
 beforeEach(requireDriver)
 
-test('after a pause, other writes wait for the transaction again', async () => {
+test.each([1, 3])('after pause %i, other writes wait for the transaction again', async (pauses) => {
   const migrations = ['CREATE TABLE items (n); CREATE TABLE visits (n)']
   await using cluster = openCluster(3, { database: { migrations }, seed: 1 })
   const { db } = cluster
@@ -14,7 +14,10 @@ test('after a pause, other writes wait for the transaction again', async () => {
   onTestFinished(() => trials.mockRestore())
   const tx = await db.begin()
   await tx.exec('INSERT INTO items VALUES (0)')
-  await cluster.run(3000)
+  for (let n = 0; n < pauses; n++) {
+    await tx.get('SELECT 1')
+    await cluster.run(3000)
+  }
   // The idle transaction has released the write lock.
   await db.transaction((other) => other.exec('INSERT INTO visits VALUES (0)'), { timeoutMs: 1000 })
   const writes: Promise<unknown>[] = []
@@ -26,6 +29,35 @@ test('after a pause, other writes wait for the transaction again', async () => {
   const replayed = trials.mock.calls.flatMap(([one]) => (one.kind === 'step' ? one.replayed : []))
   expect(replayed.length).toBeLessThan(60)
   expect(await db.get('SELECT count(*) AS n FROM items, visits')).toEqual({ n: 61 * 21 })
+})
+
+test('a transaction that awaits writes on db waits for holdMs only once', async () => {
+  const migrations = ['CREATE TABLE items (n); CREATE TABLE audit (n)']
+  await using cluster = openCluster(3, { database: { migrations }, seed: 1 })
+  const tx = await cluster.db.begin()
+  const startedAt = cluster.nowMs
+  for (let n = 0; n < 10; n++) {
+    await tx.exec('INSERT INTO items VALUES (1)')
+    await cluster.db.run('INSERT INTO audit VALUES (1)')
+  }
+  await tx.commit()
+  expect(cluster.nowMs - startedAt).toBeLessThan(4000)
+})
+
+test('other transactions run during each further pause of a transaction', async () => {
+  await using cluster = openCluster(3, {
+    database: { migrations: ['CREATE TABLE t (n)'] },
+    seed: 1,
+  })
+  const insert = 'INSERT INTO t VALUES (1)'
+  const paused = await cluster.db.begin()
+  for (let n = 0; n < 4; n++) {
+    await cluster.run(2500)
+    await paused.exec(insert)
+    await cluster.db.transaction((other) => other.exec(insert), { timeoutMs: 1000 })
+  }
+  await paused.commit()
+  expect(await cluster.db.all('SELECT n FROM t')).toHaveLength(8)
 })
 
 test('a paused transaction goes on while the holder of the lock waits for it', async () => {
