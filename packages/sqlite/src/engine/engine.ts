@@ -69,7 +69,7 @@ export const internalTablesSql = `
 const transactionBudgetMs = 10
 
 /** The number of checksum reports that the database keeps. */
-const reportsMax = 1000
+export const reportsMax = 1000
 
 /** Longer SQL runs in a helper process, because parsing it takes several milliseconds. */
 const inlineSqlLengthMax = 4096
@@ -126,6 +126,15 @@ export class Engine {
       .concat(this.#unstoredResults)
     const [index = 0, , lastSeed = new Uint8Array()] = all.at(-1) ?? []
     return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
+  }
+
+  /** Whether newer reports have displaced older ones. False if their table is damaged. */
+  hasDeletedReports(): boolean {
+    try {
+      return Number(this.connection.own('SELECT min(id) FROM _kontiki_reports').get()?.[0]) > 1
+    } catch {
+      return false
+    }
   }
 
   /** Whether the hold flag is set. `index` is the last command in the file. */

@@ -56,12 +56,14 @@ export function startComparisons(
         return new Map()
       }
     }
-    if (!reports().has(server.id)) {
+    // Collect the reports, because the table keeps only the latest ones.
+    const codes = reports()
+    if (!codes.has(server.id)) {
       propose(calls, ['report', run, server.id, code, '[]'], noTimeout).catch(() => {})
     }
     for (let waitedMs = 0; waitedMs < failureConfirmationMsMax; waitedMs += pollEveryMs) {
       const { voters } = server.status()
-      const codes = reports().set(server.id, code)
+      for (const report of reports().set(server.id, code)) codes.set(...report)
       if (2 * voters.filter((id) => codes.get(id) === code).length > voters.length) return
       await sleep(file.runtime, pollEveryMs, signal)
     }

@@ -12,6 +12,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type DiskBatch, type DiskState, KontikiError } from 'kontiki'
 import { assert } from 'kontiki/internal/base/assert.js'
+import { bytesEqual } from 'kontiki/internal/base/bytes.js'
 import { isOutOfSpace, noSpaceText } from 'kontiki/internal/base/space.js'
 import {
   removeFileSync,
@@ -25,7 +26,7 @@ import { describeBuild } from '../engine/builds.ts'
 import type { Position } from '../engine/checksum.ts'
 import { decodeCommand, decodeQuery, type Query } from '../engine/commands.ts'
 import type { DatabaseDefinition } from '../engine/definition.ts'
-import { Engine, internalTablesSql } from '../engine/engine.ts'
+import { Engine, internalTablesSql, reportsMax } from '../engine/engine.ts'
 import { codeOf, mayBeLocalFailure, SqlError } from '../engine/errors.ts'
 import { readBuilds } from '../engine/notes.ts'
 import { isRequest } from '../engine/requests.ts'
@@ -376,10 +377,20 @@ export class DatabaseFile implements DiskState {
       : (this.#unconfirmedIndexes.values().next().value ?? null)
   }
 
-  /** Confirms the stored failures with the other members, in case a restart interrupted that. */
+  /**
+   * Confirms the stored failures with the other members, in case a restart interrupted that. Skips
+   * old failures whose reports may be deleted, because the members do not report them again.
+   */
   confirmStoredFailures(): void {
-    const { results } = this.#current.engine.stored()
-    for (const [index, result] of results) this.#confirmIfPossiblyLocal(index, result)
+    const { engine } = this.#current
+    const { results } = engine.stored()
+    const ofReport = encode([null])
+    const possibleReports = results.filter(([, result]) => bytesEqual(result, ofReport))
+    const [lastDeleted = 0] = possibleReports.at(-reportsMax - 1) ?? []
+    const first = lastDeleted > 0 && engine.hasDeletedReports() ? lastDeleted : 0
+    for (const [index, result] of results) {
+      if (index >= first) this.#confirmIfPossiblyLocal(index, result)
+    }
   }
 
   get isClosed(): boolean {
