@@ -175,6 +175,11 @@ export class OperationSender {
     return session
   }
 
+  /** Treats the session as expired, so that the next command registers a new one. */
+  expireSession(): void {
+    if (this.#sessions.current !== null) this.#sessions.isOver(this.#sessions.current)
+  }
+
   /** Returns all pending operations. */
   all(): ClientOperation[] {
     const lists = [
