@@ -52,11 +52,13 @@ export type {
 } from './state-machine/index.ts'
 export { bytesCodec, JsonError, jsonCodec, textCodec } from './state-machine/index.ts'
 export type {
+  AddResult,
   CampaignSettings,
   ConnectedStoreSettings,
   ElectedLeader,
   EntriesSettings,
   EverySettings,
+  FailedAttempt,
   GetJobSettings,
   HeldLock,
   IncrementSettings,
@@ -69,6 +71,7 @@ export type {
   Leadership,
   LockHandle,
   LockSettings,
+  NewJob,
   ObserveSettings,
   PutSettings,
   QueueSettings,
@@ -86,6 +89,7 @@ export type {
   WorkSettings,
 } from './store-api/index.ts'
 export {
+  AddAllError,
   connectStore,
   Election,
   Keyspace,
@@ -95,6 +99,7 @@ export {
   MissedRunsError,
   PermanentError,
   Queue,
+  RetryLater,
   Store,
   StoreError,
 } from './store-api/index.ts'

@@ -3,7 +3,7 @@ import { KontikiError } from 'kontiki'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { SimulatedProgram } from '../src/simulated-program.ts'
-import { all, none, numbers, open } from './queues.ts'
+import { all, hang, jobsOf, none, numbers, open } from './queues.ts'
 
 test.each([1, 2])('each acknowledged job commits its changes once (%i)', async (seed) => {
   const { cluster, ada, bob, eve, queue } = open({ faults: true, seed, historyMs: 2000 })
@@ -59,6 +59,33 @@ test('a job without a delay starts at once, whatever the clock of its producer',
   expect((await queue.get((await queue.add(1)).id, { wait: 1 }))?.state).toBe('done')
 })
 
+test('the jobs of a producer whose clock was ahead do not stay behind all others', async () => {
+  const { ada, queue } = open()
+  let aheadMs = 3_600_000
+  SimulatedProgram.prototype.wallClock = function (this: SimulatedProgram) {
+    return Math.floor(this.now()) + aheadMs
+  }
+  onTestFinished(() => void Reflect.deleteProperty(SimulatedProgram.prototype, 'wallClock'))
+  await queue.cancel((await queue.add(0)).id)
+  aheadMs = 0
+  await queue.add(1)
+  await ada.queue('q').add(2)
+  expect(await all(queue.jobs('waiting'))).toMatchObject([{ input: 1 }, { input: 2 }])
+})
+
+test('a new worker fills its slots with the high jobs of a busy one', async () => {
+  const { cluster, ada, bob, queue } = open()
+  void ada.queue('q').work(hang)
+  await queue.get((await queue.add(0)).id, { wait: 1 })
+  for (const priority of ['low', 'high'] as const) {
+    await queue.addAll(jobsOf(8, priority).map((job) => ({ ...job, priority })))
+  }
+  const handle = vi.fn((_: unknown) => hang())
+  void bob.queue('q').work(handle, { concurrency: 8 })
+  await cluster.run(2000)
+  expect(handle.mock.calls.map(([input]) => input)).toEqual(Array(8).fill('high'))
+})
+
 test('a worker with an outdated view takes no job that another one runs', async () => {
   const { cluster, ada, bob, queue } = open()
   let starts = 0
@@ -73,14 +100,14 @@ test('a worker with an outdated view takes no job that another one runs', async 
   expect(starts).toBe(8)
 })
 
-test.each(['workers', 'waiting', 'running'])('a worker reports a failed read of %s', async (of) => {
+test.each(['work', 'waiting', 'running'])('a worker reports a failed read of %s', async (of) => {
   const { cluster, ada, queue } = open()
   const { ask } = StoreConnection.prototype
   const [failure, errors] = [new Error('refused'), [] as unknown[]]
   const spy = vi.spyOn(StoreConnection.prototype, 'ask')
   spy.mockImplementation(function (this: StoreConnection, query, settings) {
     const isRead = query.kind === 'page' && 'first' in query.keys
-    if (!isRead || !Buffer.from(query.keys.first).includes(`/${of}/`)) {
+    if (!isRead || !Buffer.from(query.keys.first).includes(`/${of}`)) {
       return ask.call(this, query, settings)
     }
     spy.mockRestore()

@@ -196,7 +196,7 @@ test('a queue writes version 1', async () => {
     [`${prefix}failed/f`]: { lane: 3, time, attempt: 1, input: 'f', error: 'bad', finishedAt },
     [`${prefix}jobs/r`]: { lane: 3, time, attempt: 0, input: 'r' },
     [`${prefix}jobs/w`]: { lane: 4, time: 1e12, attempt: 0, input: 'W' },
-    [`${prefix}running/r`]: `${worker}/3`,
+    [`${prefix}running/r`]: `${worker}/3+`,
     [`${prefix}waiting/4/0001000000000000/w`]: undefined,
     [`${prefix}workers/${worker}`]: undefined,
   })

@@ -2,7 +2,7 @@
 import type { StoreCommand } from 'kontiki/internal/store'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
-import { hang, numbers, open } from './queues.ts'
+import { hang, jobsOf, none, numbers, open } from './queues.ts'
 
 /** Counts the deletions of waiting keys that some commands attempt. */
 function claimsIn(commands: readonly StoreCommand[]): number {
@@ -69,4 +69,20 @@ test('a worker runs more jobs than it keeps in memory, wherever they are added',
   await Promise.all(numbers(1500).map((n) => queue.add(n, { delay: new Date(dueMs - n) })))
   await cluster.run(8000)
   expect(started.sort((a, b) => a - b)).toEqual(numbers(1500))
+})
+
+test('two workers look for the jobs of a crashed one, and one survivor finds all', async () => {
+  const { cluster, queue } = open()
+  const stores = numbers(12).map((n) => cluster.connect(`worker${n}`))
+  for (const store of stores) void store.queue('q').work(hang, { concurrency: 2, ttl: 2 })
+  await queue.addAll(jobsOf(24))
+  await cluster.run(2000)
+  const reads = vi.spyOn(StoreConnection.prototype, 'ask')
+  stores.pop()?.crash()
+  await cluster.run(8000)
+  const kinds = reads.mock.calls.map(([{ kind }]) => kind).filter((kind) => /page|trans/.test(kind))
+  expect(kinds).toEqual(['page', 'transaction', 'transaction', 'page'])
+  for (const store of stores.slice(1)) store.crash()
+  await cluster.run(8000)
+  expect(await queue.counts()).toEqual({ ...none, running: 2, waiting: 22 })
 })

@@ -1,7 +1,7 @@
 /** A queue leaves room in its store, for its workers and for other keys. */
 import type { JobRun } from 'kontiki'
 import { expect, test } from 'vitest'
-import { contentsOf, none, numbers, open } from './queues.ts'
+import { contentsOf, hang, jobsOf, none, numbers, open } from './queues.ts'
 
 const quotaBytes = 1024 * 1024
 const kilobyte = 'x'.repeat(1000)
@@ -100,6 +100,8 @@ test.each([1, 1000])('all failed jobs of a full backlog stay (%i bytes each)', a
   expect(await queue.counts()).toEqual({ ...none, failed: waiting })
   await bob.lock('lock', () => bob.put('session', kilobyte))
   await expect(bob.queue('other').add(1)).rejects.toThrow(/'q' has \d+ failed jobs: retry or/)
+  await queue.pause()
+  expect(await queue.retryAll()).toBe(waiting)
 })
 
 test('a refusal says so if other keys take the space', async () => {
@@ -108,4 +110,26 @@ test('a refusal says so if other keys take the space', async () => {
   await eve.put('own', kilobyte.repeat(800))
   await cluster.run(1500)
   await expect(queue.add(kilobyte.repeat(60))).rejects.toThrow(/not jobs: delete keys/)
+})
+
+test.each([630, 730, 900])('beside %i kB of other keys, an id lasts for keep', async (size) => {
+  const { cluster, ada, eve, queue } = await openSmall()
+  await queue.add(1, { id: 'hook' })
+  await eve.put('own', kilobyte.repeat(size))
+  void ada.queue('q').work(() => {})
+  await cluster.run(70_000)
+  expect((await queue.get('hook'))?.state).toBe('done')
+})
+
+test('cancel, resume and clear work in a full store', async () => {
+  const { cluster, ada, eve, queue } = await openSmall()
+  void ada.queue('q').work(hang)
+  await queue.addAll([{ input: 0, id: 'running' }, ...jobsOf(300, kilobyte)])
+  await queue.pause()
+  for (let n = 0; (await codeOf(eve.put(`own/${n}`, kilobyte.repeat(50)))) === 'ok'; ) n++
+  expect([await queue.cancel('running'), await queue.resume()]).toEqual([true, true])
+  expect(await codeOf(queue.pause())).toBe('noSpace')
+  expect([await queue.clear('waiting'), await queue.counts()]).toEqual([300, none])
+  await cluster.run(5000)
+  expect(await codeOf(eve.put('more', 1))).toBe('ok')
 })

@@ -13,7 +13,7 @@ test("a killed worker's job restarts within ttl, five seconds and the backoff", 
   await cluster.run(500)
   ada.crash()
   expect(await queue.get('a', { wait: 2 + 5 + 1 })).toMatchObject({ state: 'done', attempt: 2 })
-  expect(errors).toMatchObject([[{ code: 'WORKER_LOST' }, 'a']])
+  expect(errors).toMatchObject([[{ code: 'WORKER_LOST' }, 'a', { attempt: 1, isLast: false }]])
 })
 
 test('a healthy job that lasts ten times ttl runs once', async () => {

@@ -35,3 +35,8 @@ export async function contentsOf(store: Store): Promise<Record<string, unknown>>
 export function numbers(count: number): number[] {
   return Array.from({ length: count }, (_, at) => at)
 }
+
+/** Returns jobs for `addAll`. Their default inputs are their numbers. */
+export function jobsOf(count: number, input?: unknown): { input: unknown }[] {
+  return numbers(count).map((n) => ({ input: input ?? n }))
+}

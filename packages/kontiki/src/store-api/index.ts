@@ -66,14 +66,29 @@ export {
   storeServerSettings,
 } from './open-store.ts'
 export type { JobRun } from './queues/attempt.ts'
-export { PermanentError } from './queues/attempt.ts'
+export { PermanentError, RetryLater } from './queues/attempt.ts'
+export type { AddResult, NewJob } from './queues/bulk.ts'
+export { AddAllError, clearableStates } from './queues/bulk.ts'
 export type { Job, JobState, QueueReader } from './queues/jobs.ts'
-export { countKeys, listJobs, listQueues, oldestDueJob, retryJob } from './queues/jobs.ts'
+export {
+  countKeys,
+  jobStates,
+  listJobs,
+  listQueues,
+  oldestDueJob,
+  retryJob,
+} from './queues/jobs.ts'
 export type { JobPriority } from './queues/layout.ts'
 export { QueueKeys } from './queues/layout.ts'
 export { Queue } from './queues/queue.ts'
 export type { StoreReader } from './queues/requests.ts'
-export type { GetJobSettings, JobSettings, QueueSettings, WorkSettings } from './queues/settings.ts'
+export type {
+  FailedAttempt,
+  GetJobSettings,
+  JobSettings,
+  QueueSettings,
+  WorkSettings,
+} from './queues/settings.ts'
 export type { QueueFigures, QueueSurvey } from './queues/survey.ts'
 export { queueGauges, surveyQueues } from './queues/survey.ts'
 export { Store } from './store.ts'

@@ -280,6 +280,7 @@ export interface TaskList {
 export interface QueueRow
   extends Readonly<Record<'waiting' | 'running' | 'done' | 'failed' | 'workers', number>> {
   readonly name: string
+  readonly isPaused: boolean
   /** The waiting job that has been due for the longest time. */
   readonly oldest: { readonly id: string; readonly dueForMs: number } | null
 }

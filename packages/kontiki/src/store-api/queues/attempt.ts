@@ -3,6 +3,7 @@ import { KontikiError } from '../../base/errors.ts'
 import type { CallClock } from '../../library/index.ts'
 import type { Lease } from '../connection/lease.ts'
 import type { StoreOperation } from '../keys/keyspace.ts'
+import { delayOf } from './settings.ts'
 
 /** What the handler of a job receives beside the input. */
 export interface JobRun<Value = unknown> {
@@ -38,6 +39,39 @@ export class PermanentError extends KontikiError<'PERMANENT'> {
 
   constructor(message?: string, options?: ErrorOptions) {
     super('PERMANENT', 'notApplied', message ?? '', options?.cause)
+  }
+}
+
+/**
+ * A handler throws this error to postpone its job. The attempt does not count, and `onError` is not
+ * called.
+ *
+ * @example
+ * ```ts
+ * throw new RetryLater('30s')
+ * ```
+ */
+export class RetryLater extends KontikiError<'RETRY_LATER'> {
+  static override readonly brand: string = 'kontiki.RetryLater'
+  override readonly name: 'RetryLater' | (string & {}) = 'RetryLater'
+  declare readonly code: 'RETRY_LATER'
+  /** When the job is due again: seconds, a text such as `500ms`, or a date. */
+  readonly delay: number | string | Date
+
+  constructor(delay: number | string | Date) {
+    super('RETRY_LATER', 'notApplied', 'the job is postponed')
+    // An invalid delay throws here, where the stack shows the handler.
+    delayOf(delay, Date.now())
+    this.delay = delay
+  }
+}
+
+/** Like `instanceof`, for anything that a handler can throw, such as a revoked proxy. */
+export function isA<Type>(type: new (...given: never[]) => Type, thrown: unknown): thrown is Type {
+  try {
+    return thrown instanceof type
+  } catch {
+    return false
   }
 }
 
@@ -106,8 +140,9 @@ export class Attempt {
       if (this.#handlerChecksAbort && this.#interruption) return this.#interruption
       return { kind: 'done', result, changes: run.changes }
     } catch (error) {
+      if (isA(RetryLater, error)) return { kind: 'returned', error }
       // Do not count the attempt if the worker is stopping: the abort may have caused the error.
-      const isExcused = this.#stopSignal.aborted && !(error instanceof PermanentError)
+      const isExcused = this.#stopSignal.aborted && !isA(PermanentError, error)
       return this.#interruption ?? { kind: isExcused ? 'returned' : 'failed', error }
     }
   }

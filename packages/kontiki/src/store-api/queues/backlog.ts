@@ -3,15 +3,16 @@
  * that the worker claims next. That choice affects only the speed and the order of jobs: the
  * transaction of a claim decides which worker gets a job.
  */
-import { commonLength } from '../../base/bytes.ts'
-import { type KeyValue, keysWithPrefix } from '../../store/index.ts'
+import { bytesEqual, commonLength, latin1Decode, latin1Encode } from '../../base/bytes.ts'
+import { KontikiError } from '../../base/errors.ts'
+import { type Condition, type KeyValue, keysWithPrefix } from '../../store/index.ts'
 import { textOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { withRetry } from '../connection/retry.ts'
 import type { QueueAccess } from './jobs.ts'
-import { type Candidate, Lane, pageSize } from './lane.ts'
-import { lanes } from './layout.ts'
-import { readPage } from './requests.ts'
+import { type Candidate, hashOf, Lane, pageSize } from './lane.ts'
+import { isDelayedLane, lanes, type Place } from './layout.ts'
+import { absent, readPage, writtenAt } from './requests.ts'
 
 /** The bounds of one delay unit. A worker waits some units before it claims another's job. */
 const delayUnitRangeMs = { min: 5, max: 100 }
@@ -22,10 +23,16 @@ const reorderingMaxMs = 1000
 /** The wall clock is read again after this time: it can be set, and the host can be suspended. */
 const sleepMsMax = 500
 
+/** The next worker recovers an ended worker's jobs at once, and the one after it after this time. */
+const standbyRecoveryMs = 1000
+
+/** A watch is assumed to have reported the jobs that were added this many microseconds ago. */
+const watchLagMax = 2_000_000
+
 export interface BacklogListener {
   /** Called when `take` may return a job. */
   changed(): void
-  /** Called when a worker may have ended with running jobs. `remaining` are the live workers. */
+  /** Called when this worker shall recover the jobs of all workers but the `remaining` ones. */
   workerEnded(remaining: readonly string[]): void
   /** Called when a job that this worker has claimed is cancelled. */
   cancelled(claim: Uint8Array): void
@@ -39,7 +46,10 @@ export class Backlog {
   readonly #signal: AbortSignal
   readonly #listener: BacklogListener
   readonly #lanePrefix: Uint8Array
+  /** Empty while the queue is paused. */
   #lanes: readonly Lane[] = []
+  /** The revision of this worker's own key. */
+  #keyRevision = 0
   /** The names of all workers, sorted. */
   #workers: readonly string[] = []
   /** How many delay units a worker waits for a job, by its distance from the assigned worker. */
@@ -66,25 +76,54 @@ export class Backlog {
     }
   }
 
+  /** Whether the job with this waiting key is assigned to this worker. */
+  isAssigned(key: Uint8Array): boolean {
+    return this.#claimDelayMs({ hash: hashOf(key) }, this.#workers.indexOf(this.#worker)) === 0
+  }
+
+  /**
+   * Returns the conditions under which a new job may start without waiting; null if it must wait.
+   * They cover the jobs that the watch may not have reported yet, but not the whole lanes, whose
+   * deleted keys would be scanned.
+   */
+  conditionsToSkip({ lane: own, time }: Place): Condition[] | null {
+    if (this.#lanes.length === 0 || isDelayedLane(own)) return null
+    const { connection, keys } = this.#queue
+    const ahead = this.#lanes.slice(0, own + 1)
+    const now = connection.runtime.wallClock()
+    const hasDueJob = ({ mayHaveUnreadJobs, candidates }: Lane): boolean => {
+      return mayHaveUnreadJobs || (candidates[0]?.dueMs ?? Infinity) <= now
+    }
+    if (ahead.some(hasDueJob)) return null
+    const areEmpty = ahead.flatMap(({ lastAddedKey }, lane) => {
+      if (isDelayedLane(lane)) return []
+      const recent = latin1Decode(keys.waiting({ lane, time: Math.max(0, time - watchLagMax) }, ''))
+      const first = latin1Encode(lastAddedKey > recent ? lastAddedKey : recent)
+      return { ...absent(first), keys: { ...keysWithPrefix(keys.lane(lane)), first } }
+    })
+    const isCurrent = writtenAt(keys.of('workers', this.#worker), this.#keyRevision)
+    return [isCurrent, absent(keys.paused), ...areEmpty]
+  }
+
   recordClaimTime(ms: number): void {
     this.#averageClaimMs += (Math.min(ms, delayUnitRangeMs.max) - this.#averageClaimMs) / 8
   }
 
   /**
    * Removes and returns a due job that this worker may claim now; null if there is none until
-   * `changed` is called. A worker reserves its last free slot while a higher-priority job waits for
+   * `changed` is called. A worker reserves a free slot for each higher-priority job that waits for
    * another worker, because all other workers may be busy.
    *
    * A worker takes its assigned jobs first. It then takes the jobs of other workers in
    * pseudo-random order, because a slower worker is probably claiming its own first jobs now.
    */
-  take(isLastSlot: boolean, exceptId?: string): Candidate | null {
+  take(freeSlots: number, exceptId?: string): Candidate | null {
     const { runtime } = this.#queue.connection
     const [now, wallClock] = [runtime.now(), runtime.wallClock()]
     const rank = this.#workers.indexOf(this.#worker)
     let waitMs = Infinity
+    let passed = 0
     for (const lane of this.#lanes) {
-      let hasPassed = false
       let [spareAt, lowestDraw] = [-1, Infinity]
       for (let at = 0; at < lane.candidates.length; at++) {
         const candidate = lane.candidates[at] as Candidate
@@ -101,10 +140,10 @@ export class Backlog {
         const draw = Math.imul(candidate.hash, 2 * rank + 5)
         if (leftMs > 0) waitMs = Math.min(waitMs, leftMs)
         else if (draw < lowestDraw) [spareAt, lowestDraw] = [at, draw]
-        hasPassed = true
+        passed += 1
       }
       if (spareAt >= 0) return this.#takeAt(lane, spareAt)
-      if (lane.mayHaveUnreadJobs || (hasPassed && isLastSlot)) break
+      if (lane.mayHaveUnreadJobs || passed >= freeSlots) break
     }
     this.#wakeAt(now + waitMs)
     return null
@@ -121,7 +160,7 @@ export class Backlog {
    * so each job is assigned to one worker by its hash. The others wait, and the number of workers
    * that may claim the job doubles with each delay unit.
    */
-  #claimDelayMs({ hash }: Candidate, rank: number): number {
+  #claimDelayMs({ hash }: Pick<Candidate, 'hash'>, rank: number): number {
     const turns = this.#delaysByDistance[(hash + rank) % this.#delaysByDistance.length] as number
     return turns * Math.min(delayUnitRangeMs.min + 2 * this.#averageClaimMs, delayUnitRangeMs.max)
   }
@@ -141,18 +180,34 @@ export class Backlog {
     const { connection, keys } = this.#queue
     const prefix = keys.of('workers')
     const nameOf = (key: Uint8Array): string => textOf(key.subarray(prefix.length))
-    const { entries, revision } = await readPage(connection, prefix, null, 0, { signal })
-    this.#lanes = lanes.map(() => new Lane(keys))
-    this.#setWorkers(entries.map(({ key }) => nameOf(key)))
-    for (const lane of this.#lanes) this.#refillLane(lane)
+    const isWorker = ({ key }: KeyValue): boolean => commonLength(key, prefix) === prefix.length
+    const { entries, revision } = await readPage(connection, keys.control, null, 0, { signal })
+    for (const entry of entries) this.#checkLayout(entry)
+    const workers = new Map(entries.filter(isWorker).map((one) => [nameOf(one.key), one]))
+    this.#keyRevision = workers.get(this.#worker)?.modRevision ?? 0
+    this.#setWorkers([...workers.keys()])
+    this.#setPaused(entries.some(({ key }) => bytesEqual(key, keys.paused)))
     this.#listener.workerEnded(this.#workers)
     const watched = keysWithPrefix(keys.watched)
     for await (const change of connection.changes(watched, revision + 1, signal, (one) => one)) {
-      if (commonLength(change.key, prefix) === prefix.length) {
-        this.#applyToWorker(nameOf(change.key), change)
-      } else this.#applyToLane(change)
+      this.#checkLayout(change)
+      if (isWorker(change)) this.#applyToWorker(nameOf(change.key), change)
+      else if (bytesEqual(change.key, keys.paused)) this.#setPaused(change.createRevision !== 0)
+      else this.#applyToLane(change)
       this.#listener.changed()
     }
+  }
+
+  #checkLayout({ key, createRevision }: KeyValue): void {
+    if (createRevision === 0 || !bytesEqual(key, this.#queue.keys.laterLayout)) return
+    const problem = 'a later release has changed the layout of the queue: upgrade this worker'
+    throw new KontikiError('REFUSED', 'notApplied', problem)
+  }
+
+  /** The lanes are read again after a pause, since they lack the jobs whose claims it has refused. */
+  #setPaused(isPaused: boolean): void {
+    this.#lanes = isPaused ? [] : lanes.map(() => new Lane(this.#queue.keys))
+    for (const lane of this.#lanes) this.#refillLane(lane)
   }
 
   #applyToLane(change: KeyValue): void {
@@ -163,11 +218,28 @@ export class Backlog {
     this.#refillLane(lane)
   }
 
-  #applyToWorker(name: string, { createRevision, value }: KeyValue): void {
+  #applyToWorker(name: string, { createRevision, modRevision, value }: KeyValue): void {
     const others = this.#workers.filter((one) => one !== name)
     this.#setWorkers(createRevision === 0 ? others : [...others, name])
-    if (createRevision === 0) this.#listener.workerEnded(this.#workers)
-    else if (name === this.#worker) this.#listener.cancelled(value)
+    if (createRevision === 0) this.#recoverAfter(name)
+    else if (name === this.#worker) {
+      this.#keyRevision = modRevision
+      this.#listener.cancelled(value)
+    }
+  }
+
+  /**
+   * Starts a recovery if this worker is one of the two whose names follow the ended one. If those
+   * have died too, the ends of their leases start recoveries, and each covers all ended workers.
+   */
+  #recoverAfter(ended: string): void {
+    const names = this.#workers
+    const [next, standby] = [...names.filter((one) => one > ended), ...names]
+    const recover = (): void => this.#listener.workerEnded(this.#workers)
+    if (next === this.#worker) recover()
+    else if (standby === this.#worker) {
+      this.#queue.connection.sleep(standbyRecoveryMs, this.#signal).then(recover, () => {})
+    }
   }
 
   #setWorkers(names: string[]): void {

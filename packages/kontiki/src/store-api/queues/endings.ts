@@ -5,17 +5,19 @@
 import { noBytes } from '../../base/bytes.ts'
 import { quoted } from '../../library/index.ts'
 import type { Operation, TransactionRequest } from '../../store/index.ts'
-import { type Outcome, PermanentError } from './attempt.ts'
+import { isA, type Outcome, PermanentError, RetryLater } from './attempt.ts'
 import {
   decodeRecord,
   delayedPlace,
   encodeRecord,
   invalidRecord,
   type JobRecord,
+  laneOf,
+  type Place,
   priorityOf,
 } from './layout.ts'
 import { hasValue, put, remove, sizeOf, when } from './requests.ts'
-import { checkValue } from './settings.ts'
+import { checkValue, delayOf, type FailedAttempt } from './settings.ts'
 import type { Worker } from './worker.ts'
 
 /** The backoff stops doubling at this time. */
@@ -34,6 +36,9 @@ export interface ClaimedJob {
   /** The stored record, which no handler can change. Empty if its key was deleted. */
   readonly stored: Uint8Array
 }
+
+/** The transaction that ends a claim, and the handler's changes in it if the job is done. */
+export type Ending = TransactionRequest & { readonly changes?: readonly Operation[] }
 
 /** Returns the message of anything that a handler can throw, with those of its inner errors. */
 export function messageOf(error: unknown): string {
@@ -60,7 +65,7 @@ export class JobEndings {
   }
 
   /** Returns the transaction that records the outcome of an attempt. */
-  async after(job: ClaimedJob, record: JobRecord, outcome: Outcome): Promise<TransactionRequest> {
+  async after(job: ClaimedJob, record: JobRecord, outcome: Outcome): Promise<Ending> {
     const { keys } = this.#worker
     if (outcome.kind === 'done') {
       try {
@@ -69,18 +74,34 @@ export class JobEndings {
         return this.refused(job, error)
       }
     }
+    if (isA(RetryLater, outcome.error)) return this.#postponed(job, record, outcome.error)
     if (outcome.kind === 'returned') {
       return this.#endingTransaction(job, [put(keys.waiting(record, job.id), noBytes)])
     }
-    this.#worker.report(outcome.error, job.id)
+    this.report(job, outcome.error)
     return this.#failureTransaction(job, outcome.error, 1)
+  }
+
+  /** Passes the error of a failed attempt to `onError`. */
+  report(job: ClaimedJob, error: unknown): void {
+    this.#worker.report(error, job.id, this.#failedAttempt(decodeRecord(job.stored), error))
+  }
+
+  /** Ends the claim of a job that was replaced while it ran. Its new record is already stored. */
+  replaced(
+    job: Omit<ClaimedJob, 'stored'>,
+    successor: Place,
+    changes: readonly Operation[] = [],
+  ): TransactionRequest {
+    const waiting = this.#worker.keys.waiting(successor, job.id)
+    return this.#endingTransaction(job, [put(waiting, noBytes), ...changes])
   }
 
   /** Fails a job permanently if its result or changes cannot be stored: a retry repeats effects. */
   refused(job: ClaimedJob, cause: unknown): Promise<TransactionRequest> {
     const problem = `the result or the changes cannot be stored: ${messageOf(cause)}`
     const error = new PermanentError(problem, { cause })
-    this.#worker.report(error, job.id)
+    this.report(job, error)
     return this.#failureTransaction(job, error, 1)
   }
 
@@ -96,18 +117,38 @@ export class JobEndings {
   /** Fails a job whose record cannot be decoded, and keeps the stored bytes. */
   invalid(job: ClaimedJob): TransactionRequest {
     if (job.stored.length === 0) return this.#endingTransaction(job, [])
-    this.#worker.report(new PermanentError(invalidRecord), job.id)
+    this.report(job, new PermanentError(invalidRecord))
     return this.#moveToFinalState(job, 'failed', job.stored, this.#worker.retention.failed)
+  }
+
+  #failedAttempt(before: JobRecord | null, error: unknown): FailedAttempt {
+    const attempt = (before?.attempt ?? 0) + 1
+    const isLast = attempt >= this.#worker.rules.attempts || isA(PermanentError, error)
+    return { attempt, isLast }
+  }
+
+  #postponed(job: ClaimedJob, { lane }: Place, { delay }: RetryLater): TransactionRequest {
+    const now = Math.ceil(this.#worker.connection.runtime.wallClock())
+    const dueMs = typeof delay === 'object' ? delay.getTime() : now + delayOf(delay, now)
+    // Without a delay, the job goes to the back, because due delayed jobs precede all others.
+    const back = { lane: laneOf(priorityOf(lane), false), time: (now + 1) * 1000 }
+    const place = dueMs > now ? delayedPlace(priorityOf(lane), dueMs) : back
+    // Decode the record again, because the handler may have changed its input.
+    return this.#waitAgain(job, { ...(decodeRecord(job.stored) as JobRecord), ...place })
   }
 
   async #successTransaction(job: ClaimedJob, record: JobRecord, result: unknown, changes: unknown) {
     const { connection, encodeChanges, keys, retention, space } = this.#worker
-    checkValue('result', result)
+    const isKept = retention.done > 0
+    if (isKept) checkValue('result', result)
     const operations = encodeChanges(changes)
     const { lane, time, attempt } = record
     const finishedAt = Math.floor(connection.runtime.wallClock())
-    const done = encodeRecord({ lane, time, attempt: attempt + 1, finishedAt, result })
-    const { keepMs } = await space.allowanceFor(done.length + sizeOf(operations))
+    const fields = { lane, time, attempt: attempt + 1, finishedAt, result }
+    const done = isKept ? encodeRecord(fields) : noBytes
+    let { keepMs } = await space.allowanceFor(done.length + sizeOf(operations))
+    if (keepMs < retention.done && (await space.hasFewDoneJobs(keys, done.length)))
+      keepMs = Infinity
     if (keepMs < retention.done) {
       connection.runtime.warn?.(
         'KONTIKI_JOBS_KEPT_BRIEFLY',
@@ -115,7 +156,8 @@ export class JobEndings {
           `only ${keepMs / 1000} s: lower keep, delete keys, or raise the quota`,
       )
     }
-    return this.#moveToFinalState(job, 'done', done, Math.min(keepMs, retention.done), operations)
+    keepMs = Math.min(keepMs, retention.done)
+    return { ...this.#moveToFinalState(job, 'done', done, keepMs, operations), changes: operations }
   }
 
   async #failureTransaction(
@@ -123,13 +165,13 @@ export class JobEndings {
     error: unknown,
     backoffShare: number,
   ): Promise<TransactionRequest> {
-    const { connection, keys, retention, rules, space } = this.#worker
+    const { connection, retention, rules, space } = this.#worker
     const before = decodeRecord(job.stored)
     if (before === null) return this.invalid(job)
     const record = { ...before, attempt: before.attempt + 1, error: messageOf(error) }
     const { storesError } = await space.allowanceFor(job.stored.length + record.error.length)
     const now = Math.floor(connection.runtime.wallClock())
-    if (record.attempt >= rules.attempts || error instanceof PermanentError) {
+    if (this.#failedAttempt(before, error).isLast) {
       if (!storesError) record.error = record.error.slice(0, storedErrorLimits.shortLength)
       const failed = encodeRecord({ ...record, finishedAt: now })
       // If space is short, store the job without an expiry: expiries count against the quota.
@@ -140,9 +182,14 @@ export class JobEndings {
     const backoffMs = Math.min(doubled, Math.max(rules.backoffMs, backoffMsMax))
     const place = delayedPlace(priorityOf(record.lane), now + backoffShare * backoffMs)
     const waiting = { ...(storesError ? record : before), ...place, attempt: record.attempt }
+    return this.#waitAgain(job, waiting)
+  }
+
+  #waitAgain(job: ClaimedJob, record: JobRecord): TransactionRequest {
+    const { keys } = this.#worker
     return this.#endingTransaction(job, [
-      put(keys.of('jobs', job.id), encodeRecord(waiting)),
-      put(keys.waiting(place, job.id), noBytes),
+      put(keys.of('jobs', job.id), encodeRecord(record)),
+      put(keys.waiting(record, job.id), noBytes),
     ])
   }
 
@@ -160,7 +207,7 @@ export class JobEndings {
   }
 
   #endingTransaction(
-    { id, claim }: ClaimedJob,
+    { id, claim }: Omit<ClaimedJob, 'stored'>,
     operations: readonly Operation[],
   ): TransactionRequest {
     const running = this.#worker.keys.of('running', id)

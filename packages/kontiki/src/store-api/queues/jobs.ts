@@ -1,12 +1,20 @@
 /**
- * Reads, retries and cancels the jobs of a queue. These functions need only a connection, so the
+ * Pauses a queue, and reads, retries and cancels jobs. These functions need only a connection: the
  * console and the metrics use them too. Any client can write the texts: escape them for display.
  */
 import { unescape as decodeName } from 'node:querystring'
 import { concatBytes, noBytes } from '../../base/bytes.ts'
 import type { OperationSettings, QuerySettings } from '../../library/index.ts'
-import { defaultRange, type KeyValue, keysWithPrefix, type RangeResult } from '../../store/index.ts'
+import {
+  defaultRange,
+  type KeyValue,
+  keysWithPrefix,
+  type Operation,
+  type RangeResult,
+  type TransactionRequest,
+} from '../../store/index.ts'
 import { bytesOf, putOf, type StoreConnection, textOf } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
 import { queuesPrefix } from '../connection/internal-keys.ts'
 import {
   decodeRecord,
@@ -22,6 +30,7 @@ import {
   workerOfClaim,
 } from './layout.ts'
 import {
+  absent,
   asTransaction,
   get,
   present,
@@ -162,16 +171,42 @@ export async function* listQueues(
   }
 }
 
+export async function isPaused(queue: QueueReader, settings?: QuerySettings): Promise<boolean> {
+  const query = when([present(queue.keys.paused)], [])
+  return asTransaction(await queue.connection.ask(query, settings)).succeeded
+}
+
+/** Pauses or resumes a queue. Resolves with false if it already was in that state. */
+export async function setPaused(
+  { connection, keys: { paused } }: QueueAccess,
+  pauses: boolean,
+  settings?: OperationSettings,
+): Promise<boolean> {
+  const command = pauses
+    ? when([absent(paused)], [put(paused, noBytes)])
+    : when([present(paused)], [remove(paused)])
+  return asTransaction(await connection.propose(command, settings)).succeeded
+}
+
 /** Requeues a failed job, and resets its attempts. Resolves with false for any other job. */
 export async function retryJob(
   queue: QueueAccess,
   id: string,
   settings?: OperationSettings,
 ): Promise<boolean> {
-  const { connection, keys } = queue
   const { failed } = await readKeys(queue, id, settings)
-  const record = failed && decodeRecord(failed.value)
-  if (!failed || !record) return false
+  const command = failed && retryTransaction(queue, failed)
+  return !!command && asTransaction(await queue.connection.propose(command, settings)).succeeded
+}
+
+/** Returns the transaction that requeues a failed job; null if its record is invalid. */
+export function retryTransaction(
+  { connection, keys }: QueueAccess,
+  failed: KeyValue,
+): TransactionRequest | null {
+  const record = decodeRecord(failed.value)
+  if (!record) return null
+  const id = textOf(failed.key.subarray(keys.of('failed').length))
   const lane = laneOf(priorityOf(record.lane), false)
   const place = { lane, time: Math.floor(connection.runtime.wallClock()) * 1000 }
   const changes = [
@@ -179,8 +214,13 @@ export async function retryJob(
     put(keys.of('jobs', id), encodeRecord({ ...place, attempt: 0, input: record.input })),
     put(keys.waiting(place, id), noBytes),
   ]
-  const command = when([writtenAt(failed.key, failed.modRevision)], changes)
-  return asTransaction(await connection.propose(command, settings)).succeeded
+  return when([writtenAt(failed.key, failed.modRevision)], changes)
+}
+
+/** Writes a claim to its worker's key. The worker watches that key, and aborts the handler. */
+export function abortHandler(keys: QueueKeys, claim: Uint8Array): Operation {
+  const worker = keys.of('workers', workerOfClaim(claim))
+  return when([present(worker)], [putOf(worker, claim, null)])
 }
 
 /** Deletes a waiting, running or failed job. Resolves with false if there is no such job. */
@@ -196,16 +236,20 @@ export async function cancelJob(
     if (entry === undefined) return false
     const changes = [remove(entry.key)]
     const record = open && decodeRecord(open.value)
-    if (claim) {
-      // Write the claim to the worker's key. The worker watches that key, and aborts the handler.
-      const worker = keys.of('workers', workerOfClaim(claim.value))
-      changes.push(remove(claim.key), when([present(worker)], [putOf(worker, claim.value, null)]))
-    } else if (record) changes.push(remove(keys.waiting(record, id)))
+    if (claim) changes.push(remove(claim.key))
+    else if (record) changes.push(remove(keys.waiting(record, id)))
     const isUnchanged = [
       writtenAt(entry.key, entry.modRevision),
       writtenAt(keys.of('running', id), claim?.modRevision ?? 0),
     ]
-    const result = await connection.propose(when(isUnchanged, changes), settings)
+    const send = (more: Operation[]) => {
+      return connection.propose(when(isUnchanged, [...changes, ...more]), settings)
+    }
+    const result = await send(claim ? [abortHandler(keys, claim.value)] : []).catch((error) => {
+      // A full store accepts only deletions. The handler then continues, but commits nothing.
+      if (error instanceof StoreError && error.code === 'noSpace') return send([])
+      throw error
+    })
     if (asTransaction(result).succeeded) return true
   }
 }

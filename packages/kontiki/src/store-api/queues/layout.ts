@@ -72,9 +72,29 @@ export function decodeRecord(value: Uint8Array): JobRecord | null {
 /** The error of a job whose record cannot be decoded. */
 export const invalidRecord = 'the stored record of the job is not valid'
 
-/** Encodes a claim, the value of `running/ID`. The worker's name and counter make it unique. */
+/**
+ * Encodes a claim, the value of `running/ID`. The worker's name and counter make it unique. The `+`
+ * shows that the worker supports `withSuccessor`, which workers of 0.4.0 do not.
+ */
 export function encodeClaim(worker: string, count: number): Uint8Array {
-  return bytesOf(`"${worker}/${count}"`)
+  return bytesOf(`"${worker}/${count}+"`)
+}
+
+/** Marks a claim whose job was replaced: after the attempt, the job waits at `place`. */
+export function withSuccessor(claim: Uint8Array, { lane, time }: Place): Uint8Array | null {
+  const [start, mark] = textOf(claim).split('+')
+  return mark === undefined ? null : bytesOf(`${start}+${lane}/${time}"`)
+}
+
+/** Returns the place that `withSuccessor` has added to a claim, or null. */
+export function successorOf(claim: Uint8Array): Place | null {
+  const [, lane, time] = /\+([0-5])\/(\d+)"$/.exec(textOf(claim)) ?? []
+  return lane === undefined ? null : { lane: Number(lane), time: Number(time) }
+}
+
+/** Whether two values are the same claim, with or without a successor. */
+export function isSameClaim(one: Uint8Array, other: Uint8Array): boolean {
+  return textOf(one).split('+')[0] === textOf(other).split('+')[0]
 }
 
 export function workerOfClaim(claim: Uint8Array): string {
@@ -89,12 +109,18 @@ export class QueueKeys {
   readonly name: string
   /** The prefix of all keys of the queue. A role needs read and write permission for it. */
   readonly root: string
+  /** The key that exists while the queue is paused. It is among the `watched` keys. */
+  readonly paused: Uint8Array
+  /** A later release writes this key to stop the workers that do not know its layout. */
+  readonly laterLayout: Uint8Array
   readonly #prefix: string
 
   constructor(name: string) {
     this.name = name
     this.root = `${queuesPrefix}${encodeURIComponent(name)}/`
     this.#prefix = `${this.root}v1/`
+    this.paused = bytesOf(`${this.#prefix}work-paused`)
+    this.laterLayout = bytesOf(`${this.#prefix}work-layout`)
   }
 
   /** Returns the key of a job or of a worker. Without an id, it returns the folder's prefix. */
@@ -117,7 +143,12 @@ export class QueueKeys {
     return { lane: Number(rest[0]), time, id: rest.slice(3 + timeDigits) }
   }
 
-  /** The prefix of `waiting` and `workers`, so that a worker needs only one watch. */
+  /** The prefix of `paused`, `laterLayout` and `workers`, so that one read returns them. */
+  get control(): Uint8Array {
+    return bytesOf(`${this.#prefix}work`)
+  }
+
+  /** The prefix of `waiting` and `control`, so that a worker needs only one watch. */
   get watched(): Uint8Array {
     return bytesOf(`${this.#prefix}w`)
   }

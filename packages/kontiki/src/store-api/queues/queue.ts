@@ -20,14 +20,23 @@ import {
   quoted,
   withAnySignal,
 } from '../../library/index.ts'
-import type { Operation, TransactionRequest } from '../../store/index.ts'
+import type { Operation } from '../../store/index.ts'
 import type { StoreConnection } from '../connection/connection.ts'
 import { waitForChange } from '../connection/retry.ts'
 import type { StoreOperation, TransactionParts } from '../keys/keyspace.ts'
 import type { JobRun } from './attempt.ts'
 import {
+  type AddResult,
+  addEach,
+  clearableStates,
+  clearJobs,
+  type NewJob,
+  retryFailedJobs,
+} from './bulk.ts'
+import {
   cancelJob,
   countKeys,
+  isPaused,
   type Job,
   type JobState,
   jobStates,
@@ -35,11 +44,28 @@ import {
   type QueueAccess,
   readJob,
   retryJob,
+  setPaused,
 } from './jobs.ts'
 import { delayedPlace, encodeRecord, laneOf, priorities, QueueKeys } from './layout.ts'
-import { absent, asTransaction, put, remove, sizeOf, when } from './requests.ts'
+import {
+  type EncodedJob,
+  ReplacementOrder,
+  readsOfJob,
+  replaceJob,
+  type Send,
+} from './replacing.ts'
+import {
+  absent,
+  asTransaction,
+  put,
+  remove,
+  sizeOf,
+  type TransactionResult,
+  when,
+} from './requests.ts'
 import {
   checkChanges,
+  checkChoice,
   checkIdentifier,
   checkValue,
   delayOf,
@@ -52,16 +78,23 @@ import {
   type WorkSettings,
   workerConfigOf,
 } from './settings.ts'
+import type { Shift } from './shift.ts'
 import { StoreSpace } from './space.ts'
 import { createErrorReporter, work } from './worker.ts'
 
-const addOptions = ['id', 'delay', 'priority', 'if', 'do', ...proposeOptions]
+const jobOptions = ['id', 'replace', 'delay', 'priority', 'if', 'do']
+const addOptions = [...jobOptions, ...proposeOptions]
+
+/** If the clock is set back by more microseconds than this, the times of new jobs follow it. */
+const clockStepMax = 5_000_000
 
 /** What all queues of one store share. */
 export class QueueContext<Value> {
   readonly connection: StoreConnection
   readonly parts: TransactionParts<Value>
   readonly space: StoreSpace
+  readonly shifts: Set<Shift> = new Set()
+  readonly replacements: ReplacementOrder = new ReplacementOrder()
   #lastTime = 0
 
   constructor(connection: StoreConnection, parts: TransactionParts<Value>) {
@@ -73,7 +106,7 @@ export class QueueContext<Value> {
   /** Returns microseconds since 1970. They increase with each call, so jobs keep their order. */
   nextTime(): number {
     const now = Math.floor(this.connection.runtime.wallClock()) * 1000
-    this.#lastTime = Math.max(now, this.#lastTime + 1)
+    this.#lastTime = this.#lastTime - now > clockStepMax ? now : Math.max(now, this.#lastTime + 1)
     return this.#lastTime
   }
 }
@@ -97,9 +130,9 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
   }
 
   /**
-   * Adds a job, and resolves when a majority has stored it. `added` is false if a job with this id
-   * is waiting, running or done, or if a condition does not hold. Then nothing has changed. Rejects
-   * with the code `noSpace` if the store would use more than 80 % of its quota.
+   * Adds a job, and resolves when a majority has stored it. `added` is false if a condition does
+   * not hold or, without `replace`, if a job with this id is waiting, running or done. Then nothing
+   * has changed. Rejects with `noSpace` if the store would use more than 80 % of its quota.
    *
    * @example
    * ```ts
@@ -112,24 +145,61 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     settings: JobSettings<Value> = {},
     ...excess: never[]
   ): Promise<{ id: string; added: boolean }> {
-    const { connection, parts, space } = this.#context
+    const { connection, parts, replacements, space } = this.#context
+    const { keys } = this.#access
     try {
       if (excess.length > 0) {
         throw new OptionError('add', 'takes an input and settings, and no name of the job')
       }
       checkNames('add', settings, addOptions)
       const deadline = Deadline.start(settings, connection.runtime, connection.timeoutMs)
-      const { id, command } = this.#buildAddCommand(input, settings)
+      const job = this.#encodeJob(input, settings)
       const given: ProposeSettings = pick(settings, proposeOptions)
-      const result = await space.admit(sizeOf(command.success), deadline, () => {
+      const send: Send = (command) => {
         // Reduce the timeout only after a long wait, because only equal settings share a batch.
         const hasWaited = deadline.leftMs < 0.9 * deadline.timeoutMs
-        return parts.send(command, hasWaited ? { ...given, ...deadline.settings } : given)
+        const left = hasWaited ? { ...given, ...deadline.settings } : given
+        return parts.send(command, left).then(asTransaction)
+      }
+      const addNew = this.#adderOf(job, settings, send)
+      const bytes = job.stored.length + sizeOf(job.changes)
+      if (!settings.replace) {
+        return { id: job.id, added: (await space.admit(bytes, deadline, addNew)).succeeded }
+      }
+      const isPlain = !(settings.if || settings.do || given.signal || given.timeoutMs)
+      const added = await replacements.run(keys.root + job.id, isPlain, deadline, () => {
+        return space.admit(bytes, deadline, () => replaceJob(keys, job, addNew, send))
       })
-      return { id, added: asTransaction(result).succeeded }
+      return { id: job.id, added }
     } catch (error) {
-      throw withSubject(error, `add to the queue ${quoted(this.#access.keys.name)}`)
+      throw withSubject(error, `add to the queue ${quoted(keys.name)}`)
     }
+  }
+
+  /**
+   * Adds any number of jobs, and resolves with the result of `add` for each. The timeout applies to
+   * each job. At the first error it stops, and rejects with an {@link AddAllError}.
+   *
+   * @example
+   * ```ts
+   * await store.queue('mails').addAll(['ada', 'bob'].map((to) => ({ input: { to }, id: to })))
+   * ```
+   */
+  async addAll(
+    jobs: Iterable<NewJob<Input, Value>> | AsyncIterable<NewJob<Input, Value>>,
+    settings: OperationSettings = {},
+  ): Promise<AddResult[]> {
+    checkNames('addAll', settings, operationOptions)
+    const rule = 'must be an iterable of objects such as { input, id }'
+    if (!(Symbol.iterator in Object(jobs) || Symbol.asyncIterator in Object(jobs))) {
+      throw new OptionError('jobs', `${rule}; it is ${quoted(jobs)}`)
+    }
+    return await addEach(jobs, (job) => {
+      if (!('input' in Object(job))) throw new OptionError('jobs', `${rule}; one is ${quoted(job)}`)
+      const { input, ...own } = job
+      checkNames('addAll', own, jobOptions)
+      return this.add(input, { ...own, ...settings })
+    })
   }
 
   /**
@@ -152,6 +222,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     const worker = {
       ...this.#access,
       space: this.#context.space,
+      shifts: this.#context.shifts,
       send: this.#context.parts.send,
       retention: this.#retention,
       rules: workerConfigOf(settings),
@@ -260,14 +331,86 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     return await cancelJob(this.#access, id, settings)
   }
 
-  #buildAddCommand(
-    input: Input,
-    settings: JobSettings<Value>,
-  ): { id: string; command: TransactionRequest } {
-    const { connection, keys } = this.#access
+  /**
+   * Requeues all failed jobs, resets their attempts, and resolves with their number. The timeout
+   * applies to each of its requests. After an error, call it again for the remaining jobs.
+   *
+   * @example
+   * ```ts
+   * await store.queue('mails').retryAll()
+   * ```
+   */
+  async retryAll(settings: OperationSettings = {}): Promise<number> {
+    checkNames('retryAll', settings, operationOptions)
+    return await retryFailedJobs(this.#access, settings)
+  }
+
+  /**
+   * Deletes the jobs in one state, and resolves with their number. Jobs that reach the state during
+   * the call stay. The timeout applies to each of its requests.
+   *
+   * @example
+   * ```ts
+   * await store.queue('mails').clear('failed')
+   * ```
+   */
+  async clear(
+    state: Exclude<JobState, 'running'>,
+    settings: OperationSettings = {},
+  ): Promise<number> {
+    checkChoice('state', state, clearableStates)
+    checkNames('clear', settings, operationOptions)
+    return await clearJobs(this.#access, state, settings)
+  }
+
+  /**
+   * Keeps all workers of the cluster from taking jobs, until `resume`. Running jobs finish, and
+   * `add` still works. Resolves with false if the queue was already paused.
+   *
+   * @example
+   * ```ts
+   * await store.queue('mails').pause()
+   * ```
+   */
+  async pause(settings: OperationSettings = {}): Promise<boolean> {
+    checkNames('pause', settings, operationOptions)
+    return await setPaused(this.#access, true, settings)
+  }
+
+  /**
+   * Ends a pause. Resolves with false if the queue was not paused.
+   *
+   * @example
+   * ```ts
+   * await store.queue('mails').resume()
+   * ```
+   */
+  async resume(settings: OperationSettings = {}): Promise<boolean> {
+    checkNames('resume', settings, operationOptions)
+    return await setPaused(this.#access, false, settings)
+  }
+
+  /**
+   * Resolves with whether the queue is paused.
+   *
+   * @example
+   * ```ts
+   * const isPaused = await store.queue('mails').isPaused()
+   * ```
+   */
+  async isPaused(settings: QuerySettings = {}): Promise<boolean> {
+    checkNames('isPaused', settings, queryOptions)
+    return await isPaused(this.#access, settings)
+  }
+
+  #encodeJob(input: Input, settings: JobSettings<Value>): EncodedJob {
+    const { connection } = this.#access
     const { priority = 'normal', delay = 0, if: conditions = [], do: changes = [] } = settings
     checkValue('input', input)
     checkChoice('priority', priority, priorities)
+    checkChoice('replace', settings.replace ?? false, [true, false])
+    if (settings.replace && settings.id === undefined)
+      throw new OptionError('replace', 'needs an id')
     if (!Array.isArray(conditions)) throw new OptionError('if', 'must be a list of conditions')
     const [now, time] = [connection.runtime.wallClock(), this.#context.nextTime()]
     const delayMs = delayOf(delay, now)
@@ -277,28 +420,43 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     const { id = time.toString(36).padStart(11, '0') + connection.runtime.leaseId().toString(36) } =
       settings
     checkIdentifier('id', id)
-    const record = keys.of('jobs', id)
+    return {
+      id,
+      place,
+      stored: encodeRecord({ lane: place.lane, time: place.time, attempt: 0, input }),
+      conditions: conditions.map(this.#context.parts.condition),
+      changes: this.#encodeChanges('do', changes),
+    }
+  }
+
+  /** Returns the function that adds a job if its id is free. An idle local worker claims it too. */
+  #adderOf(job: EncodedJob, { id, replace, session }: JobSettings<Value>, send: Send) {
+    const { keys } = this.#access
+    const record = keys.of('jobs', job.id)
+    const [conditions, changes] = [[...job.conditions], [put(record, job.stored), ...job.changes]]
     // A generated id is unique, and needs no check for duplicates.
-    const isNew = settings.id === undefined ? [] : [absent(record), absent(keys.of('done', id))]
-    const command = when(
-      [...isNew, ...conditions.map(this.#context.parts.condition)],
-      [
-        put(record, encodeRecord({ lane: place.lane, time: place.time, attempt: 0, input })),
-        put(keys.waiting(place, id), noBytes),
-        ...(settings.id === undefined ? [] : [remove(keys.of('failed', id))]),
-        ...this.#encodeChanges('do', changes),
-      ],
-    )
-    return { id, command }
+    if (id !== undefined) {
+      conditions.push(absent(record))
+      changes.push(remove(keys.of('failed', id)))
+      if (replace) changes.push(remove(keys.of('done', id)))
+      else conditions.push(absent(keys.of('done', id)))
+    }
+    const waiting = keys.waiting(job.place, job.id)
+    const sendWith = (first: Operation): Promise<TransactionResult> => {
+      return send(when(conditions, [first, ...changes], replace ? readsOfJob(keys, job.id) : []))
+    }
+    return (): Promise<TransactionResult> => {
+      // Without a session, a duplicate of the request could restore a claim that has ended.
+      for (const shift of session === false ? [] : this.#context.shifts) {
+        const sent = shift.queueName === keys.name && shift.addAndClaim(job, waiting, sendWith)
+        if (sent) return sent
+      }
+      return sendWith(put(waiting, noBytes))
+    }
   }
 
   #encodeChanges(option: string, changes: unknown): Operation[] {
     checkChanges(option, changes)
     return (changes as StoreOperation<Value>[]).map(this.#context.parts.operation)
   }
-}
-
-function checkChoice(option: string, given: unknown, choices: readonly unknown[]): void {
-  if (choices.includes(given)) return
-  throw new OptionError(option, `must be one of ${choices.join(', ')}; it is ${quoted(given)}`)
 }

@@ -1,11 +1,11 @@
-/** Recovers the running jobs of workers whose leases have ended. Every live worker tries to. */
+/** Recovers the running jobs of workers whose leases have ended. */
 import { noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import type { Condition, KeyValue } from '../../store/index.ts'
 import { textOf } from '../connection/connection.ts'
 import { withRetry } from '../connection/retry.ts'
 import { JobEndings } from './endings.ts'
-import { workerOfClaim } from './layout.ts'
+import { successorOf, workerOfClaim } from './layout.ts'
 import { absent, get, hasValue, readPages, readsOf, when } from './requests.ts'
 import { sendWithRetry } from './sending.ts'
 import type { Worker } from './worker.ts'
@@ -48,10 +48,11 @@ async function recoverIfOrphaned(
   if (read === undefined) return
   const problem = 'the worker of the job has crashed, or has lost its lease'
   const error = new KontikiError('WORKER_LOST', 'unknown', problem)
-  const ending = await new JobEndings(worker).orphaned(
-    { id, claim, stored: read.entries[0]?.value ?? noBytes },
-    error,
-  )
-  // Only the worker whose transaction has succeeded reports the error.
-  if ((await sendWithRetry(worker, ending, signal)).succeeded) worker.report(error, id)
+  const endings = new JobEndings(worker)
+  const job = { id, claim, stored: read.entries[0]?.value ?? noBytes }
+  const successor = successorOf(claim)
+  const ending = successor ? endings.replaced(job, successor) : await endings.orphaned(job, error)
+  const { succeeded } = await sendWithRetry(worker, ending, signal)
+  // Only the worker whose transaction has succeeded reports the error. A new input has not failed.
+  if (succeeded && successor === null) endings.report(job, error)
 }

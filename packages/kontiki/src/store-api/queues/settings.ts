@@ -9,7 +9,10 @@ import { secondsOf, warnOfMilliseconds } from '../connection/durations.ts'
 import type { StoreCondition, StoreOperation } from '../keys/keyspace.ts'
 import type { JobPriority } from './layout.ts'
 
-/** Settings of `store.queue`. Each job is kept by the settings of the worker that finishes it. */
+/**
+ * Settings of `store.queue`. Each job is kept by the settings of the worker that finishes it, so
+ * they have no effect on `add`.
+ */
 export interface QueueSettings {
   /**
    * How long a job that is done keeps its result and its id: seconds, or a text such as `1d`. False
@@ -24,6 +27,11 @@ export interface QueueSettings {
 export interface JobSettings<Value = unknown> extends ProposeSettings {
   /** No job is added while one with this id is waiting, running or done. Default: a new id. */
   readonly id?: string | undefined
+  /**
+   * Replaces the job with this `id`, whatever its state. If that job is running, the new input runs
+   * after its attempt has ended. Default: false.
+   */
+  readonly replace?: boolean | undefined
   /** The earliest start of the job: seconds, a text such as `5m`, or a date. Default: no delay. */
   readonly delay?: number | string | Date | undefined
   /** `high`, `normal` or `low`. Default: `normal`. */
@@ -34,13 +42,24 @@ export interface JobSettings<Value = unknown> extends ProposeSettings {
   readonly do?: readonly StoreOperation<Value>[] | undefined
 }
 
+/** What `onError` of a worker receives about a failed attempt. */
+export interface FailedAttempt {
+  /** The number of the attempt, from 1. */
+  readonly attempt: number
+  /** Whether no further attempt with this input follows. */
+  readonly isLast: boolean
+}
+
 /** Settings of `queue.work`. Times are seconds, or texts such as `500ms` and `5m`. */
 export interface WorkSettings {
   /** How many jobs this worker runs at a time. Default: 1. */
   readonly concurrency?: number | undefined
   /** How often a job may start. A crash counts, but a clean shutdown does not. Default: 5. */
   readonly attempts?: number | undefined
-  /** The delay before the second attempt. It then doubles, up to 10 minutes. Default: `5s`. */
+  /**
+   * The delay before the second attempt. It then doubles, up to 10 minutes. A longer delay stays
+   * constant. Default: `5s`.
+   */
   readonly backoff?: number | string | undefined
   /** The worker loses its jobs after this many seconds without contact. Default: `10s`. */
   readonly ttl?: number | string | undefined
@@ -51,10 +70,10 @@ export interface WorkSettings {
   /** Stops the worker. It finishes its running jobs, or returns them to the queue. */
   readonly signal?: AbortSignal | undefined
   /**
-   * Called with the error of each failed attempt and the id of its job. An error of the worker
-   * itself, such as a full store, has no id. Default: a warning of the process.
+   * Called with the error of each failed attempt, the id of its job, and `{ attempt, isLast }`. An
+   * error of the worker itself, such as a full store, has neither. Default: a process warning.
    */
-  readonly onError?: ((error: unknown, id?: string) => void) | undefined
+  readonly onError?: ((error: unknown, id?: string, failed?: FailedAttempt) => void) | undefined
 }
 
 /** Settings of `queue.get`. */
@@ -101,6 +120,11 @@ export function checkIdentifier(what: string, given: unknown): void {
   if (isIdentifier(given)) return
   const rule = `must be a well-formed string of 1 to ${nameBytesMax} bytes`
   throw new OptionError(what, `${rule}; it is ${quoted(given)}`)
+}
+
+export function checkChoice(option: string, given: unknown, choices: readonly unknown[]): void {
+  if (choices.includes(given)) return
+  throw new OptionError(option, `must be one of ${choices.join(', ')}; it is ${quoted(given)}`)
 }
 
 const json = jsonCodec()

@@ -3,7 +3,9 @@
  * one by one, and finishes a job in the transaction that claims the next. These transactions apply
  * only while the worker's leased key exists, so a worker that was paused too long changes nothing.
  */
-import { bytesEqual, latin1Encode, noBytes } from '../../base/bytes.ts'
+import { AsyncResource } from 'node:async_hooks'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { latin1Encode, noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import { onAbort, waitAtMost, withAnySignal } from '../../library/index.ts'
 import type { Operation } from '../../store/index.ts'
@@ -12,12 +14,15 @@ import { StoreError } from '../connection/errors.ts'
 import type { Lease } from '../connection/lease.ts'
 import { Attempt, type UnsuccessfulOutcome } from './attempt.ts'
 import { Backlog } from './backlog.ts'
-import { type ClaimedJob, JobEndings } from './endings.ts'
+import { type ClaimedJob, type Ending, JobEndings } from './endings.ts'
 import { TransactionGroups } from './groups.ts'
 import type { Candidate } from './lane.ts'
-import { decodeRecord, encodeClaim, workerOfClaim } from './layout.ts'
+import { decodeRecord, encodeClaim, isSameClaim, successorOf, workerOfClaim } from './layout.ts'
 import { recoverJobs } from './recovery.ts'
+import type { EncodedJob } from './replacing.ts'
 import {
+  absent,
+  asTransaction,
   get,
   hasValue,
   present,
@@ -39,7 +44,7 @@ const outcomesTimeoutMs = 1500
 
 /** The claim of one job, from the time at which it is sent until its handler has ended. */
 interface Claim {
-  readonly candidate: Candidate
+  readonly candidate: Pick<Candidate, 'id' | 'key' | 'revision'>
   readonly value: Uint8Array
   readonly attempt: Attempt
 }
@@ -47,10 +52,11 @@ interface Claim {
 /** The outcome of a job's attempt that is not stored yet. */
 interface PendingOutcome {
   readonly job: ClaimedJob
-  readonly operation: Operation
-  /** Whether the operation has a handler's result and changes, which the store may refuse. */
-  readonly isSuccess: boolean
+  readonly operation: Ending
 }
+
+/** The record of a job whose claim the store has granted; null if the claim was refused. */
+type Grant = { readonly stored: Uint8Array; readonly revision: number } | null
 
 export class Shift {
   readonly #worker: Worker
@@ -71,6 +77,8 @@ export class Shift {
   /** The view of the waiting jobs; null before the shift starts, and once it stops claiming. */
   #backlog: Backlog | null = null
   #claimCount = 0
+  /** Handlers run in the async context of `work`, even if a call of `add` starts their slot. */
+  readonly #asyncContext = new AsyncResource('kontiki.work')
 
   constructor(worker: Worker, lease: Lease, stopped: AbortSignal) {
     this.#worker = worker
@@ -85,6 +93,10 @@ export class Shift {
       this.#endController.signal,
     )
     onAbort(lease.signal, () => this.#abortShift(lease.signal.reason))
+  }
+
+  get queueName(): string {
+    return this.#worker.keys.name
   }
 
   /** Runs jobs until the worker stops or loses its lease. Rejects once the running jobs end. */
@@ -105,6 +117,44 @@ export class Shift {
     }
   }
 
+  /**
+   * Adds a job and claims it in one transaction, if this worker can start it now; otherwise returns
+   * null. A worker that runs other jobs takes only its share. `send` adds the job, with the given
+   * first operation in place of the put of its `waiting` key.
+   */
+  addAndClaim(
+    { id, place, stored }: EncodedJob,
+    waiting: Uint8Array,
+    send: (first: Operation) => Promise<TransactionResult>,
+  ): Promise<TransactionResult> | null {
+    const { connection, keys } = this.#worker
+    if (this.#freeSlots === 0 || !this.#lease.isValid) return null
+    if (this.#runningSlots.size > 0 && !this.#backlog?.isAssigned(waiting)) return null
+    const conditions = this.#backlog?.conditionsToSkip(place)
+    if (!conditions) return null
+    const value = encodeClaim(this.#workerName, ++this.#claimCount)
+    const running = keys.of('running', id)
+    const sent = send(when(conditions, [put(running, value)], [put(waiting, noBytes)]))
+    const claim = this.#openClaim({ id, key: '', revision: 0 }, value)
+    const answered = async ({ succeeded, results: [first], revision }: TransactionResult) => {
+      if (!(succeeded && first && asTransaction(first).succeeded)) return null
+      // The caller of `add` gets the id before the handler starts, even if it must wait a turn.
+      if (connection.runtime.pace) await nextTurn().then(nextTurn)
+      else await connection.sleep(0, this.#endController.signal)
+      return { stored, revision }
+    }
+    const failed = async (error: unknown): Promise<Grant> => {
+      if (error instanceof KontikiError && error.outcome === 'notApplied') return null
+      // The add may still be applied. Once the worker's key has changed, it can claim nothing.
+      const fence = putOf(this.#workerKey, noBytes, null)
+      const read = when([hasValue(running, value)], [get(keys.of('jobs', id))])
+      const result = await this.#transactionGroups.send(() => [fence, read])
+      return grantOf(result) ?? (await this.#endIfReplaced(id, value))
+    }
+    this.#asyncContext.runInAsyncScope(() => this.#startSlot(claim, sent.then(answered, failed)))
+    return sent
+  }
+
   async #claimJobs(signal: AbortSignal): Promise<void> {
     await this.#worker.connection.propose(putOf(this.#workerKey, noBytes, this.#lease.id), {
       signal,
@@ -112,47 +162,61 @@ export class Shift {
     const failed = (error: unknown): void => {
       if (!signal.aborted) this.#abortShift(error)
     }
-    const backlog = new Backlog(this.#worker, this.#workerName, signal, {
+    // The watch outlasts `signal`, so that `cancel` reaches the handlers that run during `grace`.
+    const ended = this.#endController.signal
+    const backlog = new Backlog(this.#worker, this.#workerName, ended, {
       changed: () => this.#fillSlots(),
       workerEnded: (living) => {
-        recoverJobs(this.#worker, living, (claim) => this.#hasEnded(claim), signal).catch(failed)
+        recoverJobs(this.#worker, living, (claim) => this.#hasEnded(claim), ended).catch(failed)
       },
       cancelled: (value) => this.#cancel(value),
       failed,
     })
     this.#backlog = backlog
+    this.#worker.shifts.add(this)
     onAbort(signal, () => {
       this.#backlog = null
+      this.#worker.shifts.delete(this)
     })
-    await backlog.follow().catch(failed)
+    await untilAborted(signal, backlog.follow().catch(failed))
     throw signal.reason
   }
 
   /** Whether this shift has made the claim, and has already stored its outcome. */
   #hasEnded(claim: Uint8Array): boolean {
     if (workerOfClaim(claim) !== this.#workerName) return false
-    return ![...this.#storedClaims].some((value) => bytesEqual(value, claim))
+    return ![...this.#storedClaims].some((value) => isSameClaim(value, claim))
+  }
+
+  get #freeSlots(): number {
+    return this.#worker.rules.concurrency - this.#runningSlots.size
   }
 
   #fillSlots(): void {
-    const { concurrency } = this.#worker.rules
-    while (this.#runningSlots.size < concurrency) {
-      const claim = this.#nextClaim(this.#runningSlots.size === concurrency - 1)
+    while (this.#freeSlots > 0) {
+      const claim = this.#nextClaim(this.#freeSlots)
       if (claim === null) return
-      const slot: Promise<void> = this.#runSlot(claim)
-        .catch((error) => this.#abortShift(error))
-        .then(() => {
-          this.#runningSlots.delete(slot)
-          this.#fillSlots()
-        })
-      this.#runningSlots.add(slot)
+      this.#startSlot(claim, this.#finishAndClaim(null, claim))
     }
   }
 
-  #nextClaim(isLastSlot: boolean, exceptId?: string): Claim | null {
-    const candidate = this.#backlog?.take(isLastSlot, exceptId)
+  #startSlot(claim: Claim, granted: Promise<Grant>): void {
+    const slot: Promise<void> = this.#runSlot(claim, granted)
+      .catch((error) => this.#abortShift(error))
+      .then(() => {
+        this.#runningSlots.delete(slot)
+        this.#fillSlots()
+      })
+    this.#runningSlots.add(slot)
+  }
+
+  #nextClaim(freeSlots: number, exceptId?: string): Claim | null {
+    const candidate = this.#backlog?.take(freeSlots, exceptId)
     if (!candidate) return null
-    const value = encodeClaim(this.#workerName, ++this.#claimCount)
+    return this.#openClaim(candidate, encodeClaim(this.#workerName, ++this.#claimCount))
+  }
+
+  #openClaim(candidate: Claim['candidate'], value: Uint8Array): Claim {
     const claim = { candidate, value, attempt: new Attempt(this.#lease, this.#stopSignal) }
     this.#claims.add(claim)
     this.#storedClaims.add(value)
@@ -160,19 +224,18 @@ export class Shift {
   }
 
   /** Runs jobs in one slot, until none is due. */
-  async #runSlot(first: Claim): Promise<void> {
+  async #runSlot(first: Claim, firstGrant: Promise<Grant>): Promise<void> {
     let claim: Claim | null = first
-    let ending: PendingOutcome | null = null
-    while (claim !== null || ending !== null) {
-      const granted = await this.#finishAndClaim(ending, claim)
-      if (ending !== null) this.#storedClaims.delete(ending.job.claim)
+    let granted = await firstGrant
+    for (;;) {
       if (claim !== null && granted === null) this.#storedClaims.delete(claim.value)
-      ending = claim && granted && (await this.#runAttempt(claim, granted.stored, granted.revision))
+      const ending: PendingOutcome | null =
+        claim && granted && (await this.#runAttempt(claim, granted.stored, granted.revision))
       if (claim !== null) this.#claims.delete(claim)
-      claim = this.#nextClaim(
-        this.#runningSlots.size === this.#worker.rules.concurrency,
-        ending?.job.id,
-      )
+      claim = this.#nextClaim(this.#freeSlots + 1, ending?.job.id)
+      if (claim === null && ending === null) return
+      granted = await this.#finishAndClaim(ending, claim)
+      if (ending !== null) this.#storedClaims.delete(ending.job.claim)
     }
   }
 
@@ -181,11 +244,12 @@ export class Shift {
     ending: PendingOutcome | null,
     claim: Claim | null,
     wasSent = false,
-  ): Promise<{ stored: Uint8Array; revision: number } | null> {
+  ): Promise<Grant> {
     const { runtime } = this.#worker.connection
     const operationsOf = (isRepeated: boolean): Operation[] => {
-      const operations = ending === null ? [] : [ending.operation]
-      if (claim !== null) operations.push(this.#claimTransaction(claim, wasSent || isRepeated))
+      wasSent ||= isRepeated
+      const operations: Operation[] = ending === null ? [] : [ending.operation]
+      if (claim !== null) operations.push(this.#claimTransaction(claim, wasSent))
       return operations
     }
     const sentAtMs = runtime.now()
@@ -193,14 +257,41 @@ export class Shift {
     try {
       result = await this.#transactionGroups.send(operationsOf)
     } catch (error) {
-      if (!ending?.isSuccess || this.#endController.signal.aborted || isClosed(error)) throw error
+      if (!ending?.operation.changes || this.#isOver(error)) throw error
       const operation = await this.#endings.refused(ending.job, error)
-      return this.#finishAndClaim({ ...ending, operation, isSuccess: false }, claim, true)
+      return this.#finishAndClaim({ ...ending, operation }, claim, true)
     }
     if (!result.succeeded) throw new StoreError('leaseNotFound')
     this.#backlog?.recordClaimTime(runtime.now() - sentAtMs)
-    const [read] = readsOf(result)
-    return read ? { stored: read.entries[0]?.value ?? noBytes, revision: result.revision } : null
+    const [first] = result.results
+    if (ending && first && !asTransaction(first).succeeded) {
+      const { job, operation } = ending
+      await this.#endIfReplaced(job.id, job.claim, operation.changes).catch((error) => {
+        if (this.#isOver(error)) throw error
+        // The store has refused the changes.
+        this.#endings.report(job, error)
+        return this.#endIfReplaced(job.id, job.claim)
+      })
+    }
+    const granted = grantOf(result)
+    // The first try may have claimed a job that was replaced before this one.
+    if (claim && !granted && wasSent) await this.#endIfReplaced(claim.candidate.id, claim.value)
+    return granted
+  }
+
+  #isOver(error: unknown): boolean {
+    return this.#endController.signal.aborted || isClosed(error)
+  }
+
+  /** If a claim of this shift has got a successor, commits `changes` and lets the job wait again. */
+  async #endIfReplaced(id: string, own: Uint8Array, changes?: readonly Operation[]): Promise<null> {
+    const read = get(this.#worker.keys.of('running', id))
+    for (let operation = read; ; ) {
+      const claim = grantOf(await this.#transactionGroups.send(() => [operation]))?.stored
+      const successor = claim && isSameClaim(claim, own) && successorOf(claim)
+      if (!successor) return null
+      operation = { ...this.#endings.replaced({ id, claim }, successor, changes), failure: [read] }
+    }
   }
 
   /** Returns the transaction that claims and reads a job. A retry succeeds if the first try did. */
@@ -209,7 +300,7 @@ export class Shift {
     const [waiting, running] = [latin1Encode(candidate.key), keys.of('running', candidate.id)]
     const read = get(keys.of('jobs', candidate.id))
     return when(
-      [writtenAt(waiting, candidate.revision)],
+      [writtenAt(waiting, candidate.revision), absent(keys.paused)],
       [remove(waiting), put(running, value), read],
       isRepeated ? [when([hasValue(running, value)], [read])] : [],
     )
@@ -219,7 +310,7 @@ export class Shift {
     const { connection, handle, rules } = this.#worker
     const job = { id: claim.candidate.id, claim: claim.value, stored }
     const record = decodeRecord(stored)
-    if (!record) return { job, operation: this.#endings.invalid(job), isSuccess: false }
+    if (!record) return { job, operation: this.#endings.invalid(job) }
     // Return the job unstarted if the shift has stopped while the claim was pending.
     if (this.#backlog === null) claim.attempt.interrupt({ kind: 'returned', error: null })
     const outcome = await claim.attempt.run(
@@ -229,12 +320,12 @@ export class Shift {
       rules.timeLimitMs,
     )
     const operation = await this.#endings.after(job, record, outcome)
-    return { job, operation, isSuccess: outcome.kind === 'done' }
+    return { job, operation }
   }
 
   #cancel(value: Uint8Array): void {
     for (const claim of this.#claims) {
-      if (!bytesEqual(claim.value, value)) continue
+      if (!isSameClaim(claim.value, value)) continue
       const error = new KontikiError('ABORTED', 'unknown', 'the job was cancelled')
       claim.attempt.interrupt({ kind: 'returned', error })
       const abandon = (): void => claim.attempt.abandon()
@@ -272,6 +363,12 @@ export class Shift {
     await untilAborted(stopped, idle)
     await wait(outcomesTimeoutMs, idle)
   }
+}
+
+/** Returns the value that a transaction has read, or null if it has made no read. */
+function grantOf(result: TransactionResult): Grant {
+  const [read] = readsOf(result)
+  return read ? { stored: read.entries[0]?.value ?? noBytes, revision: result.revision } : null
 }
 
 /** Waits for a promise, or until the signal aborts. */

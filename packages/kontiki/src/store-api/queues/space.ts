@@ -6,7 +6,9 @@ import { copyError, KontikiError } from '../../base/errors.ts'
 import type { Deadline } from '../../library/index.ts'
 import { type StoreConnection, unexpected } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
-import { adviceOnSpace } from './survey.ts'
+import { countKeys } from './jobs.ts'
+import type { QueueKeys } from './layout.ts'
+import { adviceOnSpace, typicalRecordSize } from './survey.ts'
 
 /** `add` is refused once the data, not counting history, exceeds this fraction of the quota. */
 const quotaShareMax = 0.8
@@ -46,6 +48,12 @@ const statsRefresh = { ageMsMax: 1000, share: 1 / 256 }
 /** The advice in a refusal is cached this long, because it costs several queries per queue. */
 const adviceCacheMs = 5000
 
+/** The size of a queue's done jobs is estimated again after this time. */
+const doneSizeAgeMsMax = 1000
+
+/** While `add` is refused, done jobs are few if they take less than this share of the free space. */
+const fewDoneJobsShare = 0.05
+
 export class StoreSpace {
   readonly #connection: StoreConnection
   #stats = { bytes: 0, historyBytes: 0, quotaBytes: Infinity }
@@ -55,6 +63,7 @@ export class StoreSpace {
   #pendingStatsRead: Promise<void> | null = null
   #lastAdd: Promise<unknown> | null = null
   #cachedAdvice: { readonly atMs: number; readonly text: Promise<string> } | null = null
+  readonly #doneSizes = new WeakMap<QueueKeys, { atMs: number; bytes: Promise<number> }>()
 
   constructor(connection: StoreConnection) {
     this.#connection = connection
@@ -97,6 +106,30 @@ export class StoreSpace {
     this.#writtenBytes += bytes + jobOverheadBytes
     const share = (this.#stats.bytes - this.#stats.historyBytes) / this.#stats.quotaBytes
     return reducedAllowances.find((one) => share > one.share) ?? fullAllowance
+  }
+
+  /**
+   * Whether a queue's done jobs, with one more of this size, take less space than is left for new
+   * jobs. A shorter retention would then free little, but would end the protection of their ids.
+   */
+  async hasFewDoneJobs(keys: QueueKeys, bytes: number): Promise<boolean> {
+    const atMs = this.#connection.runtime.now()
+    let size = this.#doneSizes.get(keys)
+    if (size === undefined || atMs - size.atMs > doneSizeAgeMsMax) {
+      size = { atMs, bytes: this.#estimateDoneSize(keys).catch(() => Infinity) }
+      this.#doneSizes.set(keys, size)
+    }
+    size.bytes = size.bytes.then((before) => before + bytes + jobOverheadBytes)
+    const { historyBytes, quotaBytes } = this.#stats
+    const usedBytes = this.#stats.bytes - historyBytes
+    const room = quotaShareMax * quotaBytes - usedBytes
+    return (await size.bytes) < (room > 0 ? room : fewDoneJobsShare * (quotaBytes - usedBytes))
+  }
+
+  async #estimateDoneSize(keys: QueueKeys): Promise<number> {
+    const queue = { connection: this.#connection, keys }
+    const { done } = await countKeys(queue, ['done'])
+    return done * ((await typicalRecordSize(queue, 'done')) + jobOverheadBytes)
   }
 
   async #adviceText(): Promise<string> {

@@ -2,8 +2,16 @@
 import { counted } from '../../base/counted.ts'
 import { printable } from '../../base/printable.ts'
 import { quoted } from '../../library/index.ts'
-import { countKeys, type JobState, jobStates, listQueues, oldestDueJob } from './jobs.ts'
-import { QueueKeys } from './layout.ts'
+import {
+  countKeys,
+  isPaused,
+  type JobState,
+  jobStates,
+  listQueues,
+  oldestDueJob,
+  type QueueReader,
+} from './jobs.ts'
+import { type Folder, QueueKeys } from './layout.ts'
 import { readPage, type StoreReader } from './requests.ts'
 
 /** The most queues in a survey, which reads them in the order of their names. */
@@ -11,6 +19,7 @@ const surveyedQueuesMax = 100
 
 export interface QueueFigures extends Readonly<Record<JobState | 'workers', number>> {
   readonly name: string
+  readonly isPaused: boolean
   /** The waiting job that has been due for the longest time. */
   readonly oldest: { readonly id: string; readonly dueForMs: number } | null
 }
@@ -20,7 +29,7 @@ export interface QueueSurvey {
   readonly isComplete: boolean
 }
 
-/** Reads the figures with at most eight queries for each queue, whatever its number of jobs. */
+/** Reads the figures with at most nine queries for each queue, whatever its number of jobs. */
 export async function surveyQueues(connection: StoreReader): Promise<QueueSurvey> {
   const names: string[] = []
   for await (const name of listQueues(connection)) if (names.push(name) > surveyedQueuesMax) break
@@ -31,7 +40,7 @@ export async function surveyQueues(connection: StoreReader): Promise<QueueSurvey
     const job = counts.waiting === 0 ? null : await oldestDueJob(queue)
     const now = connection.runtime.wallClock()
     const oldest = job && { id: job.id, dueForMs: Math.max(0, now - job.dueAt) }
-    rows.push({ name, ...counts, oldest })
+    rows.push({ name, ...counts, oldest, isPaused: await isPaused(queue) })
   }
   return { rows, isComplete: names.length <= surveyedQueuesMax }
 }
@@ -39,9 +48,15 @@ export async function surveyQueues(connection: StoreReader): Promise<QueueSurvey
 /** For each job state: the folder of its records, the overhead per job in bytes, and a remedy. */
 const spaceUseByState = [
   ['waiting', 'jobs', 250, 'let its workers catch up'],
-  ['failed', 'failed', 280, 'retry or cancel them, lower keepFailed'],
-  ['done', 'done', 280, 'wait until they expire, lower keep'],
+  ['failed', 'failed', 280, 'retry or clear them, lower keepFailed'],
+  ['done', 'done', 280, 'clear them, lower keep'],
 ] as const
+
+/** Resolves with the mean size of the first records of a folder. */
+export async function typicalRecordSize(queue: QueueReader, folder: Folder): Promise<number> {
+  const { entries } = await readPage(queue.connection, queue.keys.of(folder), null, 8)
+  return entries.reduce((sum, { value }) => sum + value.length / entries.length, 0)
+}
 
 /** Returns what takes the most space, and a remedy. It estimates sizes from a few records. */
 export async function adviceOnSpace(connection: StoreReader, usedBytes: number): Promise<string> {
@@ -50,9 +65,8 @@ export async function adviceOnSpace(connection: StoreReader, usedBytes: number):
   for (const row of (await surveyQueues(connection)).rows) {
     for (const [state, folder, overhead, remedy] of spaceUseByState) {
       if (row[state] === 0) continue
-      const { entries } = await readPage(connection, new QueueKeys(row.name).of(folder), null, 8)
-      const size = entries.reduce((sum, { value }) => sum + value.length / entries.length, 0)
-      const bytes = row[state] * (size + overhead)
+      const queue = { connection, keys: new QueueKeys(row.name) }
+      const bytes = row[state] * ((await typicalRecordSize(queue, folder)) + overhead)
       const text = `the queue ${quoted(row.name)} has ${counted(row[state], `${state} job`)}`
       if (bytes > most.bytes) most = { bytes, text: `${text}: ${remedy}` }
       otherBytes -= bytes
@@ -76,6 +90,10 @@ export const queueGauges: Readonly<Record<string, QueueGauge>> = {
   workers: {
     description: 'Workers of a queue',
     samples: ({ rows }) => rows.map((row) => [labelOf(row), row.workers]),
+  },
+  paused: {
+    description: '1 if a queue is paused',
+    samples: ({ rows }) => rows.map((row) => [labelOf(row), Number(row.isPaused)]),
   },
   oldest_due_seconds: {
     description: 'How long the oldest waiting job of a queue has been due',

@@ -9,7 +9,7 @@ import type { JobRun } from './attempt.ts'
 import { messageOf } from './endings.ts'
 import type { QueueAccess } from './jobs.ts'
 import { isClosed } from './sending.ts'
-import type { Retention, WorkerConfig, WorkSettings } from './settings.ts'
+import type { FailedAttempt, Retention, WorkerConfig, WorkSettings } from './settings.ts'
 import { Shift } from './shift.ts'
 import type { StoreSpace } from './space.ts'
 
@@ -27,13 +27,15 @@ export interface Worker extends QueueAccess {
   readonly space: StoreSpace
   /** Sends a transaction. Leases replace its expiries until those are active in the cluster. */
   readonly send: TransactionParts<unknown>['send']
+  /** The shifts of all workers of this store object that are claiming jobs. */
+  readonly shifts: Set<Shift>
   readonly retention: Retention
   readonly rules: WorkerConfig
   readonly handle: (input: unknown, run: JobRun) => unknown
   /** Throws if the changes are not valid. */
   readonly encodeChanges: (changes: unknown) => Operation[]
   /** Reports a job's error, or the worker's own error if `id` is absent. It never throws. */
-  readonly report: (error: unknown, id?: string) => void
+  readonly report: (error: unknown, id?: string, failed?: FailedAttempt) => void
 }
 
 export async function work(worker: Worker, stopped: AbortSignal): Promise<void> {
@@ -68,13 +70,14 @@ export function createErrorReporter(
     runtime.warn?.('KONTIKI_JOB_FAILED', `${subject} ${problem}`, problem)
   }
   let last = { message: '', atMs: -Infinity }
-  const report = async (error: unknown, id?: string): Promise<void> => {
+  const report = async (...given: Parameters<Worker['report']>): Promise<void> => {
+    const [error, id, failed] = given
     if (id === undefined) {
       const [message, atMs] = [messageOf(error), runtime.now()]
       if (message === last.message && atMs - last.atMs < reportIntervalMs) return
       last = { message, atMs }
     }
-    await (onError ?? warn)(error, id)
+    await (onError && failed ? onError(error, id, failed) : (onError ?? warn)(error, id))
   }
-  return (error, id) => void report(error, id).catch((thrown) => warn(thrown))
+  return (...given) => void report(...given).catch((thrown) => warn(thrown))
 }

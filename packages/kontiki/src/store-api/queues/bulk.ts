@@ -1,0 +1,122 @@
+/** Adds, deletes and retries many jobs, in small requests that do not delay other calls. */
+import { KontikiError } from '../../base/errors.ts'
+import type { OperationSettings } from '../../library/index.ts'
+import type { KeyValue, TransactionRequest } from '../../store/index.ts'
+import { messageOf } from './endings.ts'
+import { type JobState, type QueueAccess, retryTransaction } from './jobs.ts'
+import { asTransaction, readPage, readPages, remove, sizeOf, when, writtenAt } from './requests.ts'
+import type { JobSettings } from './settings.ts'
+import { StoreSpace } from './space.ts'
+
+/** The most jobs that `addAll` has in flight. */
+const pendingAddsMax = 256
+
+/** A transaction takes no further job once it writes this much, so that it fits a small quota. */
+const sliceBytes = 16 * 1024
+
+/** A job for `queue.addAll`: its input, and the settings that `add` has for it. */
+export interface NewJob<Input = unknown, Value = unknown>
+  extends Omit<JobSettings<Value>, 'timeoutMs' | 'signal' | 'session'> {
+  /** The input of the job. */
+  readonly input: Input
+}
+
+/** The result of `queue.add`. */
+export interface AddResult {
+  /** The id of the job. */
+  id: string
+  /** False if the id was in use, or a condition did not hold. */
+  added: boolean
+}
+
+/**
+ * `queue.addAll` has stopped at an error, which is the `cause`.
+ *
+ * @example
+ * ```ts
+ * await store.queue('mails').addAll([{ input: 'ada' }]).catch((error) => {
+ *   if (error instanceof AddAllError) console.log(error.results.map(({ status }) => status))
+ * })
+ * ```
+ */
+export class AddAllError extends KontikiError<'PARTLY_ADDED'> {
+  static override readonly brand: string = 'kontiki.AddAllError'
+  override readonly name: 'AddAllError' | (string & {}) = 'AddAllError'
+  declare readonly code: 'PARTLY_ADDED'
+  /** The outcomes of the first jobs, as from `Promise.allSettled`. Later jobs were not sent. */
+  readonly results: readonly PromiseSettledResult<AddResult>[]
+
+  constructor(results: readonly PromiseSettledResult<AddResult>[], cause: unknown) {
+    const { length } = results.filter((one) => one.status === 'fulfilled' && one.value.added)
+    const problem = `addAll has stopped after adding ${length} of its jobs: ${messageOf(cause)}`
+    super('PARTLY_ADDED', 'unknown', problem, cause)
+    this.results = results
+  }
+}
+
+/** Calls `add` for each job, in their order. After an error, it waits for the pending calls. */
+export async function addEach<Job>(
+  jobs: Iterable<Job> | AsyncIterable<Job>,
+  add: (job: Job) => Promise<AddResult>,
+): Promise<AddResult[]> {
+  const calls: Promise<AddResult>[] = []
+  const errors: unknown[] = []
+  try {
+    for await (const job of jobs) {
+      const call = add(job)
+      calls.push(call)
+      call.catch((error) => errors.push(error))
+      await calls.at(-pendingAddsMax)
+      if (errors.length > 0) break
+    }
+    return await Promise.all(calls)
+  } catch (error) {
+    throw new AddAllError(await Promise.allSettled(calls), error)
+  }
+}
+
+export const clearableStates = ['waiting', 'done', 'failed'] as const
+
+/** Deletes the jobs in one state, and resolves with their number. It works in a full store. */
+export function clearJobs(
+  queue: QueueAccess,
+  state: (typeof clearableStates)[number],
+  settings?: OperationSettings,
+): Promise<number> {
+  const { keys } = queue
+  return changeEach(queue, state, settings, ({ key, modRevision }) => {
+    const record = state === 'waiting' ? [keys.of('jobs', keys.parseWaiting(key).id)] : []
+    return when([writtenAt(key, modRevision)], [key, ...record].map(remove))
+  })
+}
+
+/** Requeues the failed jobs, and resolves with their number. */
+export function retryFailedJobs(queue: QueueAccess, settings?: OperationSettings): Promise<number> {
+  return changeEach(queue, 'failed', settings, (failed) => retryTransaction(queue, failed))
+}
+
+/** Applies a transaction to each job that was in a state at the start, and counts the successes. */
+async function changeEach(
+  { connection, keys }: QueueAccess,
+  state: JobState,
+  settings: OperationSettings | undefined,
+  changeOf: (entry: KeyValue) => TransactionRequest | null,
+): Promise<number> {
+  const space = new StoreSpace(connection)
+  const { revision } = await readPage(connection, keys.of(state), null, 1, settings)
+  let count = 0
+  for await (const page of readPages(connection, keys.of(state), settings)) {
+    const left = page.flatMap((one) => (one.modRevision <= revision && changeOf(one)) || [])
+    while (left.length > 0) {
+      let [length, bytes] = [0, 0]
+      while (length < left.length && bytes < sliceBytes) {
+        bytes += sizeOf((left[length++] as TransactionRequest).success)
+      }
+      // This waits for a compaction if the history of the rewritten records has filled the store.
+      if (bytes > 0) await space.allowanceFor(bytes)
+      const result = await connection.propose(when([], left.splice(0, length)), settings)
+      count += asTransaction(result).results.filter((one) => asTransaction(one).succeeded).length
+    }
+  }
+  return count
+}

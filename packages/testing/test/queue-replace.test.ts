@@ -1,0 +1,127 @@
+/** `add` with `replace`: the last input runs, and never beside an earlier one. */
+import { KontikiError, type Store, type WorkSettings } from 'kontiki'
+import { StoreConnection } from 'kontiki/internal/store-api'
+import { expect, test, vi } from 'vitest'
+import { contentsOf, hang, none, numbers, open, untilAborted } from './queues.ts'
+
+const page = { id: 'page', replace: true }
+
+/** Runs jobs that take a second, and returns the list of their starts and ends. */
+function record(stores: Store[], settings: WorkSettings = {}): string[] {
+  const events: string[] = []
+  for (const store of stores) {
+    void store.queue('q').work(
+      async (input, { attempt, changes }) => {
+        events.push(`${input} starts attempt ${attempt}`)
+        await store.sleep(1000)
+        events.push(`${input} ends`)
+        if (input === 'bad') throw new Error('bad input')
+        changes.push({ put: `made/${input}`, value: true })
+      },
+      { concurrency: 4, ...settings },
+    )
+  }
+  return events
+}
+
+const runsOf = (...inputs: unknown[]) =>
+  inputs.flatMap((one) => [`${one} starts attempt 1`, `${one} ends`])
+
+test.each(['good', 'bad'])('edits during a %s run give one more run, after it', async (first) => {
+  const { cluster, ada, bob, eve, queue } = open()
+  const events = record([ada, bob], { attempts: 1 })
+  await queue.add(first, page)
+  await cluster.until(() => events.length === 1)
+  for (const n of numbers(5)) expect(await queue.add(n, page)).toEqual({ id: 'page', added: true })
+  expect(await queue.get('page', { wait: 5 })).toMatchObject({ state: 'done' })
+  expect([events, await queue.counts()]).toEqual([runsOf(first, 4), { ...none, done: 1 }])
+  expect((await eve.get(`made/${first}`))?.version).toBe(first === 'good' ? 1 : undefined)
+})
+
+test('with a delay, the job runs once the edits have stopped, also after a run', async () => {
+  const { cluster, ada, queue } = open()
+  const events = record([ada])
+  await queue.add('first', page)
+  await cluster.until(() => events.length === 1)
+  for (const n of numbers(12))
+    await Promise.all([queue.add(n, { ...page, delay: 2 }), cluster.run(400)])
+  expect(events).toEqual(runsOf('first'))
+  await cluster.run(3000)
+  expect(events).toEqual(runsOf('first', 11))
+})
+
+test('a done or failed job is replaced too', async () => {
+  const { ada, queue } = open()
+  const events = record([ada], { attempts: 1 })
+  for (const input of [1, 'bad', 2]) {
+    await queue.add(input, page)
+    expect(await queue.counts()).toMatchObject({ done: 0, failed: 0 })
+    await queue.get('page', { wait: 5 })
+  }
+  expect(events).toEqual(runsOf(1, 'bad', 2))
+})
+
+test('concurrent calls keep their order, and a waiting job keeps its place', async () => {
+  const { cluster, ada, bob, eve, queue } = open()
+  await Promise.all([ada, bob, eve].map((store) => store.queue('q').add('early', page)))
+  await queue.add('other')
+  const changes = (n: number) => (n % 1000 === 500 ? [{ put: 'edits', value: n }] : undefined)
+  await Promise.all(numbers(3000).map((n) => queue.add(n, { ...page, do: changes(n) })))
+  expect(await eve.get('edits')).toMatchObject({ value: 2500, version: 3 })
+  const events = record([ada], { concurrency: 1 })
+  await cluster.run(4000)
+  expect(events).toEqual(runsOf(2999, 'other'))
+})
+
+test('a false condition, or a missing id, changes nothing', async () => {
+  const { eve, queue } = open()
+  await queue.add(1, page)
+  const before = await contentsOf(eve)
+  const never = { replace: true, if: [{ key: 'k', version: 1 }], do: [{ put: 'k', value: 1 }] }
+  for (const id of ['page', 'new']) expect((await queue.add(2, { ...never, id })).added).toBe(false)
+  await expect(queue.add(2, { replace: true })).rejects.toThrow(/replace.* needs an id/)
+  expect(await contentsOf(eve)).toEqual(before)
+})
+
+test.each([1, 8000])('an input of %i ms after a crash has all its attempts', async (ms) => {
+  const { cluster, ada, bob, queue } = open()
+  void ada.queue('q').work(hang, { ttl: 2 })
+  await queue.add(1, page)
+  await cluster.run(500)
+  ada.crash()
+  await cluster.run(ms)
+  await queue.add(2, page)
+  const events = record([bob], { attempts: 1 })
+  await cluster.run(9000)
+  expect(events).toEqual(runsOf(2))
+})
+
+test('cancel aborts a replaced attempt, and deletes the new input', async () => {
+  const { cluster, ada, queue } = open()
+  const handle = vi.fn(untilAborted)
+  void ada.queue('q').work(handle)
+  for (const n of [1, 2]) await queue.add(n, page).then(() => cluster.run(500))
+  await queue.cancel('page')
+  await cluster.run(500)
+  expect([handle.mock.settledResults, await queue.counts()]).toMatchObject([
+    [{ type: 'rejected' }],
+    none,
+  ])
+})
+
+test('a job that is replaced while the answer to its claim is lost runs once', async () => {
+  const { cluster, ada, queue } = open()
+  await queue.add(1, page)
+  const { propose } = StoreConnection.prototype
+  const spy = vi.spyOn(StoreConnection.prototype, 'propose')
+  spy.mockImplementation(async function (this: StoreConnection, command, settings) {
+    const result = await propose.call(this, command, settings)
+    if (command.kind !== 'transaction') return result
+    spy.mockRestore()
+    await queue.add(2, page)
+    throw new KontikiError('SESSION_EXPIRED', 'unknown', 'the answer was lost')
+  })
+  const events = record([ada])
+  await cluster.run(4000)
+  expect(events).toEqual(runsOf(2))
+})
