@@ -4,13 +4,7 @@
  */
 import { OptionError, plainText } from '../../base/options.ts'
 import { parseDuration } from '../../base/quantities.ts'
-import {
-  Deadline,
-  type ProposeSettings,
-  pick,
-  proposeOptions,
-  quoted,
-} from '../../library/index.ts'
+import { Deadline, type ProposeSettings, quoted } from '../../library/index.ts'
 import {
   addToCounter,
   encodeCounter,
@@ -25,6 +19,7 @@ import {
 import type { StoreConnection } from '../connection/connection.ts'
 import { durationDaysMax, warnOfMilliseconds } from '../connection/durations.ts'
 import { StoreError } from '../connection/errors.ts'
+import { ExpiryLeases } from './expiry-leases.ts'
 import type { PutLifetime } from './key-end.ts'
 import type { Updates } from './updates.ts'
 
@@ -61,12 +56,14 @@ type NextRequestSettings = () => ProposeSettings
 export class ExpiringWrites {
   readonly #connection: StoreConnection
   readonly #updates: Updates
+  readonly #leases: ExpiryLeases
   /** When a command was first refused for lack of each feature. */
   readonly #firstRefusedAtMs: { expiringKeys?: number; refunds?: number } = {}
 
   constructor(connection: StoreConnection, updates: Updates) {
     this.#connection = connection
     this.#updates = updates
+    this.#leases = new ExpiryLeases(connection)
   }
 
   put(put: PutRequest, settings: ProposeSettings): Promise<{ revision: number }> {
@@ -111,44 +108,49 @@ export class ExpiringWrites {
       this.#firstRefusedAtMs[feature] ??= runtime.now()
       const waitedMs = runtime.now() + pauseMs - this.#firstRefusedAtMs[feature]
       if (waitedMs > Math.min(activationWaitMs, deadline.timeoutMs / 2)) {
-        return await fallback(left).catch((error) => deadline.rethrow(error))
+        const withNewLeases = (error: StoreError): Promise<Result> => {
+          if (error.code !== 'leaseNotFound') throw error
+          this.#leases.forget()
+          return fallback(left)
+        }
+        return await fallback(left)
+          .catch(withNewLeases)
+          .catch((error) => deadline.rethrow(error))
       }
       await deadline.pause(pauseMs)
     }
   }
 
-  /** Replaces the time to live of a put by a lease of its own, which is not renewed. */
+  /** Replaces the time to live of a put by a lease. */
   async #withLease({ ttlMs, ...put }: PutRequest, settings: ProposeSettings): Promise<PutRequest> {
-    return ttlMs === undefined ? put : { ...put, leaseId: await this.#grant(ttlMs, settings) }
+    return ttlMs === undefined
+      ? put
+      : { ...put, leaseId: await this.#leases.leaseFor(ttlMs, settings) }
   }
 
-  async #grant(ttlMs: number, settings: ProposeSettings): Promise<bigint> {
-    const leaseId = this.#connection.runtime.leaseId()
-    const grant = { kind: 'grantLease', leaseId, ttlSeconds: Math.ceil(ttlMs / 1000) } as const
-    await this.#connection.propose(grant, pick(settings, proposeOptions))
-    return leaseId
+  async #withLeases(
+    command: TransactionRequest,
+    settings: ProposeSettings,
+  ): Promise<TransactionRequest> {
+    const leased = async (one: Operation): Promise<Operation> => {
+      if (one.kind === 'transaction') return this.#withLeases(one, settings)
+      return one.kind === 'put' ? this.#withLease(one, settings) : one
+    }
+    const success = await Promise.all(command.success.map(leased))
+    return { ...command, success, failure: await Promise.all(command.failure.map(leased)) }
   }
 
   async #transactWithLeases(
     command: TransactionRequest,
     left: NextRequestSettings,
   ): Promise<StoreResult> {
-    const leased = (operations: readonly Operation[]): Promise<Operation[]> => {
-      return Promise.all(
-        operations.map((one) => (one.kind === 'put' ? this.#withLease(one, left()) : one)),
-      )
-    }
-    const [success, failure] = await Promise.all([leased(command.success), leased(command.failure)])
-    const result = await this.#connection.propose({ ...command, success, failure }, left())
+    const leased = await this.#withLeases(command, left())
+    const result = await this.#connection.propose(leased, left())
     if (result.kind !== 'transaction') return result
-    const [given, unused] = result.succeeded
-      ? [command.failure, failure]
-      : [command.success, success]
-    for (const [at, one] of unused.entries()) {
-      if (one.kind !== 'put' || !one.leaseId || !needsTimestamp(given[at] as Operation)) continue
-      // If this fails, the lease ends with its time to live.
-      const revocation = { kind: 'revokeLease', leaseId: one.leaseId, term: null } as const
-      this.#connection.propose(revocation).catch(() => {})
+    const unused = result.succeeded ? 'failure' : 'success'
+    for (const [at, one] of leased[unused].entries()) {
+      const hadTtl = needsTimestamp(command[unused][at] as Operation)
+      if (one.kind === 'put' && one.leaseId && hadTtl) this.#leases.release(one.leaseId)
     }
     return result
   }
@@ -167,7 +169,7 @@ export class ExpiringWrites {
     }
     let lease: Promise<bigint> | undefined
     const leaseOfNewKey = (shared: ProposeSettings): Promise<bigint> => {
-      lease ??= ttlMs === undefined ? Promise.resolve(0n) : this.#grant(ttlMs, shared)
+      lease ??= ttlMs === undefined ? Promise.resolve(0n) : this.#leases.leaseFor(ttlMs, shared)
       return lease
     }
     await this.#updates.run(key, { change, leaseOfNewKey }, settings)
