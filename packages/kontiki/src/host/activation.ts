@@ -13,6 +13,7 @@ import {
   type FeatureStatus,
   featuresToActivate,
   isFeatureListed,
+  wantInitialFeatures,
 } from '../state-machine/index.ts'
 import { type ClientRequestMessage, requestOf, responseTo } from '../wire/index.ts'
 import type { AskStatus } from './comparison.ts'
@@ -72,10 +73,7 @@ export class Activator {
     if (this.#pause !== null && this.#pauseContinues(this.#pause)) return
     const { features } = this.#parts.plan.machine
     if (features === undefined || this.#leader === null || this.#host.leadsWithOldState) return
-    // A new cluster needs no downgrade, so activate on-demand features now, while all members run.
-    if (this.#leader.state.configuration.addresses.size > 1 && this.#hasBootstrapped) {
-      for (const name of features.use?.onDemand ?? []) features.want(name)
-    }
+    wantInitialFeatures(features, this.#hasBootstrapped)
     const hasNew = featuresToActivate(features.offered, []) !== null
     const now = this.#parts.clock.now()
     if (now < this.#nextCheckAt || (!hasNew && features.unused.length === 0)) return

@@ -49,7 +49,10 @@ export interface MigrationTrial {
 export interface FeatureUse {
   /** Features, such as commands, that the log marks as unused until a request first uses them. */
   readonly additions: readonly string[]
-  /** Features that are not written to the log at all until a request first uses them. */
+  /**
+   * Features that an existing state machine does not write to the log until a request first uses
+   * them. A new state machine begins with them, so the previous release must have them.
+   */
   readonly onDemand?: readonly string[]
   /** Returns the features that a client's request uses. Must be quick, and accept any bytes. */
   usedBy(request: Uint8Array, kind: 'command' | 'query'): readonly string[]
@@ -104,6 +107,8 @@ export class ActiveFeatures implements FeatureStatus {
   onSnapshotWanted: () => void = () => {}
   hooks: ActivationHooks | null = null
   use: FeatureUse | null = null
+  /** The on-demand features that a new cluster requests. The previous release must have them. */
+  atBootstrap: readonly string[] = []
 
   /**
    * The features in `onDemand` are activated only after a call of `want`. A cluster that does not

@@ -7,6 +7,7 @@ import {
   type ActiveFeatures,
   commonStatus,
   type FeatureStatus,
+  type Features,
   featuresOfMachine,
   hasName,
   unionOf,
@@ -33,15 +34,13 @@ export function activationOf(features: ActiveFeatures, round: ActivationRound): 
   // A member that does not answer is assumed to have kept its program.
   const kept = { version: active.version, names: unused.filter((one) => known.names.includes(one)) }
   const all = unionOf(unionOf(active, kept), agreed ?? kept)
-  const lacksMachine = (name: string, host = active): boolean => {
-    const machine = machineNameOf(name)
-    return machine !== undefined && featuresOfMachine(machine, host) === null
-  }
   const names = all.names.filter(
     (name) => !name.startsWith(unusedPrefix) && !lacksMachine(name, all),
   )
   const added = names.filter((name) => !hasName(active, name))
-  const additions = added.filter((name) => lacksMachine(name) || use?.additions.includes(name))
+  const additions = added.filter(
+    (name) => lacksMachine(name, active) || use?.additions.includes(name),
+  )
   const raisesVersion =
     all.version > active.version ||
     added.some((name) => /@\d+$/.test(name) && !additions.includes(name))
@@ -50,6 +49,24 @@ export function activationOf(features: ActiveFeatures, round: ActivationRound): 
   const marked = names.map((name) => (waiting.includes(name) ? unusedPrefix + name : name))
   const activation = { version: all.version, names: marked, initialStates }
   return features.isChangedBy(activation) ? activation : null
+}
+
+/**
+ * Requests the on-demand features of a new cluster, and of each new state machine. These have no
+ * older release to return to, and all members run now, which may not hold at the first use.
+ */
+export function wantInitialFeatures(features: ActiveFeatures, isNewCluster: boolean): void {
+  const { active, atBootstrap, use } = features
+  if (isNewCluster) for (const name of atBootstrap) features.want(name)
+  for (const name of use?.onDemand ?? []) {
+    if (isNewCluster || active === null || lacksMachine(name, active)) features.want(name)
+  }
+}
+
+/** Whether a feature belongs to an additional state machine that `host` does not have. */
+function lacksMachine(name: string, host: Features): boolean {
+  const machine = machineNameOf(name)
+  return machine !== undefined && featuresOfMachine(machine, host) === null
 }
 
 /**

@@ -9,7 +9,6 @@ import type { ServerStatus } from '../replica/index.ts'
 import {
   asksForTimestamp,
   defaultWatch,
-  expiryFeature,
   type KeyRange,
   type KeyValue,
   type ListedResult,
@@ -97,9 +96,7 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
       ownWallClock: () => this.runtime.wallClock(),
       loggedTimestamp: () => machine.lastDateMs,
       needsTimestamp: (command) => {
-        return (
-          machine.features.has(expiryFeature) || (command !== null && asksForTimestamp(command))
-        )
+        return machine.usesWallClock || (command !== null && asksForTimestamp(command))
       },
     })
   }

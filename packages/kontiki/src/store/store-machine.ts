@@ -169,6 +169,8 @@ export class StoreMachine implements ByteMachine {
 
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(initialStoreFeatures)
+    // No call waits for the other two: checkpoints are a setting, and batches only save time.
+    this.features.atBootstrap = [accessFeature, etcdRulesFeature, expiryFeature, refundsFeature]
     this.#sizes = sizes
     this.#keySpace = new KeySpace(sizes.blockUnits, sizes.leafKeys)
     this.watches = new Watches(this.#keySpace.records)
@@ -187,6 +189,11 @@ export class StoreMachine implements ByteMachine {
   /** The last timestamp that this process has applied from the log; 0 if there was none. */
   get lastDateMs(): Milliseconds {
     return this.#commandTimestampMs
+  }
+
+  /** Whether keys can expire, or this process has applied a timestamp. */
+  get usesWallClock(): boolean {
+    return this.#commandTimestampMs > 0 || !this.#expiries.isEmpty
   }
 
   /** Whether a long command is partly executed. */
