@@ -10,6 +10,14 @@ groups:
           summary: Server {{ $labels.instance }} knows no leader.
           description: Run kontiki explain.
 
+      - alert: KontikiCannotServe
+        expr: kontiki_can_serve{job=~".*kontiki.*"} == 0 and etcd_server_has_leader == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Server {{ $labels.instance }} has a leader, but cannot serve requests.
+          description: Run kontiki explain.
+
       - alert: KontikiMajorityDown
         expr: avg by (job) (up{job=~".*kontiki.*"}) <= 0.5
         for: 1m

@@ -1,5 +1,8 @@
 /** Recognizes and describes a disk that is too small for a copy of the state. */
 
+/** Begins the message of an `overloaded` response whose cause is a full disk. */
+export const waitsForSpace = 'writes wait for disk space: '
+
 /** Whether an error, or its cause, reports a full disk or an exceeded quota. */
 export function isOutOfSpace(error: unknown): boolean {
   const { code, cause } = (error ?? {}) as { code?: unknown; cause?: { code?: unknown } | null }

@@ -5,6 +5,7 @@
  */
 import { unreachable } from '../base/assert.ts'
 import type { KontikiErrorCode, Outcome } from '../base/errors.ts'
+import { waitsForSpace } from '../base/space.ts'
 import {
   type ClientMethod,
   type ClientResponseMessage,
@@ -130,6 +131,10 @@ export class Answers {
         this.#onUnknownOutcome(operation, link, message, hint)
         break
       case 'overloaded':
+        if (message.message.startsWith(waitsForSpace)) {
+          link.spaceRefusal = { at: link.heardAt, text: message.message }
+          link.lastProblem = null
+        }
         if (message.kind === 'clientResponse' && message.index > 0) waitForRoom(operation)
         else delay(operation)
         break
@@ -143,6 +148,7 @@ export class Answers {
       // Do not retry `diskFull`. If another server had space, the leader would transfer its
       // leadership, and answer `unavailable` meanwhile.
       case 'diskFull':
+        if (status === 'diskFull') link.spaceRefusal = { at: link.heardAt, text: message.message }
         this.#onFailure(operation, message)
         break
       case 'ok':

@@ -71,6 +71,9 @@ export type Cancel = Pick<ClientOperation, 'cancel'>
 /** The error codes that come from a server's response, not from the client itself. */
 const serverReportedCodes: readonly KontikiErrorCode[] = ['REFUSED', 'COMMAND_FAILED', 'TOO_LARGE']
 
+/** A refusal for lack of space counts for this long, which exceeds the pause between attempts. */
+const spaceRefusalAgeMsMax = 3000
+
 export class ClientCore implements OperationOwner {
   readonly #clock: Clock
   readonly #options: ClientOptions
@@ -111,6 +114,13 @@ export class ClientCore implements OperationOwner {
   /** The number of pending operations, without the client's internal ones. */
   get outstanding(): number {
     return this.#outstanding
+  }
+
+  /** @internal The reason with which a server has just refused a write for lack of disk space. */
+  get spaceRefusal(): string | null {
+    const since = this.#clock.now() - spaceRefusalAgeMsMax
+    const refusals = this.#sender.servers.flatMap((link) => link.spaceRefusal ?? [])
+    return refusals.find(({ at }) => at > since)?.text ?? null
   }
 
   /** @internal The address of the presumed leader; null if it is not connected. */
@@ -200,7 +210,10 @@ export class ClientCore implements OperationOwner {
     const now = this.#clock.now()
     if (now >= operation.deadline) {
       const waited = Math.round(operation.deadline - operation.startedAt)
-      this.#fail(operation, 'TIMEOUT', `${operation.title} was not answered within ${waited} ms`)
+      const problem = `${operation.title} was not answered within ${waited} ms`
+      const cause = operation.kind === 'command' ? this.spaceRefusal : null
+      if (cause === null) this.#fail(operation, 'TIMEOUT', problem)
+      else this.#fail(operation, 'DISK_FULL', `${problem}: ${cause}`)
       return
     }
     if (now >= operation.nextCheckAt) this.#sender.handleTimer(operation)

@@ -38,6 +38,8 @@ export class ServerLink {
   readonly id: ServerId | null
   /** Describes the server's last refusal or failure, with its address, for error messages. */
   lastProblem: string | null = null
+  /** The server's last refusal of a write for lack of disk space. */
+  spaceRefusal: { readonly at: number; readonly text: string } | null = null
   heardAt: Milliseconds = 0
   /** When bytes of a large message last reached this client (`here`) and the server (`there`). */
   readonly arrivingAt: Record<ArrivalPlace, Milliseconds> = { here: -Infinity, there: -Infinity }

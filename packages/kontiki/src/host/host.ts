@@ -32,9 +32,11 @@ import { Forwarding } from './forwarding.ts'
 import { LocalChannel } from './local-channel.ts'
 import { proposeMigration, snapshotAfterMigration } from './migration.ts'
 import { MigrationTrials } from './migration-trials.ts'
+import { missingMembersOf } from './missing-members.ts'
 import type { HostParts, HostWorkers } from './parts.ts'
 import { type ReadyCallback, whenReady } from './readiness.ts'
 import { Warnings } from './warnings.ts'
+import { WriteSpace } from './write-space.ts'
 
 /** The interval of the regular check, which is also the timeout of its requests to members. */
 const checkEveryMs = 1000
@@ -54,6 +56,7 @@ export class Host {
   readonly #parts: HostParts
   readonly #forwarding: Forwarding
   readonly #warnings: Warnings
+  readonly #writeSpace: WriteSpace = new WriteSpace(this)
   readonly #trials: MigrationTrials
   readonly #activator: Activator
   readonly #compareWithLeader: (leaderId: ServerId) => void
@@ -78,10 +81,12 @@ export class Host {
       measured: () => ({
         ...parts.measured?.(),
         ...this.#features(),
+        ...this.#problems(),
         ...this.wallClock.status,
       }),
       holds: (request, reply) =>
         handleDeparture(this.member, request, reply) ||
+        this.#writeSpace.refuses(request, reply) ||
         this.wallClock.holds(request, reply) ||
         this.#activator.holds(request, reply),
       events: this.#replicaEvents(),
@@ -295,6 +300,15 @@ export class Host {
     return { features: { ...(this.workers?.limit?.(status) ?? status), ...this.#trials.status } }
   }
 
+  #problems(): Pick<ServerStatus, 'writesBlocked' | 'missingMembers'> {
+    const writesBlocked = this.#writeSpace.problem
+    const missingMembers = missingMembersOf(this.member, this.#parts.clock.now())
+    return {
+      ...(writesBlocked !== null && { writesBlocked }),
+      ...(missingMembers.length > 0 && { missingMembers }),
+    }
+  }
+
   #followLeader(): void {
     const { leaderId: id, addresses } = this.member.status()
     if (id !== null) this.client.follow({ id, address: addresses[id] ?? '' })
@@ -308,6 +322,7 @@ export class Host {
     const { replica } = this.member
     const leaderId = replica === null ? null : leaderIdOf(replica.state)
     this.wallClock.check()
+    this.#writeSpace.check()
     this.#warnings.checkLeader(this.member, leaderId !== null)
     this.#warnings.checkPages(this.member)
     if (leaderId !== null) this.#compareWithLeader(leaderId)

@@ -1,10 +1,18 @@
 /** Decides when a server is ready. */
 import { type Cancel, type ClientCore, KontikiError } from '../client/index.ts'
 import type { Discovery } from '../discovery/index.ts'
+import type { ClusterMember } from '../member/index.ts'
 import type { LogIndex, Milliseconds } from '../raft/index.ts'
+import { missingMembersText } from './missing-members.ts'
 import type { HostParts } from './parts.ts'
 
 export type ReadyCallback = (result: { readonly error: KontikiError | null }) => void
+
+interface ReadyHost {
+  readonly client: ClientCore
+  readonly discovery: Discovery | null
+  readonly member: ClusterMember
+}
 
 /** The longest delay of a timer in Node. */
 const timerMaxMs = 2 ** 31 - 1
@@ -14,7 +22,7 @@ const timerMaxMs = 2 ** 31 - 1
  * survive the loss of any member. After `cancel`, `done` gets an error with the code `ABORTED`.
  */
 export function whenReady(
-  { client, discovery }: { readonly client: ClientCore; readonly discovery: Discovery | null },
+  { client, discovery, member }: ReadyHost,
   { clock, dialer, defer }: HostParts,
   timeoutMs: Milliseconds,
   done: ReadyCallback,
@@ -29,7 +37,8 @@ export function whenReady(
       defer(() => {
         for (const stop of stops) stop()
         const problem = 'the cluster works, but it is not safe yet to stop another instance'
-        done({ error: code && new KontikiError(code, 'notApplied', problem) })
+        const cause = code === 'TIMEOUT' ? missingMembersText(member.status()) : ''
+        done({ error: code && new KontikiError(code, 'notApplied', problem + cause) })
       })
     }
     const leftMs = Math.min(Math.max(0, deadline - clock.now()), timerMaxMs)

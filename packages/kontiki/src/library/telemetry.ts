@@ -6,6 +6,7 @@
 import { checkNames, OptionError } from '../base/options.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { KontikiServer } from './open-server.ts'
+import { whyUnhealthy } from './readiness.ts'
 
 /** Where a server, a client or a store reports its operations. See docs/reference/monitoring.md. */
 export interface Telemetry {
@@ -135,7 +136,10 @@ export function reportOperations(
 
 /* The state of a server. */
 
-const gauges: Record<string, readonly [string, (status: ServerStatus) => number | boolean]> = {
+type Gauges = Record<string, readonly [string, (status: ServerStatus) => unknown]>
+
+const serverGauges: Gauges = {
+  can_serve: ['1 if the server can serve requests', (status) => whyUnhealthy(status) === null],
   has_leader: ['1 if a leader is known', ({ leaderId }) => leaderId !== null],
   is_leader: ['1 on the leader', ({ role }) => role === 'leader'],
   term: ['The current term', ({ term }) => term],
@@ -143,7 +147,7 @@ const gauges: Record<string, readonly [string, (status: ServerStatus) => number 
   last_applied: ['Index of the last applied entry', ({ lastApplied }) => lastApplied],
   commands_waiting: ['Commands without an answer', ({ requestsWaiting }) => requestsWaiting],
   queries_waiting: ['Queries without an answer', ({ queriesWaiting }) => queriesWaiting],
-  disk_is_full: ['1 if the disk has no space for the log', ({ disk }) => disk === 'full'],
+  disk_is_full: ['1 if the disk has no space', ({ disk }) => disk === 'full'],
   disk_is_stalled: ['1 if the disk completes no write', ({ disk }) => disk === 'silent'],
 }
 
@@ -154,8 +158,19 @@ export function reportServer(server: KontikiServer, { meter }: Telemetry = {}): 
   const options = { description: 'Time to write and sync the log', ...secondsBuckets }
   const saves = meter.createHistogram('kontiki.server.save.duration', options)
   server.on('saved', ({ durationMs }) => saves.record(durationMs / 1000, attributes))
+  reportGauges(server, meter, 'kontiki.server', serverGauges)
+}
+
+/** Reports values of a server's status, until the server is closed. */
+export function reportGauges(
+  server: KontikiServer,
+  meter: TelemetryMeter,
+  prefix: string,
+  gauges: Gauges,
+): void {
+  const attributes = { 'kontiki.server.id': server.id }
   for (const [name, [description, read]] of Object.entries(gauges)) {
-    const gauge = meter.createObservableGauge(`kontiki.server.${name}`, { description })
+    const gauge = meter.createObservableGauge(`${prefix}.${name}`, { description })
     const observe: GaugeCallback = (to) => to.observe(Number(read(server.status())), attributes)
     gauge.addCallback(observe)
     server.on('closed', () => gauge.removeCallback(observe))

@@ -149,6 +149,10 @@ export class DiskMachines implements DiskHost {
     return this.#runners.every((runner) => runner.comparedIndex <= index)
   }
 
+  get isWaitingForSpace(): boolean {
+    return this.#runners.some((runner) => runner.lacksSpace)
+  }
+
   /** Whether the last restore kept the current files, since they were as new as the snapshot's. */
   get didRestoreKeepFiles(): boolean {
     return this.#runners.some((runner) => runner.hasKeptFiles)

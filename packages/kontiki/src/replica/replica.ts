@@ -263,6 +263,11 @@ export class Replica {
     this.#directReads += 1
   }
 
+  /** Whether the log or an on-disk state machine has no space. The log has a reserve. */
+  get lacksSpace(): boolean {
+    return this.state.diskIsFull || this.#diskMachines?.isWaitingForSpace === true
+  }
+
   get machineStats(): MachineStats {
     return { ...this.#runner.describe(), ...(this.isStopped ? {} : this.#diskMachines?.describe()) }
   }
@@ -274,6 +279,7 @@ export class Replica {
     const snapshotFailure = this.#server.snapshotFailures.text
     const status = statusOf(this.state, {
       isStopped,
+      lacksSpace: this.lacksSpace,
       lastApplied: this.#applier.lastApplied,
       leaderAddress: leaderId === null ? null : this.#addressOf(leaderId) || null,
       sessions: this.#machine.sessionCount,

@@ -73,9 +73,14 @@ export interface ServerStatus {
   /** Number of saves that are not durable yet. */
   readonly savesPending: number
   /**
+   * `full`: the log, or an on-disk state machine such as a database, has no space.
    * `silent`: the disk has not completed a save for an election timeout, although one is waiting.
    */
   readonly disk: 'well' | 'full' | 'silent'
+  /** Why full disks keep the whole cluster from writing. Absent if this server knows no reason. */
+  readonly writesBlocked?: string
+  /** The other members that do not answer this server. Absent if there are none. */
+  readonly missingMembers?: readonly ServerId[]
   /**
    * Digest of all outcomes up to lastApplied, in hex. If two servers have the same lastApplied and
    * different digests, their states differ.
@@ -208,11 +213,11 @@ export type DriverStatus = Pick<
   | 'eventLoop'
   | 'snapshotFailure'
   | 'recent'
-> & { readonly now: Milliseconds; readonly isStopped: boolean }
+> & { readonly now: Milliseconds; readonly isStopped: boolean; readonly lacksSpace?: boolean }
 
 export function statusOf(raft: RaftState, driver: DriverStatus): ServerStatus {
   const { id, role, currentTerm, votedFor, commitIndex, log, durableIndex, configuration } = raft
-  const { now, isStopped, ...reported } = driver
+  const { now, isStopped, lacksSpace = raft.diskIsFull, ...reported } = driver
   return {
     id,
     role: isStopped ? 'stopped' : role.kind,
@@ -233,7 +238,7 @@ export function statusOf(raft: RaftState, driver: DriverStatus): ServerStatus {
     addresses: Object.fromEntries(configuration.addresses),
     peers: role.kind === 'leader' && !isStopped ? peersOf(role, log.lastIndex, now) : null,
     // A full disk does not complete saves either, and the missing space is the cause to report.
-    disk: raft.diskIsFull ? 'full' : now >= diskStalledAt(raft) ? 'silent' : 'well',
+    disk: lacksSpace ? 'full' : now >= diskStalledAt(raft) ? 'silent' : 'well',
     leaderContactMs: role.kind === 'leader' ? null : elapsedMsSince(raft.leaderContactAt, now),
     electionTimeoutMs: [raft.options.electionTimeoutMinMs, raft.options.electionTimeoutMaxMs],
     ...timeoutReasonOf(raft),

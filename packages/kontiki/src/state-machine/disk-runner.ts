@@ -99,6 +99,7 @@ export class DiskRunner extends Runner {
   #pendingCalls = 0
   /** Whether a call in progress prevents a new batch. */
   #isBlocked = false
+  /** When a batch that had no space is repeated; 0 if the last one had space. */
   #retryAt = 0
   /** The error of a failed batch or restore. The waiting step throws it. */
   #failure: LocalFailure | null = null
@@ -134,7 +135,6 @@ export class DiskRunner extends Runner {
     this.#appliedIndex = 0
     this.#pendingCalls = 0
     this.#isBlocked = false
-    this.#retryAt = 0
     this.#failure = null
     this.copy = null
     this.resultBytes = 0
@@ -144,6 +144,11 @@ export class DiskRunner extends Runner {
   /** Whether a snapshot may begin: no call is pending, and the files are at the applied index. */
   get isSettled(): boolean {
     return this.#pendingCalls === 0 && this.#storedIndex === this.#appliedIndex
+  }
+
+  /** Whether a batch waits for disk space. */
+  get lacksSpace(): boolean {
+    return this.#retryAt > 0
   }
 
   /** The index of the last command that the files contain. */
@@ -279,6 +284,7 @@ export class DiskRunner extends Runner {
   }
 
   #setStored({ index, results, lastSeed }: StoredCommands): void {
+    this.#retryAt = 0
     this.#storedIndex = index
     this.#storedSeed = ArrayBuffer.isView(lastSeed) ? seedPrefixOf(lastSeed) : null
     this.#results = new Map(results)
@@ -305,6 +311,7 @@ export class DiskRunner extends Runner {
     const features = own.map((name) => name.slice(diskFeature.length + 1))
     const done = this.#trackBlockingCall<readonly Uint8Array[]>((ended) => {
       if ('value' in ended) {
+        this.#retryAt = 0
         for (const [at, result] of ended.value.entries()) {
           this.#storedIndex = (commands[at] as DiskCommand).index
           this.#results.set(this.#storedIndex, result)

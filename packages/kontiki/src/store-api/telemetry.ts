@@ -1,5 +1,11 @@
 /** Traces and metrics of a store's operations, and the metrics of its queues. */
-import { OperationReporter, onAbort, type Telemetry } from '../library/index.ts'
+import {
+  type KontikiServer,
+  OperationReporter,
+  onAbort,
+  reportGauges,
+  type Telemetry,
+} from '../library/index.ts'
 import type { StoreConnection } from './connection/connection.ts'
 import type { StoreReader } from './queues/requests.ts'
 import { type QueueSurvey, queueGauges, surveyQueues } from './queues/survey.ts'
@@ -16,6 +22,17 @@ export function addStoreTelemetry(store: StoreConnection, telemetry: Telemetry |
     report(kind).catch(() => {})
   }
   store.ask = reporter.around(store.ask.bind(store), ({ kind }) => kind)
+}
+
+/** Adds gauges for the size of a member's store. */
+export function addSizeMetrics(server: KontikiServer, { meter }: Telemetry = {}): void {
+  if (meter === undefined) return
+  reportGauges(server, meter, 'kontiki.store', {
+    bytes: ['Size of the store, with its history', ({ machine }) => machine.bytes ?? 0],
+    history_bytes: ['Size of the history', ({ machine }) => machine.historyBytes ?? 0],
+    quota_bytes: ['Maximum size of the store', ({ machine }) => machine.quotaBytes ?? 0],
+    is_full: ['1 if the store has reached its quota', ({ machine }) => machine.isFull === true],
+  })
 }
 
 /** Adds gauges for the queues. They read the local replica, and only when metrics are collected. */

@@ -361,7 +361,7 @@ function healthLines({ id, status }: ReportedServer): string[] {
   if (status?.disk === 'full')
     return [`${id}: disk full: it accepts no commands until space is free`]
   if (status?.disk === 'silent') return [`${id}: disk hangs: no write has completed recently`]
-  return []
+  return status?.writesBlocked ? [`${id}: cannot write: ${status.writesBlocked}`] : []
 }
 
 /** Reports a server that still follows a former leader, or still acts as one. */

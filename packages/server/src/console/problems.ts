@@ -1,4 +1,5 @@
 /** Summarizes the problems of a cluster for the console's health line, the worst first. */
+import { whyWritesLackSpace } from 'kontiki/internal/host'
 import { majorityOf } from 'kontiki/internal/raft'
 import { shortageTexts } from 'kontiki/internal/store'
 import { answeringVoters, type ClusterView } from '../diagnosis/cluster-view.ts'
@@ -39,6 +40,7 @@ export function problemsOf(
 ): HealthProblem[] {
   const shortage = quotaLine(view)?.shortage
   const outages = [outageOf(view), shortage === 'full' ? 'The store is full' : null]
+  if (view.leader && whyWritesLackSpace(view.leader)) outages.push('Full disks prevent writes')
   outages.push(...alarms.map((kind) => `Alarm ${kind}`))
   const named = (state: string, has: (member: MemberRow) => boolean): string | null => {
     const ids = members.filter(has).map(({ id }) => id)

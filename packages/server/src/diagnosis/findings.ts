@@ -6,7 +6,8 @@
 
 import type { ServerStatus } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
-import { damagedPagesIn } from 'kontiki/internal/host'
+import { damagedPagesIn, whyWritesLackSpace } from 'kontiki/internal/host'
+import { whyUnhealthy } from 'kontiki/internal/library'
 import { majorityOf } from 'kontiki/internal/raft'
 import {
   answeringText,
@@ -58,7 +59,7 @@ function serverFindings(
     const what = view.voters.includes(id) ? '(a voter) ' : ''
     return [fault(id, `${what}${how}: ${error?.message ?? address}`)]
   }
-  return [
+  const found = [
     ...admissionFindings(status),
     ...repairFindings(status),
     ...damagedPageFindings(status),
@@ -69,6 +70,11 @@ function serverFindings(
     ...lagFindings(status, view),
     ...leaderContactFindings(status, view),
   ]
+  // Add the reason that `health()` gives, unless another finding covers it.
+  const isMember = status.part === 'voter' || status.part === 'learner'
+  const isCovered = view.leader === null || found.some(({ weight }) => weight === 'fault')
+  const reason = isMember && !isCovered ? whyUnhealthy(status) : null
+  return reason === null ? found : [...found, fault(id, `cannot serve: ${reason}`)]
 }
 
 /**
@@ -369,13 +375,9 @@ export function diskFindings(status: ServerStatus, { leader }: ClusterView): Fin
 }
 
 function fullDiskEffect({ id }: ServerStatus, leader: ServerStatus | null): string {
-  // A new member may not know the voters yet.
-  const voters = leader?.voters ?? []
   if (leader?.id === id) return 'it leads, rejects commands, and knows no server with free space'
-  const full = (leader?.peers ?? []).filter((peer) => peer.diskIsFull && voters.includes(peer.id))
-  const most = Math.floor((voters.length - 1) / 2)
-  if (leader === null || full.length <= most) return 'it stores no more commands'
-  return `too many voters have this problem, so ${leader.id}, the leader, rejects commands`
+  if (leader === null || whyWritesLackSpace(leader) === null) return 'it stores no more commands'
+  return `too few voters can store commands, so ${leader.id}, the leader, rejects commands`
 }
 
 /* The type `Finding`, and helpers that create and format findings. */

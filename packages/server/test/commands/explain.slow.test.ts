@@ -82,7 +82,7 @@ describe('the disks', () => {
       answering(status('c')),
     )
     expect(lines[1]).toBe(
-      '! b disk full: too many voters have this problem, so a, the leader, rejects commands; ' +
+      '! b disk full: too few voters can store commands, so a, the leader, rejects commands; ' +
         'free some space',
     )
   })

@@ -171,6 +171,7 @@ test('a healthy cluster has values in all panels, and no alert', async (context)
 
 const causes: Readonly<Record<string, readonly [RegExp, string]>> = {
   KontikiNoLeader: [/has_leader/, '0+0'],
+  KontikiCannotServe: [/can_serve/, '0+0'],
   KontikiMajorityDown: [/^up$/, '0+0'],
   KontikiNoMetrics: [/^up$/, '_'],
   KontikiServerDown: [/^up$/, '0+0'],

@@ -2,9 +2,11 @@
  * Metrics in the format of Prometheus. Metrics that etcd also has use etcd's names, for its
  * dashboards. See docs/operations/monitoring.md.
  */
+
 import { X509Certificate } from 'node:crypto'
 import { type CallCounts, type Durations, Status } from '@kontiki/grpc'
 import type { ServerStatus } from 'kontiki'
+import { whyUnhealthy } from 'kontiki/internal/library'
 import { type QueueSurvey, queueGauges, surveyQueues } from 'kontiki/internal/store-api'
 import type { Credentials } from 'kontiki/internal/transport'
 import { localStoreReader } from '../../diagnosis/queues.ts'
@@ -134,11 +136,12 @@ function raftGauges(status: ServerStatus): MetricTable {
     etcd_server_proposals_committed_total: ['The commit index.', status.commitIndex],
     etcd_server_proposals_applied_total: ['The last applied index.', status.lastApplied],
     etcd_server_proposals_pending: ['Commands without an answer.', status.requestsWaiting],
+    kontiki_can_serve: ['1 if the server can serve requests.', whyUnhealthy(status) === null],
     kontiki_term: ['The current term.', status.term],
     kontiki_voters: ['Members with a vote.', status.voters.length],
     kontiki_log_entries: ['Entries in the log.', status.lastLogIndex - status.firstLogIndex + 1],
     kontiki_queries_waiting: ['Queries without an answer.', status.queriesWaiting],
-    kontiki_disk_is_full: ['1 if the disk has no space for the log.', status.disk === 'full'],
+    kontiki_disk_is_full: ['1 if the disk has no space.', status.disk === 'full'],
     kontiki_disk_is_stalled: ['1 if the disk completes no write.', status.disk === 'silent'],
     kontiki_repair_pending: [
       '1 while a repair is not complete.',
