@@ -136,6 +136,11 @@ export class ClientCore implements OperationOwner {
     if (this.#closeReason === null) this.#sender.follow(leader)
   }
 
+  /** @internal Gives up the session, whose id can belong to another client in a new cluster. */
+  expireSession(): void {
+    this.#sender.expireSession()
+  }
+
   /** Sets the current addresses of the servers, in addition to the configured ones. */
   useServers(addresses: readonly string[]): void {
     this.#sender.useServers(addresses)

@@ -305,8 +305,9 @@ export class Replica {
     return { ...status, ...moved, ...measured, reads, addresses: Object.fromEntries(reached) }
   }
 
-  #briefStatus(): { cluster: Pick<ClusterStatus, 'clusterId'>; clock: ServerStatus['clock'] } {
-    const cluster = { clusterId: this.#parts.cluster?.().clusterId ?? null }
+  #briefStatus(): { cluster: Partial<ClusterStatus>; clock: ServerStatus['clock'] } {
+    const { clusterId = null, bootstrapId, standing } = this.#parts.cluster?.() ?? {}
+    const cluster = { clusterId, bootstrapId, ...(standing && { standing }) }
     return { cluster, clock: this.#parts.measured?.().clock }
   }
 

@@ -133,6 +133,8 @@ export interface EventLoopStatus {
 export interface ClusterStatus {
   /** The id of the cluster; null if it is not known yet. */
   readonly clusterId: string | null
+  /** Distinguishes clusters that were given the same id. Only their initial members report it. */
+  readonly bootstrapId?: string | undefined
   /**
    * Identifies the server's data directory, in hex. Another value means that the server has lost
    * the data that it had acknowledged.
