@@ -12,7 +12,12 @@ import { SimServerConnections } from '../../../testing/src/sim/network/server-co
 import { ClusterProcess } from '../../../testing/src/sim/time/process.ts'
 import { Simulation } from '../../../testing/src/sim/time/simulation.ts'
 import { Random } from '../../src/base/random.ts'
-import { ClientCore, channelsOver, clientOptions } from '../../src/client/index.ts'
+import {
+  ClientCore,
+  type ClientOptions,
+  channelsOver,
+  clientOptions,
+} from '../../src/client/index.ts'
 import type { Host } from '../../src/host/index.ts'
 import type { Admin, ServerSettings } from '../../src/index.ts'
 import { ClusterAdmin } from '../../src/library/admin.ts'
@@ -88,14 +93,14 @@ export class Cluster extends Simulation {
     return this.#serverOf(id).disk
   }
 
-  core(servers = this.addresses): ClientCore {
+  core(servers = this.addresses, options: Partial<ClientOptions> = {}): ClientCore {
     const process = new ClusterProcess(this, 'client', 1)
     return new ClientCore({
       openChannel: channelsOver(this.connections.dialer(process)),
       clock: process,
       random: this.#random.fork('client'),
       servers: Object.entries(servers).map(([id, address]) => ({ id, address })),
-      options: clientOptions({ timeoutMs: 60_000 }),
+      options: clientOptions({ timeoutMs: 60_000, ...options }),
     })
   }
 
