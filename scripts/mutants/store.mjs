@@ -616,7 +616,7 @@ export const mutantsOfPrograms = [
   {
     name: 'queue-fills-the-store',
     file: storeApi('queues/space'),
-    replace: 'const quotaShareMax = 0.8',
+    replace: 'const quotaShareMax = quotaShares.jobs',
     by: 'const quotaShareMax = 1',
     bug: 'jobs fill the store, and no worker can start',
     tests: ['packages/testing/test/queue-space.slow.test.ts'],

@@ -4,6 +4,7 @@
  */
 import { copyError, KontikiError } from '../../base/errors.ts'
 import type { Deadline } from '../../library/index.ts'
+import { quotaShares } from '../../store/index.ts'
 import { type StoreConnection, unexpected } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import { countKeys } from './jobs.ts'
@@ -11,7 +12,7 @@ import type { QueueKeys } from './layout.ts'
 import { adviceOnSpace, typicalRecordSize } from './survey.ts'
 
 /** `add` is refused once the data, not counting history, exceeds this fraction of the quota. */
-const quotaShareMax = 0.8
+const quotaShareMax = quotaShares.jobs
 
 /** How much of a job's outcome is kept once the store uses more than `share` of its quota. */
 export interface StorageAllowance {
