@@ -41,6 +41,11 @@ export const serverCommands: CommandGroup = {
       load: async () => (await import('./commands/sql.ts')).sqlCommand(),
     },
     {
+      name: 'queue',
+      summary: 'show job queues and their jobs; pause, resume, retry and clear them',
+      load: async () => (await import('./commands/queue.ts')).queueCommand(),
+    },
+    {
       name: 'status',
       summary: 'show all servers of a cluster, and its leader',
       load: async () => (await import('./commands/status.ts')).statusCommand(),

@@ -40,6 +40,7 @@ import { asMember, noSenderError } from './as-member.ts'
 import { StoreError } from './connection/errors.ts'
 import { type PasswordSettings, Passwords, Tokens } from './logins.ts'
 import { waitForNextCommit } from './next-commit.ts'
+import { announcedAction } from './queues/audit.ts'
 
 /** The access-control settings that only servers with etcd's API use. */
 export interface GuardSettings extends PasswordSettings {
@@ -49,6 +50,8 @@ export interface GuardSettings extends PasswordSettings {
   readonly renewsTokens?: boolean | undefined
   /** Called when a client's request has changed the members or the leader, or may have done so. */
   readonly onMembers?: (action: string, by: Principal, details: Record<string, string>) => void
+  /** Called when `kontiki queue` begins an action that its user is permitted to take. */
+  readonly onQueue?: GuardSettings['onMembers']
 }
 
 /** How long a login waits for the latest user data. It must also work without a majority. */
@@ -59,6 +62,7 @@ export class StoreGuard implements ServerGuard {
   readonly passwords: Passwords
   readonly tokens: Tokens
   readonly onMembers: NonNullable<GuardSettings['onMembers']>
+  readonly onQueue: GuardSettings['onQueue']
   readonly #server: GuardedServer
   readonly #clock: CallClock
   readonly #publicRequestFilters: ((question: AdminQuestion) => boolean)[] = []
@@ -78,6 +82,7 @@ export class StoreGuard implements ServerGuard {
     this.access = access
     this.passwords = new Passwords(access, settings, () => clock.now())
     this.tokens = new Tokens(access, Date.now, settings.tokenTtlMs, settings.renewsTokens)
+    this.onQueue = settings.onQueue
     this.onMembers = settings.onMembers ?? (() => {})
   }
 
@@ -218,7 +223,8 @@ class GuardedConnection implements ClientReplica {
     const question = request.kind === 'adminRequest' ? adminQuestionOf(request) : null
     const refusal = this.#refusalOf(request, question)
     if (refusal === null) {
-      this.#forward(request, question === null ? reply : this.#withAuditReport(question, reply))
+      if (question !== null) this.#forward(request, this.#withAuditReport(question, reply))
+      else this.#forward(request, this.#withQueueReport(request, reply))
       return
     }
     reply(responseTo(request, refusal))
@@ -323,6 +329,22 @@ class GuardedConnection implements ClientReplica {
       !this.#hasKnownUser &&
       (this.#hasSentPassword || this.#principalPrefix.principal.kind === 'user')
     )
+  }
+
+  #withQueueReport(request: ClientRequestMessage, reply: Reply): Reply {
+    const { onQueue } = this.#guard
+    if (onQueue === undefined || request.kind !== 'clientRequest') return reply
+    const [named, command] = splitPrincipal(request.command)
+    const [action, fields] = announcedAction(command) ?? []
+    if (action === undefined) return reply
+    const by = hasPrincipal(request.command) ? named : this.#principalPrefix.principal
+    return (response) => {
+      const result = response.status === 'ok' && 'response' in response && response.response
+      if (result && decodeStoreResult(result)?.kind === 'delete') {
+        onQueue(action, by, { address: this.#address, ...fields })
+      }
+      reply(response)
+    }
   }
 
   #withAuditReport(question: AdminQuestion, reply: Reply): Reply {

@@ -67,6 +67,7 @@ export {
 } from './open-store.ts'
 export type { JobRun } from './queues/attempt.ts'
 export { PermanentError, RetryLater } from './queues/attempt.ts'
+export { announcementOf } from './queues/audit.ts'
 export type { AddResult, NewJob } from './queues/bulk.ts'
 export { AddAllError, clearableStates } from './queues/bulk.ts'
 export type { Job, JobState, QueueReader } from './queues/jobs.ts'
@@ -89,6 +90,7 @@ export type {
   QueueSettings,
   WorkSettings,
 } from './queues/settings.ts'
+export { checkIdentifier } from './queues/settings.ts'
 export type { QueueFigures, QueueSurvey } from './queues/survey.ts'
 export { queueGauges, surveyQueues } from './queues/survey.ts'
 export { Store } from './store.ts'

@@ -217,7 +217,7 @@ test('failed jobs appear as text, also on a phone, and are retried and cancelled
   const handle = () => (isBroken ? Promise.reject(new Error(text)) : null)
   void queue.work(handle, { attempts: 1, onError: () => {} })
   const viewport = { width: 390, height: 664 }
-  const page = await open(`${cluster.url}&view=queues`, 'Healthy', { viewport })
+  const page = await open(`${cluster.url}&view=queues`, 'failed jobs', { viewport })
   await page.waitForSelector('[data-title=Error] >> nth=1')
   for (const title of ['Queue', 'Job', 'Error', 'Input']) {
     const shown = await page.textContent(`[data-title=${title}]`)
@@ -226,7 +226,7 @@ test('failed jobs appear as text, also on a phone, and are retried and cancelled
   expect(await page.evaluate('document.querySelector("main img")')).toBe(null)
   expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390)
   isBroken = false
-  await press(page, 'Retry')
+  await press(page, 'Retry…')
   await press(page, 'Retry the job')
   await page.waitForSelector('[data-title=Done]:text-is("1")')
   await page.waitForSelector('[data-title=Error] >> nth=1', { state: 'detached' })
@@ -235,6 +235,28 @@ test('failed jobs appear as text, also on a phone, and are retried and cancelled
   await page.waitForSelector('#failed', { state: 'detached' })
   expect(await queue.counts()).toEqual({ waiting: 0, running: 0, done: 1, failed: 0 })
   expect(await audited(/audit: cancel .* job="2<img/)).not.toContain('\u202e')
+})
+
+test('an operator pauses a queue, retries all its jobs, resumes it and clears it', async () => {
+  const store = cluster.connect()
+  onTestFinished(() => store.close())
+  const queue = store.queue('mails')
+  let isDown = true
+  void queue.work(() => isDown && Promise.reject('down'), { attempts: 1, onError: () => {} })
+  for (const n of [1, 2]) await queue.get((await queue.add(n)).id, { wait: 60 })
+  const page = await open(`${cluster.url}&view=queues`, 'failed jobs')
+  const row = 'tr:has-text("mails")'
+  const act = async (button: string, result: string): Promise<void> => {
+    await page.click(button)
+    await page.click('dialog .main')
+    await page.waitForSelector(result)
+  }
+  await act(`${row} >> text=Pause…`, line('"mails" is paused'))
+  await act('text=Retry all…', `${row} [data-title=Waiting]:has-text("2")`)
+  isDown = false
+  await act(`${row} >> text=Resume…`, `${row} [data-title=Done]:has-text("2")`)
+  await act(`${row} >> text=Clear…`, `${row} [data-title=Done]:has-text("0")`)
+  await audited(/audit: clear .* queue="mails" state="done"/)
 })
 
 test('a paused member is unreachable, and not said to be stopped', async () => {

@@ -1,6 +1,6 @@
 /**
  * `kontiki explain` reports why a cluster has no leader, why a server is behind, and which votes
- * were refused recently. It also reports job queues without a worker.
+ * were refused recently. It also reports the problems of job queues.
  */
 import type { Command } from 'commander'
 import { StoreClient, surveyQueues } from 'kontiki/internal/store-api'

@@ -22,6 +22,10 @@ export interface ConsoleCalls {
   run(request: { readonly task: string }): null
   retry(request: { readonly queue: string; readonly job: string }): null
   cancel(request: { readonly queue: string; readonly job: string }): null
+  pause(request: { readonly queue: string }): null
+  resume(request: { readonly queue: string }): null
+  retryAll(request: { readonly queue: string }): null
+  clear(request: { readonly queue: string; readonly state: ClearableState }): null
   put(request: KeyPrecondition & { readonly value: Base64 }): null
   delete(request: KeyPrecondition): null
   release(request: { readonly key: Base64; readonly createRevision: number }): null
@@ -284,6 +288,8 @@ export interface QueueRow
   /** The waiting job that has been due for the longest time. */
   readonly oldest: { readonly id: string; readonly dueForMs: number } | null
 }
+
+export type ClearableState = 'waiting' | 'done' | 'failed'
 
 export interface QueueList {
   readonly rows: readonly QueueRow[]

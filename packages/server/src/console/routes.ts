@@ -33,6 +33,10 @@ const calls: Calls = {
   run: (session, given) => session.run(textField(given, 'task')),
   retry: (session, given) => session.retry(textField(given, 'queue'), textField(given, 'job')),
   cancel: (session, given) => session.cancel(textField(given, 'queue'), textField(given, 'job')),
+  pause: (session, given) => session.changeQueue('pause', textField(given, 'queue')),
+  resume: (session, given) => session.changeQueue('resume', textField(given, 'queue')),
+  retryAll: (session, given) => session.changeQueue('retryAll', textField(given, 'queue')),
+  clear: (session, given) => session.clear(textField(given, 'queue'), textField(given, 'state')),
   put: (session, given) => {
     return session.put(
       bytesField(given, 'key'),

@@ -1,5 +1,13 @@
 /** The requests of the console, with the permissions of one user. Each action is audited. */
-import { type Admin, KontikiError, openAdmin, StoreError } from 'kontiki'
+import {
+  type Admin,
+  jsonCodec,
+  KontikiError,
+  openAdmin,
+  type Queue,
+  Store,
+  StoreError,
+} from 'kontiki'
 import { noAddress } from 'kontiki/internal/library'
 import {
   anonymous,
@@ -22,7 +30,7 @@ import {
   taskKeys,
   textOf,
 } from 'kontiki/internal/store-api'
-import { localStoreReader, queueFindings, queueTitle } from '../diagnosis/queues.ts'
+import { localStoreReader, queueChecks, queueTitle } from '../diagnosis/queues.ts'
 import { listFailedJobs } from './jobs.ts'
 import { listKeys, readKey, type StoreReader } from './keys.ts'
 import { listLeases } from './leases.ts'
@@ -86,14 +94,15 @@ export class ConsoleSession implements StoreReader {
       'stuck',
     )
     const ofTasks = summarizeFindings(tasks, taskFindings, taskTitle, 'task', 'failing')
-    const ofQueues = summarizeFindings(
-      isCurrent ? (await this.queues()).rows : [],
-      (queue) => queueFindings(queue).map((finding) => ({ ...finding, queue: queue.name })),
-      queueTitle,
-      'queue',
-      'without a worker',
-    )
-    const reports = [measured, ofLocks, ofTasks, ofQueues]
+    const queues = isCurrent ? (await this.queues()).rows : []
+    // The headline also names a pause and failed jobs, which are only notes for `kontiki explain`.
+    const ofQueues = Object.entries(queueChecks).map(([state, check]) => {
+      const findingsOf = (queue: messages.QueueRow): messages.ShownFinding[] => {
+        return check(queue).map((finding) => ({ ...finding, weight: 'fault', queue: queue.name }))
+      }
+      return summarizeFindings(queues, findingsOf, queueTitle, 'queue', state)
+    })
+    const reports = [measured, ofLocks, ofTasks, ...ofQueues]
     const { access } = this.member.guard
     return {
       ...measured,
@@ -164,6 +173,17 @@ export class ConsoleSession implements StoreReader {
     const key = new QueueKeys(queue).of('failed', job)
     const deleted = this.#changeIf(isPresent(key), deletionOf(key), jobMissingText)
     return this.#audited('cancel', auditedJob(queue, job), deleted)
+  }
+
+  changeQueue(action: 'pause' | 'resume' | 'retryAll', queue: string): Promise<null> {
+    return this.#audited(action, { queue }, this.#writableQueue(queue)[action]({ timeoutMs }))
+  }
+
+  clear(queue: string, state: string): Promise<null> {
+    const cleared = this.#writableQueue(queue).clear(state as messages.ClearableState, {
+      timeoutMs,
+    })
+    return this.#audited('clear', { queue, state }, cleared)
   }
 
   /** Requests one extra run from the instances that have registered the task. */
@@ -239,6 +259,13 @@ export class ConsoleSession implements StoreReader {
   get #store(): StoreConnection {
     // A store without users would reject the user named in a certificate, so act anonymously.
     return this.member.actingFor(this.member.guard.access.users.size > 0 ? this.user : anonymous)
+  }
+
+  /** Checks the permission first, because an action on no jobs would succeed without it. */
+  #writableQueue(name: string): Queue {
+    const queue = new Store(this.#store, jsonCodec()).queue(name)
+    this.#requireAccess(deletionOf(new QueueKeys(name).paused))
+    return queue
   }
 
   /** Applies the operation if the condition holds, and otherwise rejects with `problem`. */

@@ -1,14 +1,17 @@
-/** Reads the job queues of a member, and reports those whose jobs have no worker. */
+/** Reads the job queues of a member, and reports those that need an operator's attention. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { StoreError } from 'kontiki'
 import { counted } from 'kontiki/internal/base/counted.js'
 import { printable } from 'kontiki/internal/base/printable.js'
 import { clusterMember, type Principal, withArrays } from 'kontiki/internal/store'
 import type { QueueFigures, RunningStore, StoreReader } from 'kontiki/internal/store-api'
-import { type Finding, fault } from './findings.ts'
+import { type Finding, fault, note } from './findings.ts'
 
 /** A queue without a worker is reported once a job has been due this long. Restarts take less. */
 const noWorkerAfterMs = 15_000
+
+/** A queue with workers is reported once a job has been due this long. */
+const behindAfterMs = 15 * 60_000
 
 /** Returns a reader of the member's local store. It needs no majority, and counts no requests. */
 export function localStoreReader(
@@ -30,12 +33,35 @@ export function queueTitle({ name }: QueueFigures): string {
   return `the queue "${printable(name).replace(/^(.{60}).+/u, '$1…')}"`
 }
 
-/** Reports a queue with due jobs and no worker. A crashed worker's jobs count as `running`. */
+/** The checks of a queue, by the words that complete "the queue is" in the console's headline. */
+export const queueChecks: Readonly<Record<string, (queue: QueueFigures) => Finding[]>> = {
+  'without a worker': (queue) => {
+    const { workers, waiting, running, oldest, isPaused } = queue
+    // A crashed worker's jobs count as `running`.
+    const hasDueJobs = running > 0 || (oldest?.dueForMs ?? 0) > noWorkerAfterMs
+    if (isPaused || workers > 0 || !hasDueJobs) return []
+    const jobs = counted(waiting + running, 'job')
+    const remedy = 'start a program that calls work for this queue'
+    return [fault(null, `${queueTitle(queue)} has ${jobs} and no worker; ${remedy}`)]
+  },
+  behind: (queue) => {
+    const ms = queue.oldest?.dueForMs ?? 0
+    if (queue.isPaused || queue.workers === 0 || ms <= behindAfterMs) return []
+    const problem = `has a job that has been due for ${Math.floor(ms / 60_000)} minutes`
+    return [fault(null, `${queueTitle(queue)} ${problem}; add workers, or look for jobs that hang`)]
+  },
+  paused: (queue) => {
+    const problem = `is paused, with ${counted(queue.waiting, 'waiting job')}`
+    const remedy = 'resume it in the console, or with kontiki queue resume'
+    return queue.isPaused ? [note(null, `${queueTitle(queue)} ${problem}; ${remedy}`)] : []
+  },
+  'holding failed jobs': (queue) => {
+    const problem = `has ${counted(queue.failed, 'failed job')}`
+    const remedy = 'the console and kontiki queue show, retry and clear failed jobs'
+    return queue.failed > 0 ? [note(null, `${queueTitle(queue)} ${problem}; ${remedy}`)] : []
+  },
+}
+
 export function queueFindings(queue: QueueFigures): Finding[] {
-  const { workers, waiting, running, oldest } = queue
-  const hasDueJobs = running > 0 || (oldest?.dueForMs ?? 0) > noWorkerAfterMs
-  if (workers > 0 || !hasDueJobs) return []
-  const jobs = counted(waiting + running, 'job')
-  const remedy = 'start a program that calls work for this queue'
-  return [fault(null, `${queueTitle(queue)} has ${jobs} and no worker; ${remedy}`)]
+  return Object.values(queueChecks).flatMap((check) => check(queue))
 }

@@ -16,7 +16,19 @@ export interface ConsoleSettings {
 
 /** An action in the console that has had an effect, or may have. */
 export interface ConsoleAuditEvent {
-  readonly action: 'put' | 'delete' | 'release' | 'run' | 'retry' | 'cancel' | 'transfer' | 'backup'
+  readonly action:
+    | 'put'
+    | 'delete'
+    | 'release'
+    | 'run'
+    | 'retry'
+    | 'cancel'
+    | 'pause'
+    | 'resume'
+    | 'retryAll'
+    | 'clear'
+    | 'transfer'
+    | 'backup'
   /** `user:NAME`, or `anonymous` without access control. */
   readonly by: string
   /** The IP address of the browser. */
@@ -26,8 +38,10 @@ export interface ConsoleAuditEvent {
   readonly key?: string
   /** The task for which a run was requested. */
   readonly task?: string
-  /** The queue of the job that was retried or cancelled. */
+  /** The queue that was changed. */
   readonly queue?: string
+  /** The state whose jobs were cleared. */
+  readonly state?: string
   /** The id of the job that was retried or cancelled. */
   readonly job?: string
   /** The member to which the leadership was transferred. */

@@ -1,4 +1,4 @@
-/** The audit log: the lines of a server's log about users, members, logins and the console. */
+/** The audit log: a server's log lines about users, members, logins, queues and the console. */
 
 import type { AccessChange, KeyRange, Principal } from 'kontiki/internal/store'
 import type { GuardSettings, StoreGuard } from 'kontiki/internal/store-api'
@@ -14,6 +14,7 @@ const nameLengthMax = 100
 /** Returns the settings of a guard that logs changes of the members, and failed logins. */
 export function auditSettings(log: Log): GuardSettings {
   return {
+    onQueue: (action, by, fields) => write(log, 'auditQueue', by, action, fields),
     onMembers: (action, by, fields) => write(log, 'auditMembers', by, action, fields),
     onFailedLogin: (name, address) => {
       const user = name.slice(0, nameLengthMax)

@@ -28,6 +28,7 @@ export const logEvents = [
   'auditConsole',
   'auditLogin',
   'auditMembers',
+  'auditQueue',
   'decision',
   'etcd',
   'etcdPort',

@@ -43,14 +43,21 @@ async function open() {
     stop.abort()
     await worker
   }
-  /** Adds a job that has been due for a minute. It must be the first job of the test. */
-  const addOld = (name: string) => {
-    const clock = vi.spyOn(member.runtime, 'wallClock').mockReturnValue(Date.now() - 60_000)
+  /** Adds a job that has been due for some minutes. */
+  const addOld = (name: string, minutes = 1) => {
+    const clock = vi
+      .spyOn(member.runtime, 'wallClock')
+      .mockReturnValue(Date.now() - minutes * 60_000)
     const added = store.queue(name).add(null, { id: 'old' })
     clock.mockRestore()
     return added
   }
-  return { member, store, audited, post, call, health, metrics, fail, addOld }
+  const workplace = new Workplace()
+  onTestFinished(() => workplace.remove())
+  const explain = () => {
+    return workplace.run(['explain', '--servers', member.server.address, '--timeout', '60s'])
+  }
+  return { member, store, explain, audited, post, call, health, metrics, fail, addOld }
 }
 
 test('failed jobs are listed in a small answer, and are retried or cancelled once', async () => {
@@ -76,14 +83,9 @@ test('failed jobs are listed in a small answer, and are retried or cancelled onc
 })
 
 test('the console and explain report due jobs without a worker', async () => {
-  const { member, store, health, addOld } = await open()
+  const { member, store, health, addOld, explain } = await open()
   await addOld(hostile)
   await store.queue('later').add(null, { delay: '1h' })
-  const workplace = new Workplace()
-  onTestFinished(() => workplace.remove())
-  const explain = () => {
-    return workplace.run(['explain', '--servers', member.server.address, '--timeout', '60s'])
-  }
   expect((await health()).problems).toEqual([
     { text: `The queue "${escaped}" is without a worker`, isOutage: false },
   ])
@@ -95,6 +97,26 @@ test('the console and explain report due jobs without a worker', async () => {
   void store.queue(hostile).work((_, { signal }) => member.sleep(3_600_000, signal))
   await waitFor('the finding ends', async () => (await health()).problems.length === 0)
   expect(await explain()).toMatchObject({ status: 0 })
+})
+
+test('old jobs are a fault, but a pause and failed jobs are only reported', async () => {
+  const { member, store, health, fail, addOld, explain, metrics } = await open()
+  await fail('q', ['1'])
+  await addOld('q', 20)
+  await store.queue('q').add(null, { priority: 'high' })
+  await new Promise((started) => {
+    void store
+      .queue('q')
+      .work((_, { signal }) => Promise.all([started(0), member.sleep(1e6, signal)]))
+  })
+  const headline = async () => (await health()).problems.map(({ text }) => text).join()
+  expect(await headline()).toBe('The queue "q" is behind,The queue "q" is holding failed jobs')
+  expect(await explain()).toMatchObject({ status: 1, stdout: expect.stringMatching(/2\d minutes/) })
+  await store.queue('q').pause()
+  expect(await headline()).toBe('The queue "q" is paused,The queue "q" is holding failed jobs')
+  const stdout = expect.stringMatching(/paused, with 1 waiting job.*\n.*has 1 failed job/)
+  expect(await explain()).toMatchObject({ status: 0, stdout })
+  expect(await metrics()).toContain('kontiki_queue_paused{queue="q"} 1')
 })
 
 test('the running jobs of a crashed worker are reported', async () => {
@@ -116,10 +138,10 @@ test('the metrics escape names, and report at most 100 queues', async () => {
   expect(few).toContain('kontiki_queue_list_is_incomplete 0')
   const age = few.find((line) => line.startsWith(`kontiki_queue_oldest_due_seconds{${label}}`))
   expect(Number(age?.split(' ').at(-1))).toBeGreaterThanOrEqual(60)
-  expect(new Set(few.map((line) => line.replace(/\S+$/, ''))).size).toBe(13)
+  expect(new Set(few.map((line) => line.replace(/\S+$/, ''))).size).toBe(15)
   await Promise.all(Array.from({ length: 2000 }, (_, at) => store.queue(`q${at}`).add(null)))
   const many = await metrics()
-  expect([many.length, many.at(-1)]).toEqual([601, 'kontiki_queue_list_is_incomplete 1'])
+  expect([many.length, many.at(-1)]).toEqual([701, 'kontiki_queue_list_is_incomplete 1'])
 })
 
 test('other keys among those of queues neither hide a queue nor are read one by one', async () => {
@@ -165,4 +187,10 @@ test('a user sees the queues that it may read, and changes those that it may wri
   expect(await statuses('read', 'app')).toEqual([200, 403, 403])
   expect(await statuses('readWrite', 'app')).toEqual([200, 200, 200])
   expect(audited).toMatchObject(Array(2).fill({ by: { name: 'app' }, queue: 'readWrite' }))
+  for (const action of ['pause', 'resume', 'retryAll', 'clear']) {
+    const act = async (queue: string) =>
+      (await post(action, { queue, state: 'done' }, 'app')).status
+    expect([await act('readWrite'), await act('read'), await act('')]).toEqual([200, 403, 400])
+    expect(audited.at(-1)).toMatchObject({ action, queue: 'readWrite', outcome: 'ok' })
+  }
 })

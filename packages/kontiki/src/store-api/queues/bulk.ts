@@ -1,5 +1,5 @@
 /** Adds, deletes and retries many jobs, in small requests that do not delay other calls. */
-import { KontikiError } from '../../base/errors.ts'
+import { copyError, KontikiError } from '../../base/errors.ts'
 import type { OperationSettings } from '../../library/index.ts'
 import type { KeyValue, TransactionRequest } from '../../store/index.ts'
 import { messageOf } from './endings.ts'
@@ -13,6 +13,9 @@ const pendingAddsMax = 256
 
 /** A transaction takes no further job once it writes this much, so that it fits a small quota. */
 const sliceBytes = 16 * 1024
+
+/** The most operations that change one job. They count against the limit of their transaction. */
+const operationsPerJob = 3
 
 /** A job for `queue.addAll`: its input, and the settings that `add` has for it. */
 export interface NewJob<Input = unknown, Value = unknown>
@@ -104,19 +107,27 @@ async function changeEach(
 ): Promise<number> {
   const space = new StoreSpace(connection)
   const { revision } = await readPage(connection, keys.of(state), null, 1, settings)
+  const pageSize = Math.max(1, Math.min(100, connection.operationsMax - operationsPerJob))
   let count = 0
-  for await (const page of readPages(connection, keys.of(state), settings)) {
-    const left = page.flatMap((one) => (one.modRevision <= revision && changeOf(one)) || [])
-    while (left.length > 0) {
-      let [length, bytes] = [0, 0]
-      while (length < left.length && bytes < sliceBytes) {
-        bytes += sizeOf((left[length++] as TransactionRequest).success)
+  try {
+    for await (const page of readPages(connection, keys.of(state), settings, pageSize)) {
+      const left = page.flatMap((one) => (one.modRevision <= revision && changeOf(one)) || [])
+      while (left.length > 0) {
+        let [length, bytes] = [0, 0]
+        while (length < left.length && bytes < sliceBytes) {
+          bytes += sizeOf((left[length++] as TransactionRequest).success)
+        }
+        // This waits for a compaction if the history of the rewritten records has filled the store.
+        if (bytes > 0) await space.allowanceFor(bytes)
+        const result = await connection.propose(when([], left.splice(0, length)), settings)
+        count += asTransaction(result).results.filter((one) => asTransaction(one).succeeded).length
       }
-      // This waits for a compaction if the history of the rewritten records has filled the store.
-      if (bytes > 0) await space.allowanceFor(bytes)
-      const result = await connection.propose(when([], left.splice(0, length)), settings)
-      count += asTransaction(result).results.filter((one) => asTransaction(one).succeeded).length
     }
+  } catch (error) {
+    if (count === 0 || !(error instanceof KontikiError)) throw error
+    throw Object.assign(copyError(error, `after ${count} jobs: ${error.message}`), {
+      outcome: 'unknown',
+    })
   }
   return count
 }

@@ -93,9 +93,10 @@ export async function* readPages(
   connection: StoreReader,
   prefix: Uint8Array,
   settings?: QuerySettings,
+  pageSize = 100,
 ): AsyncGenerator<readonly KeyValue[], void> {
   for (let after: Uint8Array | null = null; ; ) {
-    const page: RangeResult = await readPage(connection, prefix, after, 100, settings)
+    const page: RangeResult = await readPage(connection, prefix, after, pageSize, settings)
     yield page.entries
     if (!page.more) return
     after = (page.entries.at(-1) as KeyValue).key

@@ -29,10 +29,12 @@ export interface QueueSurvey {
   readonly isComplete: boolean
 }
 
-/** Reads the figures with at most nine queries for each queue, whatever its number of jobs. */
-export async function surveyQueues(connection: StoreReader): Promise<QueueSurvey> {
+/** Reads the figures of all queues or of `only` one, with at most nine queries for each. */
+export async function surveyQueues(connection: StoreReader, only?: string): Promise<QueueSurvey> {
   const names: string[] = []
-  for await (const name of listQueues(connection)) if (names.push(name) > surveyedQueuesMax) break
+  for await (const name of only === undefined ? listQueues(connection) : [only]) {
+    if (names.push(name) > surveyedQueuesMax) break
+  }
   const rows: QueueFigures[] = []
   for (const name of names.slice(0, surveyedQueuesMax)) {
     const queue = { connection, keys: new QueueKeys(name) }

@@ -1,5 +1,10 @@
 /** The actions of the console. Each runs after a confirmation that names its effect. */
-import type { LockRow, ShownEntry } from '@kontiki/server/internal/console/messages.js'
+import type {
+  ClearableState,
+  LockRow,
+  QueueRow,
+  ShownEntry,
+} from '@kontiki/server/internal/console/messages.js'
 import { type Signal, signal } from '@preact/signals'
 import { counted } from 'kontiki/internal/base/counted.js'
 import type { ComponentChildren, JSX } from 'preact'
@@ -7,7 +12,7 @@ import { useRef, useState } from 'preact/hooks'
 import { Dialog } from '../shared/dialog.tsx'
 import { base64Of, bytesOf, isJson } from './bytes.ts'
 import { actionCount, call, isCurrent, post } from './connection.ts'
-import { sentence, size } from './format.ts'
+import { count, sentence, size } from './format.ts'
 import { KeyName, Text } from './parts.tsx'
 
 interface Action {
@@ -235,6 +240,50 @@ export function cancelJobAction(queue: string, job: string): Action {
     ),
     isDestructive: true,
     run: () => call('cancel', { queue, job }).then(() => 'The job was deleted.'),
+  }
+}
+
+export function pauseAction({ name: queue, isPaused }: QueueRow): Action {
+  const done = isPaused ? 'The queue was resumed.' : 'The queue is paused.'
+  return {
+    title: isPaused ? 'Resume the queue' : 'Pause the queue',
+    effect: (
+      <>
+        The workers of <Text of={queue} />{' '}
+        {isPaused ? 'take jobs again.' : 'finish their jobs and take no more. New jobs wait.'}
+      </>
+    ),
+    isDestructive: false,
+    run: () => call(isPaused ? 'resume' : 'pause', { queue }).then(() => done),
+  }
+}
+
+export function retryAllAction({ name: queue, failed }: QueueRow): Action {
+  return {
+    title: 'Retry all failed jobs',
+    effect: (
+      <>
+        All failed jobs of <Text of={queue} /> ({count(failed)} at the moment) wait again, with all
+        their attempts.
+      </>
+    ),
+    isDestructive: false,
+    run: () => call('retryAll', { queue }).then(() => 'The jobs wait again.'),
+  }
+}
+
+export function clearAction(queue: QueueRow, state: ClearableState): Action {
+  return {
+    title: `Delete all ${state} jobs`,
+    warning: state === 'done' && 'Their ids become free, so a repeated add runs its job again.',
+    effect: (
+      <>
+        All {state} jobs of <Text of={queue.name} /> ({count(queue[state])} at the moment) are
+        deleted. The console cannot undo this.
+      </>
+    ),
+    isDestructive: true,
+    run: () => call('clear', { queue: queue.name, state }).then(() => 'The jobs were deleted.'),
   }
 }
 

@@ -1,8 +1,15 @@
-/** The view of job queues: their counts, and the failed jobs of one queue. */
+/** The view of job queues: their counts and actions, and the failed jobs of one queue. */
 import type { QueueRow } from '@kontiki/server/internal/console/messages.js'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { ActionButton, cancelJobAction, retryJobAction } from './actions.tsx'
+import {
+  ActionButton,
+  cancelJobAction,
+  clearAction,
+  pauseAction,
+  retryAllAction,
+  retryJobAction,
+} from './actions.tsx'
 import { useLive } from './connection.ts'
 import { count, duration, time } from './format.ts'
 import { Placeholder, Table, Text, ValuePreview } from './parts.tsx'
@@ -14,16 +21,26 @@ export function Queues(): JSX.Element {
   const failing = live.answer.rows.filter(({ failed }) => failed > 0)
   const shown = failing.find(({ name }) => name === chosen) ?? failing[0]
   const rows = live.answer.rows.map((queue) => {
-    const { name, waiting, running, done, failed, workers, oldest } = queue
+    const { name, isPaused, running, failed, workers, oldest } = queue
+    const clearable = (state: 'waiting' | 'done') => (
+      <>
+        {count(queue[state])}{' '}
+        {queue[state] > 0 && (
+          <ActionButton action={() => clearAction(queue, state)} label={`Clear the ${state} jobs`}>
+            Clear…
+          </ActionButton>
+        )}
+      </>
+    )
     const cells = {
       Queue: (
         <b>
-          <Text of={name} />
+          <Text of={name} /> {isPaused && <span class="state late">paused</span>}
         </b>
       ),
-      Waiting: count(waiting),
+      Waiting: clearable('waiting'),
       Running: count(running),
-      Done: count(done),
+      Done: clearable('done'),
       Failed: failed > 0 ? <FailedCount of={queue} shown={shown} choose={choose} /> : 0,
       Workers: workers > 0 ? count(workers) : <span class={oldest ? 'flag' : 'soft'}>none</span>,
       'Oldest waiting job': oldest && (
@@ -31,6 +48,11 @@ export function Queues(): JSX.Element {
           <Text of={oldest.id} />
           <small>due for {duration(oldest.dueForMs)}</small>
         </>
+      ),
+      '': (
+        <ActionButton action={() => pauseAction(queue)}>
+          {isPaused ? 'Resume…' : 'Pause…'}
+        </ActionButton>
       ),
     }
     return { id: name, cells }
@@ -67,7 +89,8 @@ function FailedCount({ of, shown, choose }: CountProps): JSX.Element {
   )
 }
 
-function FailedJobs({ of: { name, failed } }: { readonly of: QueueRow }): JSX.Element {
+function FailedJobs({ of }: { readonly of: QueueRow }): JSX.Element {
+  const { name, failed } = of
   const live = useLive('failedJobs', { queue: name })
   const rows = live.answer?.map(({ id, attempt, failedAt, input, error }) => ({
     id,
@@ -90,6 +113,10 @@ function FailedJobs({ of: { name, failed } }: { readonly of: QueueRow }): JSX.El
       <h2 id="failed">
         Failed jobs of <Text of={name} />
       </h2>
+      <p>
+        <ActionButton action={() => retryAllAction(of)}>Retry all…</ActionButton>{' '}
+        <ActionButton action={() => clearAction(of, 'failed')}>Clear all…</ActionButton>
+      </p>
       {rows === undefined ? <Placeholder live={live} /> : <Table name="Failed jobs" rows={rows} />}
       {failed > 50 && <p class="soft">Only the first 50 failed jobs are shown, by their ids.</p>}
     </>

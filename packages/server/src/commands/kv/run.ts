@@ -28,19 +28,7 @@ const timeoutMaxMs = 60 * 60_000
 
 /** Creates a `kv` subcommand with the shared options. `hasTimeout` adds `--timeout`. */
 export function kvSubcommand(name: string, what: string, hasTimeout = true): Command {
-  const command = new Command(name)
-    .description(what)
-    .addOption(serversOption().makeOptionMandatory())
-    .addOption(tlsOption())
-    .addOption(userOption())
-  if (hasTimeout) {
-    command.addOption(
-      new Option('--timeout <time>', 'time limit for the operation')
-        .argParser(duration(1, timeoutMaxMs))
-        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
-    )
-  }
-  return command
+  return storeSubcommand(name, what, hasTimeout && 'the operation')
     .addOption(
       new Option('--encoding <name>', 'encoding of values in arguments and in the output')
         .choices(encodings)
@@ -48,6 +36,23 @@ export function kvSubcommand(name: string, what: string, hasTimeout = true): Com
     )
     .option('--json', 'print one JSON object, also after a failure')
     .option('--verbose', 'log each step to standard error')
+}
+
+/** Creates a subcommand that connects to a store. `limited` is what its `--timeout` applies to. */
+export function storeSubcommand(name: string, what: string, limited: string | false): Command {
+  const command = new Command(name)
+    .description(what)
+    .addOption(serversOption().makeOptionMandatory())
+    .addOption(tlsOption())
+    .addOption(userOption())
+  if (limited) {
+    command.addOption(
+      new Option('--timeout <time>', `time limit for ${limited}`)
+        .argParser(duration(1, timeoutMaxMs))
+        .default(defaultTimeoutMs, durationText(defaultTimeoutMs)),
+    )
+  }
+  return command
 }
 
 export interface KvSettings extends ClusterFlags {

@@ -1,0 +1,29 @@
+/**
+ * Lets a server audit the actions of `kontiki queue`, which are ordinary transactions. The command
+ * announces each action by deleting a key that names it, and that never exists. That needs the
+ * permission to write the queue, works in a full store, and has no effect on earlier releases.
+ */
+import { unescape as decodeName } from 'node:querystring'
+import { decodeStoreCommand, encodeStoreRequest, type Operation } from '../../store/index.ts'
+import { bytesOf, textOf } from '../connection/connection.ts'
+import { queuesPrefix } from '../connection/internal-keys.ts'
+import { QueueKeys } from './layout.ts'
+import { remove } from './requests.ts'
+
+const [deletionTag] = encodeStoreRequest(remove(bytesOf('key')))
+const actions = 'pause|resume|retry|retryAll|cancel|clear'
+const announced = new RegExp(`^${queuesPrefix}([^/]{1,768})/audit/(${actions})/(.{0,256})$`, 's')
+
+/** `target` is the state that is cleared, or the id of a job. */
+export function announcementOf(queue: string, action: string, target = ''): Operation {
+  return remove(bytesOf(`${new QueueKeys(queue).root}audit/${action}/${target}`))
+}
+
+/** Returns the action that a command announces, with its fields for the audit log; or null. */
+export function announcedAction(bytes: Uint8Array): [string, Record<string, string>] | null {
+  const command = bytes[0] === deletionTag ? decodeStoreCommand(bytes) : null
+  if (command?.kind !== 'delete' || command.keys.kind !== 'key') return null
+  const [, name = '', action, target] = announced.exec(textOf(command.keys.key)) ?? []
+  const more = target ? { [action === 'clear' ? 'state' : 'job']: target } : {}
+  return action === undefined ? null : [action, { queue: decodeName(name), ...more }]
+}
