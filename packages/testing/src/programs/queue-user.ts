@@ -1,6 +1,13 @@
-/** What a program does with the job queue. It adds, cancels and retries jobs, and runs them. */
+/** What a program does with the job queue. It makes all calls that change it, and runs jobs. */
 import type { Milliseconds } from 'kontiki/internal/raft'
-import { type JobRun, PermanentError, type Queue, type Store } from 'kontiki/internal/store-api'
+import {
+  type JobRun,
+  type NewJob,
+  PermanentError,
+  type Queue,
+  RetryLater,
+  type Store,
+} from 'kontiki/internal/store-api'
 import { ttlSeconds } from './holders.ts'
 import {
   type AttemptRecord,
@@ -22,6 +29,8 @@ interface OwningProgram {
 }
 
 const jobIds = ['a', 'b', 'c']
+const usualCalls = ['add', 'add', 'add', 'replace', 'replace', 'retry', 'cancel'] as const
+const rareCalls = ['pause', 'retryAll', 'clear'] as const
 
 export class QueueUser {
   readonly #stage: Stage
@@ -37,21 +46,30 @@ export class QueueUser {
     this.#queue = store.queue(queueName, { keep: pace, keepFailed: 5 * pace })
   }
 
-  /** Retries or cancels a job, or adds jobs concurrently so that they can share a log entry. */
+  /** Makes one call that changes the queue, or a few edits of one job. */
   async call(): Promise<void> {
     const { random, isSettling } = this.#stage
+    const { pendingCancels, isPaused } = this.#jobs
+    if (isPaused && (isSettling || random.chance(0.5))) await this.#queue.resume()
     if (isSettling) return
-    const { pendingCancels } = this.#jobs
     const id = random.pick(jobIds)
-    const kind = random.pick(['add', 'add', 'add', 'retry', 'cancel'] as const)
+    const kind = random.pick(random.chance(0.15) ? rareCalls : usualCalls)
     if (kind === 'retry') await this.#queue.retry(id)
-    else if (kind === 'cancel') {
+    else if (kind === 'pause' || kind === 'retryAll') await this.#queue[kind]()
+    else if (kind === 'clear') {
+      const state = random.pick(['waiting', 'done', 'failed'] as const)
+      this.#jobs.pendingClears += Number(state === 'waiting')
+      await this.#queue.clear(state)
+      this.#jobs.pendingClears -= Number(state === 'waiting')
+    } else if (kind === 'replace') {
+      for (let left = random.integer(1, 3); left > 0; left--) await this.#addJobs([id], true)
+    } else if (kind === 'cancel') {
       pendingCancels.set(id, (pendingCancels.get(id) ?? 0) + 1)
       await this.#queue.cancel(id)
       pendingCancels.set(id, (pendingCancels.get(id) ?? 0) - 1)
     } else {
       const some = [id, undefined, undefined, undefined].slice(0, random.integer(1, 4))
-      await Promise.all(some.map((one) => this.#addJob(one)))
+      await this.#addJobs(some, false)
     }
   }
 
@@ -63,15 +81,15 @@ export class QueueUser {
     void owner.work(stage.drawMs(500, 15_000)).then(() => stage.isSettling || stop.abort())
     const isStopped = (): boolean => stop.signal.aborted || !owner.isRunning
     const handle = (input: JobInput, run: JobRun): Promise<AttemptRecord> => {
-      this.#jobs.started(owner.name, input, run, isStopped)
+      const postpones = !stage.isSettling && random.chance(0.1)
+      this.#jobs.started(owner.name, input, run, () => postpones || isStopped())
+      if (postpones) throw new RetryLater(random.pick([0, 0.5 * options.pace]))
       return this.#handleJob(input, run)
     }
     const onError = (error: unknown, id?: string): void => {
-      const { code } = error as { code?: string }
       stage.trace(`${owner.name} reports of ${id ? `the job ${id}` : 'its worker'}: ${error}`)
       if (/has crashed/.test(`${error}`)) marks.hit('job of a lost worker recovered')
-      // Finishing a job needs key expiry, and fails with `malformed` until that is activated.
-      if (id !== undefined || code === 'malformed') return
+      if (id !== undefined) return
       stage.spawn(Promise.resolve().then(() => owner.rethrowUnlessExpected(error)))
     }
     await this.#queue.work(handle, {
@@ -82,22 +100,30 @@ export class QueueUser {
     })
   }
 
-  async #addJob(id: string | undefined): Promise<void> {
+  async #addJobs(ids: (string | undefined)[], replace: boolean): Promise<void> {
     const stage = this.#stage
-    const { random, history } = stage
-    const { generation } = history
+    const { generation } = stage.history
+    const jobs = ids.map((id) => this.#drawJob(id, replace))
+    const results = await this.#queue.addAll(jobs).catch(({ cause }) => Promise.reject(cause))
+    if (generation !== stage.history.generation) return
+    for (const [at, { id, added }] of results.entries()) {
+      const isStored = this.#jobs.storedSerials.has(jobs[at]?.input.serial as number)
+      if (added === isStored && (added || !replace)) continue
+      stage.fail('no job is lost', `add wrongly reports ${added} for the job ${id}`)
+    }
+  }
+
+  #drawJob(id: string | undefined, replace: boolean): NewJob<JobInput> {
+    const stage = this.#stage
+    const { random } = stage
     const serial = ++this.#jobs.serialCount
     const delayMs = random.chance(0.3) ? Math.ceil(stage.drawMs(1, 3000)) : 0
     const kind = random.chance(0.8) ? 'usual' : random.pick(['throws', 'is hopeless'] as const)
-    const { added } = await this.#queue.add(
-      { serial, kind, dueMs: Math.floor(stage.now) + delayMs },
-      {
-        ...{ id, delay: `${delayMs}ms`, priority: random.pick(['high', 'normal', 'low'] as const) },
-        do: [{ put: orderKey, value: serial }],
-      },
-    )
-    if (added === this.#jobs.storedSerials.has(serial) || generation !== history.generation) return
-    stage.fail('no job is lost', `add reports ${added} for the job ${id}, but the store differs`)
+    return {
+      input: { serial, kind, replace, dueMs: Math.floor(stage.now) + delayMs },
+      ...{ id, replace, delay: `${delayMs}ms`, do: [{ put: orderKey, value: serial }] },
+      priority: random.pick(['high', 'normal', 'low'] as const),
+    }
   }
 
   /** Handles a job. Some attempts outlast their lease or time limit, or ignore their signal. */
