@@ -7,6 +7,7 @@ import { lockCases, storeCases } from './locks.ts'
 import { besideCases, machineCases, plainCases } from './machines.ts'
 import { LackingCall, lacking, textOf, tracked, used } from './observation.ts'
 import { type Cases, clusters, openersOf, type Plan } from './placements.ts'
+import { queueCases } from './queues.ts'
 import { databaseCases, procedureCases } from './sql.ts'
 
 export interface Report {
@@ -59,7 +60,7 @@ if (plan.placement === 'holder') {
 } else {
   const store = tracked('MemberStore', await open.store())
   await store.ready()
-  for (const cases of [keyCases, updateCases, watchCases, lockCases, storeCases]) {
+  for (const cases of [keyCases, updateCases, watchCases, lockCases, queueCases, storeCases]) {
     await run(cases, () => store)
   }
   // State machines and procedures are functions, which cannot be sent to a thread.

@@ -1,0 +1,113 @@
+/** Workers of 0.4.0 and of the current code share a queue, in a deploy and after a rollback. */
+import * as current from 'kontiki'
+import { expect, onTestFinished, test } from 'vitest'
+import { Workplace } from '../harness/running.ts'
+import { freePorts, waitFor } from '../harness/waiting.ts'
+import { type Library, loadRelease } from './libraries.ts'
+
+const page = { id: 'page', replace: true }
+const settings = { concurrency: 4, backoff: 0, ttl: '1m', onError: () => {} }
+
+/** Starts three members of 0.4.0. `start` restarts one of them with another release. */
+async function openOldCluster() {
+  const { kontiki: old } = await loadRelease('0.4.0')
+  const workplace = new Workplace()
+  const servers = (await freePorts(3)).map((port, at) => `s${at}=127.0.0.1:${port}`).join()
+  const stores: current.MemberStore[] = []
+  onTestFinished(async () => {
+    await Promise.all(stores.map((store) => store.close()))
+    workplace.remove()
+  })
+  const start = async (at: number, { openStore }: Library['kontiki']) => {
+    await stores[at]?.close()
+    const own = { id: `s${at}`, dataDir: `${workplace.folder}/${at}`, bootstrap: true }
+    const store = await openStore({ ...own, servers, timeoutMs: 60_000 })
+    stores[at] = store
+    await store.ready()
+    return store
+  }
+  const members = await Promise.all([start(0, old), start(1, old), start(2, old)])
+  const client = current.connectStore({ servers, timeoutMs: 60_000 })
+  onTestFinished(() => client.close())
+  return { old, start, members, client, queue: client.queue('q') }
+}
+
+function commit(input: unknown, { changes }: current.JobRun): void {
+  changes.push({ put: `made/${input}`, value: true })
+}
+
+test('each job commits once during a deploy and a rollback', async () => {
+  const { old, start, members, client, queue } = await openOldCluster()
+  const runs = new Map<unknown, number>()
+  const work = (store: current.Store, release: unknown): void => {
+    void store.queue('q').work((input, run) => {
+      const count = (runs.get(release) ?? 0) + 1
+      runs.set(release, count)
+      if (release === current && count % 5 === 0) throw new current.RetryLater('200ms')
+      commit(input, run)
+    }, settings)
+  }
+  for (const store of members) work(store, old)
+  let added = 0
+  const produce = async (): Promise<void> => {
+    for (let left = 40; left > 0; left--) {
+      await Promise.all([queue.add(++added), queue.add(`edit ${added}`, page)])
+    }
+  }
+  for (const release of [current, old]) {
+    for (const at of [0, 1, 2]) {
+      await Promise.all([produce(), start(at, release).then((store) => work(store, release))])
+      await produce()
+      await waitFor('the last edit has run', () => client.get(`made/edit ${added}`), 90_000)
+    }
+  }
+  await waitFor('all jobs are done', async () => (await queue.counts()).done === added + 1, 90_000)
+  for await (const { version } of client.entries({ prefix: 'made/' })) expect(version).toBe(1)
+  expect(runs.size).toBe(2)
+})
+
+test.each(['of 0.4.0', 'that is lost'])(
+  '0.4.0 runs what replaces a job of a worker %s',
+  async (kind) => {
+    const {
+      members: [old],
+      client,
+      queue,
+    } = await openOldCluster()
+    const first = kind === 'of 0.4.0' ? old.queue('q') : queue
+    const stop = new AbortController()
+    const stall = (_: unknown, { signal }: current.JobRun) => {
+      stop.abort()
+      return new Promise((resolve) => signal.addEventListener('abort', resolve))
+    }
+    void first.work(stall, { ...settings, signal: stop.signal, grace: '1h' })
+    await queue.add('first', page)
+    await waitFor('the job runs', () => stop.signal.aborted)
+    await queue.add('last', page)
+    if (first === queue) await client.delete({ prefix: '_kontiki/queues/q/v1/workers/' })
+    // A worker of 0.4.0 ignores a pause.
+    await queue.pause()
+    void old.queue('q').work(commit, settings)
+    expect((await queue.get('page', { wait: 60 }))?.state).toBe('done')
+    expect([await client.get('made/first'), await client.get('made/last')]).toMatchObject([
+      null,
+      { version: 1 },
+    ])
+  },
+)
+
+test('an upgraded cluster that has never used a ttl runs jobs while a member is down', async () => {
+  const { start, client, queue } = await openOldCluster()
+  await start(0, current)
+  await start(1, current)
+  await (await start(2, current)).close()
+  const errors: unknown[] = []
+  void queue.work(commit, { ...settings, onError: (error) => errors.push(error) })
+  await queue.addAll(Array.from({ length: 200 }, (_, input) => ({ input })))
+  await waitFor('all jobs are done', async () => (await queue.counts()).done === 200, 60_000)
+  const leases = new Set<unknown>()
+  for await (const { leaseId } of client.entries({ prefix: '_kontiki/queues/q/v1/done/' }))
+    leases.add(leaseId)
+  expect(errors).toEqual([])
+  expect(leases.size).toBeLessThan(20)
+})
