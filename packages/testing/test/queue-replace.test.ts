@@ -1,5 +1,5 @@
 /** `add` with `replace`: the last input runs, and never beside an earlier one. */
-import { KontikiError, type Store, type WorkSettings } from 'kontiki'
+import { KontikiError, type WorkSettings } from 'kontiki'
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
 import { contentsOf, hang, none, numbers, open, untilAborted } from './queues.ts'
@@ -7,7 +7,7 @@ import { contentsOf, hang, none, numbers, open, untilAborted } from './queues.ts
 const page = { id: 'page', replace: true }
 
 /** Runs jobs that take a second, and returns the list of their starts and ends. */
-function record(stores: Store[], settings: WorkSettings = {}): string[] {
+function record(stores: ReturnType<typeof open>['ada'][], settings: WorkSettings = {}): string[] {
   const events: string[] = []
   for (const store of stores) {
     void store.queue('q').work(

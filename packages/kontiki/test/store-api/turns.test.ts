@@ -57,7 +57,7 @@ async function delaysOfWorkers(claimsMs: readonly number[]): Promise<number[]> {
   const [startMs, delays] = [runtime.now(), [] as number[]]
   for (const name of names) {
     const backlog = new Backlog({ connection, keys } as unknown as QueueAccess, name, signal, {
-      changed: () => backlog.take(false) && delays.push(runtime.now() - startMs),
+      changed: () => backlog.take(2) && delays.push(runtime.now() - startMs),
       ...{ workerEnded: nothing, cancelled: nothing, failed: nothing },
     })
     for (const ms of claimsMs) backlog.recordClaimTime(ms)
