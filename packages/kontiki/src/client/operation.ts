@@ -18,6 +18,8 @@ import type { ServerLink } from './server-link.ts'
 import type { ClientSession } from './sessions.ts'
 import { Timer } from './timer-wheel.ts'
 
+const membersQuestion = JSON.stringify({ kind: 'members' })
+
 /** The result of an operation: the fields of the response, or an error. */
 export type ResultOf<M extends ClientMethod> =
   | ({ readonly error: null } & ResultFields<M>)
@@ -151,7 +153,7 @@ export class ClientOperation extends Timer {
 
   /** Whether the attempts may have changed the state, as far as the client knows. */
   get outcome(): Outcome {
-    const isHarmless = clientMethods[this.kind].isRepeatable || this.openAttempts === 0
+    const isHarmless = this.#isHarmless || this.openAttempts === 0
     return isHarmless ? 'notApplied' : 'unknown'
   }
 
@@ -165,7 +167,14 @@ export class ClientOperation extends Timer {
    * repetition.
    */
   get isRepeatable(): boolean {
-    return this.needsSession || clientMethods[this.kind].isRepeatable
+    return this.needsSession || this.#isHarmless
+  }
+
+  /** Whether a repetition changes nothing. Of an operator's requests, one only lists the members. */
+  get #isHarmless(): boolean {
+    const { kind, fields } = this
+    if (clientMethods[kind].isRepeatable) return true
+    return fields !== null && 'json' in fields && fields.json === membersQuestion
   }
 
   /** True if the response has no time limit, so that only a lost connection ends the attempt. */
