@@ -10,6 +10,8 @@ export class Deadline {
   readonly timeoutMs: number
   readonly signal: AbortSignal | undefined
   readonly clock: CallClock
+  /** Returns a known cause of a timeout, which `error` adds to its message. */
+  causeOfTimeout: (() => string | null) | undefined
   readonly #endMs: number
 
   /** Starts the timeout of a call. Throws an `OptionError` for an invalid timeout or signal. */
@@ -55,7 +57,13 @@ export class Deadline {
   /** Returns the error for an expired call: `ABORTED` if the signal has aborted, else `TIMEOUT`. */
   error(problem: string, outcome: Outcome = 'notApplied'): KontikiError {
     const code = this.signal?.aborted ? 'ABORTED' : 'TIMEOUT'
-    return new KontikiError(code, outcome, problem, this.signal?.reason)
+    const cause = code === 'TIMEOUT' && this.causeOfTimeout?.()
+    return new KontikiError(
+      code,
+      outcome,
+      cause ? `${problem}; ${cause}` : problem,
+      this.signal?.reason,
+    )
   }
 
   /** Rethrows a request's error. The message of a timeout then shows the call's total timeout. */

@@ -10,7 +10,12 @@ import { isUnknownToServer } from './route.ts'
 const notActiveMessage =
   'larger writes are not active yet: all members must be up, and run a release that has them'
 
-export function withPieces(calls: DiskCalls, runtime: Runtime, timeoutMs: number): DiskCalls {
+export function withPieces(
+  calls: DiskCalls,
+  runtime: Runtime,
+  timeoutMs: number,
+  missingMembers: () => string = () => '',
+): DiskCalls {
   const orInPieces = (
     whole: Promise<Uint8Array>,
     send: typeof proposePieces,
@@ -29,7 +34,7 @@ export function withPieces(calls: DiskCalls, runtime: Runtime, timeoutMs: number
         throw new KontikiError(
           'TOO_LARGE',
           'notApplied',
-          `${tooLarge.message}; ${notActiveMessage}`,
+          `${tooLarge.message}; ${notActiveMessage}${missingMembers()}`,
         )
       })
     })

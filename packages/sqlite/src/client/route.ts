@@ -21,6 +21,10 @@ export interface Route extends DiskCalls {
   readonly runtime: Runtime
   /** The local copy; null unless this process has the file. A takeover or a repair replaces it. */
   copy: OwnCopy | null
+  /** Returns why the member cannot serve; null if it can. Absent in a client. */
+  readonly problem?: () => string | null
+  /** Returns the end of a message that names the members that are down. Absent in a client. */
+  readonly missingMembers?: () => string
   /** Compares the checksums that all members report. Absent in a simulation. */
   readonly compare?: (settings: OperationSettings & { timeoutMs: number }) => Promise<void>
   /** Waits for the same conditions as a member's `ready`. */
@@ -58,7 +62,9 @@ const malformedMessage = malformed().message
 
 /** Starts the deadline of a call. Throws for an invalid timeout or signal. */
 export function startDeadline(route: Route, settings: OperationSettings): Deadline {
-  return Deadline.start(settings, route.runtime, route.timeoutMs)
+  const deadline = Deadline.start(settings, route.runtime, route.timeoutMs)
+  deadline.causeOfTimeout = route.problem
+  return deadline
 }
 
 /** Sends a request as a linearizable query. Retries in the format of earlier releases if needed. */

@@ -6,6 +6,7 @@
 import { Deadline } from 'kontiki/internal/library'
 import { SqlError } from '../engine/errors.ts'
 import type { Grant, TakeRequest, Ticket, WriteLockAnswer } from '../engine/requests.ts'
+import { repeat } from '../engine/runtime.ts'
 import { leaseMs } from '../engine/write-lock-queue.ts'
 import { ask, isUnknownToServer, type OwnRequests, type Route, waitForIndex } from './route.ts'
 import { holdWrites, releaseWriteLock, WriteLock, type WriteLockSettings } from './write-lock.ts'
@@ -13,6 +14,9 @@ import { holdWrites, releaseWriteLock, WriteLock, type WriteLockSettings } from 
 /** Attempts of `begin` while transactions are not activated. A long wait could block a deploy. */
 const activationAttempts = 12
 const activationPauseMs = 250
+
+/** How often a transaction that holds the write lock checks why its member's copy is behind. */
+const stallCheckMs = 250
 
 export interface WaitingWrite {
   /** Writes that wait together run in the order of these numbers. */
@@ -28,6 +32,8 @@ export class WriteLockClient {
   readonly #route: Route
   readonly #clientName: string
   #ticketCount = 0
+  /** An index that the member's copy cannot reach for now, as on a full disk; otherwise null. */
+  #stalledIndex: number | null = null
   #earlyHold: Promise<EarlyHold | null> | null = null
   #writes: WaitingWrites | null = null
 
@@ -85,6 +91,10 @@ export class WriteLockClient {
    */
   async take(deadline: Deadline, settings: WriteLockSettings): Promise<WriteLock> {
     const route = this.#route
+    if (this.#stalledIndex !== null) {
+      await waitForIndex(route, this.#stalledIndex, deadline)
+      this.#stalledIndex = null
+    }
     const ticket = this.newTicket()
     const request = { kind: 'take', ticket, isWrite: false, claim: settings.claim } as const
     let behind: string | null = null
@@ -113,12 +123,29 @@ export class WriteLockClient {
       waitForLock(route, request, time, onWait),
     )
     try {
-      await waitForIndex(route, index, deadline)
-      return lock
+      if (await this.#catchesUp(index, deadline)) return lock
     } catch (error) {
       lock.leave()
       throw error
     }
+    // Wait without the lock, or this member would stop the transactions of all others.
+    this.#stalledIndex = index
+    lock.leave()
+    return this.take(deadline, settings)
+  }
+
+  /** Waits until the member's copy has applied `index`. Gives up if the member is unhealthy. */
+  #catchesUp(index: number, deadline: Deadline): boolean | Promise<boolean> {
+    const route = this.#route
+    if (this.#stalledIndex !== null) return false
+    const reaching = waitForIndex(route, index, deadline)
+    if (reaching === undefined) return true
+    return new Promise((resolve, reject) => {
+      const stop = repeat(route.runtime, stallCheckMs, () => {
+        if (route.problem?.()) resolve(false)
+      })
+      reaching.then(() => resolve(true), reject).finally(stop)
+    })
   }
 
   /**
