@@ -103,6 +103,16 @@ test('puts that share a command have their spans in their own traces', async () 
   expect(all['kontiki.server.has_leader']).toMatchObject([{ value: 1 }])
 })
 
+test('a member reports the size of its store, and that it can serve', async () => {
+  const { telemetry, metrics } = startSdk()
+  const store = closing(await openStore({ ...alone, telemetry }))
+  await store.put('key', 'x'.repeat(5000))
+  const all = await metrics()
+  expect(all['kontiki.store.bytes']?.[0]?.value).toBeGreaterThan(5000)
+  expect(all['kontiki.store.is_full']?.[0]?.value).toBe(0)
+  expect(all['kontiki.server.can_serve']?.[0]?.value).toBe(1)
+})
+
 test('a member reports its queues when the meter collects, without spans', async () => {
   const { telemetry, metrics, spansOf } = startSdk()
   const store = closing(await openStore({ ...alone, telemetry }))
