@@ -57,7 +57,7 @@ export const queueChecks: Readonly<Record<string, (queue: QueueFigures) => Findi
   },
   'holding failed jobs': (queue) => {
     const problem = `has ${counted(queue.failed, 'failed job')}`
-    const remedy = 'the console and kontiki queue show, retry and clear failed jobs'
+    const remedy = 'retry or clear failed jobs in the console, or with kontiki queue'
     return queue.failed > 0 ? [note(null, `${queueTitle(queue)} ${problem}; ${remedy}`)] : []
   },
 }
