@@ -1,5 +1,6 @@
 /** `startEtcd`: a server with etcd's API, for the tests of programs that use etcd. */
 import { serveEtcd } from '@kontiki/server/internal/etcd'
+import { closeOnError } from 'kontiki/internal/base/close-on-error.js'
 import { openStoreMember } from 'kontiki/internal/store-api'
 
 /** Settings of `startEtcd`. */
@@ -40,11 +41,12 @@ export async function startEtcd({ port: wanted = 0 }: TestEtcdSettings = {}): Pr
   const ready = new Promise<void>((resolve) => {
     onReady = resolve
   })
-  const port = await serveEtcd(member, {
+  const serving = serveEtcd(member, {
     clients: [{ host: '127.0.0.1', port: wanted }],
     onReady: () => onReady(),
     onError: (error) => process.emitWarning(error instanceof Error ? error : String(error)),
   })
+  const port = await closeOnError(member, () => serving)
   await ready
   return { url: `http://127.0.0.1:${port}`, port, close, [Symbol.asyncDispose]: close }
 }
