@@ -53,6 +53,9 @@ export const backupHashBytes = 32
 /** How often a backup checks whether the server's snapshot is recent enough. */
 const pollIntervalMs = 20
 
+/** A server that is behind and applies no entry for this long is not used for a backup. */
+const stalledMs = 5000
+
 type BackupAdmin = Pick<Admin, 'members' | 'takeSnapshot'>
 
 /** Takes a backup; see `Admin.backup`. */
@@ -111,7 +114,7 @@ interface BackupSource {
   readonly first: Awaited<ReturnType<typeof readFirstPart>>
 }
 
-/** Starts the backup on a follower, and tries the next one if that fails, as on a full disk. */
+/** Starts the backup on a follower, and tries the next voter if that fails, as on a full disk. */
 async function openBackupSource(
   core: ClientCore,
   admin: BackupAdmin,
@@ -122,13 +125,12 @@ async function openBackupSource(
   for (const member of backupSourcesOf(await admin.members(settings))) {
     const address = member.movedTo ?? member.address
     try {
+      await waitUntilApplied(() => statusOf(core, address, settings), index)
       while ((await admin.takeSnapshot(address, settings)).snapshotIndex < index) {
-        // The follower has not applied the new entry yet.
         settings.signal?.throwIfAborted()
         await sleep(pollIntervalMs)
       }
-      const { json } = await call(core, 'status', {}, { ...settings, address })
-      const status = JSON.parse(json) as ServerStatus
+      const status = await statusOf(core, address, settings)
       const begin = () => readFirstPart(core, address, settings)
       const { onDisk } = status.machine
       const first = await (onDisk === true
@@ -136,11 +138,28 @@ async function openBackupSource(
         : begin())
       return { address, status, first }
     } catch (error) {
-      if (!isCopyFailure(error)) throw error
+      const isSilent = error instanceof KontikiError && /^(TIMEOUT|UNREACHABLE)$/.test(error.code)
+      if (!isSilent && !isCopyFailure(error)) throw error
       failure ??= error
     }
   }
   throw failure
+}
+
+/** Waits until a server has applied an entry. Throws if the server has stalled. */
+async function waitUntilApplied(read: () => Promise<ServerStatus>, index: LogIndex): Promise<void> {
+  for (let [applied, sinceMs] = [-1, 0]; ; await sleep(pollIntervalMs)) {
+    const { id, lastApplied } = await read()
+    if (lastApplied >= index) return
+    if (lastApplied > applied) [applied, sinceMs] = [lastApplied, performance.now()]
+    if (performance.now() < sinceMs + stalledMs) continue
+    const problem = `${id} has applied no entry for ${stalledMs} ms: its disk may be full`
+    throw new KontikiError('TIMEOUT', 'notApplied', problem)
+  }
+}
+
+async function statusOf(core: ClientCore, address: string, settings: OperationSettings) {
+  return JSON.parse((await call(core, 'status', {}, { ...settings, address })).json) as ServerStatus
 }
 
 function readFirstPart(core: ClientCore, address: string, settings: OperationSettings) {
@@ -177,8 +196,7 @@ async function awaitDiskCopy<Part>(
       return part
     } catch (error) {
       if (isCopyFailure(error)) throw error
-      const { json } = await call(core, 'status', {}, { ...settings, address })
-      const isCopying = (JSON.parse(json) as ServerStatus).machine.copying === 'preparing'
+      const isCopying = (await statusOf(core, address, settings)).machine.copying === 'preparing'
       // Try once more, because the copy may have finished just before the status was read.
       if (!isCopying && !mayRepeat) throw error
       mayRepeat = isCopying
@@ -186,14 +204,14 @@ async function awaitDiskCopy<Part>(
   }
 }
 
-/** Returns the followers, the most up-to-date first; the busier leader only if none responds. */
+/** Returns the followers, the most up-to-date first, and then the busier leader. */
 function backupSourcesOf({ members, leaderId }: MembersAnswer): Member[] {
   const followers = members
     .filter(({ id, part, silentMs }) => {
       return id !== leaderId && part === 'voter' && silentMs !== null && silentMs < 1000
     })
     .sort((a, b) => b.matchIndex - a.matchIndex)
-  return followers.length > 0 ? followers : members.filter(({ id }) => id === leaderId)
+  return [...followers, ...members.filter(({ id }) => id === leaderId)]
 }
 
 function encodeHeader(header: BackupHeader): Uint8Array {

@@ -192,7 +192,7 @@ async function restore(name: string, given: RestoreFlags): Promise<void> {
       'With discover, restore the same file for the other instances, and start all in any order.',
       'Fewer than `size` of them (3 by default) may start with an empty directory instead.',
       ...(given.id === undefined
-        ? ['With a list of servers, restore with --id instead.']
+        ? ['With the setting id or a list of servers, restore with --id instead.']
         : withList),
     ]
     process.stdout.write(`${lines.join('\n')}\n`)

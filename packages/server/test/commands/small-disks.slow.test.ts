@@ -202,6 +202,20 @@ test('a backup comes from the follower that has space', { timeout }, async (cont
   } while (!(await Promise.race([hasFailed, false])))
 })
 
+test('a backup skips a follower whose database cannot grow', { timeout }, async (context) => {
+  const { b, admin, open, leave } = await setUp(context)
+  const { db } = (await open('a', 'a')).machines
+  const follower = await open('b', 'small/b')
+  await admin.addServer('b', b)
+  await db.run('CREATE TABLE large (content)')
+  await follower.machines.db.ready()
+  await admin.transferLeadership('a')
+  leave(1)
+  await db.run('INSERT INTO large VALUES (zeroblob(3000000))')
+  const header = await admin.backup({ signal: AbortSignal.timeout(50_000) }).next()
+  expect(JSON.parse(String(header.value))).toMatchObject({ server: 'a' })
+})
+
 test('a check removes the copies that killed checks have left', { timeout }, async (context) => {
   const { place, openFilled } = await setUp(context)
   await (await openFilled('a')).close()
