@@ -9,7 +9,7 @@ import { Fifo } from '../base/fifo.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import type { Clock } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, ProposalId, ReadAnswer } from '../raft/index.ts'
-import type { Ended, SessionMachine } from '../state-machine/index.ts'
+import { type Ended, isDamage, type SessionMachine } from '../state-machine/index.ts'
 import {
   type ClientResponseMessage,
   type Failure,
@@ -274,13 +274,20 @@ export class QueryService {
     const done = (ended: Ended<Uint8Array>): void => {
       if (!this.#longCallers.delete(caller)) return
       this.#longBytes -= query.length
-      if ('error' in ended) fail([caller], queryFailure(ended.error))
+      if ('error' in ended) fail([caller], this.#diskQueryFailure(ended.error))
       else caller.reply(queryResponse(caller, ended.value, index, options.responseBytesMax))
     }
     if (!this.#admitLong(caller, query.length) || machine.queryLater?.(query, done)) return true
     this.#longCallers.delete(caller)
     this.#longBytes -= query.length
     return false
+  }
+
+  /** Damaged files are a fault of this server, so the client asks another voter if one exists. */
+  #diskQueryFailure(error: unknown): Failure {
+    const hasOthers = this.#parts.server.state.configurations.newest.voters.length > 1
+    const refusal = queryFailure(error)
+    return hasOthers && isDamage(error) ? { ...refusal, status: 'unavailable' } : refusal
   }
 
   /** Registers a query that is answered later. Refuses it and returns false above the limits. */

@@ -99,9 +99,7 @@ export class Bank implements Workload {
     const groups = /different contents: (.*)/.exec(`${error}`)?.[1]?.split('; ') ?? []
     const intact = groups.filter((ids) => ids.split(', ').some((id) => !damaged.includes(id)))
     if (intact.length === 1) return
-    // An error forwarded from another member has no code, so match its text.
-    const isOfDamage = isDamage(error) || /deleted or emptied|not a database/.test(`${error}`)
-    if (damaged.length === 0 || !isOfDamage) ignoreOutage(error)
+    if (damaged.length === 0 || !isDamage(error)) ignoreOutage(error)
   }
 
   /** Sends a transfer too large for one request. The leader may crash between its chunks. */
