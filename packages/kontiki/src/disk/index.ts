@@ -18,7 +18,7 @@ export {
 export { incompleteName, isIncomplete, requireComplete } from './incomplete-directory.ts'
 export { connectToLock, lockSockets } from './lock-socket.ts'
 export type { NodeDiskOptions } from './node-disk.ts'
-export { later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'
+export { freeBytesIn, later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'
 export type { Durability } from './node-file.ts'
 export { withDescriptors } from './spare-descriptors.ts'
 export { cgroupBytes, hasCode, isWindows } from './system.ts'

@@ -91,6 +91,10 @@ export class NodeDisk implements Disk {
     }
   }
 
+  freeBytes(): number {
+    return freeBytesIn(this.#directory)
+  }
+
   list(): string[] {
     syncDirectory(this.#system, this.#directory)
     return this.#system.readdirSync(this.#directory)
@@ -247,6 +251,16 @@ function callAsPromise<Value = void>(
 
 /** With this much free disk space, a new file may be sparse instead of being filled with zeros. */
 const sparseFreeBytesMin = 2 * 1024 ** 3
+
+/** Returns the free space of a directory's disk; Infinity if it is unknown. */
+export function freeBytesIn(directory: string): number {
+  try {
+    const { bavail, bsize } = nodeFs.statfsSync(directory)
+    return bavail * bsize
+  } catch {
+    return Number.POSITIVE_INFINITY
+  }
+}
 
 async function freeBytesOf(directory: string): Promise<number> {
   const stats = await nodeFs.promises.statfs(directory).catch(() => null)

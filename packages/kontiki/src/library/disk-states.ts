@@ -1,13 +1,13 @@
 /** Opens the on-disk state machines of a server, and connects their promises to its callbacks. */
 
-import { existsSync, statfsSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { callbackify, promisify } from 'node:util'
 import { assert } from '../base/assert.ts'
-import { removePath, renameDurably, syncPath } from '../disk/index.ts'
+import { freeBytesIn, removePath, renameDurably, syncPath } from '../disk/index.ts'
 import { realStamp } from '../machines/stamps.ts'
 import { type FolderPort, MachineFolders } from '../member/index.ts'
 import {
@@ -81,15 +81,6 @@ function createFolderPort(root: string, machine: Runner): FolderPort {
       renameDurably(join(root, from), join(root, to)),
     ),
     remove: callbackify((folder: string) => removePath(join(root, folder))),
-  }
-}
-
-function freeBytesIn(directory: string): number {
-  try {
-    const { bavail, bsize } = statfsSync(directory)
-    return bavail * bsize
-  } catch {
-    return Number.POSITIVE_INFINITY
   }
 }
 

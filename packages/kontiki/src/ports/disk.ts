@@ -78,6 +78,8 @@ export interface Disk extends ReadableDisk {
   stat?(
     name: string,
   ): Readonly<Record<'ino' | 'ctimeMs' | 'mtimeMs' | 'birthtimeMs', number>> | undefined
+  /** Returns the free space; Infinity if it is unknown. */
+  freeBytes?(): number
   /** Opens an existing file. Throws on failure. */
   open(name: string): DiskFile
   /**

@@ -51,6 +51,8 @@ export interface SnapshotStore {
   readonly latest: Snapshot | null
   /** Whether the latest snapshot is damaged. A snapshot with the same index may replace it. */
   readonly isLatestDamaged?: boolean
+  /** The free space for a further snapshot, if it is known. */
+  readonly freeBytes?: number | undefined
   /**
    * Begins to write a snapshot: `own` for this server's state, `received` for a leader's. There can
    * be one of each at a time. A received one comes into use with the save that contains it

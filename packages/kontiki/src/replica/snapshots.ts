@@ -463,6 +463,8 @@ class SnapshotTaker {
   get wouldSpeedUpRestart(): boolean {
     const size = this.#parts.source.nextBytes?.() ?? 0
     const logBytesMin = Math.max(this.#parts.options.logBytesMin, size / 4)
+    // The size is an estimate, and the log needs space too.
+    if (!this.isTaking && 2 * size > (this.#parts.store.freeBytes ?? Infinity)) return false
     return size <= closingSnapshotBytesMax && (this.isTaking || this.#appliedBytes >= logBytesMin)
   }
 

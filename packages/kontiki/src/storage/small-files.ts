@@ -121,6 +121,10 @@ export class SmallFiles implements Disk {
     this.#disk.rename(from, to)
   }
 
+  freeBytes(): number {
+    return this.#disk.freeBytes?.() ?? Number.POSITIVE_INFINITY
+  }
+
   list(): string[] {
     return this.#disk.list()
   }

@@ -75,6 +75,10 @@ export class SnapshotFiles implements SnapshotStore {
     this.#latest = latest
   }
 
+  get freeBytes(): number | undefined {
+    return this.#disk.freeBytes?.()
+  }
+
   get latest(): Snapshot | null {
     return this.#latest
   }

@@ -2,6 +2,7 @@
 import { expect, test, vi } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
 import { snapshotPause } from '../../src/state-machine/index.ts'
+import { SmallFiles } from '../../src/storage/small-files.ts'
 import type { CounterServer } from './servers.ts'
 import { Cluster } from './simulated.ts'
 
@@ -177,4 +178,14 @@ test('a snapshot that is in progress at the close is finished', async () => {
   disk.unhang()
   await closed
   expect(hasSnapshot()).toBe(true)
+})
+
+test.each([
+  [99, false],
+  [1000, true],
+])('with %i free bytes for a state of 100, a snapshot is taken: %s', async (bytes, isTaken) => {
+  const { cluster, hasSnapshot } = await filled(1)
+  using _free = vi.spyOn(SmallFiles.prototype, 'freeBytes').mockReturnValue(bytes)
+  await cluster.close('a')
+  expect(hasSnapshot()).toBe(isTaken)
 })
