@@ -13,6 +13,7 @@ export type {
   RequestOptions,
 } from './client-core.ts'
 export { ClientCore } from './client-core.ts'
+export { noticeClusterChange } from './cluster-change.ts'
 export type { GivenServer } from './leader-search.ts'
 export { withMemberProof, withPassword } from './login.ts'
 export type { MembershipGoal, MembershipStep } from './membership-plan.ts'

@@ -58,18 +58,23 @@ export function restrictToCluster(open: OpenChannel, own: OwnServer): OpenChanne
 function problemOf(response: ClientResponseMessage, { id, clusterId }: OwnServer): string | null {
   if (clusterId === null) return `${id} belongs to no cluster yet`
   if (response.status !== 'ok') return response.message
-  const theirs = clusterIdIn(response)
+  const theirs = clusterIn(response).clusterId ?? null
   if (theirs === clusterId) return null
   const cluster = theirs === null ? 'no cluster' : `cluster ${theirs}`
   return `the server belongs to ${cluster}, and ${id} to cluster ${clusterId}`
 }
 
-function clusterIdIn(response: ClientResponseMessage): string | null {
-  if (response.kind !== 'statusResponse') return null
+/** The fields of `ClusterStatus` that a brief status has. Earlier releases send fewer. */
+export type ReportedCluster = Partial<
+  Record<'clusterId' | 'bootstrapId' | 'standing', string | null>
+>
+
+/** Returns the cluster in a status; an empty object for a refusal or an invalid status. */
+export function clusterIn(response: ClientResponseMessage): ReportedCluster {
   try {
-    const { clusterId } = JSON.parse(response.json).cluster
-    return typeof clusterId === 'string' ? clusterId : null
+    const cluster = response.kind === 'statusResponse' && JSON.parse(response.json).cluster
+    return typeof cluster.clusterId === 'string' || cluster.clusterId === null ? cluster : {}
   } catch {
-    return null
+    return {}
   }
 }

@@ -72,6 +72,8 @@ export class ClusterIdentity {
   readonly #contactedMembers = new Map<ServerId, ServerIdentity>()
   /** A cluster exists that this server should belong to, so it must not bootstrap one. */
   hasMetCluster: boolean
+  /** See `ClusterStatus.bootstrapId`. Null on a server that has joined its cluster. */
+  bootstrapId: string | null
   #hasMemberListConflict = false
   #clusterId: string
   #standing: Standing
@@ -93,6 +95,7 @@ export class ClusterIdentity {
       record === null ? [...this.#initialMembers.keys()] : record.founders?.map(({ id }) => id)
     this.bootstrapsAlone = names?.length === 1 && names[0] === serverId
     this.#clusterId = record?.clusterId ?? clusterId
+    this.bootstrapId = record?.founders ? clusterIdOf(record.founders, hash) : null
     const beginning = founders === null ? 'joining' : 'founding'
     this.#standing = record === null ? beginning : 'member'
   }
@@ -244,7 +247,8 @@ export class ClusterIdentity {
   }
 
   /** Makes this server a member of the cluster, after its record was stored. */
-  settle({ clusterId }: ClusterRecord): void {
+  settle({ clusterId, founders }: ClusterRecord): void {
+    this.bootstrapId = founders && clusterIdOf(founders, this.#hash)
     this.#clusterId = clusterId
     this.#standing = 'member'
   }

@@ -511,11 +511,12 @@ export class ClusterMember {
   }
 
   #clusterStatus(): ClusterStatus {
-    const { clusterId, standing, waiting } = this.#identity
+    const { clusterId, bootstrapId, standing, waiting } = this.#identity
     const leaderId = this.replica && leaderIdOf(this.replica.state)
     const leaderUnreachable = leaderId && this.transport.outageOf(leaderId)
     const status = {
       clusterId: clusterId || null,
+      ...(bootstrapId !== null && bootstrapId !== clusterId && { bootstrapId }),
       incarnation: this.#parts.data.incarnation.toString(16),
       standing,
       waiting: waiting ?? this.#repairs.waitingLine,
