@@ -102,16 +102,29 @@ export abstract class RemoteConnection extends StoreConnection {
     this.#client = client
   }
 
-  async *changes<Item>(
+  changes<Item>(
     keys: KeyRange,
     fromRevision: number | Promise<number>,
     signal: AbortSignal | undefined,
     itemOf: (change: KeyValue) => Item,
   ): AsyncGenerator<Item, void> {
-    let from: HistoryPosition = { revision: await fromRevision, skip: 0 }
+    // The revision belongs to the current cluster, even if the iteration starts much later.
+    const start = Promise.resolve(fromRevision).then((first) => [first, this.history] as const)
+    start.catch(() => {})
+    return this.#changesFrom(keys, start, signal, itemOf)
+  }
+
+  async *#changesFrom<Item>(
+    keys: KeyRange,
+    start: Promise<readonly [revision: number, history: AbortSignal]>,
+    signal: AbortSignal | undefined,
+    itemOf: (change: KeyValue) => Item,
+  ): AsyncGenerator<Item, void> {
+    const [revision, history] = await start
+    let from: HistoryPosition = { revision, skip: 0 }
     for (;;) {
       const query: ChangesRequest = { kind: 'changes', keys, from }
-      const answer = await this.until(signal, (ended) => this.nextChanges(query, ended))
+      const answer = await this.until([signal, history], (ended) => this.nextChanges(query, ended))
       const result = resultOf(answer, 'notApplied')
       if (result.kind !== 'changes') return unexpected(result)
       for (const change of result.changes) {
@@ -143,7 +156,8 @@ export class StoreClient extends RemoteConnection {
     const { signal, ...settings } = given
     checkSignal(signal)
     const limits = { requestBytesMax, ...withoutUndefined(settings.limits) }
-    const client = new TcpClient({ ...settings, limits, codecs: bytesCodecs } as ByteClientSettings)
+    const all = { ...settings, limits, codecs: bytesCodecs } as ByteClientSettings
+    const client = new TcpClient(all, () => this.clusterReplaced())
     super(settings.dataDir === undefined ? client : withMemberRights(client))
     this.leaderContact = client
     this.closeWith(signal)

@@ -1,6 +1,7 @@
 /** Which keys belong to locks, elections and tasks, and what a lock's key says about its holder. */
 import { expect, test } from 'vitest'
 import { utf8Encode } from '../../src/base/bytes.ts'
+import { openStore } from '../../src/index.ts'
 import { jsonCodec } from '../../src/state-machine/index.ts'
 import {
   isInternal,
@@ -41,3 +42,14 @@ test.each(['', 'a', 'null', '7', '{"host":1,"pid":1}', '{"host":"h"}'])(
   'the value %j is no holder',
   (value) => expect(decodeHolder(utf8Encode(value))).toBeNull(),
 )
+
+test('with internal, a value that the codec rejects is reported as text', async () => {
+  await using store = await openStore({ storage: 'memory' })
+  const [keys, settings] = [{ prefix: '' }, { internal: true }]
+  const watch = store.watch(keys, settings)
+  await store.election('leader').campaign({ candidate: 'worker 7' })
+  const entry = { value: 'worker 7' }
+  expect((await store.entries(keys, settings).next()).value).toMatchObject(entry)
+  expect((await store.observe(keys, settings).next()).value).toMatchObject([entry])
+  expect((await watch.next()).value).toMatchObject({ entry })
+})

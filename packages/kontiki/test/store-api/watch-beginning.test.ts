@@ -65,7 +65,10 @@ test.each<[string, (store: Store, lease: Lease) => Promise<unknown>]>([
 /** Begins a watch. The result answers its query, and resolves with its beginning. */
 function begin(beginnings: WatchStartRevisions): (revision: number) => Promise<number> {
   let answer = (_: never): void => {}
-  const beginning = beginnings.add(0, () => new Promise((resolve) => (answer = resolve)))
+  const beginning = beginnings.add(
+    () => 0,
+    () => new Promise((resolve) => (answer = resolve)),
+  )
   return (revision) => {
     answer({ revision } as never)
     return beginning

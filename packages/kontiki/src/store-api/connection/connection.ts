@@ -132,6 +132,7 @@ export abstract class StoreConnection {
   readonly ownDeletions: OwnDeletions = new OwnDeletions()
   readonly #stepQueue = new StepQueue((step) => this.soon(step))
   #seenRevision = 0
+  #history = new AbortController()
   #omitExpiriesUntilMs: number | null = null
   #closing: Promise<void> | null = null
 
@@ -161,7 +162,9 @@ export abstract class StoreConnection {
 
   /** Returns the first revision that a watch reports if it begins now. */
   nextRevision(signal?: AbortSignal): number | Promise<number> {
-    return this.beginnings.add(this.#seenRevision + 1, () => {
+    const { history, seenRevision } = this
+    const least = (): number => (history.aborted ? 1 : seenRevision + 1)
+    return this.beginnings.add(least, () => {
       return this.until(signal, (ended) => {
         return this.askQuietly({ kind: 'stats' }, { timeoutMs: Infinity, signal: ended })
       })
@@ -201,6 +204,20 @@ export abstract class StoreConnection {
     return this.#closed.signal
   }
 
+  /** Aborts when another cluster has replaced the current one, whose revisions are then void. */
+  get history(): AbortSignal {
+    return this.#history.signal
+  }
+
+  /** Ends all watches with the code `compacted`, and forgets the former cluster's revisions. */
+  protected clusterReplaced(): void {
+    const former = this.#history
+    const message = 'the cluster was restored or created again: read the keys again'
+    this.#history = new AbortController()
+    this.#seenRevision = 0
+    former.abort(Object.assign(new StoreError('compacted'), { message }))
+  }
+
   /** The highest revision that any answer has contained. */
   protected get seenRevision(): number {
     return this.#seenRevision
@@ -211,7 +228,7 @@ export abstract class StoreConnection {
    * abort, any error of the action is replaced by the abort reason.
    */
   until<Result>(
-    signal: AbortSignal | undefined,
+    signal: AbortSignal | undefined | (AbortSignal | undefined)[],
     action: (ended: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
     const run = async (ended: AbortSignal): Promise<Result> => {
@@ -223,7 +240,9 @@ export abstract class StoreConnection {
         throw error
       }
     }
-    return signal === undefined ? run(this.closed) : withAnySignal([this.closed, signal], run)
+    return signal === undefined
+      ? run(this.closed)
+      : withAnySignal([this.closed, signal].flat(), run)
   }
 
   /** Sends a command. It throws synchronously for an invalid one, as `async` would cost memory. */

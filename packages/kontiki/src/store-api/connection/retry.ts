@@ -21,7 +21,7 @@ export const retryMs = 100
 
 /**
  * Retries `attempt` after temporary errors: the cluster has no leader, or an outage has made a
- * lease expire or a needed revision get compacted. Throws the signal's reason if it aborts.
+ * lease expire or a needed revision disappear. Throws the signal's reason if it aborts.
  */
 export async function withRetry<Result>(
   connection: StoreConnection,
@@ -74,6 +74,6 @@ export function isTemporary(error: unknown): boolean {
   // The command was applied, but its result is too large, and a retry would not change that.
   if (error instanceof KontikiError && error.outcome === 'applied') return false
   return error instanceof StoreError
-    ? error.code === 'leaseNotFound' || error.code === 'compacted'
+    ? ['leaseNotFound', 'compacted', 'futureRevision'].includes(error.code)
     : error instanceof KontikiError && temporaryCodes.has(error.code)
 }

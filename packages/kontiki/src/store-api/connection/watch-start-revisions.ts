@@ -26,13 +26,13 @@ export class WatchStartRevisions {
   }
 
   /** Resolves with a watch's start revision, at least `least`. `ask` sends a linearizable query. */
-  add(least: number, ask: () => Promise<StoreResult>): Promise<number> {
+  add(least: () => number, ask: () => Promise<StoreResult>): Promise<number> {
     const first = this.#tail
     this.#waitingWatchCount += 1
     const beginning = ask()
       .finally(() => this.#waitingWatchCount--)
       .then(async (answer) =>
-        Math.max(least, await lowerRevision(revisionBoundOf(answer), this.#lowestBound(first))),
+        Math.max(least(), await lowerRevision(revisionBoundOf(answer), this.#lowestBound(first))),
       )
     // The caller may never iterate over the watch, so the rejection must be handled here.
     beginning.catch(() => {})

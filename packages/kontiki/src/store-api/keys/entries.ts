@@ -49,6 +49,18 @@ export function decodeValue<Value>(
   }
 }
 
+/** Returns a codec that decodes a value as text if `values` rejects it. */
+export function withTextFallback<Value>(values: Codec<Value>): Codec<Value> {
+  const decode = (bytes: Uint8Array): Value => {
+    try {
+      return values.decode(bytes)
+    } catch {
+      return textOf(bytes) as Value
+    }
+  }
+  return { ...values, decode }
+}
+
 /** The `toJSON` of entries. Not enumerable, so that an entry still equals a plain object. */
 const toJson: PropertyDescriptor = {
   value(this: StoreEntry<unknown>) {

@@ -41,12 +41,12 @@ import type { Lease } from '../connection/lease.ts'
 import { waitForChange, withRetry } from '../connection/retry.ts'
 import { DataFilter } from './data-changes.ts'
 import {
-  type BadValueListener,
   decodeEntry,
   decodeValue,
   encodeStored,
   type StoreEntry,
   tryDecodeEntry,
+  withTextFallback,
 } from './entries.ts'
 import { ExpiringWrites, expiryFieldsOf, parseTtl } from './expiring.ts'
 import { Updates } from './updates.ts'
@@ -93,7 +93,10 @@ export interface UpdateSettings extends ProposeSettings {
 export interface EntriesSettings extends QuerySettings {
   /** Number of entries that are read at a time. Default: 100. */
   readonly pageSize?: number | undefined
-  /** Includes the keys of locks, elections, tasks and queues in a prefix. Default: false. */
+  /**
+   * Includes the keys of locks, elections, tasks and queues in a prefix. Their values are strings
+   * if the codec rejects them. Default: false.
+   */
   readonly internal?: boolean | undefined
 }
 
@@ -106,7 +109,10 @@ export interface ObserveSettings {
    * leaves that value out and continues, unless this function throws. Default: a process warning.
    */
   readonly onError?: ((error: unknown, key: string) => void) | undefined
-  /** Includes the keys of locks, elections, tasks and queues in a prefix. Default: false. */
+  /**
+   * Includes the keys of locks, elections, tasks and queues in a prefix. Their values are strings
+   * if the codec rejects them. Default: false.
+   */
   readonly internal?: boolean | undefined
 }
 
@@ -333,7 +339,8 @@ export class Keyspace<Value = unknown> {
     const isDataOnly = this.#isDataOnly(keys, internal)
     try {
       for await (const entry of this.#connection.entries(range, () => querySettings)) {
-        if (!isDataOnly || !isInternal(entry, this.#valueCodec)) yield this.#entryOf(entry)
+        if (!isDataOnly || !isInternal(entry, this.#valueCodec))
+          yield this.#entryOf(entry, internal)
       }
     } catch (error) {
       throw this.#withCallName(error, 'entries', keys)
@@ -553,8 +560,8 @@ export class Keyspace<Value = unknown> {
    * Reports the changes of a key, or of all keys with a prefix, in order and without gaps. Changes
    * that are made from now on are included, even if the iteration starts later. The iteration
    * throws a {@link StoreError} with the code `compacted` if it is so slow that changes it has not
-   * reported are deleted. A value that cannot be decoded goes to `onError`, and the watch
-   * continues.
+   * reported are deleted, or if the cluster is restored or created again. A value that cannot be
+   * decoded goes to `onError`, and the watch continues.
    *
    * @example
    * ```ts
@@ -572,13 +579,13 @@ export class Keyspace<Value = unknown> {
     const changes = connection.changes(range, fromRevision, signal, (change) => change)
     const isDataOnly = this.#isDataOnly(keys, known.internal)
     const filter = isDataOnly ? new DataFilter(connection, range, this.#valueCodec, signal) : null
-    return this.#decodeChanges(changes, filter, known.onError)
+    return this.#decodeChanges(changes, filter, known)
   }
 
   async *#decodeChanges(
     changes: AsyncIterable<KeyValue>,
     filter: DataFilter | null,
-    onError: BadValueListener | undefined,
+    { onError, internal }: ObserveSettings,
   ): AsyncGenerator<StoreChange<Value>, void> {
     for await (const change of changes) {
       const isData = filter?.isData(change) ?? true
@@ -588,7 +595,7 @@ export class Keyspace<Value = unknown> {
         yield { kind: 'delete', revision, key }
         continue
       }
-      const entry = tryDecodeEntry(this.#valueCodec, key, change, onError)
+      const entry = tryDecodeEntry(this.#codecOf(change, internal), key, change, onError)
       if (entry !== null) yield { kind: 'put', revision, entry }
     }
   }
@@ -616,15 +623,19 @@ export class Keyspace<Value = unknown> {
     const range = { ...rangeWithExpiries, keys: this.#rangeOf(keys), limit: defaultPageSize }
     const isDataOnly = this.#isDataOnly(keys, internal)
     const read = async (signal: AbortSignal) => {
+      const { history } = connection
       const { revision } = await connection.range({ ...range, countOnly: true }, { signal })
       const found: KeyValue[] = []
       for await (const entry of connection.entries({ ...range, revision }, () => ({ signal }))) {
         if (!isDataOnly || !isInternal(entry, this.#valueCodec)) found.push(entry)
       }
-      return { revision, found }
+      history.throwIfAborted()
+      return { revision, history, found }
     }
-    for (let last: { revision: number; state?: string } = { revision: 0 }; ; ) {
-      const { revision, found } = await withRetry(connection, signal, read)
+    let last: { revision: number; history?: AbortSignal; state?: string } = { revision: 0 }
+    for (;;) {
+      const { revision, history, found } = await withRetry(connection, signal, read)
+      if (history !== last.history) last = { revision: 0 }
       const isNew = ({ modRevision }: KeyValue): boolean => modRevision > last.revision
       // Compare the data keys by their revisions, so that changes of internal keys go unreported.
       const state = found.map(({ modRevision }) => modRevision).join()
@@ -632,11 +643,12 @@ export class Keyspace<Value = unknown> {
         yield found.flatMap((entry) => {
           // A bad value is reported once, not again with each change of another key.
           const report = isNew(entry) ? onError : () => {}
-          return tryDecodeEntry(this.#valueCodec, this.#decodeKey(entry.key), entry, report) ?? []
+          const codec = this.#codecOf(entry, internal)
+          return tryDecodeEntry(codec, this.#decodeKey(entry.key), entry, report) ?? []
         })
       }
-      last = { revision, state }
-      await waitForChange(connection, range.keys, revision, signal)
+      last = { revision, history, state }
+      if (!history.aborted) await waitForChange(connection, range.keys, revision, signal)
     }
   }
 
@@ -702,8 +714,14 @@ export class Keyspace<Value = unknown> {
     return put
   }
 
-  #entryOf(entry: KeyValue): StoreEntry<Value> {
-    return decodeEntry(this.#valueCodec, this.#decodeKey(entry.key), entry)
+  #entryOf(entry: KeyValue, internal?: boolean): StoreEntry<Value> {
+    return decodeEntry(this.#codecOf(entry, internal), this.#decodeKey(entry.key), entry)
+  }
+
+  /** The program's codec may not fit an internal value, such as the name of a candidate. */
+  #codecOf(entry: KeyValue, internal: boolean | undefined): Codec<Value> {
+    const codec = this.#valueCodec
+    return internal === true && isInternal(entry, codec) ? withTextFallback(codec) : codec
   }
 
   /** Whether internal keys are filtered out. Never for a single key, or below a reserved prefix. */

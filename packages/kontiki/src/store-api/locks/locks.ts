@@ -15,6 +15,7 @@ import {
   withAnySignal,
 } from '../../library/index.ts'
 import { type StoreConnection, textOf } from '../connection/connection.ts'
+import { StoreError } from '../connection/errors.ts'
 import { LockBusyError, LockLostError } from '../connection/lock-errors.ts'
 import { markPermanent, waitForChange, withRetry } from '../connection/retry.ts'
 import { encodeHolder, ownLockHolder } from './holder.ts'
@@ -161,6 +162,9 @@ export interface CampaignSettings extends Omit<LockSettings, 'wait'> {
   readonly candidate?: string | undefined
 }
 
+/** Interval at which `run` campaigns again while the store is full. */
+const noSpaceRetryMs = 1000
+
 const campaignOptions = ['ttl', 'signal', 'candidate'] as const
 
 /** The leadership of this client, returned by `campaign`. */
@@ -215,6 +219,7 @@ export class Election {
    * Runs an action while this client is the leader, and then resigns. If it loses the leadership
    * before the action ends, it waits until it is elected again, and runs the action again. The
    * signal of the action aborts if the leadership is lost, and with the signal in the settings.
+   * If the store is full, it waits for space.
    *
    * @example
    * ```ts
@@ -230,7 +235,12 @@ export class Election {
     const known = knownOptions('run', settings, campaignOptions)
     checkAction(action)
     for (;;) {
-      const held = await this.#waitUntilElected(known)
+      const held = await this.#waitUntilElected(known).catch((error) => {
+        if (!(error instanceof StoreError && error.code === 'noSpace')) throw error
+        const connection = this.#connection
+        return connection.until(known.signal, (ended) => connection.sleep(noSpaceRetryMs, ended))
+      })
+      if (!held) continue
       const { lease } = held
       const outcome = await withAnySignal([lease.signal, known.signal], (signal) => {
         return this.#connection.leases.holding(lease, async () => {
@@ -277,15 +287,16 @@ export class Election {
     settings: { readonly signal?: AbortSignal | undefined } = {},
   ): AsyncGenerator<ElectedLeader | null, void> {
     const { signal } = knownOptions('observe', settings, ['signal'])
-    let reported: number | null = null
+    let reported = { modRevision: -1, history: this.#connection.history }
     for (;;) {
       const read = (ended: AbortSignal) => this.#readLeader({ signal: ended })
       const { leader, key, revision, modRevision } = await withRetry(this.#connection, signal, read)
-      if (modRevision !== reported) yield leader
-      reported = modRevision
+      const { history } = this.#connection
+      if (modRevision !== reported.modRevision || reported.history.aborted) yield leader
+      reported = { modRevision, history }
       // Another candidate can only be elected once the leader's key is deleted.
       const keys = key === null ? this.#queue.keys : ({ kind: 'key', key } as const)
-      await waitForChange(this.#connection, keys, revision, signal)
+      if (!history.aborted) await waitForChange(this.#connection, keys, revision, signal)
     }
   }
 
