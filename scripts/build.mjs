@@ -232,10 +232,18 @@ function writeCommonJs() {
   const dir = join(library, 'dist', commonJsFolder)
   // Jest also fakes `queueMicrotask` and `process.nextTick`, but only in the context of a test.
   const outside = "require('node:vm').runInThisContext('globalThis')"
+  // Its environment jsdom lacks the other globals, or has versions of them that Node rejects.
+  const globals = [
+    ...['queueMicrotask', 'structuredClone', 'TextDecoder', 'TextEncoder', 'URL', 'crypto'],
+    ...['BroadcastChannel', 'MessageChannel', 'process: realProcess'],
+  ]
+  // A member imports the console by its URL, which Jest could not load.
+  const consoleRoutes = JSON.stringify(join(root, 'packages/server/dist/page/store.js'))
   const forJest = {
     name: 'for Jest',
     transform(code, id) {
       return code
+        .replace(/import\(\w+\([^()]*\bmoduleUrl\s*\)\)/, () => `import(${consoleRoutes})`)
         .replaceAll('import.meta.resolve', 'undefined')
         .replaceAll(
           'import.meta.url',
@@ -244,6 +252,8 @@ function writeCommonJs() {
         .replace(/^import (\{.*\}) from ['"]node:process['"]/m, 'const $1 = realProcess')
         .replaceAll('process.nextTick(', 'realProcess.nextTick(')
     },
+    // The mock timers of `node:test` replace the functions of these modules, so they are copied.
+    renderChunk: (code) => code.replace(/require\("node:timers[/\w]*"\)/g, '({ ...$& })'),
   }
   const input = entries.map(([key, one]) => [key.slice(2) || 'index', one.default])
   return writeBundle(Object.fromEntries(input), forJest, {
@@ -251,7 +261,8 @@ function writeCommonJs() {
     format: 'cjs',
     entryFileNames: '[name].cjs',
     chunkFileNames: 'part-[hash].cjs',
-    intro: `const { queueMicrotask, process: realProcess } = ${outside};`,
+    // protobufjs needs a global TextDecoder when it loads.
+    intro: `const { ${globals.join(', ')} } = ${outside}; globalThis.TextDecoder ??= TextDecoder;`,
     dynamicImportInCjs: false,
   })
 }
@@ -269,7 +280,7 @@ for (const workspace of workspaces) {
   if (workspace === 'packages/kontiki') await writeLibrary()
   else makeImportsRelative(join(root, workspace, 'dist'))
 }
-for (const name of ['sqlite', 'server', 'testing']) {
+for (const name of ['sqlite', 'server', 'testing', 'grpc']) {
   bindRealTimers(join(root, 'packages', name, 'dist'))
 }
 await Promise.all([writePrograms(), writeCommonJs()])

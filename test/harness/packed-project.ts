@@ -4,6 +4,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, realpathSync } from 'node
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { root } from '../tidy/tree.ts'
 
 const run = promisify(execFile)
@@ -29,6 +30,16 @@ export async function installPackage(project: string): Promise<string> {
   await run('tar', ['-xzf', join(project, filename), '--strip-components', '1', '-C', installed])
   copyDependencies(root, join(installed, 'node_modules'))
   return installed
+}
+
+/** Like `installProject`, with the console's page, and with a driver if this Node lacks SQLite. */
+export async function installWithAllFeatures(source: string): Promise<string> {
+  await run(process.execPath, ['scripts/ready.mjs', '--page'], { cwd: root, env })
+  const [project, driver] = await Promise.all([installProject(source), provideDriver()])
+  for (const name of driver === null ? [] : ['better-sqlite3', 'bindings', 'file-uri-to-path']) {
+    cpSync(join(`${driver}`, '..', name), join(project, 'node_modules', name), { recursive: true })
+  }
+  return project
 }
 
 /** Bundlers do not follow links that leave the project, so the dependencies are copied. */

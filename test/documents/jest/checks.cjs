@@ -2,6 +2,10 @@
 const { mkdtempSync, rmSync } = require('node:fs')
 const { tmpdir } = require('node:os')
 const { join } = require('node:path')
+const useFeatures = require('./features.cjs')
+
+// Jest's jsdom lacks these. Their results come from another context than the test's own values.
+const { structuredClone, Response, fetch } = require('node:vm').runInThisContext('globalThis')
 
 module.exports = ({ describe, test, expect, beforeEach, afterEach }, runner, kontiki, testing) => {
   const { CommandRefused, defineMachine, KontikiError, openStore } = kontiki
@@ -61,6 +65,16 @@ module.exports = ({ describe, test, expect, beforeEach, afterEach }, runner, kon
       await store.put('key', 1)
       expect((await store.get('key')).value).toBe(1)
       await store.close()
+    })
+
+    test('each feature works', () => useFeatures(kontiki, dataDir), 120_000)
+
+    test("etcd's gateway answers", async () => {
+      const etcd = await testing.startEtcd()
+      const post = (path, body) => fetch(`${etcd.url}/v3/kv/${path}`, { method: 'POST', body })
+      await post('put', '{"key":"YQ==","value":"Yg=="}')
+      expect((await (await post('range', '{"key":"YQ=="}')).json()).kvs[0].value).toBe('Yg==')
+      await etcd.close()
     })
 
     test('a call to a cluster that is down ends at its timeout', async () => {

@@ -1,7 +1,12 @@
 // Runs the checks with Jest.
 const checks = require('./checks.cjs')
 
-checks(globalThis, jest, require('kontiki'), require('kontiki/testing'))
+const library = {
+  ...require('kontiki'),
+  ...require('kontiki/console'),
+  ...require('kontiki/sqlite'),
+}
+checks(globalThis, jest, library, require('kontiki/testing'))
 
 test('each entry loads', () => {
   const { exports } = require('kontiki/package.json')

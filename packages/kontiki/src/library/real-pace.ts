@@ -3,6 +3,9 @@
 import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers'
 
+/** Read once, because in a CommonJS bundle the mock timers of `node:test` replace the import. */
+const realSetImmediate = setImmediate
+
 /** The longest turn of the event loop before calls are deferred. Well below a heartbeat. */
 const turnBudgetMs = 10
 
@@ -30,7 +33,7 @@ export function yieldIfTurnIsLong(): Promise<void> | null {
   const now = performance.now()
   if (turnEndsAt === null) {
     turnEndsAt = now + turnBudgetMs
-    setImmediate(endTurn)
+    realSetImmediate(endTurn)
   }
   if (now < turnEndsAt) return null
   nextTurn = new Promise((resolve) => {
