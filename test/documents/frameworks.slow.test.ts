@@ -1,8 +1,8 @@
 /** The Next.js app of docs/guide/frameworks.md, as it is printed there, and bundles of esbuild. */
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { installProject } from '../harness/packed-project.ts'
+import { installWithAllFeatures } from '../harness/packed-project.ts'
 import { Program } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
 import { readText } from '../tidy/tree.ts'
@@ -12,7 +12,7 @@ const compileMs = 150_000
 let project: string
 
 beforeAll(async () => {
-  project = await installProject(join(import.meta.dirname, 'next'))
+  project = await installWithAllFeatures(join(import.meta.dirname, 'next'))
 }, 600_000)
 
 afterAll(() => rmSync(project, { recursive: true, force: true, maxRetries: 10 }))
@@ -96,6 +96,37 @@ describe('Next.js', () => {
     const { ask } = await serve('start')
     expect(await ask('/api/visits', 'POST')).toBe('{"visits":1}')
     expect(await ask('/')).toContain('visits: 1')
+  }, 600_000)
+
+  test('the standalone output has all features', async () => {
+    writeApp('instrumentation.js')
+    write('next.config.mjs', printed("output: 'standalone'"))
+    write('lib/features.cjs', readText('test/documents/jest/features.cjs'))
+    write(
+      'app/features/route.js',
+      `import { openStore } from 'kontiki'
+      import { serveConsole } from 'kontiki/console'
+      import { openDatabase } from 'kontiki/sqlite'
+      import useFeatures from '../../lib/features.cjs'
+      export async function POST() {
+        const used = useFeatures({ openStore, serveConsole, openDatabase }, 'features')
+        return new Response(await used.then(() => 'works', (error) => error.stack))
+      }`,
+    )
+    const built = await next('build').ended
+    expect(built, built.stdout + built.stderr).toMatchObject({ status: 0 })
+    // Inside the project, Node would find the packages that the output lacks.
+    const image = `${project}-image`
+    renameSync(join(project, '.next/standalone'), image)
+    onTestFinished(() => rmSync(image, rmAll))
+    const env = { HOSTNAME: '127.0.0.1', PORT: String(await freePorts(1)) }
+    const server = new Program([process.execPath, 'server.js'], { cwd: image, env, hasGroup: true })
+    onTestFinished(async () => void (await server.kill()))
+    const post = async (path: string) => {
+      return (await fetch(`http://127.0.0.1:${env.PORT}${path}`, { method: 'POST' })).text()
+    }
+    expect(await waitFor('the app', () => post('/api/visits'), compileMs)).toBe('{"visits":1}')
+    expect(await post('/features')).toBe('works')
   }, 600_000)
 })
 

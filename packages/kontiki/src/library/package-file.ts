@@ -7,12 +7,15 @@ const unbundledUrlPattern = /^file:.*\/packages\/(kontiki|server|sqlite)\/(dist|
 
 /**
  * Returns the URL of a file of the package, relative to the `import.meta.url` of the caller.
- * Throws if the caller is part of a bundle. `feature` names what needs the file.
+ * Throws if the caller is part of a bundle or of a partial copy. `feature` names what needs the file.
  */
 export function packageFile(moduleUrl: string | undefined, path: string, feature: string): URL {
   if (moduleUrl !== undefined && unbundledUrlPattern.test(moduleUrl)) {
     const url = new URL(path, moduleUrl)
     if (existsSync(url) || moduleUrl.endsWith('.ts')) return url
+    const problem = `${feature} needs files that this copy of the package kontiki lacks`
+    const remedy = 'copy the whole package; in Next.js, set outputFileTracingIncludes'
+    throw new KontikiError('BUNDLED', 'notApplied', `${problem}; ${remedy}`)
   }
   const problem = `${feature} needs files of the package kontiki, which this bundle lacks`
   const remedy =
