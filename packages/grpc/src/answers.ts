@@ -1,4 +1,5 @@
 /** Queues the response messages of a call, and splits them into DATA frames. */
+import { isUint8Array } from 'node:util/types'
 import { FrameType, type FrameWriter } from './frames.ts'
 import { prefixBytes } from './message-reader.ts'
 
@@ -27,7 +28,7 @@ const overheadBytes = 100
 const noBytes: Uint8Array = new Uint8Array(0)
 
 export function isAnswer(value: unknown): value is Answer {
-  if (value instanceof Uint8Array) return true
+  if (isUint8Array(value)) return true
   const { length = -1, parts } = (value ?? {}) as Partial<MessageInParts>
   const hasLength = Number.isInteger(length) && length >= 0 && length <= messageLengthMax
   return hasLength && typeof parts?.[Symbol.iterator] === 'function'
@@ -89,10 +90,10 @@ export class AnswerQueue {
   #nextPart(answer: Answer): Uint8Array {
     const leftBytes = answer.length - Math.max(0, this.#sentBytes - this.#prefixBytes)
     if (leftBytes === 0) return noBytes
-    if (answer instanceof Uint8Array) return answer
+    if (isUint8Array(answer)) return answer
     this.#parts ??= answer.parts[Symbol.iterator]()
     const { value: part } = this.#parts.next()
-    if (part instanceof Uint8Array && part.length <= leftBytes) return part
+    if (isUint8Array(part) && part.length <= leftBytes) return part
     throw new TypeError(
       `the parts of a message must be Uint8Arrays of ${answer.length} bytes in all`,
     )
@@ -110,7 +111,7 @@ export class AnswerQueue {
   }
 
   #adjustByteCounts(answer: Answer, sign: 1 | -1): void {
-    const heldBytes = answer instanceof Uint8Array ? answer.length : (answer.heldBytes ?? 0)
+    const heldBytes = isUint8Array(answer) ? answer.length : (answer.heldBytes ?? 0)
     this.waitingBytes += sign * (answer.length + overheadBytes)
     this.heldBytes += sign * (heldBytes + overheadBytes)
   }

@@ -1,4 +1,5 @@
 /** One call: reads its request messages, runs its handler, and sends its answers and status. */
+import { isUint8Array } from 'node:util/types'
 import { type Answer, AnswerQueue, isAnswer } from './answers.ts'
 import type { Connection } from './connection.ts'
 import type { CallCounts } from './counts.ts'
@@ -292,7 +293,7 @@ export class ServerCall implements BidirectionalCall {
     if (!this.isOpen || this.#status !== undefined) return false
     if (!this.#hasSentHeaders) this.#sendHeaders()
     if (this.#counts !== null) this.#counts.sentBytes += message.length + prefixBytes
-    const isNext = this.#answers === null && message instanceof Uint8Array
+    const isNext = this.#answers === null && isUint8Array(message)
     if (isNext && this.#connection.sendAnswer(this, message)) return true
     this.#queueAnswer(message)
     return this.#waitingBytes < highWaterMarkBytes
@@ -415,7 +416,7 @@ export class ServerCall implements BidirectionalCall {
     if (!this.isOpen) return
     if (request === null || this.#requests?.length !== 0) {
       this.stop(new GrpcError(Status.INTERNAL, 'the request must be exactly one message'))
-    } else if (request instanceof Uint8Array) this.#run(request)
+    } else if (isUint8Array(request)) this.#run(request)
     else this.#whenReady(request, (whole) => this.#run(whole))
   }
 
@@ -439,7 +440,7 @@ export class ServerCall implements BidirectionalCall {
       this.#handlerFailed(error)
       return
     }
-    if (result instanceof Uint8Array) this.#handlerReturned(result)
+    if (isUint8Array(result)) this.#handlerReturned(result)
     else this.#awaitHandler(result)
   }
 

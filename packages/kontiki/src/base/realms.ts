@@ -27,6 +27,7 @@ export function inheritsNothing(value: object): boolean {
 
 /** Like `value instanceof Uint8Array`, but also true for arrays from another `vm` context. */
 export function isBytes(value: unknown): value is Uint8Array {
+  // biome-ignore lint/plugin: this is only the fast path.
   if (value instanceof Uint8Array) return true
   return ArrayBuffer.isView(value) && (value as Uint8Array)[Symbol.toStringTag] === 'Uint8Array'
 }

@@ -1,6 +1,8 @@
 /** Turns the setting `discover` into a function that returns the addresses of the instances. */
+
 import { isIP } from 'node:net'
 import { OptionError, shown } from '../base/options.ts'
+import { isError } from '../base/realms.ts'
 import {
   addressesIn,
   addressProblem,
@@ -75,7 +77,7 @@ function timeLimitedSource(name: string, port: number | null, find: () => unknow
     try {
       return checkedAddresses(await Promise.race([find(), late]))
     } catch (cause) {
-      const reason = cause instanceof Error ? cause.message : String(cause)
+      const reason = isError(cause) ? cause.message : String(cause)
       throw new Error(`${name} has failed: ${reason.split('\n', 1)[0]}`, { cause })
     } finally {
       clearTimeout(timer)

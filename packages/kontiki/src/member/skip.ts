@@ -6,7 +6,9 @@
  *   directory's incarnation is its proposed first index, and all members skip to the highest.
  * - `kontiki recover` cannot apply a log to the state machine of another program.
  */
+
 import type { Checksum } from '../base/crc32.ts'
+import { isError } from '../base/realms.ts'
 import { isOutOfSpace, noSpaceText } from '../base/space.ts'
 import type { Clock, Recovered, Storage } from '../ports/index.ts'
 import {
@@ -166,7 +168,7 @@ export class IndexSkip {
     try {
       if (!this.#parts.isClosed()) step()
     } catch (error) {
-      done(error instanceof Error ? error : new Error(String(error)))
+      done(isError(error) ? error : new Error(String(error)))
     }
   }
 }

@@ -4,7 +4,9 @@
  * messages, start the save, answer proposals, apply entries, answer reads. Messages that depend on
  * the save are sent when it is durable.
  */
+
 import { assert } from '../base/assert.ts'
+import { isError } from '../base/realms.ts'
 import type { Clock, Storage, Transport } from '../ports/index.ts'
 import {
   type Answer,
@@ -386,7 +388,7 @@ export class RaftDriver {
     try {
       action()
     } catch (error) {
-      this.#stop(error instanceof Error ? error : new Error(String(error)))
+      this.#stop(isError(error) ? error : new Error(String(error)))
     }
   }
 

@@ -5,6 +5,7 @@ import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
 import { utf8Decode } from 'kontiki/internal/base/bytes.js'
 import { counted } from 'kontiki/internal/base/counted.js'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import { directoryHolder, ReadOnlyDisk, requireComplete } from 'kontiki/internal/disk'
 import {
   type Configuration,
@@ -251,7 +252,7 @@ function commandJson(bytes: Uint8Array): unknown {
 
 /** Recursively converts byte arrays and bigints, which JSON cannot represent. */
 function valueJson(value: unknown): unknown {
-  if (value instanceof Uint8Array) return bytesJson(value)
+  if (isBytes(value)) return bytesJson(value)
   if (typeof value === 'bigint') return BigInt.asUintN(64, value).toString(16)
   if (Array.isArray(value)) return value.map(valueJson)
   if (typeof value !== 'object' || value === null) return value

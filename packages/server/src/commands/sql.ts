@@ -1,4 +1,5 @@
 /** `kontiki sql`: a shell for a replicated SQLite database. */
+
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import {
@@ -12,6 +13,7 @@ import { loadLeadingDump, malformed, ShellSession } from '@kontiki/sqlite/intern
 import { Command, Option } from 'commander'
 import { connectStore, KontikiError, type OperationSettings } from 'kontiki'
 import { printable } from 'kontiki/internal/base/printable.js'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import { userPath } from 'kontiki/internal/disk'
 import {
   accessSettings,
@@ -216,7 +218,7 @@ async function execute(
 }
 
 function textOf(value: SqlValue): string {
-  if (value instanceof Uint8Array) return `x'${Buffer.from(value).toString('hex')}'`
+  if (isBytes(value)) return `x'${Buffer.from(value).toString('hex')}'`
   return value === null ? 'NULL' : String(value)
 }
 
@@ -224,7 +226,7 @@ function jsonOf(value: SqlValue): string {
   if (typeof value === 'bigint') return String(value)
   // JSON has no infinity, so write 9e999, as SQLite does.
   if (value === Infinity || value === -Infinity) return `${9 * Math.sign(value)}e999`
-  return JSON.stringify(value instanceof Uint8Array ? Buffer.from(value).toString('base64') : value)
+  return JSON.stringify(isBytes(value) ? Buffer.from(value).toString('base64') : value)
 }
 
 function problemOf(error: unknown, { machine }: SqlFlags): string {

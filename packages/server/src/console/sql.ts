@@ -2,6 +2,7 @@
 
 import { type Database, defineDatabase, SqlError, type SqlValue } from '@kontiki/sqlite'
 import { isRead } from '@kontiki/sqlite/internal'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { ByteClient } from 'kontiki/internal/library'
 import { withMachines } from 'kontiki/internal/store-api'
 import type { SqlCell, SqlResult } from './messages.ts'
@@ -38,7 +39,7 @@ interface Calls {
 function toCell(value: SqlValue): SqlCell {
   if (value === null) return { type: 'null', text: 'NULL' }
   if (typeof value === 'string') return { type: 'text', text: truncated(value) }
-  if (!(value instanceof Uint8Array)) return { type: 'number', text: String(value) }
+  if (!isBytes(value)) return { type: 'number', text: String(value) }
   const hex = Buffer.from(value.subarray(0, cellLengthMax)).toString('hex')
   return { type: 'bytes', text: truncated(`x'${hex}'`) }
 }

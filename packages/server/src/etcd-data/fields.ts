@@ -1,6 +1,8 @@
 /** Reads a protobuf message without its definition, so that unknown fields can be detected. */
+
 import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 
 /** The fields of a message by their numbers. A missing field is 0 or empty. */
 export class Fields {
@@ -40,7 +42,7 @@ export class Fields {
 
   bytes(field: number): Uint8Array {
     const value = this.#find(field)
-    return value instanceof Uint8Array ? value : noBytes
+    return isBytes(value) ? value : noBytes
   }
 
   message(field: number): Fields {

@@ -1,5 +1,6 @@
 /** A client for Knex. It extends the client for SQLite of the version that a program has. */
 
+import { isDate } from 'node:util/types'
 import type { OperationSettings } from 'kontiki'
 import type { Database } from '../client/database.ts'
 import { counters, withGetters } from '../client/recorded-statement.ts'
@@ -128,7 +129,7 @@ async function runQuery(
   settings?: OperationSettings,
 ): Promise<KnexQuery> {
   // Knex binds undefined for a column that one of several inserted rows lacks.
-  const params = query.bindings?.map((one) => (one instanceof Date ? +one : (one ?? null)))
+  const params = query.bindings?.map((one) => (isDate(one) ? +one : (one ?? null)))
   // Add no casts to the migrator's lock statements, which `execute` recognizes by their text.
   const asReal = nativeValues && !/_lock` (set |\()`is_locked`/.test(query.sql)
   const table = await connection.execute(...bind(query.sql, params, asReal), query.method, settings)

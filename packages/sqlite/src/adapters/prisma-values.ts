@@ -1,4 +1,6 @@
 /** Converts values between Prisma and SQLite, in the forms of Prisma's own adapters. */
+import { isDate } from 'node:util/types'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import { typedResultMark } from '../engine/sql-text.ts'
 import type { Params, SqlValue, Table } from '../engine/values.ts'
 import { type AdapterSettings, bind, columnNames } from './binding.ts'
@@ -63,7 +65,7 @@ export function bindForPrisma(
 ): [sql: string, params: Params] {
   const params = args.map((value, i) => {
     const parsed = typeof value === 'string' ? parse(value, argTypes[i]?.scalarType) : value
-    if (!(parsed instanceof Date)) return parsed
+    if (!isDate(parsed)) return parsed
     if (timestampFormat === 'unixepoch-ms') return BigInt(parsed.getTime())
     return parsed.toISOString().replace(/Z$/, '+00:00')
   })
@@ -102,9 +104,9 @@ export function rowsForPrisma(table: Table): PrismaRows {
 
 function inferType(values: readonly SqlValue[]): ColumnType {
   const first = values.find((value) => value !== null)
-  if (first instanceof Uint8Array) {
+  if (isBytes(first)) {
     // In a column of bytes, Prisma would decode a text as base64.
-    const areBytes = values.every((value) => value === null || value instanceof Uint8Array)
+    const areBytes = values.every((value) => value === null || isBytes(value))
     return areBytes ? types.bytes : types.unknown
   }
   if (typeof first === 'string') return types.text

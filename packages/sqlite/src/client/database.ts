@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { resolve as absolute } from 'node:path'
 import type { DiskCalls, OperationSettings, QuerySettings } from 'kontiki'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import { sizeText } from 'kontiki/internal/base/space.js'
 import { checkTime } from 'kontiki/internal/client'
 import {
@@ -226,10 +227,7 @@ export class Database extends Statements {
   async import(path: string, given: OperationSettings = {}): Promise<void> {
     const known = knownOptions('import', given, operationOptions)
     const { settings } = Deadline.start(known, this.#route.runtime)
-    if (
-      typeof path !== 'string' &&
-      ![URL, Uint8Array].some((type) => Object(path) instanceof type)
-    ) {
+    if (typeof path !== 'string' && !isBytes(path) && Object(path).protocol !== 'file:') {
       throw new SqlError('BAD_INPUT', 'import takes a path')
     }
     for (const log of [`${path}-wal`, `${path}-journal`]) {

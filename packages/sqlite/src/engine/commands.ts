@@ -1,5 +1,7 @@
 /** The commands in the log of a database, and the queries. Any client can send any bytes. */
+
 import { createHash } from 'node:crypto'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { Position } from './checksum.ts'
 import { decode, malformed } from './values.ts'
 
@@ -80,7 +82,7 @@ export const isCount: Check = (value) => Number.isSafeInteger(value) && (value a
 const isCountOrNull: Check = (value) => value === null || isCount(value)
 const isAny: Check = () => true
 export const isSwitch: Check = (value) => typeof value === 'boolean'
-export const isBytes: Check = (value) => value instanceof Uint8Array
+export { isBytes }
 export const isTransactionStart: Check = (value) => matchesShape(value, [isText, isCount, isSwitch])
 export const isCall: Check = (value) => matchesShape(value, [isText, isAny, isText])
 const isCounter: Check = (value) => value === null || /^(number|bigint)$/.test(typeof value)

@@ -7,7 +7,9 @@
  * answer contains the store's revision. So nearly every answer fits at one place in the order, and
  * the search takes hardly longer than executing the operations once.
  */
+
 import { bytesEqual, compareBytes, latin1Decode, noBytes } from 'kontiki/internal/base/bytes.js'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import type { Term } from 'kontiki/internal/raft'
 import {
   type ChangesRequest,
@@ -390,7 +392,7 @@ function deletion(key: Uint8Array, revision: number): KeyValue {
 }
 
 function compareFields<T extends number | bigint | Uint8Array>(a: T, b: T): number {
-  if (a instanceof Uint8Array) return compareBytes(a, b as Uint8Array)
+  if (isBytes(a)) return compareBytes(a, b as Uint8Array)
   return a < b ? -1 : a > b ? 1 : 0
 }
 
@@ -669,7 +671,7 @@ export function requestText(input: StoreInput): string {
 
 function transactionText({ conditions, success, failure }: TransactionRequest): string {
   const wishes = conditions.map(({ keys, target, comparison, operand }) => {
-    const value = operand instanceof Uint8Array ? bytesText(operand) : String(operand)
+    const value = isBytes(operand) ? bytesText(operand) : String(operand)
     return `${target} of ${keysText(keys)} ${comparison} ${value}`
   })
   const [then, otherwise] = [success, failure].map((operations) => {

@@ -2,7 +2,9 @@
  * The messages of etcd's API as JSON, converted from and to protobuf with the table of messages.
  * Bytes are base64, numbers of 64 bits are strings, enums are names, and empty fields are left out.
  */
+
 import { GrpcError, Status } from '@kontiki/grpc'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import {
   depthMax,
   encode,
@@ -167,7 +169,7 @@ export function* responseAsJson(
   name: MessageName,
   message: Uint8Array | Fields,
 ): Generator<string> {
-  let values = message instanceof Uint8Array ? fieldsIn(name, message) : valuesOf(name, message)
+  let values = isBytes(message) ? fieldsIn(name, message) : valuesOf(name, message)
   // Kontiki encodes the revision last, so restore etcd's field order, on which scripts may depend.
   if (name === 'ResponseHeader') values = [...values].sort(([a], [b]) => a.tag - b.tag)
   let text = '{'
@@ -188,7 +190,7 @@ export function* responseAsJson(
 }
 
 function scalarAsJson(message: MessageName, field: Field, value: unknown): string {
-  if (value instanceof Uint8Array) {
+  if (isBytes(value)) {
     return `"${Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64')}"`
   }
   if (typeof value === 'bigint') return `"${wrapTo64Bits(message, field, value)}"`

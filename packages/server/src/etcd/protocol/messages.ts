@@ -5,10 +5,12 @@
  *     encode('PutRequest', { key, value })     // fields can be left out
  *     decode('PutRequest', bytes).prev_kv      // false if the field is missing
  */
+
 import { GrpcError, Status } from '@kontiki/grpc'
 import { ByteReader } from 'kontiki/internal/base/byte-reader.js'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
 import { noBytes } from 'kontiki/internal/base/bytes.js'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 
 /** The scalar field types, and the JavaScript type of each. */
 interface Scalars {
@@ -553,7 +555,7 @@ export function isDefaultValue({ missing }: Field, value: unknown): boolean {
 
 export function writeField(writer: ByteWriter, { tag, type }: Field, value: unknown): void {
   writer.number(tag)
-  if (value instanceof Uint8Array) writer.bytes(value)
+  if (isBytes(value)) writer.bytes(value)
   else if (type === 'text') writer.text(value as string)
   else if (type === 'flag') writer.byte(value === true ? 1 : 0)
   else if (type === 'id') writeInteger(writer, value as bigint)

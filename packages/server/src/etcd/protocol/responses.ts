@@ -3,8 +3,10 @@
  * response is visited twice: once in steps to measure it, and once to produce its parts as the
  * client reads them. Its lists must yield the same items both times.
  */
+
 import { type Answer, GrpcError, type MessageInParts, Status } from '@kontiki/grpc'
 import { ByteWriter } from 'kontiki/internal/base/byte-writer.js'
+import { isBytes } from 'kontiki/internal/base/realms.js'
 import { Pace, type Steps } from 'kontiki/internal/base/steps.js'
 import type { List } from 'kontiki/internal/store'
 import { varintLength } from 'kontiki/internal/wire'
@@ -141,7 +143,7 @@ class LengthCalculator {
   /** Returns the length of a value without its tag and prefix; Infinity for a large message. */
   value({ type }: Field, value: unknown): number {
     if (type === 'number') return (value as number) < 0 ? 10 : varintLength(value as number)
-    if (value instanceof Uint8Array) return value.length
+    if (isBytes(value)) return value.length
     if (type === 'text') return Buffer.byteLength(value as string)
     if (type === 'flag') return 1
     if (type === 'id') return Math.ceil(BigInt.asUintN(64, value as bigint).toString(2).length / 7)
