@@ -50,6 +50,8 @@ interface WaitStep {
   readonly progress?: { readonly stage: string; readonly amount: number }
   /** Whether `why` describes a disk that is too small for the snapshot. */
   readonly lacksSpace?: boolean
+  /** Whether the goal is reached, except that the member has not answered its leader. */
+  readonly isListedButSilent?: boolean
 }
 
 /**
@@ -82,6 +84,30 @@ export function nextMembershipStep(
       return plan.replace(goal.old, goal.id, goal.address)
     default:
       return unreachable(goal)
+  }
+}
+
+/**
+ * Returns the planner for one call that adds a server. A server that was listed before the call
+ * must answer its leader, because it may have lost its data. `hint` is the remedy for that.
+ */
+export function planAddition(
+  goal: MembershipGoal,
+  force: boolean,
+  hint: string,
+): (view: MembersAnswer) => MembershipStep {
+  let wasListed: boolean | undefined
+  let silentBeforeMs = 0
+  return (view) => {
+    const member = view.members.find(({ id }) => id === goal.id)
+    wasListed ??= member !== undefined
+    const step = nextMembershipStep(goal, view, force)
+    const silentMs = member?.silentMs ?? Infinity
+    const hasAnswered = goal.id === view.leaderId || silentMs < silentBeforeMs
+    silentBeforeMs = silentMs
+    if (step.kind !== 'done' || !wasListed || hasAnswered) return step
+    const why = `${goal.id} is a member already, but does not answer`
+    return { kind: 'wait', why, hint, isListedButSilent: true }
   }
 }
 

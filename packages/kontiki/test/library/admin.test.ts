@@ -106,7 +106,7 @@ describe('a catch-up', () => {
       const members = view.members.map((one) => (one.id === 'd' ? { ...one, ...change } : one))
       return nextMembershipStep({ kind: 'promote', id: 'd' }, { ...view, members }, false)
     }
-    return admin.guide(next, { stallTimeoutMs: 1000, timeoutMs: 60_000 })
+    return admin.runSteps(next, { stallTimeoutMs: 1000, timeoutMs: 60_000 })
   }
 
   const sent = (sentBytes: number): Partial<Member> => {
