@@ -35,6 +35,7 @@ import { MigrationTrials } from './migration-trials.ts'
 import { missingMembersOf } from './missing-members.ts'
 import type { HostParts, HostWorkers } from './parts.ts'
 import { type ReadyCallback, whenReady } from './readiness.ts'
+import { emittingServerEvents } from './replica-events.ts'
 import { Warnings } from './warnings.ts'
 import { WriteSpace } from './write-space.ts'
 
@@ -63,7 +64,6 @@ export class Host {
   readonly #closeCallbacks: (() => void)[] = []
   #state: 'new' | 'running' | 'closing' | 'closed' = 'new'
   #failure: Error | null = null
-  #term: Term = 0
   /** The term of the last applied entry. */
   #appliedTerm: Term = 0
   #stopChecks = (): void => {}
@@ -72,7 +72,7 @@ export class Host {
     const { plan, guard } = parts
     this.id = plan.id
     this.#parts = parts
-    this.#warnings = new Warnings(parts)
+    this.#warnings = new Warnings({ ...parts, id: plan.id, now: () => parts.clock.now() })
     this.wallClock = new ClusterClock(this, parts)
     this.member = new ClusterMember({
       ...parts,
@@ -244,23 +244,15 @@ export class Host {
     })
   }
 
-  #replicaEvents(): Partial<ReplicaEvents> & { warned(code: string, text: string): void } {
+  #replicaEvents(): Partial<ReplicaEvents> {
     const { observer = {}, emit, defer } = this.#parts
-    const warnings = this.#warnings
     const migrated = snapshotAfterMigration(this.#parts, () => this.member.replica?.takeSnapshot())
-    return {
+    return emittingServerEvents(emit, this.#warnings, {
       ...observer,
-      roleChanged: (role, term, why) => {
-        observer.roleChanged?.(role, term, why)
-        if (term !== this.#term) emit('term', { term })
-        this.#term = term
-        emit('role', { role, term, why })
-      },
       leaderChanged: (leaderId, term) => {
         observer.leaderChanged?.(leaderId, term)
         // The client may send a command, which must not reach the core during one of its steps.
         defer(() => this.#followLeader())
-        emit('leader', { leaderId, term })
       },
       offered: (receipts, term) => this.#forwarding.offered(receipts, term),
       applied: (entry, outcome, mayBeWrong) => {
@@ -271,25 +263,8 @@ export class Host {
         this.#appliedTerm = entry.term
         migrated()
       },
-      commandFailed: (error, index) => {
-        observer.commandFailed?.(error, index)
-        warnings.commandFailed(error, index)
-      },
-      snapshotFailed: (error) => {
-        observer.snapshotFailed?.(error)
-        warnings.snapshotFailed(error)
-      },
-      noticed: (notice) => {
-        observer.noticed?.(notice)
-        if (notice.kind === 'removed' || notice.kind === 'added') emit(notice.kind, notice)
-        warnings.noticed(notice)
-      },
-      snapshotNotStored: (text) => warnings.snapshotNotStored(text),
-      machineLacksSpace: () => warnings.machineLacksSpace(),
-      statesDiffer: (text) => this.warn('DIVERGED', text),
-      warned: this.warn,
       stopped: this.fail,
-    }
+    })
   }
 
   /** Returns the status of the features: those that all workers support, and failed migrations. */

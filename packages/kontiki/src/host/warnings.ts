@@ -15,8 +15,13 @@ const leaderlessWarningMs = 10_000
 /** The interval of checks for damaged database pages. A repair usually begins within it. */
 const pagesCheckMs = 5000
 
+interface WarningParts extends Pick<HostParts, 'emit' | 'inspect'> {
+  readonly id: string
+  readonly now: () => Milliseconds
+}
+
 export class Warnings {
-  readonly #parts: HostParts
+  readonly #parts: WarningParts
   /** For each code: the time before which it is not repeated. */
   readonly #suppressedUntil = new Map<string, Milliseconds>()
   /** When to warn that there is no leader. Infinity after the warning, until there is a leader. */
@@ -25,13 +30,13 @@ export class Warnings {
   /** The number of successive checks that have found damaged pages. */
   #checksWithDamage = 0
 
-  constructor(parts: HostParts) {
+  constructor(parts: WarningParts) {
     this.#parts = parts
-    this.#leaderExpectedBy = parts.clock.now() + leaderlessWarningMs
+    this.#leaderExpectedBy = parts.now() + leaderlessWarningMs
   }
 
   noticed(notice: Notice): void {
-    const warning = noticeWarning(this.#parts.plan.id, notice)
+    const warning = noticeWarning(this.#parts.id, notice)
     if (warning === null) return
     const canRepeat = notice.kind === 'machineStalled' || notice.kind === 'contradiction'
     if (!canRepeat || this.#mayWarnAgain(warning.code)) this.#warn(warning.code, warning.text)
@@ -58,14 +63,14 @@ export class Warnings {
 
   machineLacksSpace(): void {
     if (!this.#mayWarnAgain('DISK_FULL')) return
-    const { id } = this.#parts.plan
+    const { id } = this.#parts
     const problem = `the disk of ${id} has no space for its state machine, so commands wait`
     this.#warn('DISK_FULL', `${problem}; free some space, and it continues by itself`)
   }
 
   /** Warns after a long time without a leader. Otherwise `ready` would hang without any output. */
   checkLeader(member: ClusterMember, hasLeader: boolean): void {
-    const now = this.#parts.clock.now()
+    const now = this.#parts.now()
     if (hasLeader) {
       this.#leaderExpectedBy = now + leaderlessWarningMs
     } else if (now >= this.#leaderExpectedBy) {
@@ -80,7 +85,7 @@ export class Warnings {
 
   /** Warns once about damaged pages that the member keeps, because no repair has begun. */
   checkPages(member: ClusterMember): void {
-    const now = this.#parts.clock.now()
+    const now = this.#parts.now()
     if (now < this.#pagesCheckAt || member.replica === null) return
     this.#pagesCheckAt = now + pagesCheckMs
     const damage = damagedPagesIn(member.replica.machineStats)
@@ -89,7 +94,7 @@ export class Warnings {
   }
 
   #mayWarnAgain(code: string): boolean {
-    const now = this.#parts.clock.now()
+    const now = this.#parts.now()
     if (now < (this.#suppressedUntil.get(code) ?? now)) return false
     this.#suppressedUntil.set(code, now + repeatIntervalMs)
     return true

@@ -673,6 +673,8 @@ export interface ReplicaEvents {
   machineLacksSpace(): void
   /** The state of another server differs from that of this one, as `text` describes. */
   statesDiffer(text: string): void
+  /** Any other condition that an operator should look at. */
+  warned(code: string, text: string): void
   /** A snapshot replaced the state machine's state, and the log entries that it covers. */
   restored(snapshot: Snapshot): void
   /** The core emitted a notice, such as a role change. */
