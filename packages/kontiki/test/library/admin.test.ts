@@ -36,6 +36,23 @@ describe('a server that joins', () => {
     expect(again.index).toBe(view.index)
   })
 
+  test('is not reported as added while a member of its name has lost its data', async () => {
+    const three = await Cluster.start(3)
+    const [admin, address] = [three.admin(), three.addresses.c as string]
+    await three.client().propose({ add: 1 })
+    await three.close('c')
+    expect(parts(await admin.addServer('c', address))).toContain('c voter')
+    three.diskOf('c').wipe()
+    const c = await join(three, 'c')
+    const settings = { stallTimeoutMs: 1000 }
+    const failure = { outcome: 'notApplied', message: expect.stringContaining('remove c first') }
+    await expect(admin.addServer('c', address, settings)).rejects.toMatchObject(failure)
+    await expect(admin.promoteServer('c', settings)).rejects.toMatchObject(failure)
+    await admin.removeServer('c')
+    await admin.addServer('c', address)
+    expect(await c.query(value)).toBe(1)
+  })
+
   test('stays a learner without a vote, until it is promoted', async () => {
     const three = await Cluster.start(4, {}, 3)
     const d = await join(three, 'd')
