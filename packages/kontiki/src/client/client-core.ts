@@ -41,6 +41,8 @@ export interface ClientParts {
   /** The address of the server that is asked first, and that answers stale queries. */
   readonly preferred?: string | null
   readonly trace?: Trace | null
+  /** Whether an open channel can lose messages. A late query is then resent like a command. */
+  readonly losesMessages?: boolean
 }
 
 export interface OperationOptions {

@@ -35,6 +35,7 @@ interface SendingParts {
   readonly options: ClientOptions
   readonly preferred: string | null
   readonly trace: Trace | null
+  readonly losesMessages?: boolean
   readonly wheel: TimerWheel
   readonly submit: Submit
   readonly succeed: (operation: ClientOperation, result: ResultOf<ClientMethod>) => void
@@ -53,14 +54,6 @@ const timeoutDoublingsMax = 3
 
 /** A long query is resent after this many attempt timeouts, in case its response was lost. */
 const longQueryTimeoutFactor = 20
-
-/**
- * Whether a query is treated as long-running, which it is after its first timeout. The first
- * timeout is blamed on the server, which may be a lagging follower.
- */
-function isLongQuery({ kind, timeouts }: ClientOperation): boolean {
-  return kind === 'query' && timeouts > 0
-}
 
 export class OperationSender {
   readonly #parts: SendingParts
@@ -229,7 +222,7 @@ export class OperationSender {
     const busyUntil = Math.min(sentAt + this.#longestWorkMs(operation, link), aliveAt + timeoutMs)
     const until = Math.max(sentAt + timeoutMs, link.arrivingAt.here + timeoutMs, busyUntil)
     if (now >= until) return false
-    if (isLongQuery(operation)) this.#requests.markOverdue(operation)
+    if (this.#isLongQuery(operation)) this.#requests.markOverdue(operation)
     // A server sends nothing while it runs a query or forwards a command. Check that it is alive.
     if (now >= Math.max(aliveAt, link.probedAt) + options.attemptTimeoutMs / 4) {
       link.probedAt = now
@@ -240,9 +233,17 @@ export class OperationSender {
     return true
   }
 
+  /**
+   * Whether a query is treated as long-running, which it is after its first timeout. The first
+   * timeout is blamed on the server, which may be a lagging follower.
+   */
+  #isLongQuery({ kind, timeouts }: ClientOperation): boolean {
+    return kind === 'query' && timeouts > 0 && this.#parts.losesMessages !== true
+  }
+
   /** The longest time that a healthy server may need for the attempt, including a slow transfer. */
   #longestWorkMs(operation: ClientOperation, link: ServerLink): Milliseconds {
-    const timeouts = isLongQuery(operation) ? longQueryTimeoutFactor : 0
+    const timeouts = this.#isLongQuery(operation) ? longQueryTimeoutFactor : 0
     return timeouts * this.#attemptTimeoutMs(operation) + link.inFlightBytes / slowestBytesPerMs
   }
 

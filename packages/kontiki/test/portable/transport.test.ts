@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { turn, until } from '../../../../test/harness/waiting.ts'
 import { decodeEnvelope } from '../../src/portable/formats.ts'
 import { memoryStorage, type ReplicaTransport } from '../../src/replica.ts'
-import { Cluster, type Settings } from './cluster.ts'
+import { Cluster, type Member, type Settings } from './cluster.ts'
 
 describe('a transport', () => {
   test('may throw, reject, deliver to all, and reuse its buffer', async () => {
@@ -27,6 +27,25 @@ describe('a transport', () => {
     expect(await b.query(null)).toEqual(['x'])
     expect(cluster.hasWarned(/SEND_FAILED a message to . was not sent: not connected/)).toBe(true)
     expect(cluster.hasWarned(/INVALID_MESSAGE/)).toBe(false)
+  })
+
+  test('may lose a query twice, while its other messages arrive', async () => {
+    const cluster = new Cluster()
+    let copies = 0
+    const members = await cluster.start((id) => {
+      const { send, listen } = cluster.network.transport(id)
+      const isLost = (message: Uint8Array) =>
+        Buffer.from(message).includes('lose me') && ++copies < 3
+      return { transport: { listen, send: (to, message) => isLost(message) || send(to, message) } }
+    })
+    const follower = () => members.find((one) => one.status().role !== 'leader') as Member
+    while (copies < 3) {
+      const member = follower()
+      const traffic = setInterval(() => member.query(null).catch(() => {}), 50)
+      // A query that counts as long-running is not sent again for 20 s.
+      const answer = member.query('lose me' as never, { timeoutMs: 18_000 })
+      expect(await answer.finally(() => clearInterval(traffic))).toEqual([])
+    }
   })
 
   test.each<[string, (message: Uint8Array) => unknown]>([
