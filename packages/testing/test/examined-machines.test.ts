@@ -90,6 +90,7 @@ describe('an incorrect state machine is reported', () => {
     const problem = await problemOf(
       () =>
         new (class extends Counter {
+          readonly concurrentSnapshot = true
           override *snapshot(): Iterable<Uint8Array> {
             yield new TextEncoder().encode(`[${this.value},`)
             yield new TextEncoder().encode(`${this.applied}]`)

@@ -32,6 +32,7 @@ export function keyValueMachine(): ByteMachine {
 class KeyValueMachine implements ByteMachine {
   /** A server records this flag in its data directory, so that `openStore` can migrate the data. */
   readonly isKeyValueMachine = true
+  readonly concurrentSnapshot = true
   #entries = new Entries()
 
   apply(bytes: Uint8Array, { index }: ApplyContext): Uint8Array {

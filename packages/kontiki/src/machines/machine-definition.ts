@@ -1,6 +1,6 @@
 /** What a program passes to `defineMachine`, and its validation. */
 import { types } from 'node:util'
-import { checkNames, OptionError } from '../base/options.ts'
+import { checkNames, checkSwitch, OptionError } from '../base/options.ts'
 import { isPlainObject } from '../base/realms.ts'
 import { quoted, warnOfIgnored } from '../settings/index.ts'
 import type { ApplyContext } from '../state-machine/index.ts'
@@ -62,10 +62,12 @@ export interface MachineDefinition<
   readonly queries?: Queries | undefined
   /**
    * Returns the state in chunks, as {@link StateMachine.snapshot}. The default stores primitives,
-   * plain objects, arrays, Maps, Sets and Dates. Use this and `restore` for other values, and if
-   * commands must not wait while the state is encoded.
+   * plain objects, arrays, Maps, Sets and Dates. Use this and `restore` for other values, and,
+   * with `concurrentSnapshot`, if commands must not wait while the state is encoded.
    */
   readonly snapshot?: ((state: State) => Iterable<Uint8Array>) | undefined
+  /** Applies to your own `snapshot`; see {@link StateMachine.concurrentSnapshot}. */
+  readonly concurrentSnapshot?: boolean | undefined
   /** Decodes the state from the chunks of a snapshot. */
   readonly restore?: ((chunks: Iterable<Uint8Array>) => State) | undefined
 }
@@ -78,7 +80,7 @@ export type AnyDefinition<State> = MachineDefinition<
 
 export function checkDefinition(definition: object): void {
   const names = ['version', 'state', 'migrate', 'commands', 'queries', 'snapshot', 'restore']
-  checkNames('defineMachine', definition, names)
+  checkNames('defineMachine', definition, [...names, 'concurrentSnapshot'])
   const {
     version,
     state,
@@ -87,11 +89,16 @@ export function checkDefinition(definition: object): void {
     queries = {},
     snapshot,
     restore,
+    concurrentSnapshot,
   } = definition as AnyDefinition<unknown>
   checkVersion(version)
   if (typeof state !== 'function') throw new OptionError('state', 'must be a function')
   if ((snapshot === undefined) !== (restore === undefined)) {
     throw new OptionError('snapshot', 'and restore must be set together')
+  }
+  checkSwitch('concurrentSnapshot', concurrentSnapshot)
+  if (concurrentSnapshot === true && snapshot === undefined) {
+    throw new OptionError('concurrentSnapshot', 'needs your own snapshot and restore')
   }
   checkMigrations(migrate, version)
   for (const [option, functions] of Object.entries({ commands, queries, migrate })) {

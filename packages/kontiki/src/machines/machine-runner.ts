@@ -68,6 +68,7 @@ const openingBracket = 0x5b
 
 export class MachineRunner implements StateMachine<Call, Call, Reply> {
   readonly features: ActiveFeatures
+  readonly concurrentSnapshot: boolean | undefined
   declare readonly digestState?: (isUnlimited?: boolean) => StateDigest | null
   readonly #definition: AnyDefinition<unknown>
   readonly #host: MachineHost
@@ -81,6 +82,8 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
     this.features = new ActiveFeatures(featuresOf(definition))
     this.features.use = commandFeatureUse(definition)
+    // The default snapshot makes commands wait by itself.
+    this.concurrentSnapshot = definition.snapshot === undefined || definition.concurrentSnapshot
     this.#definition = definition
     this.#host = host
     this.#state = definition.state()

@@ -53,6 +53,7 @@ import { RaftDriver } from './driver.ts'
 import { readEntries } from './entry-reads.ts'
 import { Observations } from './observer.ts'
 import type { Reply } from './responses.ts'
+import { SnapshotWait } from './snapshot-wait.ts'
 import { type GivenSnapshotOptions, type SnapshotParts, snapshotOptions } from './snapshots.ts'
 import { StateComparison } from './state-comparison.ts'
 import {
@@ -88,6 +89,7 @@ export class Replica {
   readonly #service: ClientService
   readonly #digests: Digests | null
   readonly #comparison: StateComparison | null
+  readonly #snapshotWait: SnapshotWait
   readonly #administration: Administration
   readonly #observations: Observations
   readonly #recentEvents = new RecentEvents()
@@ -127,6 +129,11 @@ export class Replica {
     this.#isRestoring = this.fetch !== null
     this.#digests = this.#makeDigests()
     this.#comparison = this.#makeComparison()
+    this.#snapshotWait = new SnapshotWait(
+      this.#runner,
+      () => parts.clock.now(),
+      (text) => this.#events.warned?.('SNAPSHOT_CONCURRENT', text),
+    )
     const common = {
       server: this.#server,
       nextId: () => this.#nextId(),
@@ -557,6 +564,7 @@ export class Replica {
     const disks = this.#diskMachines
     if (this.#isRestoring) return disks === null ? 'unfinished' : 'waiting'
     const wasApplying = this.#machine.isApplying
+    if (this.#snapshotWait.step()) return 'unfinished'
     this.#comparison?.beforeApply()
     const outcome = this.#applier.applyStep(entry)
     if (outcome === null) return disks?.consumeWaitFlag() === true ? 'waiting' : 'unfinished'

@@ -5,8 +5,10 @@
 
 import { noBytes, utf8Decode, utf8Encode } from '../base/bytes.ts'
 import { KontikiError } from '../base/errors.ts'
+import { checkSwitch } from '../base/options.ts'
 import { inheritsNothing, isPlainObject } from '../base/realms.ts'
 import type { Steps } from '../base/steps.ts'
+import { SnapshotReads } from './snapshot-reads.ts'
 import {
   type ApplyContext,
   type ByteMachine,
@@ -66,6 +68,11 @@ export function withCodecs<Command, Query, Result, Answer>(
   around: Wrapper = (action) => action,
 ): ByteMachine {
   const bytes = machine as Partial<ByteMachine>
+  const { concurrentSnapshot } = machine
+  checkSwitch('concurrentSnapshot', concurrentSnapshot)
+  // Only the store has `openWatch`, and commands never change its snapshots.
+  const isStable = concurrentSnapshot === true || bytes.openWatch !== undefined
+  const snapshotReads = isStable ? null : new SnapshotReads(concurrentSnapshot === undefined)
   const apply = around((bytes: Uint8Array, context: ApplyContext): Uint8Array => {
     const result = machine.apply(decodeCommand(codecs.command, bytes), context)
     return encodeResult(codecs.result, result, 'apply')
@@ -81,7 +88,11 @@ export function withCodecs<Command, Query, Result, Answer>(
     query: around((bytes: Uint8Array) =>
       encodeResult(codecs.answer, machine.query(codecs.query.decode(bytes)), 'query'),
     ),
-    snapshot: () => synchronous(machine.snapshot(), 'snapshot'),
+    snapshot: () => {
+      const chunks = synchronous(machine.snapshot(), 'snapshot')
+      return snapshotReads?.track(chunks) ?? chunks
+    },
+    ...(snapshotReads && { snapshotReads }),
     restore: (chunks) => synchronous(machine.restore(chunks), 'restore'),
     describe: () => ({ ...machine.describe?.() }),
     nextSnapshotBytes: () => bytes.nextSnapshotBytes?.() ?? 0,

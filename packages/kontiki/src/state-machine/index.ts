@@ -57,7 +57,7 @@ export {
   ProgramOutdated,
   qualifiedFeatures,
 } from './features.ts'
-export type { PendingQuery, Runnable } from './runner.ts'
+export type { PendingQuery, ProgramMachine, Runnable } from './runner.ts'
 export { Runner, runnerOf } from './runner.ts'
 export type { ClientId, SessionCommand } from './session-encoding.ts'
 export {
@@ -84,6 +84,7 @@ export {
   textOf,
   timeLeapMaxMs,
 } from './session-machine.ts'
+export { copiedBytesMax, type SnapshotReads } from './snapshot-reads.ts'
 export type {
   ApplyContext,
   ByteMachine,

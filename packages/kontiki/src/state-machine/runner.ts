@@ -8,6 +8,7 @@ import type { Done, Ended } from './disk-port.ts'
 import type { DiskRunner } from './disk-runner.ts'
 import type { ActiveFeatures } from './features.ts'
 import { SnapshotError } from './session-encoding.ts'
+import type { SnapshotReads } from './snapshot-reads.ts'
 import type {
   ApplyContext,
   ByteMachine,
@@ -18,6 +19,12 @@ import type {
 
 /** A state machine as a server accepts it. {@link runnerOf} returns its runner. */
 export type Runnable = ByteMachine | Runner
+
+/** A program's in-memory state machine, with what `withCodecs` and `defineMachine` add to it. */
+export interface ProgramMachine extends ByteMachine {
+  /** Absent if commands do not wait for the chunks of a snapshot. */
+  readonly snapshotReads?: SnapshotReads
+}
 
 /** A query in progress: its steps, or a function that starts it and reports its answer later. */
 export type PendingQuery = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)
@@ -73,6 +80,12 @@ export abstract class Runner {
   /** Returns the state machines that run beside this one, by their names. */
   additionalMachines(): ReadonlyMap<string, Runner> {
     return new Map()
+  }
+
+  /** Returns the in-memory state machines of the program by name. The main one has the name ''. */
+  programMachines(): (readonly [name: string, ProgramMachine])[] {
+    const all = [['', this] as const, ...this.additionalMachines()]
+    return all.flatMap(([name, { compared }]) => (compared ? [[name, compared] as const] : []))
   }
 
   /** Returns the snapshots of the additional state machines, as of this call. */

@@ -61,11 +61,17 @@ export interface StateMachine<
   query(query: Query): Answer
 
   /**
-   * Returns the state as of this call, in chunks. Further commands are applied while the chunks are
-   * read, and must not change them. The body of a generator function does not run before the first
-   * chunk is read, so capture the state outside of it. Equal states must give equal bytes.
+   * Returns the state as of this call, in chunks. It may be a generator, because the next command
+   * waits until the chunks are copied; see `concurrentSnapshot`. Equal states must give equal bytes.
    */
   snapshot(): Iterable<Uint8Array>
+
+  /**
+   * Whether commands run while the chunks of a snapshot are read. Set it to true only if commands
+   * never change those chunks. With false, commands always wait. By default they wait for up to
+   * 0.8 s and 128 MiB, and then run, with the warning `SNAPSHOT_CONCURRENT`.
+   */
+  readonly concurrentSnapshot?: boolean | undefined
 
   /**
    * Replaces the state by that of a snapshot. The chunks are the same as `snapshot` returned. An
