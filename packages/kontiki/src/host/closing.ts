@@ -47,10 +47,12 @@ export function prepareToClose(host: ClosingHost, parts: HostParts, done: () => 
     if (discovery === null || keepsVote) handOver()
     else discovery.leave(() => parts.defer(handOver))
   }
-  let steps = 2
+  const replay = member.replica?.replay
+  let steps = replay ? 3 : 2
   const next = (): void => {
     if (--steps === 0) leave()
   }
+  replay?.settle((ms, action) => parts.dialer.later(ms, action), next)
   announceDeparture(member, host.elsewhere, parts, next)
   // The client closes first, because closing its session needs a running server.
   client.close(next, `server ${member.id} was closed`)

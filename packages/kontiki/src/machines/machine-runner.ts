@@ -10,6 +10,7 @@ import {
   CommandRefused,
   type Features,
   type FeatureUse,
+  hashedSnapshotBytesMax,
   jsonCodec,
   LocalFailure,
   primeChunks,
@@ -78,6 +79,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   /** The default snapshot that is still encoding the state; null if there is none. */
   #pendingEncoding: StateEncoding | null = null
   #areFieldsChecked = false
+  #restoredBytes = 0
 
   constructor(definition: AnyDefinition<unknown>, host: MachineHost = realHost) {
     this.features = new ActiveFeatures(featuresOf(definition))
@@ -111,6 +113,17 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
       hasher.fillsInDefaults = versions.baseline?.isExact !== true
       return hasher.hash(this.#state, isUnlimited)
     }
+  }
+
+  digestForReplay(): StateDigest | null | undefined {
+    if (this.#hasher === undefined)
+      return this.#restoredBytes > hashedSnapshotBytesMax ? null : undefined
+    const isExact = this.#versions.baseline?.isExact === true
+    this.#hasher.fillsInDefaults = !isExact
+    // `count++` on a field that does not exist yet stores NaN, which the activation replaces.
+    const digest = this.#hasher.hash(this.#state, false, Number.isNaN)
+    // With the initial state in the log, the state does not depend on the program's version.
+    return digest && isExact ? { ...digest, basis: 0 } : digest
   }
 
   /** Inserts a timestamp and a seed at the beginning of a call's JSON. */
@@ -164,7 +177,9 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
   }
 
   *restoreInSteps(chunks: Iterable<Uint8Array>): Steps<void> {
-    const { isGraph, active, rest } = splitSnapshot(chunks)
+    const { isGraph, active, rest } = splitSnapshot(chunks, (bytes) => {
+      this.#restoredBytes = bytes
+    })
     const header = json.decode(active) as SnapshotHeader
     const features = header && { version: header.version, names: header.names }
     // Throws if the program is too old.

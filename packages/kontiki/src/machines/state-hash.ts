@@ -49,10 +49,20 @@ export class StateHasher {
     }
   }
 
-  /** Returns null if the state is too large, or if the default snapshot does not support it. */
-  hash(state: unknown, isUnlimited = false): StateDigest | null {
+  /**
+   * Returns null if the state is too large, or if the default snapshot does not support it. A
+   * property counts as missing if `isIgnored` returns true for its value.
+   */
+  hash(
+    state: unknown,
+    isUnlimited = false,
+    isIgnored?: (value: unknown) => boolean,
+  ): StateDigest | null {
     if (this.#isDisabled && !isUnlimited) return null
-    const walk = new HashTraversal(isUnlimited ? Number.POSITIVE_INFINITY : hashedBytesMax)
+    const walk = new HashTraversal(
+      isUnlimited ? Number.POSITIVE_INFINITY : hashedBytesMax,
+      isIgnored,
+    )
     const members = walk.membersOf(state)
     this.#isDisabled ||= walk.isTooLarge
     if (members === null) return null
@@ -69,10 +79,12 @@ class HashTraversal {
   /** The estimated size of the visited values. An object is counted before it is traversed. */
   bytes = 0
   readonly #bytesMax: number
+  readonly #isIgnored: (value: unknown) => boolean
   /** The hash of each visited object; 0 while it is being hashed, which ends cycles. */
   readonly #hashes = new Map<unknown, number>()
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, isIgnored: (value: unknown) => boolean = () => false) {
+    this.#isIgnored = isIgnored
     this.#bytesMax = bytesMax
   }
 
@@ -88,7 +100,7 @@ class HashTraversal {
     if (!this.#hashObjects(state)) return null
     const parts = hasIdentity(state) ? (partsOf(state) as ObjectParts) : null
     if (parts?.kind !== 'Object') return new Map([['', this.#hashOf(state)]])
-    return new Map(hashedProperties(parts).map(([key, value]) => [key, this.#hashOf(value)]))
+    return new Map(this.#propertiesOf(parts).map(([key, value]) => [key, this.#hashOf(value)]))
   }
 
   /** Hashes all reachable objects, children first, without recursion. */
@@ -121,9 +133,13 @@ class HashTraversal {
   #hashOfParts(parts: ObjectParts): number {
     let hash = hashOfText(parts.kind)
     for (const item of parts.items) hash = mixHash(hash, this.#hashOf(item))
-    for (const [key, value] of hashedProperties(parts))
+    for (const [key, value] of this.#propertiesOf(parts))
       hash = addToHash(hash, key, this.#hashOf(value))
     return hash
+  }
+
+  #propertiesOf(parts: ObjectParts): ObjectParts['properties'] {
+    return hashedProperties(parts).filter(([, value]) => !this.#isIgnored(value))
   }
 
   #hashOf(value: unknown): number {

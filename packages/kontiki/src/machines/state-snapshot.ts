@@ -63,8 +63,14 @@ export class StateEncoding {
   }
 }
 
-/** Splits a snapshot of `defineMachine` into its features and its state. */
-export function splitSnapshot(all: Iterable<Uint8Array>): Pick<EncodedState, 'isGraph'> & {
+/**
+ * Splits a snapshot of `defineMachine` into its features and its state. `counted` gets
+ * the total bytes of the state's chunks while they are read.
+ */
+export function splitSnapshot(
+  all: Iterable<Uint8Array>,
+  counted: (bytes: number) => void = () => {},
+): Pick<EncodedState, 'isGraph'> & {
   readonly active: Uint8Array
   readonly rest: Iterable<Uint8Array>
 } {
@@ -72,5 +78,12 @@ export function splitSnapshot(all: Iterable<Uint8Array>): Pick<EncodedState, 'is
   const first = firstChunkOf(iterator)
   const isGraph = bytesEqual(first, graphFormatMarker)
   const active = isGraph ? firstChunkOf(iterator) : first
-  return { isGraph, active, rest: { [Symbol.iterator]: () => iterator } }
+  let bytes = 0
+  const next = (): IteratorResult<Uint8Array> => {
+    const result = iterator.next()
+    bytes += result.value?.length ?? 0
+    counted(bytes)
+    return result
+  }
+  return { isGraph, active, rest: { [Symbol.iterator]: () => ({ next }) } }
 }

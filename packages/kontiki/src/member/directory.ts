@@ -7,6 +7,7 @@ import type { Checksum } from '../base/crc32.ts'
 import type { Random } from '../base/random.ts'
 import type { Clock, SnapshotStore, Storage } from '../ports/index.ts'
 import type { LogIndex, Milliseconds, Term } from '../raft/index.ts'
+import type { ReplayStorage } from '../replica/index.ts'
 import {
   type ClusterRecord,
   type CommittedEntry,
@@ -35,6 +36,7 @@ import {
   quarantineSnapshots,
   readClusterRecord,
   readCommitted,
+  readReplayRecords,
   readStartRecord,
   readTermBound,
   removeQuarantined,
@@ -126,6 +128,7 @@ export class DataDirectory {
   readonly #idleCallbacks: (() => void)[] = []
   /** The latest entry that is known to be committed. */
   #committedEntry: CommittedEntry
+  #replayRecords: Uint8Array
   /** The content of the file `committed`, including a write in progress. */
   #recordedProgress = { index: 0, sequence: 0 }
 
@@ -152,6 +155,7 @@ export class DataDirectory {
       },
     }
     this.committed = readCommitted(disk, checksum)
+    this.#replayRecords = readReplayRecords(disk, checksum)
     this.#committedEntry = this.committed ?? { index: 0, term: 0 }
     this.startId = random.uint32() || 1
   }
@@ -299,6 +303,15 @@ export class DataDirectory {
     if (this.#log !== null && this.#changesInProgress === 0) this.#writeProgress(this.#log)
   }
 
+  get replayStorage(): ReplayStorage {
+    const store = (records: Uint8Array): void => {
+      this.#replayRecords = records
+      this.#recordedProgress = { index: 0, sequence: 0 }
+      this.#whenIdle(() => this.recordProgress(null))
+    }
+    return { stored: this.#replayRecords, store }
+  }
+
   /** Copies the segments with the entries from `from` on. Returns the copies' paths. */
   copyEntries(from: LogIndex, term: Term): string {
     const kept = this.#log?.extent.kept ?? []
@@ -335,7 +348,7 @@ export class DataDirectory {
     const writer = { segment: active.number, isClosed: this.#isClosed }
     writeCommitted(
       this.#disk,
-      { ...progress, ...writer },
+      { ...progress, ...writer, replayRecords: this.#replayRecords },
       this.#parts.checksum,
       this.#trackChange(),
     )

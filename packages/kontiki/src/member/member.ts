@@ -313,6 +313,7 @@ export class ClusterMember {
       storage: data?.storage ?? new MemoryStorage((callback) => clock.soon(callback)),
       transport: this.#replicaTransport(),
       committed: data === null ? null : (this.#parts.data.directory?.committed ?? null),
+      replayStorage: data === null ? undefined : this.#parts.data.directory?.replayStorage,
       lacksState,
       repairFor: (error) => this.#repairs.repairFor(error),
       random: this.#parts.random.fork('replica'),

@@ -458,6 +458,7 @@ export class Repairs {
     const check = this.#onStepDone(() => {
       if (!this.isWaiting) {
         this.#recordCommitted()
+        this.#member.replica()?.replay?.tick()
         this.#member.checked()
         this.#checkFiles(directory)
         this.#checkMachines(directory)

@@ -41,6 +41,8 @@ export interface StoredState {
   readonly snapshot: Snapshot | null
   /** Whether the log should have records. Detects a lost log while this state has survived. */
   readonly hasLog: boolean
+  /** What a replay must reproduce. Release 0.4.0 ignores these bytes, and drops them. */
+  readonly replayRecords?: Uint8Array
 }
 
 export function encodeState(state: StoredState): Uint8Array {
@@ -51,6 +53,7 @@ export function encodeState(state: StoredState): Uint8Array {
   const last = state.snapshot ?? snapshot(0, 0, noBytes, 0, 0)
   writer.number(last.lastIndex).number(last.lastTerm).bytes(last.configuration)
   writer.number(last.size).number(last.checksum).byte(Number(state.hasLog))
+  if (state.replayRecords !== undefined) writer.bytes(state.replayRecords)
   return finishWithChecksum()
 }
 
@@ -70,7 +73,9 @@ export function decodeState(bytes: Uint8Array): StoredState {
   }
   const [lastIndex, lastTerm] = [reader.number(), reader.number()]
   const last = snapshot(lastIndex, lastTerm, reader.bytes(), reader.number(), reader.number())
-  return { ...state, snapshot: lastIndex === 0 ? null : last, hasLog: reader.byte() === 1 }
+  const hasLog = reader.byte() === 1
+  const optional = reader.remaining > 0 && { replayRecords: reader.bytes() }
+  return { ...state, snapshot: lastIndex === 0 ? null : last, hasLog, ...optional }
 }
 
 const entryKinds: readonly EntryKind[] = ['noop', 'command', 'session', 'configuration']

@@ -43,6 +43,8 @@ export class Journal {
   state: StoredState
   /** The storage call in progress. The watchdog detects a hang by seeing the same object twice. */
   running: { readonly method: string } | null = null
+  /** Settles when the last call of `saveReplayRecords` has. */
+  replayRecordsSaved: Promise<void> = Promise.resolve()
   readonly #storage: ReplicaStorage
   /** Queues each storage call separately, so that saves continue while a snapshot is written. */
   readonly #callQueue = new SerialQueue()
@@ -95,6 +97,15 @@ export class Journal {
       throw storageReopenedError(this.state.id)
     }
     await this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
+  }
+
+  /** Writes replay records. On a slow storage, records are skipped if newer ones wait. */
+  saveReplayRecords(replayRecords: Uint8Array): Promise<void> {
+    this.state = { ...this.state, replayRecords }
+    this.replayRecordsSaved = this.replayRecordsSaved.then(async () => {
+      if (this.state.replayRecords === replayRecords) await this.update({})
+    })
+    return this.replayRecordsSaved
   }
 
   /** Makes the batches durable. If one has a received snapshot, `received` is its content. */

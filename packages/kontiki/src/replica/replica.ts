@@ -52,6 +52,9 @@ import { DiskMachines } from './disk-machines.ts'
 import { RaftDriver } from './driver.ts'
 import { readEntries } from './entry-reads.ts'
 import { Observations } from './observer.ts'
+import { replayDigests } from './replay-digests.ts'
+import { ReplayRecorder, type ReplayStorage } from './replay-recorder.ts'
+import { encodeRecords } from './replay-records.ts'
 import type { Reply } from './responses.ts'
 import { SnapshotWait } from './snapshot-wait.ts'
 import { type GivenSnapshotOptions, type SnapshotParts, snapshotOptions } from './snapshots.ts'
@@ -78,6 +81,8 @@ export class Replica {
   readonly counters: ReplicaCounters = { invalidMessages: 0, termLeaps: 0 }
   /** Fetches the on-disk state machines from the leader; null unless they were lost. */
   readonly fetch: StateFetch | null
+  /** Checks the replay after a restart; null without a program's state machine or a storage. */
+  readonly replay: ReplayRecorder | null
   readonly #parts: ReplicaParts
   readonly #events: Partial<ReplicaEvents>
   readonly #runner: Runner
@@ -129,6 +134,7 @@ export class Replica {
     this.#isRestoring = this.fetch !== null
     this.#digests = this.#makeDigests()
     this.#comparison = this.#makeComparison()
+    this.replay = this.#makeRecorder()
     this.#snapshotWait = new SnapshotWait(
       this.#runner,
       () => parts.clock.now(),
@@ -378,6 +384,7 @@ export class Replica {
    */
   close(): void {
     const wasStopped = this.isStopped
+    if (!wasStopped) this.replay?.close()
     this.#server.close()
     this.#administration.close()
     this.#service.close()
@@ -505,8 +512,36 @@ export class Replica {
     })
   }
 
+  #makeRecorder(): ReplayRecorder | null {
+    const { replayStorage: storage, snapshots, transport } = this.#parts
+    if (storage === undefined || this.#runner.programMachines().length === 0) return null
+    return new ReplayRecorder({
+      state: this.state,
+      machine: this.#machine,
+      storage,
+      digests: replayDigests(this.#runner, this.#comparison?.snapshots ?? null),
+      // A program may not support two snapshots at once.
+      isReadable: () => !(this.isStopped || this.#isChanging || this.#server.snapshots?.isTaking),
+      send: (to, record) => {
+        // Earlier releases ignore the record, so the other fields must form a valid digest report.
+        const { index, results: digest } = record
+        const report = { index, digest, isVerdict: false, origin: this.#digests?.origin ?? null }
+        transport.send(to, encodeDigestReport({ ...report, replayRecord: encodeRecords([record]) }))
+      },
+      warn: (text) => this.#events.warned?.('REPLAY_CHANGED', text),
+      acceptsChanges: snapshots?.options?.acceptChangedReplay,
+    })
+  }
+
+  /** Whether an entry is partly applied, or a snapshot partly restored. */
+  get #isChanging(): boolean {
+    return this.#machine.isApplying || this.#isRestoring
+  }
+
   #receiveDigest(report: DigestReport, from: ServerId): void {
-    if (report.state === undefined) this.#digests?.received(report, from)
+    if (report.replayRecord !== undefined) {
+      if (!this.isStopped) this.replay?.received(report.replayRecord, from)
+    } else if (report.state === undefined) this.#digests?.received(report, from)
     else if (!this.isStopped) this.#comparison?.received(report.index, report.state, from)
   }
 
@@ -532,7 +567,11 @@ export class Replica {
       disks: this.#diskMachines,
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
-        isApplying: () => this.#machine.isApplying || this.#isRestoring,
+        // A snapshot would make a changed replay final. But a leader may have to copy its files to
+        // a voter before it can commit the rest of its log.
+        isApplying: () =>
+          this.#isChanging ||
+          (this.replay?.isUnchecked === true && !this.#diskMachines?.mayReuseIndex),
         taking: (isTaking) => {
           if (this.#comparison !== null) this.#comparison.isTakingSnapshot = isTaking
         },
@@ -556,6 +595,7 @@ export class Replica {
     this.#digests?.restored(isMixed ? mixedOrigin : origin)
     this.#comparison?.restored(origin, snapshot.size)
     this.#applier.restored(snapshot.lastIndex, snapshot.lastTerm)
+    this.replay?.restored(snapshot.lastIndex)
     this.#events.restored?.(snapshot)
     this.#service.restored(snapshot.lastIndex)
   }
@@ -570,8 +610,12 @@ export class Replica {
     if (outcome === null) return disks?.consumeWaitFlag() === true ? 'waiting' : 'unfinished'
     disks?.checkApplied(entry.index)
     const progress = wasApplying || disks?.endsBatch(entry.index) ? 'finished' : undefined
-    this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs)
-    if (!this.isStopped) this.#comparison?.applied(entry.index)
+    this.replay?.applied(entry, outcome)
+    // A changed replay must not outvote an intact member, or start a repair of this one.
+    if (this.replay?.isUnchecked !== true) {
+      this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs)
+      if (!this.isStopped) this.#comparison?.applied(entry.index)
+    }
     if (this.isStopped) return progress
     const mayBeWrong = disks?.mayBeWrong(entry, outcome) ?? false
     this.#events.applied?.(entry, outcome, mayBeWrong)
@@ -647,6 +691,8 @@ export interface ReplicaParts {
   readonly events?: Partial<ReplicaEvents>
   /** An entry that was committed before the start, if one is known. Its loss is reported. */
   readonly committed?: { readonly index: LogIndex; readonly term: Term } | null
+  /** Keeps what a replay must reproduce. The caller then calls `replay.tick` every second. */
+  readonly replayStorage?: ReplayStorage | undefined
   /** The on-disk state machines are lost. The replica fetches a full snapshot first. */
   readonly lacksState?: boolean
   /** Returns a function that begins the repair after a failure; null if the server must stop. */

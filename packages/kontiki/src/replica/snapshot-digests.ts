@@ -7,12 +7,10 @@ import { crc32 } from '../base/crc32.ts'
 import {
   type ByteMachine,
   featuresToActivate,
+  hashedSnapshotBytesMax,
   primeChunks,
   type StateDigest,
 } from '../state-machine/index.ts'
-
-/** Larger states are not compared, because the snapshot is hashed in one turn of the event loop. */
-const snapshotBytesMax = 1024 * 1024
 
 export class SnapshotDigests {
   readonly #machine: ByteMachine
@@ -32,8 +30,8 @@ export class SnapshotDigests {
 
   /** Hashes the state at the start or after a restore. `bytes` is the size of its snapshot. */
   begin(bytes: number): void {
-    if (bytes > snapshotBytesMax) this.#isDisabled = true
-    this.#startingDigest = this.#computeDigest()?.digest ?? null
+    if (bytes > hashedSnapshotBytesMax) this.#isDisabled = true
+    this.#startingDigest = this.computeDigest()?.digest ?? null
   }
 
   /** Returns the function that hashes the chunks of a snapshot while it is restored. */
@@ -43,7 +41,8 @@ export class SnapshotDigests {
     let bytes = 0
     return (chunk) => {
       bytes += chunk.length
-      if (bytes <= snapshotBytesMax) this.#expectedDigest = crc32(chunk, this.#expectedDigest ?? 0)
+      if (bytes <= hashedSnapshotBytesMax)
+        this.#expectedDigest = crc32(chunk, this.#expectedDigest ?? 0)
     }
   }
 
@@ -61,7 +60,7 @@ export class SnapshotDigests {
   verify(): void {
     if (this.#isVerified || this.#startingDigest === null) return
     this.#isVerified = true
-    if (this.#computeDigest()?.digest !== this.#startingDigest) this.#isDisabled = true
+    if (this.computeDigest()?.digest !== this.#startingDigest) this.#isDisabled = true
     this.#compareRestored()
   }
 
@@ -74,20 +73,21 @@ export class SnapshotDigests {
 
   /** Returns the digest of the current state; null if the state machine cannot be compared. */
   take(): StateDigest | null {
-    const first = this.#computeDigest()
+    const first = this.computeDigest()
     if (first === null || this.#startingDigest === null) return null
-    if (this.#computeDigest()?.digest !== first.digest) this.#isDisabled = true
+    if (this.computeDigest()?.digest !== first.digest) this.#isDisabled = true
     return this.#isDisabled ? null : { ...first, basis: this.#startingDigest }
   }
 
-  #computeDigest(): Omit<StateDigest, 'basis'> | null {
+  /** Hashes one snapshot. Returns null if the state machine cannot be compared. */
+  computeDigest(): Omit<StateDigest, 'basis'> | null {
     if (this.#isDisabled) return null
     let digest = 0
     let bytes = 0
     try {
       for (const chunk of primeChunks(this.#machine.snapshot())) {
         bytes += chunk.length
-        this.#isDisabled = bytes > snapshotBytesMax
+        this.#isDisabled = bytes > hashedSnapshotBytesMax
         if (this.#isDisabled) return null
         digest = crc32(chunk, digest)
       }

@@ -5,7 +5,7 @@
  */
 import { assert } from '../base/assert.ts'
 import { noBytes } from '../base/bytes.ts'
-import { checkNames, checkNumber } from '../base/options.ts'
+import { checkNames, checkNumber, checkSwitch } from '../base/options.ts'
 import { isOutOfSpace } from '../base/space.ts'
 import { StepQueue, type Steps } from '../base/steps.ts'
 import type {
@@ -45,7 +45,7 @@ export interface SnapshotSource {
   restore(chunks: Iterable<Uint8Array>, snapshot: Snapshot): Steps<void> | void
   /** Estimates the size of the next snapshot; 0 if that is unknown. */
   nextBytes?(): number
-  /** Whether an entry is partly applied. A snapshot then waits for its end. */
+  /** Whether a snapshot must wait: an entry is partly applied, or a replay is not checked yet. */
   isApplying?(): boolean
 }
 
@@ -661,6 +661,12 @@ export interface SnapshotOptions {
   readonly logGrowth: number
   /** Number of entries above which a snapshot is always due. Set it if commands are slow. */
   readonly logEntriesMax: number
+  /**
+   * What a member does if its program computes another state from the log than before the restart:
+   * with true it warns, and with false it stops with `REPLAY_CHANGED`. By default it stops only if
+   * the change is certain and the members had agreed on the state. Use false in new programs.
+   */
+  readonly acceptChangedReplay?: boolean | undefined
 }
 
 export type GivenSnapshotOptions = Partial<SnapshotOptions>
@@ -674,7 +680,8 @@ export const defaultSnapshotOptions: SnapshotOptions = {
 
 /** Returns the defaults, overridden by `given`. Throws OptionError if a value is invalid. */
 export function snapshotOptions(given: GivenSnapshotOptions = {}): SnapshotOptions {
-  checkNames('snapshots', given, Object.keys(defaultSnapshotOptions))
+  checkNames('snapshots', given, [...Object.keys(defaultSnapshotOptions), 'acceptChangedReplay'])
+  checkSwitch('acceptChangedReplay', given.acceptChangedReplay)
   const options = { ...defaultSnapshotOptions, ...given }
   checkNumber('logBytesMin', options.logBytesMin, 1)
   checkNumber('logBytesMax', options.logBytesMax, options.logBytesMin)

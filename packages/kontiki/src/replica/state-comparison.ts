@@ -30,7 +30,7 @@ interface ComparisonParts {
 export class StateComparison {
   readonly #parts: ComparisonParts
   /** Computes digests from snapshots; null if the state machine has a digest of its own. */
-  readonly #snapshots: SnapshotDigests | null
+  readonly snapshots: SnapshotDigests | null
   /** The reports of all servers, also of this one, by index. */
   readonly #reports = new Map<LogIndex, Map<ServerId, StateReport>>()
   /** Each server's starting digest (`basis`) when its state last matched this server's state. */
@@ -50,31 +50,31 @@ export class StateComparison {
           'snapshots, or if a program with another format wrote that one',
       )
     this.#parts = parts
-    this.#snapshots =
+    this.snapshots =
       machine.digestState === undefined ? new SnapshotDigests(machine, changed) : null
     this.#origin = state.id
   }
 
   /** Must be called after the start, when the latest snapshot is restored. */
   started(): void {
-    this.#snapshots?.begin(this.#stateBytes)
+    this.snapshots?.begin(this.#stateBytes)
   }
 
   /** Must be called before an entry changes the state. */
   beforeApply(): void {
-    this.#snapshots?.verify()
+    this.snapshots?.verify()
   }
 
   /** Must be called before a restore. Returns the function that hashes the snapshot's chunks. */
   restoring(): ((chunk: Uint8Array) => void) | undefined {
-    return this.#snapshots?.restoring()
+    return this.snapshots?.restoring()
   }
 
   restored(origin: ServerId, bytes: number): void {
     this.#origin = origin
     this.#stateBytes = bytes
     this.#agreedDigests.clear()
-    this.#snapshots?.restored(bytes)
+    this.snapshots?.restored(bytes)
   }
 
   applied(index: LogIndex): void {
@@ -104,7 +104,7 @@ export class StateComparison {
       this.#compare(index, own, id, other)
     }
     // Equal states may give different snapshots, so a snapshot digest never stops a server.
-    if (this.#snapshots !== null) return
+    if (this.snapshots !== null) return
     const comparable = new Map([...all].filter(([, { basis }]) => basis === own.basis))
     const right = correctDigestOf(state.configuration, comparable) ?? own.digest
     if (right === own.digest) return
@@ -113,14 +113,14 @@ export class StateComparison {
 
   #compare(index: LogIndex, own: StateReport, id: ServerId, other: StateReport): void {
     if (other.digest === own.digest) {
-      if (this.#snapshots !== null) this.#agreedDigests.set(id, other.basis)
+      if (this.snapshots !== null) this.#agreedDigests.set(id, other.basis)
       this.#differingServers.delete(id)
       return
     }
     const isComparable = other.basis === own.basis || other.basis === this.#agreedDigests.get(id)
     if (!isComparable || this.#differingServers.has(id)) return
     this.#differingServers.add(id)
-    const doubt = this.#snapshots === null ? '' : ', or equal states give different snapshots'
+    const doubt = this.snapshots === null ? '' : ', or equal states give different snapshots'
     this.#parts.differs(
       `the states of ${this.#parts.state.id} and ${id} differ after entry ${index}, and their ` +
         `queries can give different answers: the state machine is not deterministic${doubt}`,
@@ -128,7 +128,7 @@ export class StateComparison {
   }
 
   #digest(): StateDigest | null {
-    if (this.#snapshots !== null) return this.isTakingSnapshot ? null : this.#snapshots.take()
+    if (this.snapshots !== null) return this.isTakingSnapshot ? null : this.snapshots.take()
     // A failed attempt can cost as much as a digest, so back off. Success resets this size.
     this.#stateBytes = 2 * Math.max(this.#stateBytes, bytesPerEntry * this.#parts.everyEntries)
     return this.#parts.machine.digestState?.() ?? null

@@ -127,8 +127,8 @@ function codecFreeMethods(machine: object): Partial<ByteMachine> {
     'delayQuery',
     'hasStableSnapshots',
     'isSharedResponse',
-    // Forward `reset` only with `features`: a user's own machine may have an unrelated `reset`.
-    ...('features' in machine ? ['reset'] : []),
+    // Forward these only with `features`: a user's own machine may have an unrelated `reset`.
+    ...('features' in machine ? ['reset', 'digestForReplay'] : []),
   ]
   const methods = names.flatMap((name) => {
     const method: unknown = Reflect.get(machine, name)

@@ -58,7 +58,7 @@ export {
   qualifiedFeatures,
 } from './features.ts'
 export type { PendingQuery, ProgramMachine, Runnable } from './runner.ts'
-export { Runner, runnerOf } from './runner.ts'
+export { hashedSnapshotBytesMax, Runner, runnerOf } from './runner.ts'
 export type { ClientId, SessionCommand } from './session-encoding.ts'
 export {
   decodeSessionCommand,

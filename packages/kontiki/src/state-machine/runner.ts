@@ -14,6 +14,7 @@ import type {
   ByteMachine,
   DiskCall,
   MachineStats,
+  StateDigest,
   WaitingQuery,
 } from './state-machine.ts'
 
@@ -24,7 +25,15 @@ export type Runnable = ByteMachine | Runner
 export interface ProgramMachine extends ByteMachine {
   /** Absent if commands do not wait for the chunks of a snapshot. */
   readonly snapshotReads?: SnapshotReads
+  /**
+   * Like `digestState`, but comparable between versions of the program. Returns undefined if the
+   * snapshot must be hashed instead.
+   */
+  digestForReplay?(): StateDigest | null | undefined
 }
+
+/** Larger snapshots are not compared, because they are hashed in one turn of the event loop. */
+export const hashedSnapshotBytesMax: number = 1024 * 1024
 
 /** A query in progress: its steps, or a function that starts it and reports its answer later. */
 export type PendingQuery = Steps<Uint8Array> | ((done: Done<Uint8Array>) => void)

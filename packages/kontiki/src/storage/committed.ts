@@ -4,7 +4,7 @@
  * reveals a truncation of committed entries. The file is not synced, so it may be behind, but it is
  * ahead only in a copy of a running server's directory. A damaged or missing file is ignored.
  */
-import { utf8Encode } from '../base/bytes.ts'
+import { noBytes, utf8Encode } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import type { Disk, ReadableDisk } from '../ports/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
@@ -28,6 +28,7 @@ interface CommittedRecord extends CommittedEntry, DurableFrames {
   /** The number of the segment in use. */
   readonly segment: number
   readonly isClosed: boolean
+  readonly replayRecords?: Uint8Array
 }
 
 export const committedName = 'committed'
@@ -35,6 +36,18 @@ export const committedName = 'committed'
 /** The offsets of the file's four records. Each has two numbers, followed by their checksum. */
 const [entryAt, framesAt, writerAt, filesAt] = [0, 20, 40, 60]
 const payloadBytes = 16
+
+/** The offset of the replay records' length and checksum, and of their bytes. */
+const [replayHeaderAt, replayRecordsAt] = [80, 100]
+
+/** Returns the encoded replay records. Releases up to 0.4.0 overwrite them with zeros. */
+export function readReplayRecords(disk: ReadableDisk, checksum: Checksum): Uint8Array {
+  const header = readRecord(disk, replayHeaderAt, checksum)
+  if (header === null) return noBytes
+  const [length, sum] = header
+  const bytes = disk.read(committedName).slice(replayRecordsAt, replayRecordsAt + length)
+  return checksum(bytes, 0) === sum ? bytes : noBytes
+}
 
 /** Returns the committed entry that the file records; null if it records none. */
 export function readCommitted(disk: ReadableDisk, checksum: Checksum): CommittedEntry | null {
@@ -90,7 +103,7 @@ function readRecord(disk: ReadableDisk, at: number, checksum: Checksum): [number
 /** Writes `committed` in the background. Always calls `done`, even on failure, perhaps at once. */
 export function writeCommitted(
   disk: Disk,
-  { index, term, sequence, salt, segment, isClosed }: CommittedRecord,
+  { index, term, sequence, salt, segment, isClosed, replayRecords = noBytes }: CommittedRecord,
   checksum: Checksum,
   done: () => void,
 ): void {
@@ -106,6 +119,9 @@ export function writeCommitted(
   const [unchanged, unwritten] = fingerprintsOf(disk, segmentName(segment), checksum)
   putRecord(writerAt, Number(isClosed), unchanged)
   putRecord(filesAt, unwritten, 0)
+  if (replayRecords.length > 0)
+    putRecord(replayHeaderAt, replayRecords.length, checksum(replayRecords, 0))
+  bytes.set(replayRecords, replayRecordsAt)
   try {
     const file = disk.open(committedName)
     file.write([bytes], 0, done)

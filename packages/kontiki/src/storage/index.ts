@@ -5,6 +5,7 @@ export {
   copySegments,
   mayBeLiveCopy,
   readCommitted,
+  readReplayRecords,
   writeCommitted,
 } from './committed.ts'
 export type {

@@ -108,6 +108,8 @@ export interface DigestReport {
    */
   readonly origin: ServerId | null
   readonly state?: StateReport
+  /** See packages/kontiki/src/replica/replay-records.ts. */
+  readonly replayRecord?: Uint8Array
 }
 
 /** A digest of the state itself: see packages/kontiki/src/replica/state-comparison.ts. */
@@ -120,16 +122,18 @@ export interface StateReport {
 export function toDigestReport(report: DigestReport): generated.Raft.$Properties {
   const { index: Index, digest: Digest, isVerdict: IsVerdict, origin, state } = report
   const State = state ? { Digest: state.digest, Basis: state.basis, Origin: state.origin } : null
-  return { DigestReport: { Index, Digest, IsVerdict, ...(origin && { Origin: origin }), State } }
+  const optional = { ...(origin && { Origin: origin }), ReplayRecord: report.replayRecord ?? null }
+  return { DigestReport: { Index, Digest, IsVerdict, State, ...optional } }
 }
 
 export function fromDigestReport(report: generated.DigestReport.$Properties): DigestReport {
-  const { Index, Digest, IsVerdict, Origin, State } = report
+  const { Index, Digest, IsVerdict, Origin, State, ReplayRecord } = report
   return {
     index: numberOf(Index),
     digest: Digest ?? 0,
     isVerdict: IsVerdict ?? false,
     origin: Origin || null,
+    ...(ReplayRecord?.length ? { replayRecord: ReplayRecord } : {}),
     ...(State && {
       state: { digest: State.Digest ?? 0, basis: State.Basis ?? 0, origin: State.Origin ?? '' },
     }),

@@ -1,0 +1,266 @@
+/**
+ * Keeps a server's two replay records: the latest one, and the latest one on which the members have
+ * agreed. After a restart, it checks the replay against them before it makes new ones.
+ *
+ * All servers make a record at the first command of each period of the cluster's time, so that they
+ * choose the same entries under load. The last command before a pause gets a record by a timer, or
+ * when another server reports one for it.
+ */
+import { bytesEqual } from '../base/bytes.ts'
+import {
+  type Entry,
+  hasQuorum,
+  type LogIndex,
+  leaderIdOf,
+  type RaftState,
+  type ServerId,
+  serversOf,
+  votersOf,
+} from '../raft/index.ts'
+import type { Outcome, SessionMachine } from '../state-machine/index.ts'
+import { checkReplay } from './replay-check.ts'
+import type { MachineDigest } from './replay-digests.ts'
+import {
+  decodeRecords,
+  encodeRecords,
+  type ReplayRecord,
+  recordedStatesMax,
+} from './replay-records.ts'
+import { setBounded } from './state-digests.ts'
+
+/** Where a server keeps its encoded replay records. A crash may lose the latest ones. */
+export interface ReplayStorage {
+  readonly stored: Uint8Array
+  store(records: Uint8Array): void
+}
+
+interface RecorderParts {
+  readonly state: RaftState
+  readonly machine: Pick<SessionMachine, 'digest' | 'timeMs'>
+  readonly storage: ReplayStorage
+  readonly digests: () => (MachineDigest | null)[]
+  /** Whether the state can be hashed: the server runs, and no other work uses the state. */
+  readonly isReadable: () => boolean
+  readonly send: (to: ServerId, record: ReplayRecord) => void
+  readonly warn: (text: string) => void
+  readonly acceptsChanges: boolean | undefined
+}
+
+/** The period grows with the state, so that about this many bytes are hashed each second. */
+const hashedBytesPerSecond = 128 * 1024
+
+/** A state with a longer period is not hashed at each pause of the commands. */
+const eagerPeriodSecondsMax = 8
+
+/**
+ * After a disagreement, this many agreements do not count. States that contain `Date.now()` are
+ * sometimes equal by chance, but no replay reproduces them.
+ */
+const doubtedAgreements = 16
+
+/** A closing server waits for an agreement at most this often, and this long each time. */
+const [closingPollsMax, closingPollMs] = [40, 5]
+
+export class ReplayRecorder {
+  readonly #parts: RecorderParts
+  /** The stored records that the replay has not reached, the oldest first. */
+  #unchecked: ReplayRecord[]
+  #stored: Uint8Array
+  #latest: ReplayRecord | null = null
+  #agreed: ReplayRecord | null = null
+  /** The records of all servers, also of this one, by index. */
+  readonly #reports = new Map<LogIndex, Map<ServerId, ReplayRecord>>()
+  /** The last entry that may have changed the state. Its index is 0 if there was none. */
+  readonly #change = { index: 0, term: 0, results: 0, timeMs: 0 }
+  #lastApplied: LogIndex = 0
+  #changeAtLastTick: LogIndex = 0
+  #ticksSinceRecord = 0
+  #periodSeconds = 1
+  #periodRecordedAt = Number.NEGATIVE_INFINITY
+  #doubtsLeft = 0
+  #lastCountedIndex: LogIndex = 0
+  #hasWarned = false
+
+  constructor(parts: RecorderParts) {
+    this.#parts = parts
+    this.#stored = parts.storage.stored
+    const { lastIndex } = parts.state.log
+    this.#unchecked = decodeRecords(this.#stored).filter(({ index }) => index <= lastIndex)
+  }
+
+  /** Whether replayed commands are not checked yet. Their state must not be stored or reported. */
+  get isUnchecked(): boolean {
+    return this.#unchecked.length > 0 && this.#change.index > 0
+  }
+
+  restored(index: LogIndex): void {
+    this.#unchecked = this.#unchecked.filter((record) => record.index > index)
+    this.#lastApplied = index
+    this.#change.index = 0
+  }
+
+  /** Must be called after each entry. Throws `ReplayChanged` if the server must stop. */
+  applied({ index, term, kind }: Entry, outcome: Outcome): void {
+    const { machine, state } = this.#parts
+    const change = this.#change
+    this.#lastApplied = index
+    // A recovery from a lost majority can have replaced the entry of a record.
+    while (term > (this.#unchecked[0]?.term ?? term)) this.#unchecked.shift()
+    const isDue = index === this.#unchecked[0]?.index
+    const isActivation = kind === 'session' && outcome.kind === 'nothing'
+    if (!('index' in outcome || isActivation || isDue)) return
+    const periodMs = 1000 * this.#periodSeconds
+    const isNewPeriod = Math.floor(machine.timeMs / periodMs) > Math.floor(change.timeMs / periodMs)
+    change.index = index
+    change.term = term
+    change.results = machine.digest
+    change.timeMs = machine.timeMs
+    if (isDue) this.#check(this.#unchecked[0] as ReplayRecord)
+    else if (this.#reports.has(index)) this.#record()
+    // A server that catches up passes many periods in a moment.
+    else if (isNewPeriod && state.now > this.#periodRecordedAt + periodMs / 4) {
+      this.#periodRecordedAt = state.now
+      this.#record()
+    }
+  }
+
+  /** Must be called every second. */
+  tick(): void {
+    const { state } = this.#parts
+    const isPaused = this.#change.index === this.#changeAtLastTick
+    this.#changeAtLastTick = this.#change.index
+    this.#ticksSinceRecord += 1
+    // The report may have been lost.
+    if (this.#latest?.isAgreed === false && this.#ticksSinceRecord <= 4) this.#report(this.#latest)
+    const ticksMax = this.#periodSeconds * (state.role.kind === 'leader' ? 1 : 2)
+    const isEager = isPaused && this.#periodSeconds <= eagerPeriodSecondsMax
+    if (isEager || this.#ticksSinceRecord >= ticksMax) this.#record()
+    this.#store()
+  }
+
+  /** Before a close, waits briefly for an agreement on the last command. */
+  settle(later: (ms: number, action: () => void) => unknown, done: () => void): void {
+    const { state } = this.#parts
+    const { lastIndex } = state.log
+    let wanted: LogIndex | null = null
+    const poll = (pollsLeft: number): void => {
+      if (wanted === null && this.#lastApplied >= lastIndex && this.#parts.isReadable()) {
+        this.#record()
+        wanted = this.#latest?.states.size ? this.#latest.index : 0
+      }
+      const canAgree = this.#hasSeveralVoters && leaderIdOf(state) !== null && !this.#doubtsLeft
+      const isSettled =
+        wanted !== null && wanted <= Math.max(this.#lastCountedIndex, this.#agreed?.index ?? 0)
+      if (isSettled || !canAgree || pollsLeft === 0) done()
+      else later(closingPollMs, () => poll(pollsLeft - 1))
+    }
+    poll(closingPollsMax)
+  }
+
+  /** Records the last command before the server closes. */
+  close(): void {
+    this.#record()
+    this.#store()
+  }
+
+  received(bytes: Uint8Array, from: ServerId): void {
+    const [record] = decodeRecords(bytes)
+    if (record === undefined) return
+    const own = this.#reports.get(record.index)?.get(this.#parts.state.id)
+    if (own?.isAgreed && !record.isAgreed) this.#parts.send(from, own)
+    this.#count(record, from)
+    if (record.index === this.#change.index) this.#record()
+  }
+
+  get #hasSeveralVoters(): boolean {
+    return votersOf(this.#parts.state.configuration).length > 1
+  }
+
+  #check(before: ReplayRecord): void {
+    const { digests, acceptsChanges, warn } = this.#parts
+    const now = digests()
+    const isSameEntry = before.term === this.#change.term
+    const problem = isSameEntry
+      ? checkReplay(before, this.#change.results, now, acceptsChanges)
+      : null
+    if (problem !== null && !this.#hasWarned) warn(problem)
+    this.#hasWarned ||= problem !== null
+    this.#unchecked.shift()
+    this.#adopt(now, before.isAgreed && isSameEntry && problem === null)
+  }
+
+  #record(): void {
+    if (this.#unchecked.length > 0 || this.#change.index <= (this.#latest?.index ?? 0)) return
+    if (this.#parts.isReadable()) this.#adopt(this.#parts.digests(), false)
+  }
+
+  /** Makes the record of the last change the latest one. */
+  #adopt(digests: readonly (MachineDigest | null)[], isAgreed: boolean): void {
+    const known = digests.filter((one) => one !== null).slice(0, recordedStatesMax)
+    const bytes = known.reduce((sum, one) => sum + (one.bytes || 0), 0)
+    this.#periodSeconds = 2 ** Math.ceil(Math.log2(Math.max(1, bytes / hashedBytesPerSecond)))
+    this.#ticksSinceRecord = 0
+    const { index, term, results } = this.#change
+    const states = new Map(known.map(({ key, digest }) => [key, digest]))
+    this.#latest = { index, term, results, states, isAgreed }
+    if (isAgreed) this.#agreed = this.#latest
+    this.#report(this.#latest)
+    this.#count(this.#latest, this.#parts.state.id)
+  }
+
+  #report(record: ReplayRecord): void {
+    const { state, send } = this.#parts
+    for (const id of serversOf(state.configuration)) if (id !== state.id) send(id, record)
+  }
+
+  /** Adds a server's record, and decides whether the members agree at its index. */
+  #count(record: ReplayRecord, from: ServerId): void {
+    const { id, configuration } = this.#parts.state
+    const { index } = record
+    const all = (this.#reports.get(index) ?? new Map<ServerId, ReplayRecord>()).set(from, record)
+    setBounded(this.#reports, index, all)
+    const own = all.get(id)
+    if (own === undefined) return
+    if ([...all.values()].some((other) => differ(own, other))) {
+      this.#doubtsLeft = doubtedAgreements
+      this.#agreed = null
+      this.#latest &&= { ...this.#latest, isAgreed: false }
+      this.#store()
+      return
+    }
+    const keys = [...own.states.keys()]
+    const agreeing = [...all].filter(([, other]) => keys.every((key) => other.states.has(key)))
+    const hasMajority = hasQuorum(configuration, new Set(agreeing.map(([server]) => server)))
+    if (!hasMajority || !this.#hasSeveralVoters || index <= this.#lastCountedIndex) return
+    this.#lastCountedIndex = index
+    if (this.#doubtsLeft > 0) this.#doubtsLeft -= 1
+    else this.#agree({ ...own, isAgreed: true }, all)
+  }
+
+  #agree(record: ReplayRecord, all: Map<ServerId, ReplayRecord>): void {
+    all.set(this.#parts.state.id, record)
+    if (this.#latest?.index === record.index) this.#latest = record
+    // A state that has outgrown its digest leaves the last record that can stop a changed replay.
+    const snapshotIndex = this.#parts.state.snapshot?.lastIndex ?? 0
+    const { index = 0, states } = this.#agreed ?? {}
+    if (index <= snapshotIndex || record.states.size >= (states?.size ?? 0)) this.#agreed = record
+    this.#store()
+  }
+
+  #store(): void {
+    const { state, storage } = this.#parts
+    const [agreed, latest] = [this.#agreed, this.#latest]
+    if (this.#unchecked.length > 0 || latest === null) return
+    // A follower can apply an entry before it has saved it. No replay would reach that record.
+    if ((agreed ?? latest).index > state.durableIndex) return
+    const bytes = encodeRecords(agreed && agreed.index < latest.index ? [agreed, latest] : [latest])
+    if (bytesEqual(bytes, this.#stored)) return
+    this.#stored = bytes
+    storage.store(bytes)
+  }
+}
+
+function differ(one: ReplayRecord, other: ReplayRecord): boolean {
+  if (one.results !== other.results) return true
+  return [...one.states].some(([key, digest]) => digest !== (other.states.get(key) ?? digest))
+}
