@@ -13,6 +13,8 @@ export type {
   KontikiReplica,
   LogRecord,
   MemoryNetwork,
+  RecoveredLog,
+  RecoverSettings,
   ReplicaSettings,
   ReplicaStorage,
   ReplicaTransport,
@@ -23,6 +25,7 @@ export {
   memoryNetwork,
   memoryStorage,
   openReplica,
+  recoverReplica,
   StorageCheckError,
 } from './portable/index.ts'
 export type { ApplyContext, Codec, StateMachine } from './state-machine/index.ts'

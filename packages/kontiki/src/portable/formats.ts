@@ -4,7 +4,7 @@
  */
 import { ByteReader } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
-import { concatBytes, noBytes } from '../base/bytes.ts'
+import { bytesEqual, concatBytes, noBytes, utf8Encode } from '../base/bytes.ts'
 import { crc32 } from '../base/crc32.ts'
 import type { IncarnationClaim } from '../base/incarnation.ts'
 import { type Entry, type EntryKind, entry, type Snapshot, snapshot } from '../raft/index.ts'
@@ -57,7 +57,16 @@ export function encodeState(state: StoredState): Uint8Array {
   return finishWithChecksum()
 }
 
+/** The value of 'state' while `recoverReplica` fills a storage. No release starts with it. */
+export const incompleteCopy: Uint8Array = utf8Encode('incomplete')
+
 export function decodeState(bytes: Uint8Array): StoredState {
+  if (bytesEqual(bytes, incompleteCopy)) {
+    throw new StorageError(
+      'CORRUPT',
+      'recoverReplica has not completed this storage; call it again',
+    )
+  }
   const reader = openVerifiedReader(bytes, "the value of 'state'")
   const state = {
     id: reader.text(),

@@ -10,4 +10,5 @@ export type {
 export type { MemoryNetwork } from './memory.ts'
 export { memoryNetwork, memoryStorage } from './memory.ts'
 export { openReplica } from './open-replica.ts'
+export { type RecoveredLog, type RecoverSettings, recoverReplica } from './recover.ts'
 export type { ReplicaSettings } from './settings.ts'

@@ -85,6 +85,12 @@ export interface KontikiReplica<
   removeServer(id: string, settings?: OperationSettings): Promise<MembersAnswer>
   /** Transfers the leadership to a voter, or to the most up-to-date one if `to` is null. */
   transferLeadership(to: string | null, settings?: OperationSettings): Promise<MembersAnswer>
+  /**
+   * Stores a snapshot with all commands that have completed before this call, so that this member
+   * never applies them again. Resolves with its last index. It needs a majority, and times out
+   * after 60 s by default.
+   */
+  takeSnapshot(settings?: OperationSettings): Promise<number>
   /** Returns the state of this member: role, term, log positions, voters, and more. */
   status(): ServerStatus
   /** Adds a listener for one of the events of a server, except `decision` and `saved`. */

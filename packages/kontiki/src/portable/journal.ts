@@ -6,7 +6,7 @@
  * - A snapshot is written to unused keys. The state then refers to it, and old data is deleted.
  * - Before records are deleted from the end of the log, the state declares them invalid.
  */
-import { concatBytes, noBytes } from '../base/bytes.ts'
+import { bytesEqual, concatBytes, noBytes } from '../base/bytes.ts'
 import { crc32 } from '../base/crc32.ts'
 import { plainText } from '../base/options.ts'
 import { isBytes } from '../base/realms.ts'
@@ -20,6 +20,7 @@ import {
   decodeState,
   encodeRecord,
   encodeState,
+  incompleteCopy,
   type StoredState,
 } from './formats.ts'
 import type { ReplicaStorage } from './interfaces.ts'
@@ -37,6 +38,9 @@ class SerialQueue {
     return result
   }
 }
+
+/** The storages that a member or a recovery in this process is using. */
+export const storagesInUse: WeakSet<ReplicaStorage> = new WeakSet()
 
 export class Journal {
   /** The latest state. It changes when its write is queued, before that write is durable. */
@@ -65,9 +69,49 @@ export class Journal {
 
   /** Returns the snapshot's content and the entries after it, and increments `starts`. */
   async open(): Promise<{ content: Uint8Array; entries: Entry[] }> {
-    const { id, clusterId } = this.state
+    const loaded = await this.read()
+    this.state = { ...this.state, starts: this.state.starts + 1 }
+    await this.#writeState()
+    await this.#finishDeleting()
+    return loaded
+  }
+
+  /** Returns the stored state; null if the storage has none. */
+  async readState(): Promise<StoredState | null> {
     const stored = await this.#get('state')
-    if (stored !== null) this.state = decodeState(stored)
+    return stored && decodeState(stored)
+  }
+
+  /**
+   * Marks the storage as incomplete until `finishCopy`, and deletes the log of an earlier attempt.
+   * Returns false, and changes nothing, if the storage has other data.
+   */
+  async beginCopy(): Promise<boolean> {
+    const stored = await this.#get('state')
+    if (stored !== null && !bytesEqual(stored, incompleteCopy)) return false
+    for (;;) {
+      const page = await this.#callStorage('readLog', (storage) => storage.readLog(1))
+      if (page.length === 0) break
+      if (stored === null) return false
+      this.#recordIndexes = page.map(({ index }) => index)
+      await this.#deleteRecords(0, page.length)
+    }
+    await this.#callStorage('set', (storage) => storage.set('state', incompleteCopy.slice()))
+    return true
+  }
+
+  /** Stores a log, the content of a snapshot, and then the state that makes them valid. */
+  async finishCopy(state: StoredState, content: Uint8Array, entries: Entry[]): Promise<void> {
+    this.state = { ...state, deletingFrom: 0, hasLog: entries.length > 0 }
+    await this.#append(entries)
+    await this.#writeSnapshotParts(state.slot, content, () => false)
+    await this.#writeState()
+  }
+
+  /** Like `open`, but writes nothing. */
+  async read(): Promise<{ content: Uint8Array; entries: Entry[] }> {
+    const { id, clusterId } = this.state
+    this.state = (await this.readState()) ?? this.state
     if (this.state.id !== id || this.state.clusterId !== clusterId) {
       const owner = `member ${this.state.id} with the clusterId '${this.state.clusterId}'`
       const problem = `the storage belongs to ${owner}, not to ${id} with '${clusterId}'`
@@ -80,11 +124,7 @@ export class Journal {
     if (this.state.hasLog && this.state.deletingFrom === 0 && this.#recordIndexes.length === 0) {
       throw damaged('readLog returns no records, although some were appended')
     }
-    const content = await this.#readSnapshot()
-    this.state = { ...this.state, starts: this.state.starts + 1 }
-    await this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
-    await this.#finishDeleting()
-    return { content, entries }
+    return { content: await this.#readSnapshot(), entries }
   }
 
   /** Writes the state with these changes. */
@@ -96,7 +136,7 @@ export class Journal {
     if (incarnation !== this.state.incarnation || starts !== this.state.starts) {
       throw storageReopenedError(this.state.id)
     }
-    await this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
+    await this.#writeState()
   }
 
   /** Writes replay records. On a slow storage, records are skipped if newer ones wait. */
@@ -127,13 +167,7 @@ export class Journal {
       }
       for (const entry of batch.entries) entries.push(entry)
     }
-    for (const group of groupIntoRecords(entries)) {
-      const { index } = group[0] as Entry
-      await this.#callStorage('appendLog', (storage) =>
-        storage.appendLog(index, encodeRecord(group)),
-      )
-      this.#recordIndexes.push(index)
-    }
+    await this.#append(entries)
     if (!this.state.hasLog && this.#recordIndexes.length > 0) await this.update({ hasLog: true })
   }
 
@@ -147,11 +181,7 @@ export class Journal {
     return this.#snapshotQueue.run(async () => {
       const former = this.state
       const slot = 1 - former.slot
-      const content = concatBytes([...pieces])
-      for (let part = 0; part < partCountOf(snapshot) && !isAbandoned(); part++) {
-        const bytes = content.slice(part * valueBytesMax, (part + 1) * valueBytesMax)
-        await this.#callStorage('set', (storage) => storage.set(snapshotPartKey(slot, part), bytes))
-      }
+      await this.#writeSnapshotParts(slot, concatBytes([...pieces]), isAbandoned)
       if (isAbandoned()) return
       await this.update({ slot, snapshot, ...(origin === 'received' && { deletingFrom: 1 }) })
       if (origin === 'received') await this.#finishDeleting()
@@ -185,6 +215,31 @@ export class Journal {
         this.running = null
       }
     })
+  }
+
+  #writeState(): Promise<void> {
+    return this.#callStorage('set', (storage) => storage.set('state', encodeState(this.state)))
+  }
+
+  async #append(entries: readonly Entry[]): Promise<void> {
+    for (const group of groupIntoRecords(entries)) {
+      const { index } = group[0] as Entry
+      await this.#callStorage('appendLog', (storage) =>
+        storage.appendLog(index, encodeRecord(group)),
+      )
+      this.#recordIndexes.push(index)
+    }
+  }
+
+  async #writeSnapshotParts(
+    slot: number,
+    content: Uint8Array,
+    isAbandoned: () => boolean,
+  ): Promise<void> {
+    for (let part = 0; part * valueBytesMax < content.length && !isAbandoned(); part++) {
+      const bytes = content.slice(part * valueBytesMax, (part + 1) * valueBytesMax)
+      await this.#callStorage('set', (storage) => storage.set(snapshotPartKey(slot, part), bytes))
+    }
   }
 
   #get(key: string): Promise<Uint8Array | null> {

@@ -30,6 +30,11 @@ export function realRuntime(): Runtime {
   }
 }
 
+/** Returns a random number that identifies a new storage. */
+export function newIncarnation({ random }: Runtime): number {
+  return random.uint32() * 2 ** 16 + random.integer(1, 2 ** 16)
+}
+
 const queuedCallbacks: (() => void)[] = []
 let channel: InstanceType<typeof MessageChannel> | null = null
 
