@@ -1,7 +1,7 @@
 /**
  * Programs whose whole data directory is recorded: additional state machines, databases,
- * keys that expire, tasks, locks of other hosts, repairs, discovery and etcd's import. Do not
- * change what they read.
+ * keys that expire, tasks, jobs, locks of other hosts, repairs, discovery, etcd's import and the
+ * storage of `openReplica`. Do not change what they read.
  */
 import { createHash } from 'node:crypto'
 import fs, { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -10,12 +10,14 @@ import os from 'node:os'
 import { join } from 'node:path'
 import type * as Sqlite from '@kontiki/sqlite'
 import { freePorts, Program, waitFor } from '@kontiki/testing/internal/process'
+import type * as Replica from 'kontiki/replica'
 import { openJournal } from './journal.ts'
 import { type Kontiki, keysOf } from './programs.ts'
 
 export interface Release {
   readonly kontiki: Kontiki
   readonly sqlite: typeof Sqlite
+  readonly replica: typeof Replica
   /** The path of `kontiki-etcd`. */
   readonly etcd: string
 }
@@ -228,6 +230,82 @@ async function taskAttempts({ kontiki }: Release, dataDir: string, snapshots: Sn
       return rows
     },
     close: () => store.close(),
+  }
+}
+
+/** Jobs that are done, have failed, wait, and are delayed. */
+async function queuedJobs({ kontiki }: Release, dataDir: string, snapshots: Snapshots) {
+  const store = await kontiki.openStore(settingsOf(dataDir, snapshots))
+  const settings = { keep: '3650d', keepFailed: '3650d' }
+  const [worked, idle] = [
+    store.queue<number, number>('worked', settings),
+    store.queue<number>('idle'),
+  ]
+  return {
+    async write(round: number) {
+      const stop = new AbortController()
+      const double = (input: number) => (input < 0 ? Promise.reject(new Error('no')) : 2 * input)
+      const working = worked.work(double, { attempts: 1, signal: stop.signal, onError: () => {} })
+      for (const [state, input] of Object.entries({ done: round, failed: -1 })) {
+        const id = `${state} ${round}`
+        await worked.add(input, { id })
+        await waitFor(id, async () => (await worked.get(id))?.state === state)
+      }
+      stop.abort()
+      await working
+      await idle.add(round, { id: `waiting ${round}`, priority: round % 2 ? 'high' : 'low' })
+      await idle.add(round, { id: `delayed ${round}`, delay: '3650d' })
+    },
+    read() {
+      const queues = Object.entries({ done: worked, failed: worked, waiting: idle, delayed: idle })
+      const jobs = [0, 1, 2, 3, 9].flatMap((round) => {
+        return queues.map(async ([state, queue]) => {
+          const job = await queue.get(`${state} ${round}`)
+          return job && [job.id, job.state, job.input, job.result ?? null]
+        })
+      })
+      return Promise.all(jobs)
+    },
+    close: () => store.close(),
+  }
+}
+
+/** A member of `openReplica`, whose storage has a file for each value and each record. */
+async function ownStorage({ replica }: Release, dataDir: string, snapshots: Snapshots) {
+  const path = (name: string | number) => join(dataDir, String(name))
+  const indexesFrom = (first: number) => {
+    const indexes = readdirSync(dataDir).map(Number)
+    return indexes.filter((index) => index >= first).sort((one, other) => one - other)
+  }
+  const storage: Replica.ReplicaStorage = {
+    get: (key) => (existsSync(path(key)) ? readFileSync(path(key)) : null),
+    set: (key, value) => writeFileSync(path(key), value),
+    delete: (key) => fs.rmSync(path(key), { force: true }),
+    readLog: (first) =>
+      indexesFrom(first).map((index) => ({ index, bytes: readFileSync(path(index)) })),
+    appendLog: (index, bytes) => writeFileSync(path(index), bytes),
+    deleteLog(first, last) {
+      for (const index of indexesFrom(first)) if (index <= last) fs.rmSync(path(index))
+    },
+  }
+  const items: string[] = []
+  const stateMachine = {
+    apply: (item: string) => items.push(item),
+    query: () => items,
+    snapshot: () => items.map((item) => Buffer.from(item)),
+    restore(chunks: Iterable<Uint8Array>) {
+      for (const chunk of chunks) items.push(Buffer.from(chunk).toString())
+    },
+  }
+  const transport = replica.memoryNetwork().transport('a')
+  const settings = { id: 'a', voters: ['a'], snapshots, timeoutMs: 60_000 }
+  const member = await replica.openReplica({ ...settings, stateMachine, storage, transport })
+  return {
+    async write(round: number) {
+      for (const item of ['ada', 'bob', 'eve', `größe ${round}`]) await member.propose(item)
+    },
+    read: () => member.query(null),
+    close: () => member.close(),
   }
 }
 
@@ -447,6 +525,8 @@ export const directoryPrograms = {
   changedExpiries,
   sharedTransactions,
   taskAttempts,
+  queuedJobs,
+  ownStorage,
   migratedMachine,
   transactions,
   largeTransactions,

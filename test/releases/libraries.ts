@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import type { Release } from './directory-programs.ts'
 
-export type Library = Omit<Release, 'etcd'>
+export type Library = Omit<Release, 'etcd' | 'replica'>
 
 const root = join(import.meta.dirname, '../..')
 const suffix = '.library.tar.gz'

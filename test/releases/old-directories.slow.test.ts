@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
+import * as replica from 'kontiki/replica'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { root } from '../tidy/tree.ts'
@@ -21,7 +22,7 @@ const recordings = readdirSync(import.meta.dirname)
     })
   })
 
-const release = { kontiki, sqlite, etcd: join(root, 'bin/etcd.js') }
+const release = { kontiki, sqlite, replica, etcd: join(root, 'bin/etcd.js') }
 
 beforeAll(provideDriver, 900_000)
 

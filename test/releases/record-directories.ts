@@ -21,6 +21,7 @@ const find = createRequire(resolve(project, 'x.js')).resolve
 const release: Release = {
   kontiki: await import(find('kontiki')),
   sqlite: await import(find('kontiki/sqlite')),
+  replica: await import(find('kontiki/replica')),
   etcd: join(find('kontiki/package.json'), '../bin/etcd.js'),
 }
 
@@ -50,6 +51,8 @@ const recordings: Record<string, DirectoryRecording> = {}
 for (const program of Object.keys(directoryPrograms) as DirectoryRecording['program'][]) {
   // The keys that live for a day have then expired whenever a test opens them.
   Date.now = /expir/i.test(program) ? () => realNow() - tenYearsMs : realNow
+  // A queue keeps jobs for ten years at most, and the recording must last longer.
+  if (program === 'queuedJobs') Date.now = () => realNow() + 5 * tenYearsMs
   for (const kind of onlyKinds[program] ?? ['log only', 'snapshot and log']) {
     const dataDir = mkdtempSync(join(tmpdir(), 'kontiki-record-'))
     const logEntriesMax = kind === 'log only' ? 1000 : 7
