@@ -4,6 +4,16 @@ import { once } from 'node:events'
 import type { ReplicaTransport } from 'kontiki/replica'
 import { WebSocket, WebSocketServer } from 'ws'
 
+/** Ends a connection that answers no ping. After an outage, TCP alone resumes only much later. */
+function endWhenSilent(socket: WebSocket): void {
+  let unanswered = 0
+  socket.on('pong', () => {
+    unanswered = 0
+  })
+  const timer = setInterval(() => (unanswered++ < 3 ? socket.ping() : socket.terminate()), 1000)
+  socket.on('close', () => clearInterval(timer))
+}
+
 export function webSocketTransport(ownUrl: string): ReplicaTransport {
   const sockets = new Map<string, WebSocket>()
   let server: WebSocketServer | undefined
@@ -12,6 +22,7 @@ export function webSocketTransport(ownUrl: string): ReplicaTransport {
     const socket = new WebSocket(url, { handshakeTimeout: 1000 })
     socket.on('error', () => {}) // The event close follows, and the next message connects again.
     socket.on('close', () => sockets.delete(url))
+    socket.on('open', () => endWhenSilent(socket))
     sockets.set(url, socket)
     return socket
   }
@@ -28,6 +39,7 @@ export function webSocketTransport(ownUrl: string): ReplicaTransport {
       server = new WebSocketServer({ host, port: Number(port), maxPayload: 1_000_000 })
       server.on('connection', (socket, request) => {
         socket.on('error', () => {})
+        endWhenSilent(socket)
         // Any web page can open a WebSocket, even to 127.0.0.1. Only browsers send this header.
         if (request.headers.origin !== undefined) socket.terminate()
         else socket.on('message', (message: Buffer) => receive(message))

@@ -30,6 +30,8 @@ function broadcastTransport(): ReplicaTransport {
 }
 
 async function run(id: string): Promise<void> {
+  // Otherwise the browser may delete the data when space is short. It can ask the user, or refuse.
+  void navigator.storage.persist()
   const counter = new Counter()
   const replica = await openReplica({
     id,
