@@ -92,7 +92,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
     const versions = new StateVersions(definition, this.features)
     this.#versions = versions
     this.features.hooks = {
-      initialStates: () => versions.offered(this.#state),
+      initialStates: () => versions.offered(this.#state, this.#restoredBytes > 0),
       trials: (activation) => {
         if (!versions.migrates(activation)) return []
         const run = () => versions.trial(activation, this.#state, copyToMemory(this, definition))

@@ -55,11 +55,15 @@ export class StateVersions {
     this.#features = features
   }
 
-  /** Returns this program's encoded initial state; nothing once all its features are active. */
-  offered(state: unknown): InitialStates {
+  /**
+   * Returns this program's encoded initial state; nothing once all its features are active. A
+   * restored `state` may be that of an older program, even before the first activation.
+   */
+  offered(state: unknown, isRestored: boolean): InitialStates {
     const { active, known } = this.#features
     if (includesFeatures(active, known)) return {}
-    const initial = (): unknown => (active === null ? state : this.#definition.state())
+    const initial = (): unknown =>
+      active === null && !isRestored ? state : this.#definition.state()
     this.#initialStateRecord ??= this.#isStateShared(state)
       ? unrecordedState
       : recordState(initial(), this.#definition)

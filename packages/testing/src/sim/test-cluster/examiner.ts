@@ -111,7 +111,8 @@ export class Examiner {
     const { id, machine, agreement, name } = this.#options
     // Skip on-disk state machines: equal states can have different files. Checksums compare them.
     if (machine instanceof DiskRunner) return
-    if (name !== undefined && machine.features?.active == null) return
+    // Before the first activation, each program has its own initial state.
+    if (machine.compared?.features?.active === null) return
     for (const one of this.#additionalExaminers) one.look(index)
     const chunks = [...machine.snapshot()].map((chunk) => chunk.slice())
     const whole = comparableBytes(chunks)
