@@ -385,7 +385,6 @@ export function checkMachine<Command, Query, Result, Answer>(
 }
 
 /** Returns a random generator with a new seed. */
-
 export function makeRandom(): Random {
   return new Random(randomBytes(16).toString('hex'))
 }

@@ -7,6 +7,13 @@ import type { ServerEvents } from '../host/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import type { MembersAnswer } from '../wire/index.ts'
 
+/**
+ * Bytes that a member passes to its storage or transport. They are never in a `SharedArrayBuffer`,
+ * so `fetch`, `Blob` and `WebSocket` accept them.
+ */
+// biome-ignore lint/suspicious/noExplicitAny: any Uint8Array must fit, also before TypeScript 5.7.
+type OutgoingBytes = Uint8Array & { readonly buffer: any }
+
 /** One or more entries of the log, as bytes that only Kontiki interprets. */
 export interface LogRecord {
   /** The log index of the record's first entry. The indexes of two records can be far apart. */
@@ -26,7 +33,7 @@ export interface ReplicaStorage {
   /** Returns the value of a key, or null or undefined if there is none. */
   get(key: string): Promise<Uint8Array | null | undefined> | Uint8Array | null | undefined
   /** Stores a value of at most 256 KiB, and replaces the former value of the key. */
-  set(key: string, value: Uint8Array): Promise<void> | void
+  set(key: string, value: OutgoingBytes): Promise<void> | void
   /** Deletes the value of a key. */
   delete(key: string): Promise<void> | void
   /**
@@ -35,7 +42,7 @@ export interface ReplicaStorage {
    */
   readLog(first: number): Promise<readonly LogRecord[]> | readonly LogRecord[]
   /** Adds a record whose index is above all stored ones. It has up to 1,000,000 bytes. */
-  appendLog(index: number, bytes: Uint8Array): Promise<void> | void
+  appendLog(index: number, bytes: OutgoingBytes): Promise<void> | void
   /** Deletes the records from `first` through `last`. A crash may leave any of them. */
   deleteLog(first: number, last: number): Promise<void> | void
   /** Optional: releases the storage. It is the member's last call. */
@@ -51,7 +58,7 @@ export interface ReplicaTransport {
    * Sends a message to the member with the id `to`. The member does not wait for the result, and
    * never changes the bytes. If the call throws or rejects, the message counts as lost.
    */
-  send(to: string, message: Uint8Array): unknown
+  send(to: string, message: OutgoingBytes): unknown
   /** Starts to pass each arriving message to `receive`, which copies it. May return a promise. */
   listen(receive: (message: Uint8Array | ArrayBuffer) => void): unknown
   /** Optional: releases the transport. It is the member's last call, and may be asynchronous. */

@@ -240,7 +240,6 @@ export class Peers {
    * members. This member collects them, and then asks each member again whether it still has no
    * cluster: since its first answer, a member may have started a cluster and lost its storage.
    */
-
   #bootstrap(): void {
     const { plan, journal, runtime } = this.#parts
     this.#stopHellos()
@@ -302,7 +301,10 @@ export class Peers {
       if (initial === null) journal.update({ cluster }).catch(failed)
       else this.#startCluster(initial)
     } else if (listed !== 0) {
-      failed(new StorageError('LOST', `${from} has a cluster already: ${lostStorageText(plan.id)}`))
+      const remedy = 'open it with join instead of voters, and call addServer'
+      const isNew = listed === null && expected === 0
+      const why = isNew ? `${plan.id} is not a member; ${remedy}` : lostStorageText(plan.id)
+      failed(new StorageError('LOST', `${from} has a cluster already: ${why}`))
     }
   }
 
