@@ -25,7 +25,7 @@ export type {
   ServerSettings,
 } from './library/index.ts'
 export { openAdmin, openServer } from './library/index.ts'
-export { DivergenceError } from './replica/index.ts'
+export { DivergenceError, ReplayChanged } from './replica/index.ts'
 export type { ApplyContext, ByteMachine, StateMachine } from './state-machine/index.ts'
 export {
   ApplyError,

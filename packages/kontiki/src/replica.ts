@@ -28,6 +28,7 @@ export {
   recoverReplica,
   StorageCheckError,
 } from './portable/index.ts'
+export { ReplayChanged } from './replica/index.ts'
 export type { ApplyContext, Codec, StateMachine } from './state-machine/index.ts'
 export {
   bytesCodec,

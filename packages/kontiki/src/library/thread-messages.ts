@@ -8,7 +8,7 @@ import { OptionError } from '../base/options.ts'
 import { KontikiError } from '../client/index.ts'
 import { DirectoryError } from '../disk/index.ts'
 import type { Connection, ConnectionHandlers } from '../ports/index.ts'
-import { DivergenceError } from '../replica/index.ts'
+import { DivergenceError, ReplayChanged } from '../replica/index.ts'
 import { ApplyError, JsonError, LocalFailure, ProgramOutdated } from '../state-machine/index.ts'
 import { StorageError } from '../storage/index.ts'
 import { TransportError } from '../transport/index.ts'
@@ -99,6 +99,7 @@ const errorClasses = [
   ApplyError,
   DivergenceError,
   ProgramOutdated,
+  ReplayChanged,
   LocalFailure,
   JsonError,
   KontikiError,

@@ -53,10 +53,10 @@ const hashedBytesPerSecond = 128 * 1024
 const eagerPeriodSecondsMax = 8
 
 /**
- * After a disagreement, this many agreements do not count. States that contain `Date.now()` are
- * sometimes equal by chance, but no replay reproduces them.
+ * If the members have ever disagreed, an agreement counts only after this many in a row. States
+ * that contain `Date.now()` are sometimes equal by chance, but no replay reproduces them.
  */
-const doubtedAgreements = 16
+const agreementsInRowMin = 16
 
 /** A closing server waits for an agreement at most this often, and this long each time. */
 const [closingPollsMax, closingPollMs] = [40, 5]
@@ -77,8 +77,11 @@ export class ReplayRecorder {
   #ticksSinceRecord = 0
   #periodSeconds = 1
   #periodRecordedAt = Number.NEGATIVE_INFINITY
-  #doubtsLeft = 0
+  #hasDisagreed = false
+  #agreementsInRow = 0
   #lastCountedIndex: LogIndex = 0
+  /** The index of the last agreement that ended a long row. A later disagreement leaves it valid. */
+  #provenIndex: LogIndex = 0
   #hasWarned = false
 
   constructor(parts: RecorderParts) {
@@ -148,10 +151,10 @@ export class ReplayRecorder {
         this.#record()
         wanted = this.#latest?.states.size ? this.#latest.index : 0
       }
-      const canAgree = this.#hasSeveralVoters && leaderIdOf(state) !== null && !this.#doubtsLeft
+      const canAgree = this.#hasSeveralVoters && leaderIdOf(state) !== null
       const isSettled =
         wanted !== null && wanted <= Math.max(this.#lastCountedIndex, this.#agreed?.index ?? 0)
-      if (isSettled || !canAgree || pollsLeft === 0) done()
+      if ((isSettled && state.durableIndex >= lastIndex) || !canAgree || pollsLeft === 0) done()
       else later(closingPollMs, () => poll(pollsLeft - 1))
     }
     poll(closingPollsMax)
@@ -203,7 +206,7 @@ export class ReplayRecorder {
     const { index, term, results } = this.#change
     const states = new Map(known.map(({ key, digest }) => [key, digest]))
     this.#latest = { index, term, results, states, isAgreed }
-    if (isAgreed) this.#agreed = this.#latest
+    if (isAgreed) this.#agree(this.#latest)
     this.#report(this.#latest)
     this.#count(this.#latest, this.#parts.state.id)
   }
@@ -222,7 +225,9 @@ export class ReplayRecorder {
     const own = all.get(id)
     if (own === undefined) return
     if ([...all.values()].some((other) => differ(own, other))) {
-      this.#doubtsLeft = doubtedAgreements
+      this.#hasDisagreed = true
+      this.#agreementsInRow = 0
+      if ((this.#agreed?.index ?? 0) <= this.#provenIndex) return
       this.#agreed = null
       this.#latest &&= { ...this.#latest, isAgreed: false }
       this.#store()
@@ -233,12 +238,14 @@ export class ReplayRecorder {
     const hasMajority = hasQuorum(configuration, new Set(agreeing.map(([server]) => server)))
     if (!hasMajority || !this.#hasSeveralVoters || index <= this.#lastCountedIndex) return
     this.#lastCountedIndex = index
-    if (this.#doubtsLeft > 0) this.#doubtsLeft -= 1
-    else this.#agree({ ...own, isAgreed: true }, all)
+    if (++this.#agreementsInRow >= agreementsInRowMin) this.#provenIndex = index
+    else if (this.#hasDisagreed) return
+    const agreed = { ...own, isAgreed: true }
+    all.set(id, agreed)
+    this.#agree(agreed)
   }
 
-  #agree(record: ReplayRecord, all: Map<ServerId, ReplayRecord>): void {
-    all.set(this.#parts.state.id, record)
+  #agree(record: ReplayRecord): void {
     if (this.#latest?.index === record.index) this.#latest = record
     // A state that has outgrown its digest leaves the last record that can stop a changed replay.
     const snapshotIndex = this.#parts.state.snapshot?.lastIndex ?? 0
