@@ -6,6 +6,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, onTestFinished } from 'vitest'
 import { Counter } from '../../../../test/harness/machines.ts'
+import type { CrashKind } from '../../../testing/src/sim/disk/disk.ts'
 import { type GivenParts, SimHost } from '../../../testing/src/sim/hosts/sim-host.ts'
 import { SimConnections } from '../../../testing/src/sim/network/connections.ts'
 import { SimServerConnections } from '../../../testing/src/sim/network/server-connections.ts'
@@ -83,8 +84,8 @@ export class Cluster extends Simulation {
     this.running.delete(id)
   }
 
-  kill(id: string): void {
-    this.#serverOf(id).crash('kill')
+  kill(id: string, kind: CrashKind = 'kill'): void {
+    this.#serverOf(id).crash(kind)
     this.running.delete(id)
   }
 

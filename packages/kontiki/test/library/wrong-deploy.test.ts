@@ -43,7 +43,8 @@ test('a command that forgets to check the version stops the new member, and only
   const errors: Error[] = []
   ;(await open('a', wrong)).server.on('error', (error) => errors.push(error))
   await waitFor('the new member stops', async () => (await b.put('k', 1)) && errors.length > 0)
-  expect(errors).toMatchObject([{ code: 'DIVERGED' }])
+  // If the member has closed before it had the command, only the others can contradict it.
+  expect(errors).toMatchObject([{ code: expect.stringMatching(/^(REPLAY_CHANGED|DIVERGED)$/) }])
   expect(b.server.status().commitIndex).toBeLessThan(1024)
   expect(warnings.join()).toContain('the state machine threw at entry')
   expect(await b.machines.party.queries.names()).toEqual(['Ada'])

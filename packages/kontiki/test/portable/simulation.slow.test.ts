@@ -7,7 +7,14 @@ const seedsFrom = (first: number) => Array.from({ length: 25 }, (_, at) => first
 test.each([1, 26, 51, 76, 101, 126, 151, 176])(
   '25 seeds from %i are linearizable',
   async (first) => {
-    const total = { operations: 0, crashes: 0, snapshots: 0, installs: 0, changes: 0 }
+    const total = {
+      operations: 0,
+      crashes: 0,
+      snapshots: 0,
+      installs: 0,
+      changes: 0,
+      tornRecords: 0,
+    }
     for (const seed of seedsFrom(first)) {
       const world = new ReplicaWorld(seed)
       await expect.soft(world.run(), `seed ${seed}`).resolves.toBeUndefined()
@@ -19,6 +26,7 @@ test.each([1, 26, 51, 76, 101, 126, 151, 176])(
     expect(total.crashes).toBeGreaterThan(25 * 5)
     expect(total.snapshots).toBeGreaterThan(25 * 5)
     expect(total.installs).toBeGreaterThan(25)
+    expect(total.tornRecords).toBeGreaterThan(5)
     expect(total.changes).toBeGreaterThanOrEqual(25)
   },
 )

@@ -9,6 +9,7 @@ import { turn } from '../../../../test/harness/waiting.ts'
 import { Simulation } from '../../../testing/src/sim/time/simulation.ts'
 import { utf8Decode, utf8Encode } from '../../src/base/bytes.ts'
 import { Random } from '../../src/base/random.ts'
+import { decodeState } from '../../src/portable/formats.ts'
 import { openReplicaOn } from '../../src/portable/open-replica.ts'
 import type { Runtime } from '../../src/portable/runtime.ts'
 import {
@@ -66,7 +67,14 @@ const faultsMs = 12_000
 export type PlantedBug = 'early' | null
 
 export class ReplicaWorld {
-  readonly counts = { operations: 0, crashes: 0, snapshots: 0, installs: 0, changes: 0 }
+  readonly counts = {
+    operations: 0,
+    crashes: 0,
+    snapshots: 0,
+    installs: 0,
+    changes: 0,
+    tornRecords: 0,
+  }
   readonly #world = new Simulation()
   readonly #random: Random
   readonly #bug: PlantedBug
@@ -247,7 +255,7 @@ export class ReplicaWorld {
       },
       messageBytesMax: 4096,
       raft: { trailingEntriesMax: 2, verify: true },
-      snapshots: { logEntriesMax: this.#random.pick([5, 30]) },
+      snapshots: { logEntriesMax: this.#random.pick([5, 30]), acceptChangedReplay: false },
     })
     const report = (error: Error) => this.#problems.push(`${id} has failed: ${error.message}`)
     opened.then((replica) => {
@@ -328,7 +336,17 @@ export class ReplicaWorld {
       readLog: async (first) => (await disk.readLog(first)).slice(0, 3),
       set: (key, value) => {
         if (key === 'snapshot-0-0') this.counts.snapshots += 1
+        const records = (state?: Uint8Array | null) =>
+          state && `${decodeState(state).replayRecords}`
+        const isRecording =
+          key === 'state' && unsynced.has(key) && records(value) !== records(unsynced.get(key))
         unsynced.set(key, value)
+        if (isRecording && this.#hasFaults && random.chance(0.05)) {
+          this.counts.tornRecords += 1
+          if (random.chance(0.5)) void disk.set(key, value)
+          this.#crash(id)
+          return new Promise(() => {})
+        }
         return write(() => disk.set(key, value))
       },
       delete: (key) => {

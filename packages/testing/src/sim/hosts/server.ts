@@ -145,7 +145,9 @@ export class WorldServer extends SimHost implements FaultTarget {
       rebuild: true,
       machine: memberMachine(),
       client: ownClientOptions(),
-      ...{ raft, service, snapshots, segmentBytes, reserveBytes, tailBytes },
+      // The simulated programs are correct, so even a warning about a replay is a failure.
+      snapshots: { ...snapshots, acceptChangedReplay: false },
+      ...{ raft, service, segmentBytes, reserveBytes, tailBytes },
     }
   }
 

@@ -1,0 +1,205 @@
+/** The check of a replay after kills, under load, and with weak evidence, in simulated time. */
+import { expect, test, vi } from 'vitest'
+import { defineMachine } from '../../src/index.ts'
+import {
+  decodeRecords,
+  encodeRecords,
+  recordedStatesMax,
+} from '../../src/replica/replay-records.ts'
+import { Cluster } from '../library/simulated.ts'
+
+interface Program {
+  readonly fee?: number
+  /** The length to which the snapshot is padded. */
+  readonly bytes?: number
+  readonly note?: (id: string, total: number) => unknown
+  readonly isExact?: boolean
+  readonly snapshots?: object
+}
+
+function account(id: string, { fee = 0, bytes = 0, note, isExact }: Program) {
+  let total = 0
+  const text = () => JSON.stringify([total, note?.(id, total)])
+  return {
+    apply: ({ add }: { add: number }) => (total += add - fee),
+    query: () => total,
+    snapshot: () => [Buffer.from(text().padEnd(bytes))],
+    restore([chunk]: Uint8Array[]) {
+      total = JSON.parse(`${Buffer.from(chunk as Uint8Array)}`)[0]
+    },
+    ...(isExact && {
+      digestState: () => ({ digest: total + 1000 * text().length, basis: 0, bytes: 8 }),
+    }),
+  }
+}
+
+async function start(program: Program | (() => object) = {}, ids = 'abc') {
+  const cluster = await Cluster.start(ids.length, {}, 0)
+  /** Opens members, and returns the codes of their warnings and errors, or else `serves`. */
+  const open = async (next = program, which = ids): Promise<string> => {
+    const seen = new Set<string>()
+    for (const id of which) {
+      const { snapshots } = next as Program
+      const stateMachine = typeof next === 'function' ? next() : account(id, next)
+      const server = await cluster.open(id, { stateMachine, snapshots } as never)
+      server.on('warning', ({ code }) => code === 'REPLAY_CHANGED' && seen.add('warns'))
+      server.on('error', (error) => seen.add(Reflect.get(error, 'code')))
+    }
+    await cluster.sleep(4000)
+    return [...seen].join() || 'serves'
+  }
+  const close = (which = ids) => Promise.all([...which].map((id) => cluster.close(id)))
+  const client = cluster.client()
+  const add = async (count: number, pauseMs = 0) => {
+    for (let done = 0; done < count; done++) {
+      if (pauseMs > 0) await cluster.sleep(pauseMs)
+      await client.propose({ add: 10 })
+    }
+  }
+  const restart = (next: typeof program, which = ids) => close(which).then(() => open(next, which))
+  await open()
+  return { cluster, client, open, close, add, restart, total: () => client.query(null as never) }
+}
+
+test('a close at once after a command covers that command', async () => {
+  const { add, restart } = await start({ isExact: true })
+  await add(3)
+  const note = (_: string, total: number) => (total === 30 ? 'changed' : null)
+  expect(await restart({ isExact: true, note })).toBe('REPLAY_CHANGED')
+})
+
+test.each(['idle', 'under load'])('members that are killed %s keep their past', async (when) => {
+  const { cluster, add, open, restart, total } = await start()
+  if (when === 'idle') await add(3).then(() => cluster.sleep(1100))
+  else await Promise.all([add(200), add(200), add(200)])
+  for (const id of 'abc') cluster.kill(id)
+  // A snapshot before the check would store the changed state.
+  const changed = { fee: 1, snapshots: { logEntriesMax: 1 } }
+  expect(await open(changed)).toBe('REPLAY_CHANGED')
+  expect(await restart(changed)).toBe('REPLAY_CHANGED')
+  expect(await restart({})).toBe('serves')
+  expect(await total()).toBe(when === 'idle' ? 30 : 6000)
+  expect(await restart(changed)).toBe('REPLAY_CHANGED')
+})
+
+test('a long replay is neither stored nor judged by the leader before its check', async () => {
+  const { cluster, add, restart } = await start()
+  await Promise.all(Array.from({ length: 500 }, () => add(6)))
+  // The replay takes many turns of the event loop.
+  const slow = () => ({
+    ...account('c', { fee: 1 }),
+    *stepsBeforeApply() {
+      yield
+    },
+  })
+  const snapshots = { logEntriesMax: 100 }
+  expect(await restart(Object.assign(slow, { snapshots }), 'c')).toBe('REPLAY_CHANGED')
+  expect(await restart({}, 'c')).toBe('serves')
+  expect(await cluster.running.get('c')?.query(null as never, { consistency: 'stale' })).toBe(
+    30_000,
+  )
+})
+
+test('two members agree while the third is down, and the third when it has caught up', async () => {
+  const { add, open, close, restart } = await start()
+  await close('c')
+  await add(3)
+  expect(await restart({ fee: 1 }, 'b')).toBe('REPLAY_CHANGED')
+  await restart({}, 'b')
+  await open({}, 'c')
+  expect(await restart({ fee: 1 }, 'c')).toBe('REPLAY_CHANGED')
+})
+
+const large = 2 * 1024 * 1024
+
+test.each<[string, Program, Program, string]>([
+  ['a snapshot with a new format', {}, { bytes: 100 }, 'abc'],
+  ['other results of a large state', { bytes: large }, { bytes: large, fee: 1 }, 'abc'],
+  ['a changed rule of one voter', {}, { fee: 1 }, 'a'],
+])('%s causes one warning, or a stop on request', async (_, before, after, ids) => {
+  const { add, restart } = await start(before, ids)
+  await add(3)
+  expect(await restart({ ...after, snapshots: { acceptChangedReplay: false } })).toBe(
+    'REPLAY_CHANGED',
+  )
+  expect(await restart(after)).toBe('warns')
+  expect(await restart(after)).toBe('serves')
+})
+
+test('a state that has outgrown its digest is checked where it was small', async () => {
+  const note = (_: string, total: number) => 'x'.repeat(total > 30 ? large : 0)
+  const { add, restart } = await start({ note })
+  await add(5, 1500)
+  expect(await restart({ note })).toBe('serves')
+  expect(await restart({ note, fee: 1 })).toBe('REPLAY_CHANGED')
+})
+
+test('an accepted change becomes the past that later programs must keep', async () => {
+  const { add, restart, total } = await start()
+  await add(3)
+  expect(await restart({ fee: 1, snapshots: { acceptChangedReplay: true } })).toBe('warns')
+  expect(await total()).toBe(27)
+  expect(await restart({})).toBe('REPLAY_CHANGED')
+})
+
+test.each([
+  [2, 3, 'warns'],
+  [3, 3, 'warns'],
+  [2, 20, 'REPLAY_CHANGED'],
+  [20, 20, 'REPLAY_CHANGED'],
+])(
+  'if a state differed after command %i of %i, a change gives: %s',
+  async (at, count, expected) => {
+    const note = (id: string, total: number) => (id === 'c' && total === 10 * at ? 'late' : null)
+    const { add, restart } = await start({ note, isExact: true })
+    await add(count, 1100)
+    expect(await restart({ note: () => 'much later', isExact: true }, 'a')).toBe(expected)
+  },
+)
+
+test('an idle member writes nothing', async () => {
+  const { cluster, add } = await start()
+  await add(3)
+  await cluster.sleep(5000)
+  const writes = [...'abc'].map((id) => vi.spyOn(cluster.diskOf(id), 'takeFailure'))
+  await cluster.sleep(10_000)
+  for (const write of writes) expect(write).not.toHaveBeenCalled()
+  await add(2)
+  expect(writes[0]).toHaveBeenCalled()
+})
+
+type Tally = { total: number; calls: number }
+
+test.each<[string, (state: Tally, version: number) => unknown, string]>([
+  ['checks the version', (state, version) => version > 1 && state.total++, 'serves'],
+  ['counts in a field that does not exist yet', (state) => state.calls++, 'serves'],
+  ['forgets to check the version', (state) => state.total++, 'REPLAY_CHANGED'],
+])('a new version whose command %s', async (_, more, expected) => {
+  const program = (version: number) => () =>
+    defineMachine({
+      version,
+      state: () => (version > 1 ? { total: 0, calls: 0 } : { total: 0 }) as Tally,
+      commands: {
+        add(state, _, context) {
+          state.total += 10
+          if (version > 1) more(state, context.version)
+        },
+      },
+    }).create()
+  const { client, restart } = await start(program(1))
+  expect(await client.propose(['add'] as never)).toEqual({})
+  expect(await restart(program(2))).toBe(expected)
+})
+
+test('two of the largest records fit into the file committed, and a later format is ignored', () => {
+  const [big, digest] = [Number.MAX_SAFE_INTEGER, 2 ** 32 - 1]
+  const states = new Map(
+    Array.from({ length: recordedStatesMax }, (_, at) => [digest - at, digest]),
+  )
+  const record = { index: big, term: big, results: digest, states, isAgreed: true }
+  const bytes = encodeRecords([record, record])
+  expect(bytes.length).toBeLessThanOrEqual(412)
+  expect(decodeRecords(bytes)).toEqual([record, record])
+  expect(decodeRecords(bytes.with(0, 2))).toEqual([])
+  expect(decodeRecords(bytes.subarray(0, -1))).toEqual([])
+})
