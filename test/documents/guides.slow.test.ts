@@ -53,3 +53,32 @@ test.each(['docs/guide/deploying.md', 'docs/tutorial.md'])(
     expect(await program.end()).toMatchObject({ status: 0, stderr: '' })
   },
 )
+
+test('the deploy, the backup and the recovery of docs/guide/raft.md keep the counter', async () => {
+  const blocks = blocksOf(readText('docs/guide/raft.md')).map(({ code }) => code)
+  const step = (text: string) => blocks.find((code) => code.includes(text)) ?? expect.fail(text)
+  const program = `
+    ${step('class Counter').replace(/^const \[a, b, c\].*/ms, '')}
+    import { recoverReplica } from 'kontiki/replica'
+    const storages = {}
+    const openStorage = (name) => (storages[name] ??= memoryStorage())
+    const start = () => Promise.all(voters.map((id) => openReplica({
+      id, voters, stateMachine: new Counter(), storage: openStorage(id), timeoutMs: 60_000,
+      transport: network.transport(id), snapshots: { acceptChangedReplay: false },
+    })))
+    const members = await start()
+    await members[1].propose(5)
+    ${step('members.map')}
+    Counter.prototype.apply = function (amount) { return (this.value += 100 * amount) }
+    const [member, ...others] = await start()
+    await others[0].propose(1)
+    ${step("to: await openStorage('backup')")}
+    await Promise.all(others.map((one) => one.close()))
+    ${step("id: 'd'")}
+    console.log(await d.propose(2, { timeoutMs: 60_000 }), d.status().voters.join())
+    process.exit()`
+  const cwd = linkedProject()
+  writeFileSync(join(cwd, 'main.mjs'), program)
+  const ended = await new Program([process.execPath, 'main.mjs'], { cwd }).end(170_000)
+  expect(ended).toMatchObject({ status: 0, stdout: '305 d,e,f\n' })
+})

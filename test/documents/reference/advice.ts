@@ -161,6 +161,10 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
   MissedRunsError: { MISSED_RUNS: '`first` and `count` say which intervals these were.' },
   OptionError: { INVALID_OPTION: 'See the [settings](settings.md).' },
   PermanentError: { PERMANENT: 'Correct the cause, and call `retry` for the job.' },
+  ReplayChanged: {
+    REPLAY_CHANGED:
+      'Start the previous program. [The data is intact](machines.md#a-changed-replay).',
+  },
   ProgramOutdated: { PROGRAM_OUTDATED: 'This error is the `cause` of the event `error`.' },
 }
 
@@ -267,6 +271,10 @@ export const serverWarnings: Advice = {
     member gets no copy. The text names the value, the exception, or the disk space that is
     needed.`,
   DIVERGED: `Two members have different states. ${divergence}`,
+  REPLAY_CHANGED: `The log gives [another state or other results](machines.md#a-changed-replay) than
+    before the restart.`,
+  SNAPSHOT_CONCURRENT: `Commands run while a large snapshot is read.
+    [Set \`concurrentSnapshot\`](machines.md#your-own-snapshot).`,
   OTHER_MACHINE: `The leader runs
     [another kind of state machine](identity.md#another-state-machine).`,
   UNUSABLE_MEMBER: 'The name or address of a member cannot be used. Remove that member.',
