@@ -3,7 +3,7 @@ import { defineMachine } from 'kontiki'
 import { expect, onTestFinished, test } from 'vitest'
 import { openCluster } from '../src/index.ts'
 
-test('a snapshot of the old program neither hides a new field nor counts as a difference', async () => {
+test('an early snapshot neither hides a new field nor counts as a difference', async () => {
   const program = (version: number, state: object) =>
     defineMachine({ version, state: () => ({ ...state }), commands: { all: (all) => all } })
   const [old, current] = [program(1, { a: 1 }), program(2, { a: 1, b: 2 })]

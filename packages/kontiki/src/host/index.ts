@@ -9,6 +9,6 @@ export { isOtherDefinition, kindOfDefinition, kindOfServer, machineKinds } from 
 export { failureThresholdMs } from './migration-trials.ts'
 export { missingMembersText } from './missing-members.ts'
 export type { HostDiscovery, HostParts, HostPlan, HostWorkers, ServerGuard } from './parts.ts'
-export { whyWritesLackSpace } from './write-space.ts'
 export { emittingServerEvents } from './replica-events.ts'
 export { Warnings } from './warnings.ts'
+export { whyWritesLackSpace } from './write-space.ts'

@@ -32,10 +32,11 @@ export function checkReplay(
     return null
   const isCertain = changed.some(({ isOfSnapshot }) => hasOtherResults || !isOfSnapshot)
   const names = changed.map(({ name }) => name).join(', ')
-  const state = `another state${names && ` of ${names}`}`
+  const difference =
+    changed.length === 0 ? 'other results' : `another state${names && ` of ${names}`}`
   const harmless = changed.length === 0 ? 'results have' : 'snapshot() has'
   const problem =
-    `the commands through entry ${before.index} give ${changed.length === 0 ? 'other results' : state} ` +
+    `the commands through entry ${before.index} give ${difference} ` +
     'than before the restart: the program has changed the rule of an old command, or is not ' +
     `deterministic${isCertain ? '' : `, unless only its ${harmless} a new format`}`
   const remedy = 'start the previous program, and give the new rule a new command or version'

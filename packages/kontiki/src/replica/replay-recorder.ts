@@ -80,7 +80,7 @@ export class ReplayRecorder {
   #hasDisagreed = false
   #agreementsInRow = 0
   #lastCountedIndex: LogIndex = 0
-  /** The index of the last agreement that ended a long row. A later disagreement leaves it valid. */
+  /** The index of the last agreement after many in a row. A disagreement leaves it valid. */
   #provenIndex: LogIndex = 0
   #hasWarned = false
 

@@ -62,7 +62,7 @@ export interface StateMachine<
 
   /**
    * Returns the state as of this call, in chunks. It may be a generator, because the next command
-   * waits until the chunks are copied; see `concurrentSnapshot`. Equal states must give equal bytes.
+   * waits until the chunks are copied (`concurrentSnapshot`). Equal states must give equal bytes.
    */
   snapshot(): Iterable<Uint8Array>
 

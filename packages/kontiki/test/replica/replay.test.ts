@@ -191,7 +191,7 @@ test.each<[string, (state: Tally, version: number) => unknown, string]>([
   expect(await restart(program(2))).toBe(expected)
 })
 
-test('two of the largest records fit into the file committed, and a later format is ignored', () => {
+test('two large records fit into the file committed, and a later format is ignored', () => {
   const [big, digest] = [Number.MAX_SAFE_INTEGER, 2 ** 32 - 1]
   const states = new Map(
     Array.from({ length: recordedStatesMax }, (_, at) => [digest - at, digest]),
