@@ -34,6 +34,7 @@ type Figures = Record<string, number>
 interface Row {
   readonly what: string
   readonly value: number
+  readonly unit?: string
   readonly isPrinted?: boolean
 }
 
@@ -48,7 +49,8 @@ export async function run({ kinds = ['jobs'], measureMs, delayed, hasRedis }: Se
   ) => {
     const group = await Group.start(program, given, 3, delayed)
     for (const [name, value] of Object.entries(await use(group).finally(() => group.stop()))) {
-      rows.push({ what: `${system}: ${name}`, value, isPrinted: true })
+      const unit = /jobs\/s|µs|\bms|MiB/.exec(name)?.[0].replace('µ', 'u') ?? ''
+      rows.push({ what: `${system}: ${name}`, value, unit, isPrinted: true })
     }
   }
   const kontiki = () => measure('queue', {}, (group) => compared(group, measureMs, async () => 0))
@@ -130,7 +132,7 @@ async function compared(group: Group, measureMs: number, serversCpuUs: () => Pro
   }
   await askAll(group, 'work', (number) => ({ concurrency: shareOf(number) }))
   await delay(500)
-  const single = { count: Math.ceil(measureMs / 20), perSecond: 40 }
+  const single = { count: Math.ceil(measureMs / 10), perSecond: 40 }
   const [error] = await group.ask<string[]>(await group.find('follows'), 'addSteadily', single)
   if (error !== undefined) throw new Error(error)
   const waitsMs = (await stopAfter(group, single.count)).flatMap((one) => one.waitsMs)
