@@ -61,3 +61,10 @@ test.each(['before', 'after'])('an add that is applied %s its timeout runs once'
   await cluster.run(3000)
   expect([handle.mock.calls.length, await queue.counts()]).toEqual([1, { ...none, done: 1 }])
 })
+
+test('an add with the most conditions works beside an idle worker', async () => {
+  const { cluster, queue } = open()
+  void queue.work(hang)
+  await cluster.run(1500)
+  expect((await queue.add(1, { if: Array(128).fill({ key: 'k', version: 0 }) })).added).toBe(true)
+})

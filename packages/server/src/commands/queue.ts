@@ -1,4 +1,4 @@
-/** `kontiki queue`: shows job queues and their jobs, and pauses, resumes, retries and clears them. */
+/** `kontiki queue`: shows job queues, and pauses, resumes, retries and clears them. */
 import { createInterface } from 'node:readline'
 import { Argument, Command } from 'commander'
 import { type Job, type JobState, jsonCodec, KontikiError, type Queue, Store } from 'kontiki'

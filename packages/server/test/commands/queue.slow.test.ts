@@ -19,7 +19,7 @@ const run = (line: string, environment = {}) => {
 }
 const outputOf = async (line: string) => (await run(line)).stdout
 
-test('an operator pauses, retries all, resumes and clears, and each action is audited', async () => {
+test('an operator pauses, retries all, resumes and clears, and is audited', async () => {
   const store = connectStore({ servers: [...cluster.addresses.values()], timeoutMs: 60_000 })
   onTestFinished(() => store.close())
   const queue = store.queue('a/b')

@@ -23,7 +23,7 @@ const reorderingMaxMs = 1000
 /** The wall clock is read again after this time: it can be set, and the host can be suspended. */
 const sleepMsMax = 500
 
-/** The next worker recovers an ended worker's jobs at once, and the one after it after this time. */
+/** The next worker recovers an ended worker's jobs at once, and a second one after this time. */
 const standbyRecoveryMs = 1000
 
 /** A watch is assumed to have reported the jobs that were added this many microseconds ago. */
@@ -204,7 +204,7 @@ export class Backlog {
     throw new KontikiError('REFUSED', 'notApplied', problem)
   }
 
-  /** The lanes are read again after a pause, since they lack the jobs whose claims it has refused. */
+  /** The lanes are read again after a pause, as they lack the jobs whose claims it refused. */
   #setPaused(isPaused: boolean): void {
     this.#lanes = isPaused ? [] : lanes.map(() => new Lane(this.#queue.keys))
     for (const lane of this.#lanes) this.#refillLane(lane)

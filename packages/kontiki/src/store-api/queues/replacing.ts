@@ -1,6 +1,6 @@
 /**
- * `add` with `replace`. It overwrites the job's record at once, even during an attempt. It then also
- * marks the claim, so that the attempt's usual ending does not apply, and its worker requeues the job.
+ * `add` with `replace`. It overwrites the job's record at once, even during an attempt. It then
+ * marks the claim too, so that the usual ending does not apply, and the worker requeues the job.
  */
 import { noBytes } from '../../base/bytes.ts'
 import type { Deadline } from '../../library/index.ts'

@@ -42,6 +42,9 @@ const handlerStopMs = 3000
 /** How long a stopping worker waits for the transactions that store its last outcomes. */
 const outcomesTimeoutMs = 1500
 
+/** An `add` with more conditions has no room for a claim within the limits of a transaction. */
+const handOffConditionsMax = 100
+
 /** The claim of one job, from the time at which it is sent until its handler has ended. */
 interface Claim {
   readonly candidate: Pick<Candidate, 'id' | 'key' | 'revision'>
@@ -123,7 +126,7 @@ export class Shift {
    * first operation in place of the put of its `waiting` key.
    */
   addAndClaim(
-    { id, place, stored }: EncodedJob,
+    { id, place, stored, conditions: given }: EncodedJob,
     waiting: Uint8Array,
     send: (first: Operation) => Promise<TransactionResult>,
   ): Promise<TransactionResult> | null {
@@ -131,7 +134,7 @@ export class Shift {
     if (this.#freeSlots === 0 || !this.#lease.isValid) return null
     if (this.#runningSlots.size > 0 && !this.#backlog?.isAssigned(waiting)) return null
     const conditions = this.#backlog?.conditionsToSkip(place)
-    if (!conditions) return null
+    if (!conditions || given.length > handOffConditionsMax) return null
     const value = encodeClaim(this.#workerName, ++this.#claimCount)
     const running = keys.of('running', id)
     const sent = send(when(conditions, [put(running, value)], [put(waiting, noBytes)]))
@@ -283,7 +286,7 @@ export class Shift {
     return this.#endController.signal.aborted || isClosed(error)
   }
 
-  /** If a claim of this shift has got a successor, commits `changes` and lets the job wait again. */
+  /** If a claim of this shift has a successor, commits `changes` and lets the job wait again. */
   async #endIfReplaced(id: string, own: Uint8Array, changes?: readonly Operation[]): Promise<null> {
     const read = get(this.#worker.keys.of('running', id))
     for (let operation = read; ; ) {

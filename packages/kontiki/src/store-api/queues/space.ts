@@ -52,7 +52,7 @@ const adviceCacheMs = 5000
 /** The size of a queue's done jobs is estimated again after this time. */
 const doneSizeAgeMsMax = 1000
 
-/** While `add` is refused, done jobs are few if they take less than this share of the free space. */
+/** While `add` is refused, done jobs count as few below this share of the free space. */
 const fewDoneJobsShare = 0.05
 
 export class StoreSpace {
