@@ -9,7 +9,8 @@ test("one command starts a job, after add has resolved, in the worker's context"
   const { cluster, queue } = open()
   const [context, seen] = [new AsyncLocalStorage<string>(), [] as unknown[]]
   const commands = vi.spyOn(StoreConnection.prototype, 'propose')
-  const handle = () => seen.push(context.getStore(), commands.mock.calls.length)
+  const sent = () => commands.mock.calls.filter(([{ kind }]) => kind === 'transaction').length
+  const handle = () => seen.push(context.getStore(), sent())
   void context.run('worker', () => queue.work(handle))
   await cluster.run(1500)
   commands.mockClear()
@@ -23,7 +24,8 @@ test.each(['pause', 'high', 'normal'] as const)('a job waits behind an unseen %s
   const { cluster, ada, queue } = open()
   const commands = vi.spyOn(StoreConnection.prototype, 'propose')
   await queue.resume()
-  const connection = commands.mock.contexts[0] as StoreConnection
+  const at = commands.mock.calls.findIndex(([{ kind }]) => kind === 'transaction')
+  const connection = commands.mock.contexts[at] as StoreConnection
   vi.spyOn(connection, 'changes').mockImplementation(async function* () {
     yield await hang()
   })
@@ -51,8 +53,11 @@ test.each(['before', 'after'])('an add that is applied %s its timeout runs once'
   const handle = vi.fn()
   void queue.work(handle)
   await cluster.run(1500)
+  const { propose } = StoreConnection.prototype
   const spy = vi.spyOn(StoreConnection.prototype, 'propose')
-  spy.mockImplementationOnce(async function (this: StoreConnection, command) {
+  spy.mockImplementation(async function (this: StoreConnection, command, settings) {
+    if (command.kind !== 'transaction') return propose.call(this, command, settings)
+    spy.mockRestore()
     const applied = this.sleep(1000, this.closed).then(() => this.propose(command))
     if (when === 'before') await applied
     throw new KontikiError('TIMEOUT', 'unknown', 'no answer')
