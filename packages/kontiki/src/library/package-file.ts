@@ -7,7 +7,7 @@ const unbundledUrlPattern = /^file:.*\/packages\/(kontiki|server|sqlite)\/(dist|
 
 /**
  * Returns the URL of a file of the package, relative to the `import.meta.url` of the caller.
- * Throws if the caller is part of a bundle or of a partial copy. `feature` names what needs the file.
+ * Throws if the caller is in a bundle or a partial copy. `feature` names what needs the file.
  */
 export function packageFile(moduleUrl: string | undefined, path: string, feature: string): URL {
   if (moduleUrl !== undefined && unbundledUrlPattern.test(moduleUrl)) {
