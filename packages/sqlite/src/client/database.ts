@@ -300,11 +300,13 @@ export class Database extends Statements {
     const bytes = encodeCommand(command)
     if (!this.#isMigrated) await this.#awaitMigrations(settings)
     const send = (): Promise<unknown> => this.#writer.write(command, bytes, settings)
-    if (command[0] !== 'call') return await this.#outerWrites.once(bytes, send)
-    // The leader cannot see that a procedure needs `revision3`, so activate it and retry.
     const afterActivation = async (error: SqlError): Promise<unknown> => {
       const isEarly = error.code === 'REFUSED' && error.message === temporaryObjectError().message
-      if (isEarly && (await activateRevision3(this.#route, settings))) return send()
+      if (!isEarly) throw error
+      // The leader cannot see that a procedure needs `revision3`, so activate it and retry.
+      if (command[0] === 'call' && (await activateRevision3(this.#route, settings))) return send()
+      const remedy = 'for the first one, all members must be up, and run a release that has them'
+      error.message += `; ${remedy}${this.#route.missingMembers?.() ?? ''}`
       throw error
     }
     return await this.#outerWrites.once(bytes, () => send().catch(afterActivation))

@@ -120,7 +120,7 @@ export async function holdWrites(route: Route, limits: OperationSettings): Promi
     throw new KontikiError(
       error.code,
       'notApplied',
-      'the wait for the write lock has failed',
+      ['the wait for the write lock has failed', route.problem?.()].filter(Boolean).join('; '),
       error,
     )
   }
