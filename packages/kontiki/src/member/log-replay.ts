@@ -17,6 +17,8 @@ interface ReplayParts {
   readonly entries: readonly Entry[]
   readonly clock: Clock
   readonly checksum: Checksum
+  /** Called after each entry with the digest of the results. An exception ends the replay. */
+  readonly check?: (entry: Entry, results: number) => void
   readonly isClosed: () => boolean
   /** Called once with the content of the snapshot, during `run` or later. */
   readonly done: (ended: Ended<Iterable<Uint8Array>>) => void
@@ -100,7 +102,10 @@ export class LogReplay implements DiskHost {
     } finally {
       reader?.close()
     }
-    for (const entry of entries) while (this.#sessions.applyStep(entry) === null) yield
+    for (const entry of entries) {
+      while (this.#sessions.applyStep(entry) === null) yield
+      this.#parts.check?.(entry, this.#sessions.digest)
+    }
     for (const runner of runners) runner.checkApplied(Number.POSITIVE_INFINITY)
     const content = this.#sessions.snapshot()
     // The snapshot replaces the log, so the files must be durable first.

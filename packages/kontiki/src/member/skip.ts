@@ -7,6 +7,7 @@
  * - `kontiki recover` cannot apply a log to the state machine of another program.
  */
 
+import { noBytes } from '../base/bytes.ts'
 import type { Checksum } from '../base/crc32.ts'
 import { isError } from '../base/realms.ts'
 import { isOutOfSpace, noSpaceText } from '../base/space.ts'
@@ -19,11 +20,13 @@ import {
   serversOf,
   snapshot,
 } from '../raft/index.ts'
+import { checkReplay, decodeRecords, ReplayChanged, replayDigests } from '../replica/index.ts'
 import { type Ended, type Runnable, runnerOf } from '../state-machine/index.ts'
 import type { ClusterRecord } from '../storage/index.ts'
 import { indexAfterRestore, withRevision } from './continuation.ts'
 import type { MemberData } from './data.ts'
 import { LogReplay } from './log-replay.ts'
+import type { MemberParts } from './parts.ts'
 
 /**
  * Returns the `backup` field for the cluster record of a restored directory. `bump` is the number
@@ -36,7 +39,7 @@ export function backupMark(hash: string, bump: number | null, index: number): st
 
 const backupMarkPattern = /^(\w+\+(\w+) skipped)@\d+$/
 
-interface SkipParts {
+interface SkipParts extends Partial<Pick<MemberParts, 'plan' | 'warn'>> {
   readonly data: MemberData
   readonly machine: Runnable
   readonly clock: Clock
@@ -121,7 +124,7 @@ export class IndexSkip {
   }
 
   #applyLog(done: Done): void {
-    const { snapshots, machineFiles } = this.#parts.data
+    const { snapshots, machineFiles, directory } = this.#parts.data
     if (machineFiles?.damage) throw machineFiles.damage
     const machine = runnerOf(this.#parts.machine)
     const { entries } = this.#recovered as Recovered
@@ -135,7 +138,17 @@ export class IndexSkip {
       const raised = isStore ? withRevision(ended.value, lastIndex) : ended.value
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     }
-    const parts = { ...this.#parts, machine, snapshots, entries }
+    const records = decodeRecords(directory?.replayStorage.stored ?? noBytes)
+    const check = (entry: Entry, results: number): void => {
+      const record = records.find((one) => one.index === entry.index && one.term === entry.term)
+      if (record === undefined) return
+      const { plan, clock, warn } = this.#parts
+      const digests = replayDigests(machine, null)()
+      const problem = checkReplay(record, results, digests, plan?.snapshots.acceptChangedReplay)
+      // There are no listeners yet during the start.
+      if (problem !== null) clock.soon(() => warn?.('REPLAY_CHANGED', problem))
+    }
+    const parts = { ...this.#parts, machine, snapshots, entries, check }
     new LogReplay({ ...parts, done: (ended) => this.#runStep(done, () => save(ended)) }).run()
   }
 
@@ -189,6 +202,7 @@ function isJustRecovered(recovered: Recovered, incarnation: number): boolean {
 }
 
 function skipError(cause: Error, { snapshots }: MemberData): Error {
+  if (cause instanceof ReplayChanged) return cause
   const problem = isOutOfSpace(cause)
     ? noSpaceText('this member', 'a second snapshot', snapshots.latest?.size ?? 0)
     : cause.message

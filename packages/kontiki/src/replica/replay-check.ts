@@ -40,8 +40,9 @@ export function checkReplay(
     'than before the restart: the program has changed the rule of an old command, or is not ' +
     `deterministic${isCertain ? '' : `, unless only its ${harmless} a new format`}`
   const remedy = 'start the previous program, and give the new rule a new command or version'
+  const undo = 'start the previous program, once with snapshots.acceptChangedReplay set to true'
   if (acceptsChanges ?? !(isCertain && before.isAgreed)) {
-    return `${problem}; the next snapshot makes the change final; to undo it, ${remedy}`
+    return `${problem}; the next snapshot makes the change final; to undo it, ${undo}`
   }
   throw new ReplayChanged(
     `${problem}; the data is intact, so ${remedy}; to serve the changed state instead, set ` +

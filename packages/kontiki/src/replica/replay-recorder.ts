@@ -77,10 +77,15 @@ export class ReplayRecorder {
   #ticksSinceRecord = 0
   #periodSeconds = 1
   #periodRecordedAt = Number.NEGATIVE_INFINITY
+  /**
+   * The servers whose disagreement casts doubt on an agreement; all before the first one. A later
+   * member that has never agreed probably runs a changed program.
+   */
+  #trustedServers: Set<ServerId> | null = null
   #hasDisagreed = false
   #agreementsInRow = 0
   #lastCountedIndex: LogIndex = 0
-  /** The index of the last agreement after many in a row. A disagreement leaves it valid. */
+  /** The last record that a replay or many agreements have confirmed. It outlasts a dissent. */
   #provenIndex: LogIndex = 0
   #hasWarned = false
 
@@ -189,6 +194,7 @@ export class ReplayRecorder {
     if (problem !== null && !this.#hasWarned) warn(problem)
     this.#hasWarned ||= problem !== null
     this.#unchecked.shift()
+    if (problem === null) this.#provenIndex = before.index
     this.#adopt(now, before.isAgreed && isSameEntry && problem === null)
   }
 
@@ -224,7 +230,8 @@ export class ReplayRecorder {
     setBounded(this.#reports, index, all)
     const own = all.get(id)
     if (own === undefined) return
-    if ([...all.values()].some((other) => differ(own, other))) {
+    const dissenters = [...all].filter(([, other]) => differ(own, other))
+    if (dissenters.some(([server]) => this.#trustedServers?.has(server) ?? true)) {
       this.#hasDisagreed = true
       this.#agreementsInRow = 0
       if ((this.#agreed?.index ?? 0) <= this.#provenIndex) return
@@ -234,10 +241,14 @@ export class ReplayRecorder {
       return
     }
     const keys = [...own.states.keys()]
-    const agreeing = [...all].filter(([, other]) => keys.every((key) => other.states.has(key)))
+    const agreeing = [...all].filter(
+      ([, other]) => !differ(own, other) && keys.every((key) => other.states.has(key)),
+    )
     const hasMajority = hasQuorum(configuration, new Set(agreeing.map(([server]) => server)))
+    for (const [server] of agreeing) this.#trustedServers?.add(server)
     if (!hasMajority || !this.#hasSeveralVoters || index <= this.#lastCountedIndex) return
     this.#lastCountedIndex = index
+    this.#trustedServers ??= new Set(votersOf(configuration))
     if (++this.#agreementsInRow >= agreementsInRowMin) this.#provenIndex = index
     else if (this.#hasDisagreed) return
     const agreed = { ...own, isAgreed: true }

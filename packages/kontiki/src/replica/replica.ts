@@ -538,6 +538,14 @@ export class Replica {
     return this.#machine.isApplying || this.#isRestoring
   }
 
+  /** Whether snapshots wait, because they would make a changed replay final. */
+  get #awaitsReplayCheck(): boolean {
+    if (this.replay?.isUnchecked !== true) return false
+    // A leader may have to copy its files to a voter before it can commit the rest of its log.
+    const isStuck = this.state.role.kind === 'leader' && this.lastApplied === this.state.commitIndex
+    return !(isStuck && this.#diskMachines !== null)
+  }
+
   #receiveDigest(report: DigestReport, from: ServerId): void {
     if (report.replayRecord !== undefined) {
       if (!this.isStopped) this.replay?.received(report.replayRecord, from)
@@ -567,11 +575,7 @@ export class Replica {
       disks: this.#diskMachines,
       source: {
         take: () => this.#machine.snapshot(this.#digests?.origin ?? this.id),
-        // A snapshot would make a changed replay final. But a leader may have to copy its files to
-        // a voter before it can commit the rest of its log.
-        isApplying: () =>
-          this.#isChanging ||
-          (this.replay?.isUnchecked === true && !this.#diskMachines?.mayReuseIndex),
+        isApplying: () => this.#isChanging || this.#awaitsReplayCheck,
         taking: (isTaking) => {
           if (this.#comparison !== null) this.#comparison.isTakingSnapshot = isTaking
         },
@@ -612,10 +616,9 @@ export class Replica {
     const progress = wasApplying || disks?.endsBatch(entry.index) ? 'finished' : undefined
     this.replay?.applied(entry, outcome)
     // A changed replay must not outvote an intact member, or start a repair of this one.
-    if (this.replay?.isUnchecked !== true) {
-      this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs)
-      if (!this.isStopped) this.#comparison?.applied(entry.index)
-    }
+    const isHeld = this.replay?.isUnchecked === true
+    this.#digests?.applied(entry.index, this.#machine.digest, this.#machine.timeMs, isHeld)
+    if (!isHeld && !this.isStopped) this.#comparison?.applied(entry.index)
     if (this.isStopped) return progress
     const mayBeWrong = disks?.mayBeWrong(entry, outcome) ?? false
     this.#events.applied?.(entry, outcome, mayBeWrong)

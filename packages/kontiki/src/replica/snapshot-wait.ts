@@ -5,11 +5,11 @@ import { copiedBytesMax, type Runner, type SnapshotReads } from '../state-machin
 /** The longest wait. It leaves time for the waiting commands to end within a second. */
 const waitMsMax: Milliseconds = 800
 
-/** The work in one turn of the event loop. */
-const [stepMs, stepBytes] = [5, 1024 * 1024]
+/** The work for one snapshot in a turn of the event loop. It grows if the program is busy. */
+const [stepMsMin, stepBytesMax] = [5, 4 * 1024 * 1024]
 
 /** Only this much of the time between two steps counts, so a paused process keeps waiting. */
-const countedPauseMsMax: Milliseconds = 20
+const countedPauseMsMax: Milliseconds = 50
 
 export class SnapshotWait {
   readonly #reads: SnapshotReads[] = []
@@ -36,20 +36,25 @@ export class SnapshotWait {
 
   /** Copies for one step. Returns whether the next entry must still wait. */
   step(): boolean {
-    const reads = this.#reads.find(isBlocking)
-    if (reads === undefined) {
+    if (!this.#reads.some(isBlocking)) {
       this.#waitedMs = 0
       return false
     }
     const startedAt = this.#now()
-    for (let bytes = 0; reads.isBlocking && bytes < stepBytes; bytes += reads.copyNext()) {
-      if (bytes > 0 && this.#now() > startedAt + stepMs) break
+    const pauseMs = this.#waitedMs && Math.min(startedAt - this.#lastStepEndedAt, countedPauseMsMax)
+    for (const reads of this.#reads) {
+      const endAt = this.#now() + Math.max(stepMsMin, pauseMs)
+      for (let bytes = 0; reads.isBlocking && bytes < stepBytesMax; ) {
+        bytes += reads.copyNext()
+        if (this.#now() > endAt) break
+      }
     }
-    const pauseMs = Math.min(startedAt - this.#lastStepEndedAt, countedPauseMsMax)
     this.#lastStepEndedAt = this.#now()
     this.#waitedMs += pauseMs + this.#lastStepEndedAt - startedAt
-    if (this.#waitedMs > waitMsMax) reads.reachLimit()
-    return reads.isBlocking || this.step()
+    if (this.#waitedMs > waitMsMax) for (const reads of this.#reads) reads.reachLimit()
+    if (this.#reads.some(isBlocking)) return true
+    this.#waitedMs = 0
+    return false
   }
 }
 

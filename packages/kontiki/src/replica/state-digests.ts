@@ -94,6 +94,7 @@ export class Digests {
   readonly #reportsByIndex = new Map<LogIndex, Map<ServerId, DigestVote>>()
   #origin: ServerId
   #lastDigestPeriod = 0
+  #due: [index: LogIndex, digest: number] | null = null
   /** The last reported grouping of servers by digest, so that it is not reported again. */
   #undecidedSplit = ''
 
@@ -113,14 +114,25 @@ export class Digests {
   /** Forgets the digests of the former state, which a snapshot has replaced. */
   restored(origin: ServerId): void {
     this.#ownDigests.clear()
+    this.#due = null
     this.#origin = origin
   }
 
-  /** Reports the digest if one is due. `timeMs` is the cluster's time, the same on all servers. */
-  applied(index: LogIndex, digest: number, timeMs: Milliseconds): void {
+  /**
+   * Reports the digest if one is due. `timeMs` is the cluster's time, the same on all servers.
+   * While `isHeld` is true, the latest due digest waits.
+   */
+  applied(index: LogIndex, digest: number, timeMs: Milliseconds, isHeld = false): void {
     const period = Math.floor(timeMs / this.#parts.everyMs)
-    if (index % this.#parts.everyEntries !== 0 && period === this.#lastDigestPeriod) return
+    if (index % this.#parts.everyEntries === 0 || period !== this.#lastDigestPeriod) {
+      this.#due = [index, digest]
+    }
     this.#lastDigestPeriod = period
+    if (this.#due !== null && !isHeld) this.#report(...this.#due)
+  }
+
+  #report(index: LogIndex, digest: number): void {
+    this.#due = null
     const { state, send } = this.#parts
     setBounded(this.#ownDigests, index, digest)
     const leaderId = leaderIdOf(state)
