@@ -1,8 +1,15 @@
 /** Snapshots on request, backups, and the recovery from a lost majority. */
 import { expect, test } from 'vitest'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { decodeState } from '../../src/portable/formats.ts'
 import { storageMethods } from '../../src/portable/settings.ts'
+import { decodeRecords } from '../../src/replica/index.ts'
 import { memoryStorage, type ReplicaStorage, recoverReplica } from '../../src/replica.ts'
 import { Cluster, failureOf, List } from './cluster.ts'
+
+class Loud extends List {
+  override apply = (item: string) => super.apply(item.toUpperCase())
+}
 
 const items = [...'wxyz'].map((letter) => letter.repeat(150_000))
 
@@ -90,12 +97,41 @@ test('after a snapshot on each member, a changed rule applies only to new comman
   await members[0].propose('old')
   await Promise.all(members.map((one) => one.takeSnapshot()))
   await Promise.all(members.map((one) => one.close()))
-  class Loud extends List {
-    override apply = (item: string) => super.apply(item.toUpperCase())
-  }
   const changed = await cluster.start(() => ({ stateMachine: new Loud() }))
   await changed[1].propose('new')
   for (const member of changed) expect(await member.query(null)).toEqual(['old', 'NEW'])
+})
+
+test('an agreed state outlasts a recovery and a restart', async () => {
+  const cluster = new Cluster()
+  const [a] = await cluster.start()
+  const [from, storage] = [cluster.storages.get('a') as ReplicaStorage, memoryStorage()]
+  await a.propose('old')
+  await waitFor('the agreement', async () => {
+    const { replayRecords } = decodeState((await from.get('state')) as Uint8Array)
+    return decodeRecords(replayRecords as Uint8Array)[0]?.isAgreed
+  })
+  await a.close()
+  await recoverReplica({ from, to: storage })
+  const alone = await new Cluster().open('a', { join: true, storage })
+  await alone.query(null).finally(() => alone.close())
+  const stateMachine = Object.assign(new List(), { apply: () => 0 })
+  const changed = await new Cluster().open('a', { join: true, storage, stateMachine })
+  const outcome = await Promise.race([failureOf(changed), changed.query(null)])
+  expect(outcome).toMatchObject({ code: 'REPLAY_CHANGED' })
+})
+
+test('the snapshot of a member that lags has all completed commands', async () => {
+  const slow = Object.assign(new List(), {
+    *stepsBeforeApply() {
+      yield* Array(200)
+    },
+  })
+  const [a, , c] = await new Cluster().start((id) => (id === 'c' ? { stateMachine: slow } : {}))
+  await a.transferLeadership('a')
+  await Promise.all(Array.from({ length: 100 }, () => a.propose('x')))
+  const { lastApplied } = a.status()
+  expect(await c.takeSnapshot()).toBeGreaterThan(lastApplied)
 })
 
 test('takeSnapshot reports the exception of the state machine, and a closed member', async () => {

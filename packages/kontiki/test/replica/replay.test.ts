@@ -110,6 +110,37 @@ test('two members agree while the third is down, and the third when it has caugh
   expect(await restart({ fee: 1 }, 'c')).toBe('REPLAY_CHANGED')
 })
 
+test('one voter takes no snapshot before the check either', async () => {
+  const { add, restart, total } = await start({}, 'a')
+  await add(300)
+  const slow = () => ({
+    ...account('a', { fee: 1 }),
+    *stepsBeforeApply() {
+      yield* Array(50)
+    },
+  })
+  const snapshots = { logEntriesMax: 10, acceptChangedReplay: false }
+  expect(await restart(Object.assign(slow, { snapshots }))).toBe('REPLAY_CHANGED')
+  expect(await restart({})).toBe('serves')
+  expect(await total()).toBe(3000)
+})
+
+test('a new member with a changed rule leaves the agreement of the others', async () => {
+  const { cluster, add, restart } = await start()
+  await add(3)
+  const servers = { d: cluster.newAddress() }
+  await cluster.open('d', { servers, join: true, stateMachine: account('d', { fee: 1 }) } as never)
+  await cluster.admin().addServer('d', servers.d)
+  await add(3, 1100)
+  expect(await restart({ fee: 1 }, 'a')).toBe('REPLAY_CHANGED')
+})
+
+test('after a warning, the leader still judges the results of the replay', async () => {
+  const { add, restart } = await start({ bytes: large })
+  await Promise.all(Array.from({ length: 400 }, () => add(3)))
+  expect(await restart({ bytes: large, fee: 1 }, 'c')).toBe('warns,DIVERGED')
+})
+
 const large = 2 * 1024 * 1024
 
 test.each<[string, Program, Program, string]>([
