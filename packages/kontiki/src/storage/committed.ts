@@ -49,6 +49,12 @@ export function readReplayRecords(disk: ReadableDisk, checksum: Checksum): Uint8
   return checksum(bytes, 0) === sum ? bytes : noBytes
 }
 
+/** Returns the file for a recovered directory, with only the replay records; null without any. */
+export function withOnlyReplayRecords(disk: ReadableDisk, checksum: Checksum): Uint8Array | null {
+  if (readReplayRecords(disk, checksum).length === 0) return null
+  return Uint8Array.from(disk.read(committedName)).fill(0, 0, replayHeaderAt)
+}
+
 /** Returns the committed entry that the file records; null if it records none. */
 export function readCommitted(disk: ReadableDisk, checksum: Checksum): CommittedEntry | null {
   const numbers = readRecord(disk, entryAt, checksum)

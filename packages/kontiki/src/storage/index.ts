@@ -6,6 +6,7 @@ export {
   mayBeLiveCopy,
   readCommitted,
   readReplayRecords,
+  withOnlyReplayRecords,
   writeCommitted,
 } from './committed.ts'
 export type {

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { cp, readdir } from 'node:fs/promises'
+import { cp, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { Command, Option } from 'commander'
@@ -30,7 +30,13 @@ import {
   makeConfiguration,
   type SnapshotPoint,
 } from 'kontiki/internal/raft'
-import { incarnationOfLog, type SegmentedLog, snapshotContent } from 'kontiki/internal/storage'
+import {
+  committedName,
+  incarnationOfLog,
+  type SegmentedLog,
+  snapshotContent,
+  withOnlyReplayRecords,
+} from 'kontiki/internal/storage'
 import { addressText, serverName } from '../cli/arguments.ts'
 import { tableLines } from '../cli/output.ts'
 import { bumpRevisionOption } from './bump-revision.ts'
@@ -240,6 +246,8 @@ export async function writeDirectory(
     if (hasStore(best.path) || (isMigrated && cluster.bumpRevision !== 0)) markStore(into)
     await writeRecoveredState(log, old, cluster, Date.now())
     if (hasFiles && !replaysFiles) await copyDurably(files, join(into, machinesFolder))
+    const committed = withOnlyReplayRecords(disk, crc32)
+    if (committed !== null) await writeFile(join(into, committedName), committed, { mode: 0o600 })
     return { clusterId, founders: null }
   })
   return clusterId

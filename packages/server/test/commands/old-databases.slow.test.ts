@@ -2,7 +2,7 @@
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { defineDatabase } from '@kontiki/sqlite'
-import { openAdmin, openStore } from 'kontiki'
+import { defineMachine, openAdmin, openStore } from 'kontiki'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
 import { Workplace } from '../../../../test/harness/running.ts'
@@ -44,6 +44,7 @@ async function workplace() {
   }
   return {
     servers: { a, b },
+    path,
     open,
     run,
     fail,
@@ -174,4 +175,22 @@ test('recover advises a backup if a majority has logs, but no database is left',
   expect(await fail('recover', 'a', 'b')).toContain('no recovery is needed')
   remove('b/machines')
   expect(await fail('recover', 'a', 'b')).toMatch(/UNUSABLE: .* are missing; .*restore a backup\n$/)
+})
+
+test('the first start after a recovery checks its replay', async () => {
+  const { servers, path, run } = await workplace()
+  const open = (name: string, item: string) => {
+    const commands = { add: (state: string[]) => state.push(item) }
+    const machines = { list: defineMachine({ version: 1, state: (): string[] => [], commands }) }
+    const settings = { id: 'a', servers: { a: servers.a }, bootstrap: true, timeoutMs: 30_000 }
+    const snapshots = { acceptChangedReplay: false }
+    return openStore({ ...settings, machines, snapshots, dataDir: path(name) })
+  }
+  const old = await open('a', 'old')
+  await old.machines.list.commands.add().finally(() => old.close())
+  const flags = String(/> (--[^>]*)\n$/.exec(await run('recover', 'a'))?.[1]).split(' ')
+  await run('recover', 'a', '--into', 'new', '--address', servers.a, ...flags)
+  await expect(open('new', 'changed')).rejects.toMatchObject({ code: 'REPLAY_CHANGED' })
+  await using recovered = await open('new', 'old')
+  expect(await recovered.machines.list.commands.add()).toBe(2)
 })
