@@ -43,6 +43,8 @@ export interface ClientParts {
   readonly trace?: Trace | null
   /** Whether an open channel can lose messages. A late query is then resent like a command. */
   readonly losesMessages?: boolean
+  /** Called when a server has no room for a watch. The client then tries again. */
+  readonly onWatchRefused?: () => void
 }
 
 export interface OperationOptions {

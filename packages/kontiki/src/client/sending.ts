@@ -36,6 +36,7 @@ interface SendingParts {
   readonly preferred: string | null
   readonly trace: Trace | null
   readonly losesMessages?: boolean
+  readonly onWatchRefused?: () => void
   readonly wheel: TimerWheel
   readonly submit: Submit
   readonly succeed: (operation: ClientOperation, result: ResultOf<ClientMethod>) => void
@@ -127,7 +128,10 @@ export class OperationSender {
       requests: this.#requests,
       trace,
       again: (operation) => this.#route(operation),
-      delay,
+      delay: (operation) => {
+        if (operation.kind === 'watch') parts.onWatchRefused?.()
+        delay(operation)
+      },
       waitForRoom: (operation) => this.#delayedOperations.waitForRoom(operation),
       succeed: parts.succeed,
       fail: parts.fail,
