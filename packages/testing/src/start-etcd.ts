@@ -1,6 +1,6 @@
 /** `startEtcd`: a server with etcd's API, for the tests of programs that use etcd. */
 import { serveEtcd } from '@kontiki/server/internal/etcd'
-import { closeOnError } from 'kontiki/internal/base/close-on-error.js'
+import { closeOnError } from 'kontiki/internal/library'
 import { openStoreMember } from 'kontiki/internal/store-api'
 
 /** Settings of `startEtcd`. */
