@@ -47,7 +47,7 @@ const storeError: Advice = {
   noSpace: `The store has reached its quota.
     [Delete keys, or raise the quota](../operations/troubleshooting.md#a-full-store).`,
   compacted: `The store no longer has the history of this revision, for example because a watch
-    was too slow. Read the keys again, and open a new watch.`,
+    was too slow, or the cluster was restored. Read the keys again, and open a new watch.`,
   futureRevision: 'The revision does not exist yet. Use one that the store has returned.',
   leaseNotFound: `The lease has ended, or the key of its lock was deleted. Get a new lease or
     lock.`,
@@ -165,6 +165,10 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
     REPLAY_CHANGED:
       'Start the previous program. [The data is intact](machines.md#a-changed-replay).',
   },
+  AddAllError: {
+    PARTLY_ADDED: 'Correct the `cause`. Add the rejected jobs of `results` again, and the rest.',
+  },
+  RetryLater: { RETRY_LATER: 'Let the handler throw it. The job runs again after its delay.' },
   ProgramOutdated: { PROGRAM_OUTDATED: 'This error is the `cause` of the event `error`.' },
 }
 
@@ -183,6 +187,7 @@ export const processWarnings: Advice = {
     \`onError\` to \`work\` to receive each such error.`,
   KONTIKI_JOBS_KEPT_BRIEFLY: `The store is short of space, so a queue keeps its done jobs for
     less time than \`keep\`. Lower that setting, delete keys, or raise the quota.`,
+  KONTIKI_WATCH_REFUSED: 'A server has too many watches. Close some, or raise `watchesMax`.',
   KONTIKI_STATE_CHANGED: `\`state()\` has a new field, but \`version\` is unchanged, or a
     command has used the field too early. See
     [new fields](../guide/changing-a-machine.md#new-fields).`,
