@@ -179,15 +179,18 @@ test('recover advises a backup if a majority has logs, but no database is left',
 
 test('the first start after a recovery checks its replay', async () => {
   const { servers, path, run } = await workplace()
-  const open = (name: string, item: string) => {
+  const open = (name: string, item: string, id = 'a', members: object = { a: servers.a }) => {
     const commands = { add: (state: string[]) => state.push(item) }
     const machines = { list: defineMachine({ version: 1, state: (): string[] => [], commands }) }
-    const settings = { id: 'a', servers: { a: servers.a }, bootstrap: true, timeoutMs: 30_000 }
+    const settings = { id, servers: { ...members }, bootstrap: true, timeoutMs: 30_000 }
     const snapshots = { acceptChangedReplay: false }
     return openStore({ ...settings, machines, snapshots, dataDir: path(name) })
   }
-  const old = await open('a', 'old')
-  await old.machines.list.commands.add().finally(() => old.close())
+  const [a, b] = await Promise.all([open('a', 'old', 'a', servers), open('b', 'old', 'b', servers)])
+  await a.machines.list.commands.add()
+  const { revision } = await a.put('after', 1)
+  await waitFor('a has applied it', () => Number(a.server.status().machine.revision) >= revision)
+  await Promise.all([a.close(), b.close()])
   const flags = String(/> (--[^>]*)\n$/.exec(await run('recover', 'a'))?.[1]).split(' ')
   await run('recover', 'a', '--into', 'new', '--address', servers.a, ...flags)
   await expect(open('new', 'changed')).rejects.toMatchObject({ code: 'REPLAY_CHANGED' })
