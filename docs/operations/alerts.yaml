@@ -137,3 +137,29 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.instance }} expires within 14 days.
           description: Renew it with kontiki certs.
+
+      - alert: KontikiQueuePaused
+        expr: max by (job, queue) (kontiki_queue_paused{job=~".*kontiki.*"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The queue {{ $labels.queue }} is paused.
+          description: Its jobs wait until kontiki queue resume.
+
+      - alert: KontikiJobsFailed
+        expr: max by (job, queue) (kontiki_queue_jobs{job=~".*kontiki.*", state="failed"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The queue {{ $labels.queue }} has {{ $value }} failed jobs.
+          description: kontiki queue shows their errors. Retry or clear the jobs to end this alert.
+
+      - alert: KontikiQueueBehind
+        expr: >-
+          min by (job, queue) (kontiki_queue_oldest_due_seconds{job=~".*kontiki.*"}) > 900
+          unless on (job, queue) kontiki_queue_paused == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A job of the queue {{ $labels.queue }} has been due for more than 15 minutes.
+          description: Add workers, or look for jobs that hang. See kontiki queue list.

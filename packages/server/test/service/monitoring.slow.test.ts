@@ -66,7 +66,11 @@ beforeAll(async () => {
     await store.start(name, '--tls', `certs/${name}`, metrics, etcd)
   }
   for (const port of ports.slice(3)) await callTwice(port)
+  // Only a queue that has keys has metrics.
+  const put = ['kv', 'put', '_kontiki/queues/q/v1/done/1', '{}', '--tls', 'certs/a']
+  await store.runUntil(put, ({ status }) => status === 0)
   healthy = await metricsWith(
+    /kontiki_queue_paused\{/,
     /(kontiki_peer_is_reachable\S+ 1\n){2}/,
     /_stalled 0\n/,
     /_count [1-9]/,
@@ -186,6 +190,9 @@ const causes: Readonly<Record<string, readonly [RegExp, string]>> = {
   KontikiProcessPauses: [/pauses_total/, '0+1'],
   KontikiRepaired: [/repairs_total/, '1+0'],
   KontikiRepairPending: [/repair_pending/, '1+0'],
+  KontikiQueuePaused: [/queue_paused/, '1+0'],
+  KontikiJobsFailed: [/queue_jobs.*failed/, '1+0'],
+  KontikiQueueBehind: [/oldest_due/, '0+60'],
   KontikiCertificateExpires: [/expiry/, '86400+0'],
 }
 
