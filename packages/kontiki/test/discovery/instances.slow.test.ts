@@ -69,7 +69,8 @@ test('ready() waits while one more failure would stop the cluster', async () => 
   const outcome = await waitFor('ready() to get an answer', () =>
     b.ready({ timeoutMs: 3000 }).then(
       () => 'ready',
-      ({ message }) => /not safe yet to stop another/.test(message) && 'not safe',
+      ({ message }) =>
+        /not safe yet to stop another.*; \S+ does not answer$/.test(message) && 'not safe',
     ),
   )
   expect(outcome).toBe('not safe')
