@@ -51,9 +51,9 @@ export type KontikiErrorCode =
    */
   | 'COMMAND_FAILED'
   /**
-   * The leader's disk is full, or too many disks are full for a majority to store the command. Send
-   * it again when there is space. The outcome is `notApplied`, unless the response to an earlier
-   * attempt was lost.
+   * The leader's disk is full, or too few running voters have space to store the command. Send it
+   * again when there is space. The outcome is `notApplied`, unless an earlier attempt got no
+   * response.
    */
   | 'DISK_FULL'
   /** The response cannot be decoded. */

@@ -74,7 +74,9 @@ function serverFindings(
   const isMember = status.part === 'voter' || status.part === 'learner'
   const isCovered = view.leader === null || found.some(({ weight }) => weight === 'fault')
   const reason = isMember && !isCovered ? whyUnhealthy(status) : null
-  return reason === null ? found : [...found, fault(id, `cannot serve: ${reason}`)]
+  const showsFullDisk = view.servers.some((one) => one.status?.disk === 'full')
+  if (reason === null || (showsFullDisk && reason === whyWritesLackSpace(status))) return found
+  return [...found, fault(id, `cannot serve: ${reason}`)]
 }
 
 /**
@@ -377,7 +379,8 @@ export function diskFindings(status: ServerStatus, { leader }: ClusterView): Fin
 function fullDiskEffect({ id }: ServerStatus, leader: ServerStatus | null): string {
   if (leader?.id === id) return 'it leads, rejects commands, and knows no server with free space'
   if (leader === null || whyWritesLackSpace(leader) === null) return 'it stores no more commands'
-  return `too few voters can store commands, so ${leader.id}, the leader, rejects commands`
+  const state = leader.missingMembers ? 'have this problem or are down' : 'have this problem'
+  return `too many voters ${state}, so ${leader.id}, the leader, rejects commands`
 }
 
 /* The type `Finding`, and helpers that create and format findings. */

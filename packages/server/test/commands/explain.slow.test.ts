@@ -82,9 +82,20 @@ describe('the disks', () => {
       answering(status('c')),
     )
     expect(lines[1]).toBe(
-      '! b disk full: too few voters can store commands, so a, the leader, rejects commands; ' +
+      '! b disk full: too many voters have this problem, so a, the leader, rejects commands; ' +
         'free some space',
     )
+  })
+
+  test('a member that fails its health check is a fault, with the same reason', () => {
+    const machine = { onDisk: true, copying: 'receiving' }
+    expect(
+      findingsOf(
+        answering(leads('a')),
+        answering(status('b', { machine })),
+        answering(status('c')),
+      ),
+    ).toContain('! b cannot serve: the files of server b are out of date: it receives a copy')
   })
 
   test('a leader with a full disk stays leader only if no other server has room', () => {
