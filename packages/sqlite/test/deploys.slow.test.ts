@@ -110,9 +110,14 @@ test.each<[string, (db: Database) => Promise<unknown>]>([
   ['a temporary table of a procedure', (db) => db.call('scratch')],
   ['a large write', (db) => db.batch([{ sql: 'SELECT length(?)', params: ['x'.repeat(5e6)] }])],
   ['a typed result', (db) => db.batch([{ sql: `SELECT 1${typedResultMark}` }])],
-])('%s activates the third revision', async (_, use) => {
+])('%s activates the third revision of an older database', async (_, use) => {
+  const { kontiki, sqlite } = await loadRelease('0.4.0')
+  const dataDir = newFolder()
+  const old = await kontiki.openStore({ dataDir, machines: { db: sqlite.defineDatabase({}) } })
+  await old.machines.db.ready()
+  await old.close()
   const machines = { db: defineDatabase({ procedures }) }
-  await using store = await openStore({ dataDir: newFolder(), machines, timeoutMs: 60_000 })
+  await using store = await openStore({ dataDir, machines, timeoutMs: 60_000 })
   const active = () => store.server.status().features?.active?.names.join()
   await store.machines.db.ready()
   expect(active()).not.toContain('revision-3')
