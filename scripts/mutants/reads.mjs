@@ -241,7 +241,7 @@ const client = [
   {
     name: 'sent-again-without-a-session',
     file: 'packages/kontiki/src/client/operation.ts',
-    replace: '    return this.needsSession || clientMethods[this.kind].isRepeatable\n',
+    replace: '    return this.needsSession || this.#isHarmless\n',
     by: "    return this.needsSession || this.kind !== 'admin'\n",
     bug: 'a command without a session is sent again after its connection broke',
   },

@@ -170,7 +170,7 @@ export class ClientOperation extends Timer {
     return this.needsSession || this.#isHarmless
   }
 
-  /** Whether a repetition changes nothing. Of an operator's requests, one only lists the members. */
+  /** Whether a repetition changes nothing. One request of operators only reads. */
   get #isHarmless(): boolean {
     const { kind, fields } = this
     if (clientMethods[kind].isRepeatable) return true
