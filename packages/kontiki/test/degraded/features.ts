@@ -1,0 +1,220 @@
+/** The columns of the table: one use of each public feature, which checks its own result. */
+import { promisify } from 'node:util'
+import { kyselyDialect, prismaAdapter } from '@kontiki/sqlite'
+import { sql } from 'drizzle-orm'
+import * as kysely from 'kysely'
+import { expect } from 'vitest'
+import { drizzle } from '../../../sqlite/src/drizzle.ts'
+import { fastifySessionStore } from '../../src/adapters/express-session.ts'
+import { KeyvKontiki } from '../../src/adapters/keyv.ts'
+import { RetryLater } from '../../src/store-api/index.ts'
+import type { Caller, Service } from './service.ts'
+
+/**
+ * What a feature needs: a `leader`; room in the `log`; room in the `quota`, or in its share for
+ * `jobs`; the caller's current `copy` of the state; or SQL's feature `revision-3`.
+ */
+export type Need = 'leader' | 'log' | 'quota' | 'jobs' | 'copy' | 'revision-3'
+
+export interface Use {
+  readonly service: Service
+  readonly store: Caller
+  readonly db: Caller['machines']['db']
+  /** A name that only this use has. */
+  readonly key: string
+  /** A name for all uses of this feature by this caller. */
+  readonly name: string
+  /** Starts a loop at the first use only, so that later uses show whether it has resumed. */
+  loop(start: (report: (value: unknown) => void) => Promise<unknown>): Loop
+}
+
+export interface Loop {
+  /** Waits until the loop reports this value during this use. Rejects if the loop has ended. */
+  reports(value: unknown): Promise<void>
+}
+
+export interface Feature {
+  readonly needs: readonly Need[]
+  use(use: Use): Promise<unknown>
+}
+
+function needing(...needs: Need[]) {
+  return (use: Feature['use']): Feature => ({ needs, use })
+}
+
+const local = needing()
+const read = needing('leader')
+const command = needing('leader', 'log')
+const write = needing('leader', 'log', 'quota')
+const watching = needing('leader', 'log', 'quota', 'copy')
+const job = needing('leader', 'log', 'quota', 'jobs')
+const runningJob = needing('leader', 'log', 'quota', 'jobs', 'copy')
+const sqlRead = needing('leader', 'copy')
+const sqlWrite = needing('leader', 'log', 'copy')
+const newSqlWrite = needing('leader', 'log', 'copy', 'revision-3')
+
+const insert = "INSERT INTO notes VALUES ('')"
+
+/** The table stores this key before each condition. */
+export const knownKey = 'known'
+
+export const features: Readonly<Record<string, Feature>> = {
+  ready: sqlRead(({ store }) => store.ready()),
+  get: read(async ({ store }) => expect((await store.get(knownKey))?.value).toBe(1)),
+  'stale get': local(async ({ store }) => {
+    expect((await store.get(knownKey, { consistency: 'stale' }))?.value).toBe(1)
+  }),
+  entries: read(async ({ store }) => {
+    expect((await store.entries({ prefix: knownKey }).next()).value).toMatchObject({ value: 1 })
+  }),
+  put: write(async ({ store, key }) => {
+    await store.put(key, 1)
+    expect((await store.get(key))?.value).toBe(1)
+  }),
+  delete: command(async ({ store, key }) => expect((await store.delete(key)).deleted).toBe(0)),
+  ttl: write(async ({ service, store, key }) => {
+    await store.put(key, 1, { ttl: 1 })
+    while ((await store.get(key)) !== null) await service.sleep(500)
+  }),
+  'putIfAbsent and setTtl': write(async ({ store, key }) => {
+    expect(await store.putIfAbsent(key, 1, { ttl: '1h' })).toBe(true)
+    expect(await store.setTtl(key, '1d')).toBe(true)
+  }),
+  increment: write(async ({ store, key }) => {
+    expect(await store.increment(key, 3, { ttl: '1h' })).toBe(3)
+    expect(await store.increment(key, -1, { create: false })).toBe(2)
+  }),
+  update: write(async ({ store, key }) => {
+    await store.update(key, () => 2)
+    expect((await store.get(key))?.value).toBe(2)
+  }),
+  transaction: write(async ({ store, key }) => {
+    const parts = { if: [{ key, version: 0 }], do: [{ put: key, value: 1, ttl: '1h' }] }
+    expect((await store.transaction(parts)).succeeded).toBe(true)
+  }),
+  lease: write(async ({ store, key }) => {
+    const lease = await store.lease('1m')
+    await store.put(key, 1, { lease })
+    await lease.close()
+    expect(await store.get(key)).toBeNull()
+  }),
+  lock: watching(async ({ store, key }) => {
+    const hold = () => store.lock(key, ({ fencingToken }) => fencingToken)
+    expect(new Set(await Promise.all([hold(), hold()])).size).toBe(2)
+  }),
+  watch: watching(async ({ store, key }) => {
+    const { revision } = await store.put(key, 1)
+    const changes = store.watch(key, { fromRevision: revision })
+    expect((await changes.next()).value).toMatchObject({ kind: 'put' })
+    await changes.return()
+  }),
+  observe: watching(async ({ store, name, key, loop }) => {
+    const observer = loop(async (report) => {
+      for await (const [entry] of store.observe(name)) report(entry?.value)
+    })
+    await store.put(name, key)
+    await observer.reports(key)
+  }),
+  election: watching(({ service, store, name, loop }) => {
+    return loop((report) =>
+      store.election(name).run(async ({ signal }) => {
+        for (; !signal.aborted; await service.sleep(500)) report('leads')
+      }),
+    ).reports('leads')
+  }),
+  every: watching(({ store, name, loop }) => {
+    return loop((report) => store.every(name, 2, () => report('ran'), { onError() {} })).reports(
+      'ran',
+    )
+  }),
+  'queue.work': runningJob(async ({ store, name, key, loop }) => {
+    const queue = store.queue(name)
+    const worker = loop((report) => queue.work(report, { onError() {} }))
+    await queue.add(key, { id: key })
+    await worker.reports(key)
+    expect((await queue.get(key, { wait: '1h' }))?.state).toBe('done')
+  }),
+  'queue.cancel': job(async ({ store, key }) => {
+    await store.queue(key).add(1, { id: 'late', delay: '1h' })
+    expect(await store.queue(key).cancel('late')).toBe(true)
+  }),
+  'queue.add with replace': job(async ({ store, key }) => {
+    for (const input of [1, 2]) await store.queue(key).add(input, { id: 'one', replace: true })
+    expect((await store.queue(key).get('one'))?.input).toBe(2)
+  }),
+  'queue.addAll and clear': job(async ({ store, key }) => {
+    await store.queue(key).addAll([{ input: 1 }, { input: 2 }])
+    expect(await store.queue(key).clear('waiting')).toBe(2)
+  }),
+  'queue.pause and resume': write(async ({ store, key }) => {
+    const queue = store.queue(key)
+    expect([await queue.pause(), await queue.isPaused(), await queue.resume()]).not.toContain(false)
+  }),
+  'RetryLater and queue.retryAll': runningJob(async ({ store, name, key, loop }) => {
+    const queue = store.queue<string>(name)
+    const errors = new Map<string, Error[]>()
+    const handle = (input: string): void => {
+      if (!errors.has(input)) errors.set(input, [new RetryLater('100ms'), new Error('refused')])
+      const error = errors.get(input)?.shift()
+      if (error !== undefined) throw error
+    }
+    loop(() => queue.work(handle, { attempts: 1, onError() {} }))
+    await queue.add(key, { id: key })
+    expect((await queue.get(key, { wait: '1h' }))?.state).toBe('failed')
+    expect(await queue.retryAll()).toBeGreaterThan(0)
+    expect((await queue.get(key, { wait: '1h' }))?.state).toBe('done')
+  }),
+  'queue.counts': read(async ({ store, key }) => {
+    expect((await store.queue(key).counts()).waiting).toBe(0)
+  }),
+  Keyv: write(async ({ store, key }) => {
+    const cache = new KeyvKontiki(store)
+    await cache.set(key, 'cached', 3_600_000)
+    expect(await cache.get(key)).toBe('cached')
+  }),
+  sessions: write(async ({ store, key }) => {
+    const [sessions, session] = [fastifySessionStore(store), { user: 'ada', cookie: {} }]
+    await promisify<string, object, void>(sessions.set)(key, session)
+    await promisify<string, object, void>(sessions.touch)(key, session)
+    expect(await promisify(sessions.get)(key)).toEqual(session)
+  }),
+  'state machine': command(async ({ store: { machines } }) => {
+    const sold = await machines.tickets.commands.sell()
+    expect(await machines.tickets.queries.sold()).toBeGreaterThanOrEqual(sold)
+  }),
+  'SQL query': sqlRead(async ({ db }) =>
+    expect(await db.all('SELECT 1 FROM notes WHERE 0')).toEqual([]),
+  ),
+  'SQL write': sqlWrite(async ({ db }) => expect((await db.run(insert)).changes).toBe(1)),
+  'SQL procedure': sqlWrite(async ({ db }) => expect(await db.call('note')).toBe(1)),
+  'SQL transaction': sqlWrite(async ({ db }) => {
+    expect((await db.transaction((tx) => tx.run(insert))).changes).toBe(1)
+  }),
+  'SQL temporary table': newSqlWrite(({ db }) => {
+    return db.batch([{ sql: 'CREATE TEMP TABLE scratch (n)' }, { sql: 'DROP TABLE scratch' }])
+  }),
+  'SQL large write': newSqlWrite(async ({ db }) => {
+    const { changes } = await db.run('INSERT INTO notes VALUES (length(?))', ['x'.repeat(1.7e6)])
+    expect(changes).toBe(1)
+  }),
+  Drizzle: sqlWrite(async ({ db }) => {
+    expect((await drizzle(db).transaction(async (tx) => tx.run(sql.raw(insert)))).changes).toBe(1)
+  }),
+  Kysely: sqlWrite(async ({ db }) => {
+    const builder = new kysely.Kysely({ dialect: kyselyDialect(db, kysely) })
+    const result = await builder.transaction().execute((tx) => kysely.sql.raw(insert).execute(tx))
+    expect(result.numAffectedRows).toBe(1n)
+  }),
+  "Prisma's adapter": sqlWrite(async ({ db }) => {
+    const connection = await prismaAdapter(db).connect()
+    expect(await connection.executeRaw({ sql: insert, args: [], argTypes: [] })).toBe(1)
+  }),
+  members: read(async ({ service }) =>
+    expect((await service.admin.members()).kind).toBe('members'),
+  ),
+  backup: command(async ({ service }) => {
+    const chunks: Uint8Array[] = []
+    for await (const chunk of service.admin.backup()) chunks.push(chunk)
+    expect(Buffer.concat(chunks).includes(knownKey)).toBe(true)
+  }),
+}

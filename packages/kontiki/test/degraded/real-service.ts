@@ -1,0 +1,82 @@
+/** A service with real disks and ports, for the conditions that need a release or a command. */
+import { execFile } from 'node:child_process'
+import { rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import type { Admin } from 'kontiki'
+import { onTestFinished } from 'vitest'
+import { freePorts } from '../../../../test/harness/waiting.ts'
+import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
+import { directory, kontiki } from '../link/stores.ts'
+import { type Caller, limits, type Member, machinesOf, Service, type Start } from './service.ts'
+
+const root = join(import.meta.dirname, '../../../..')
+
+/** Threads and SQLite's helper processes need the compiled code. */
+const current = { kontiki, sqlite: await import(join(root, 'packages/sqlite/dist/index.js')) }
+
+/** Long enough for a busy host. No real row expects a timeout. */
+const timeoutMs = 60_000
+
+export class RealService extends Service {
+  readonly addresses: Readonly<Record<string, string>>
+  readonly admin: Admin
+  override readonly patienceMs = 1.5 * timeoutMs
+  readonly #folder = directory()
+
+  static async create(): Promise<RealService> {
+    return new RealService(await freePorts(3))
+  }
+
+  private constructor(ports: readonly number[]) {
+    super()
+    this.addresses = Object.fromEntries(ports.map((port, at) => ['abc'[at], `127.0.0.1:${port}`]))
+    this.admin = kontiki.openAdmin({ servers: this.addresses })
+    onTestFinished(() => this.admin.close())
+  }
+
+  sleep(ms: number): Promise<void> {
+    return sleep(ms, undefined, { ref: false })
+  }
+
+  connect(): Caller {
+    const machines = machinesOf(current)
+    const client = kontiki.connectStore({ servers: this.addresses, machines, timeoutMs })
+    onTestFinished(() => client.close())
+    return client
+  }
+
+  /** Replaces the cluster by one from its backup. */
+  async restore(): Promise<void> {
+    const file = join(this.#folder, 'backup')
+    await writeFile(file, this.admin.backup())
+    await this.stop('cba')
+    for (const id of 'abc') {
+      const dataDir = join(this.#folder, id)
+      await rm(dataDir, { recursive: true })
+      const command = [join(root, 'bin/kontiki.js'), 'restore', file, '--id', id]
+      await promisify(execFile)(process.execPath, [...command, '--data-dir', dataDir])
+    }
+    await this.start('abc')
+  }
+
+  /** The only place that opens a real member. */
+  protected async openMember(id: string, start: Start): Promise<Member> {
+    const library = start.isPrevious ? await loadRelease(libraryVersions.at(-1) as string) : current
+    const member = await library.kontiki.openStore({
+      ...this.placeOf(id, start),
+      ...limits,
+      timeoutMs,
+      dataDir: join(this.#folder, id),
+      segmentBytes: 2 ** 20,
+      machines: machinesOf(library),
+    })
+    onTestFinished(() => member.close())
+    return member
+  }
+
+  protected stopMember(id: string): Promise<void> {
+    return this.member(id).close()
+  }
+}
