@@ -4,13 +4,13 @@
  * SHA-256 of everything before. All parts but the last have a multiple of 512 bytes.
  */
 import { createHash } from 'node:crypto'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type ClientCore, KontikiError } from '../client/index.ts'
 import type { LogIndex, Term } from '../raft/index.ts'
 import type { ServerStatus } from '../replica/index.ts'
 import { crc32 } from '../settings/index.ts'
 import type { Member, MembersAnswer } from '../wire/index.ts'
 import type { Admin } from './admin.ts'
+import { type CallClock, realClock, sleep } from './clock.ts'
 import { call, type OperationSettings } from './operations.ts'
 
 /** The settings of `Admin.backup`. */
@@ -63,9 +63,10 @@ export async function* takeBackup(
   core: ClientCore,
   admin: BackupAdmin,
   { signal, onProgress = () => {} }: BackupSettings,
+  clock: CallClock = realClock,
 ): AsyncGenerator<Uint8Array, void> {
   const settings = signal === undefined ? {} : { signal }
-  const { address, status, first } = await openBackupSource(core, admin, settings)
+  const { address, status, first } = await openBackupSource(core, admin, settings, clock)
   const { id, cluster, machine, voters, addresses } = status
   const { lastIndex, lastTerm, size } = first
   const header: BackupHeader = {
@@ -119,16 +120,17 @@ async function openBackupSource(
   core: ClientCore,
   admin: BackupAdmin,
   settings: OperationSettings,
+  clock: CallClock,
 ): Promise<BackupSource> {
   const index = await commitNewEntry(core, settings)
   let failure: KontikiError | undefined
   for (const member of backupSourcesOf(await admin.members(settings))) {
     const address = member.movedTo ?? member.address
     try {
-      await waitUntilApplied(() => statusOf(core, address, settings), index)
+      await waitUntilApplied(() => statusOf(core, address, settings), index, clock)
       while ((await admin.takeSnapshot(address, settings)).snapshotIndex < index) {
         settings.signal?.throwIfAborted()
-        await sleep(pollIntervalMs)
+        await sleep(clock, pollIntervalMs)
       }
       const status = await statusOf(core, address, settings)
       const begin = () => readFirstPart(core, address, settings)
@@ -147,12 +149,16 @@ async function openBackupSource(
 }
 
 /** Waits until a server has applied an entry. Throws if the server has stalled. */
-async function waitUntilApplied(read: () => Promise<ServerStatus>, index: LogIndex): Promise<void> {
-  for (let [applied, sinceMs] = [-1, 0]; ; await sleep(pollIntervalMs)) {
+async function waitUntilApplied(
+  read: () => Promise<ServerStatus>,
+  index: LogIndex,
+  clock: CallClock,
+): Promise<void> {
+  for (let [applied, sinceMs] = [-1, 0]; ; await sleep(clock, pollIntervalMs)) {
     const { id, lastApplied } = await read()
     if (lastApplied >= index) return
-    if (lastApplied > applied) [applied, sinceMs] = [lastApplied, performance.now()]
-    if (performance.now() < sinceMs + stalledMs) continue
+    if (lastApplied > applied) [applied, sinceMs] = [lastApplied, clock.now()]
+    if (clock.now() < sinceMs + stalledMs) continue
     const problem = `${id} has applied no entry for ${stalledMs} ms: its disk may be full`
     throw new KontikiError('TIMEOUT', 'notApplied', problem)
   }
