@@ -58,8 +58,16 @@ export function removePath(path: string): Promise<void> {
   return whenNotBusy(() => fs.promises.rm(path, { recursive: true, force: true }))
 }
 
+/**
+ * Removes a file, if it exists. `rmSync` would stat it first. If the last stat was of a socket,
+ * Node's `realpathSync` does not follow links, and a linked package is loaded a second time.
+ */
 export function removeFileSync(path: string): void {
-  retryWhileInUse(() => fs.rmSync(path, { force: true }))
+  try {
+    retryWhileInUse(() => fs.unlinkSync(path))
+  } catch (error) {
+    if (!hasCode(error, 'ENOENT')) throw error
+  }
 }
 
 /** Opens a path for fsync. Windows needs write access; elsewhere directories are read-only. */

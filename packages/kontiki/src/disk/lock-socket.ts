@@ -64,7 +64,9 @@ export async function listenIn(
   } catch {
     // The shared folders of a Mac can hold a socket, but cannot change its mode.
   }
-  const allows = (at: string, rights: number): boolean => (fs.statSync(at).mode & rights) !== 0
+  // `bigint` avoids the fault of Node that `removeFileSync` describes.
+  const allows = (at: string, rights: number): boolean =>
+    (Number(fs.statSync(at, { bigint: true }).mode) & rights) !== 0
   isPrivate = !allows(temporary, othersWrite) || !allows(path, othersEnter)
   fs.renameSync(temporary, join(path, name))
   return server
