@@ -126,7 +126,8 @@ export class EventLoopWatch {
     this.#warn(
       `the event loop was blocked for ${Math.round(delayMs)} ms${others}: after ${pauseMs} ms, ` +
         'the election timeout, another server may become leader; either something in this ' +
-        'process computes for too long, or the machine is overloaded or was suspended',
+        'process computes for too long, or the machine is overloaded or was suspended; ' +
+        'compute in a worker thread, or run the member in one with the setting thread',
     )
   }
 }

@@ -60,6 +60,18 @@ test('the member works while its program hangs, and ends the lock of that progra
   expect(seen).toEqual([1, 0])
 })
 
+test('a job that blocks for longer than its lease fails with the remedy', async () => {
+  const store = await open()
+  const queue = store.queue('images')
+  await queue.add(1, { id: 'large' })
+  const errors: unknown[] = []
+  const block = () => hangUntil(() => store.server.status().machine.leases === 0)
+  void queue.work(block, { ttl: 2, attempts: 1, onError: (error) => void errors.push(error) })
+  const remedy = /blocked its event loop, .*worker thread.*ttl/
+  expect(JSON.stringify(await queue.get('large', { wait: '60s' }))).toMatch(remedy)
+  expect(String(errors)).toMatch(remedy)
+})
+
 test('a thread that hangs leaves the last status, and reports its pause afterwards', async () => {
   const store = await open()
   const warnings: string[] = []

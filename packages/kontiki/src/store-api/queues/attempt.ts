@@ -5,6 +5,10 @@ import type { Lease } from '../connection/lease.ts'
 import type { StoreOperation } from '../keys/keyspace.ts'
 import { delayOf } from './settings.ts'
 
+/** The end of the message of `WORKER_LOST`. */
+export const blockedWorkerAdvice =
+  'if it has blocked its event loop, compute in a worker thread, or raise ttl and set thread'
+
 /** What the handler of a job receives beside the input. */
 export interface JobRun<Value = unknown> {
   /** The id of the job. Use it as the idempotency key in other systems. */

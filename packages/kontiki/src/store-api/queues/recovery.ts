@@ -1,9 +1,11 @@
 /** Recovers the running jobs of workers whose leases have ended. */
+
 import { noBytes } from '../../base/bytes.ts'
 import { KontikiError } from '../../base/errors.ts'
 import type { Condition, KeyValue } from '../../store/index.ts'
 import { textOf } from '../connection/connection.ts'
 import { withRetry } from '../connection/retry.ts'
+import { blockedWorkerAdvice } from './attempt.ts'
 import { JobEndings } from './endings.ts'
 import { successorOf, workerOfClaim } from './layout.ts'
 import { absent, get, hasValue, readPages, readsOf, when } from './requests.ts'
@@ -47,7 +49,7 @@ async function recoverIfOrphaned(
   const [read] = readsOf(await connection.ask(query, { signal }))
   if (read === undefined) return
   const problem = 'the worker of the job has crashed, or has lost its lease'
-  const error = new KontikiError('WORKER_LOST', 'unknown', problem)
+  const error = new KontikiError('WORKER_LOST', 'unknown', `${problem}; ${blockedWorkerAdvice}`)
   const endings = new JobEndings(worker)
   const job = { id, claim, stored: read.entries[0]?.value ?? noBytes }
   const successor = successorOf(claim)

@@ -3,6 +3,7 @@
  * one by one, and finishes a job in the transaction that claims the next. These transactions apply
  * only while the worker's leased key exists, so a worker that was paused too long changes nothing.
  */
+
 import { AsyncResource } from 'node:async_hooks'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { latin1Encode, noBytes } from '../../base/bytes.ts'
@@ -12,7 +13,7 @@ import type { Operation } from '../../store/index.ts'
 import { putOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import type { Lease } from '../connection/lease.ts'
-import { Attempt, type UnsuccessfulOutcome } from './attempt.ts'
+import { Attempt, blockedWorkerAdvice, type UnsuccessfulOutcome } from './attempt.ts'
 import { Backlog } from './backlog.ts'
 import { type ClaimedJob, type Ending, JobEndings } from './endings.ts'
 import { TransactionGroups } from './groups.ts'
@@ -343,7 +344,8 @@ export class Shift {
     this.#lossController.abort(reason)
     const hasExpired = reason instanceof StoreError && reason.code === 'leaseNotFound'
     const problem = 'the worker has lost its lease, through an outage or a pause longer than ttl'
-    const error = hasExpired ? new KontikiError('WORKER_LOST', 'unknown', problem) : reason
+    const text = `${problem}; ${blockedWorkerAdvice}`
+    const error = hasExpired ? new KontikiError('WORKER_LOST', 'unknown', text) : reason
     this.#interrupt(this.#worker.connection.closed.aborted ? 'returned' : 'failed', error)
   }
 
