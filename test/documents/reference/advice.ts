@@ -263,7 +263,7 @@ export const serverWarnings: Advice = {
     [Node's thread pool](../guide/processes.md#the-thread-pool).`,
   CLOCK_SKEW: `A member's wall-clock time differs from that of the others by more than a second.
     [Keys expire](../guide/keys.md#keys-that-expire) by the time of the majority. Set the clock.`,
-  STORE_NEARLY_FULL: `The store uses 80 % of its [quota](limits.md#the-store), without the history
+  STORE_NEARLY_FULL: `The store uses 70 % of its [quota](limits.md#the-store), without the history
     that it can compact. Delete keys, or raise the quota.`,
   STORE_FULL: `The store rejects puts and new locks until a tenth of its quota is free. Delete keys,
     or raise the quota.`,
