@@ -176,9 +176,9 @@ export class StepRunner {
       error instanceof KontikiError && (error.code === 'TIMEOUT' || error.code === 'ANSWER_LOST')
     if (!(error instanceof KontikiError) || error.cause === nonRetryableCause) throw error
     if (!isPassing) {
-      if (error.outcome === this.#outcome) throw error
-      // Cut this request's outcome from the message, because that of the whole change differs.
+      // Cut this request's outcome from the message, because that of the whole change may differ.
       const problem = error.message.replace(/ \(sent .*?\)/, '')
+      if (problem === error.message && error.outcome === this.#outcome) throw error
       throw new KontikiError(error.code, this.#outcome, problem, error.cause ?? error)
     }
     // The deadline can cut the last request short. That says nothing about the leader.
