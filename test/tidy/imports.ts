@@ -25,8 +25,10 @@ function importsOf(code: Code): Import[] {
       found.push({ node, target: textOf(node.moduleSpecifier) })
     } else if (ts.isCallExpression(node) && node.expression.kind === ts.SyntaxKind.ImportKeyword) {
       const [target] = node.arguments
-      // `RunningStore.extend` loads a module of its caller, whose own imports are checked.
-      const isOfCaller = code.path.endsWith('/open-store.ts') && target?.getText() === 'moduleUrl'
+      // `RunningStore.extend` and a member's thread load modules that their callers name.
+      const isOfCaller = /\/(open-store\.ts moduleUrl|thread-machines\.ts module)$/.test(
+        `${code.path} ${target?.getText()}`,
+      )
       if (target !== undefined && !isOfCaller) found.push({ node, target: textOf(target) })
     } else if (ts.isNewExpression(node) && node.expression.getText() === 'Worker') {
       // `new Worker(new URL('./worker.ts', import.meta.url))`, as Vite expects it.

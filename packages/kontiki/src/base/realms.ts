@@ -36,3 +36,8 @@ export function isBytes(value: unknown): value is Uint8Array {
 export function isError(value: unknown): value is Error {
   return value instanceof Error || Object.prototype.toString.call(value) === '[object Error]'
 }
+
+/** Like `value instanceof URL`, but also true for the class of jsdom. */
+export function isUrl(value: unknown): boolean {
+  return Object.prototype.toString.call(value) === '[object URL]'
+}

@@ -1,10 +1,10 @@
 /**
- * What passes between a program and the worker thread of its member. Each connection and each call
- * has a `MessagePort` of its own, so it ends when either side closes the port or ends.
+ * What passes between a program and the worker thread of its member. Each connection has a
+ * `MessagePort` of its own. Calls share the thread's main port, which orders them with its events.
  */
-import type { MessagePort } from 'node:worker_threads'
+import { type MessagePort, parentPort } from 'node:worker_threads'
 import { concatBytes } from '../base/bytes.ts'
-import { OptionError } from '../base/options.ts'
+import { OptionError, plainText } from '../base/options.ts'
 import { KontikiError } from '../client/index.ts'
 import { DirectoryError } from '../disk/index.ts'
 import type { Connection, ConnectionHandlers } from '../ports/index.ts'
@@ -14,12 +14,16 @@ import { StorageError } from '../storage/index.ts'
 import { TransportError } from '../transport/index.ts'
 import type { ServerEvents } from './server-events.ts'
 
-export interface MessageToThread {
+/** A call of one of the thread's functions, or the port of a new connection to the server. */
+export type MessageToThread = ThreadCall | MessagePort
+
+/** `caller` is the id for the answer. It is null if the program needs no answer. */
+export type ThreadCall = [name: string, given: unknown[], caller: number | BlockedCaller | null]
+
+interface BlockedCaller {
   readonly port: MessagePort
-  /** The function to call. If it is absent, the port is a connection to the server. */
-  readonly call?: { readonly name: string; readonly given: readonly unknown[] }
-  /** For a call that blocks the program: the thread sets this to 1 when it has answered. */
-  readonly answered?: Int32Array
+  /** The thread sets this to 1 when it has posted the answer to `port`. */
+  readonly answered: Int32Array
 }
 
 /** Marks Kontiki's messages on a thread's main port, which `node --watch` and preloads also use. */
@@ -38,11 +42,15 @@ export function onlyTaggedMessages<Message>(
 
 export type CallAnswer = { readonly value: unknown } | { readonly error: ErrorData }
 
-/** An event of the server, its status, or a warning of the thread's `process`. */
+/** An event of the server, its status, an answer, or a warning or failure of the thread itself. */
 export type MessageFromThread = readonly [
-  name: keyof ServerEvents | 'status' | 'processWarning',
+  name: keyof ServerEvents | 'status' | 'answer' | 'processWarning' | 'failure',
   event: unknown,
 ]
+
+export function postToProgram(...message: MessageFromThread): void {
+  parentPort?.postMessage({ kontiki: message })
+}
 
 /** These events occur for each entry, so the thread sends them only while they have a listener. */
 export const frequentEvents: readonly (keyof ServerEvents)[] = ['commit', 'saved']
@@ -108,15 +116,27 @@ const errorClasses = [
   Error,
 ]
 
-export function encodeError(thrown: unknown): ErrorData {
-  const error = thrown instanceof Error ? thrown : new Error(String(thrown))
+/** Whether a value can be sent to another thread. */
+export function isCloneable(value: unknown): boolean {
+  try {
+    structuredClone(value)
+    return true
+  } catch {
+    return false
+  }
+}
+
+/** A state machine can throw anything, so this omits functions, and limits the chain of causes. */
+export function encodeError(thrown: unknown, causesMax = 8): ErrorData {
+  const error = thrown instanceof Error ? thrown : new Error(plainText(thrown))
   const { name, message, stack, cause } = error
+  const fields = Object.entries({ ...error, name }).filter(isCloneable)
   return {
     kind: errorClasses.findIndex((one) => error instanceof one),
     message,
     stack,
-    fields: { ...error, name },
-    cause: cause === undefined ? null : encodeError(cause),
+    fields: Object.fromEntries(fields),
+    cause: cause === undefined || causesMax === 0 ? null : encodeError(cause, causesMax - 1),
   }
 }
 

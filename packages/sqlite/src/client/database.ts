@@ -292,6 +292,8 @@ export class Database extends Statements {
     if (route.copy === null) {
       return decodeResponse(await route.query(query, settings)) as PackedTable
     }
+    const isLinearizable = (settings.consistency ?? 'linearizable') === 'linearizable'
+    if (isLinearizable && route.copy.readLatest) return route.copy.readLatest(query, settings)
     if (settings.consistency !== 'stale') await catchUp(route, settings)
     return route.copy.read(decodeQuery(query), settings.signal)
   }

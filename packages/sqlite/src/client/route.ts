@@ -36,6 +36,8 @@ export interface Route extends DiskCalls {
 /** A member's own copy of the database. */
 export interface OwnCopy {
   read(query: Query, signal?: AbortSignal): PackedTable | Promise<PackedTable>
+  /** Catches up and reads in one call. Only a copy in another thread has it. */
+  readLatest?(query: Uint8Array, settings: QuerySettings): Promise<PackedTable>
   /** Writes a backup as a plain SQLite file. */
   backup(path: string, signal?: AbortSignal): Promise<void>
   /** Returns a promise that resolves when the copy has applied `index`; null if it already has. */
