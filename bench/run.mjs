@@ -31,6 +31,7 @@ const benchmarks = {
   size: './dist/size.js',
   stalls: './dist/index.js',
   thread: './dist/busy-program.js',
+  'thread-cost': './dist/thread-cost.js',
   follower: './dist/follower.js',
   console: './dist/console.js',
   sqlite: './dist/sqlite.js',
