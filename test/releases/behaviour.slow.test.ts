@@ -3,6 +3,7 @@
  * runs with both, and `behaviour/corrections.ts` must list each difference.
  */
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { build } from 'rolldown'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
@@ -16,7 +17,7 @@ import { clusters, type Placement, type Plan } from './behaviour/placements.ts'
 import { installRelease, libraryVersions } from './libraries.ts'
 
 const [last, current] = [libraryVersions.at(-1) as string, 'the current code']
-const placements: readonly Placement[] = ['process', 'thread', 'worker', 'client']
+const placements: readonly Placement[] = ['process', 'thread', 'module', 'worker', 'client']
 
 beforeAll(provideDriver, 900_000)
 
@@ -25,12 +26,23 @@ async function run(version: string, placement: Placement, holder: string): Promi
   onTestFinished(() => workplace.remove())
   // Node 20 cannot run TypeScript.
   const file = join(workplace.folder, 'main.mjs')
-  const input = join(import.meta.dirname, 'behaviour/main.ts')
-  await build({ input, platform: 'node', output: { file } })
+  const input = ['main', 'thread-module'].map((name) =>
+    join(import.meta.dirname, `behaviour/${name}.ts`),
+  )
+  await build({
+    input,
+    platform: 'node',
+    output: { dir: workplace.folder, entryFileNames: '[name].mjs', chunkFileNames: '[name].mjs' },
+  })
   const ports = await freePorts(clusters.length)
   const start = (release: string, role: Plan['placement']): Program => {
     const library = release === current ? root : installRelease(release)
-    const plan: Plan = { library, placement: role, ports }
+    const { href } = new URL(
+      `thread-module.mjs?${encodeURIComponent(library)}`,
+      pathToFileURL(file),
+    )
+    const module = role === 'module' && release === current ? href : undefined
+    const plan: Plan = { library, placement: role, ports, module }
     const command = [process.execPath, '--no-warnings', file, JSON.stringify(plan)]
     const program = new Program(command, { name: release, cwd: workplace.folder, hasGroup: true })
     onTestFinished(async () => void (await program.kill()))

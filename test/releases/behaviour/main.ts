@@ -63,7 +63,7 @@ if (plan.placement === 'holder') {
   for (const cases of [keyCases, updateCases, watchCases, lockCases, queueCases, storeCases]) {
     await run(cases, () => store)
   }
-  // State machines and procedures are functions, which cannot be sent to a thread.
+  // State machines and procedures are functions, which `thread: true` refuses.
   const hasFunctions = plan.placement !== 'thread'
   if (hasFunctions) await runMachines()
   const database = open.database()

@@ -8,13 +8,18 @@ import { openJournal } from '../journal.ts'
 import type { Kontiki } from '../programs.ts'
 import { fail, tracked } from './observation.ts'
 
-/** Where the member runs. For a worker and a client, another process holds the member. */
-export type Placement = 'process' | 'thread' | 'worker' | 'client'
+/**
+ * Where the member runs. For a worker and a client, another process holds the member. With
+ * `module`, the database is in `machines`, which run in a thread if the plan names their module.
+ */
+export type Placement = 'process' | 'thread' | 'module' | 'worker' | 'client'
 
 export interface Plan {
   /** The folder of the package `kontiki`. */
   readonly library: string
   readonly placement: Placement | 'holder'
+  /** The URL of thread-module.ts, for a release that takes one. */
+  readonly module?: string | undefined
   /** A free port for each of `clusters`. */
   readonly ports: readonly number[]
 }
@@ -60,11 +65,22 @@ const echo: StateMachine<unknown, unknown, unknown, unknown> = {
   restore() {},
 }
 
-/** Returns a function for each of `clusters`. The directories are in the working directory. */
-export async function openersOf({ library, placement, ports }: Plan) {
+/** Imports a release, and defines the state machines with it. */
+export async function load(library: string, hasProcedures: boolean) {
   const { resolve } = createRequire(join(library, 'package.json'))
   const kontiki: Kontiki = await import(pathToFileURL(resolve('kontiki')).href)
   const sqlite: typeof Sqlite = await import(pathToFileURL(resolve('kontiki/sqlite')).href)
+  const machines = {
+    counter: counterOf(kontiki),
+    journal: kontiki.defineDiskMachine({ version: 1, open: openJournal }),
+    db: sqlite.defineDatabase({ migrations, ...(hasProcedures && { procedures }) }),
+  }
+  return { kontiki, sqlite, machines }
+}
+
+/** Returns a function for each of `clusters`. The directories are in the working directory. */
+export async function openersOf({ library, placement, ports, module }: Plan) {
+  const { kontiki, sqlite, machines } = await load(library, placement === 'module')
   const client = (name: (typeof clusters)[number]) => {
     return { servers: { a: `127.0.0.1:${ports[clusters.indexOf(name)]}` }, timeoutMs: 60_000 }
   }
@@ -73,12 +89,8 @@ export async function openersOf({ library, placement, ports }: Plan) {
     return { ...client(name), ...small, id: 'a', bootstrap: true, dataDir: name }
   }
   const [isClient, thread] = [placement === 'client', placement === 'thread']
-  const machine = counterOf(kontiki)
-  const machines = {
-    counter: machine,
-    journal: kontiki.defineDiskMachine({ version: 1, open: openJournal }),
-    db: sqlite.defineDatabase({ migrations }),
-  }
+  const machine = machines.counter
+  const withMachines = { machines, ...(module && { thread: new URL(module) }) }
   return {
     kontiki,
     async store() {
@@ -87,7 +99,7 @@ export async function openersOf({ library, placement, ports }: Plan) {
     },
     async beside() {
       if (isClient) return kontiki.connectStore({ ...client('beside'), machines })
-      return kontiki.openStore({ ...member('beside'), machines })
+      return kontiki.openStore({ ...member('beside'), ...withMachines })
     },
     async alone() {
       if (isClient) return kontiki.openClient({ ...client('alone'), machine })
@@ -104,6 +116,15 @@ export async function openersOf({ library, placement, ports }: Plan) {
     },
     async database() {
       if (isClient) return sqlite.connectDatabase(client('database')) as Sqlite.DatabaseMember
+      if (placement === 'module') {
+        const store = await kontiki.openStore({ ...member('database'), ...withMachines })
+        const close = () => store.close()
+        return Object.assign(store.machines.db, {
+          server: store.server,
+          close,
+          [Symbol.asyncDispose]: close,
+        })
+      }
       const own = thread ? { thread } : { procedures }
       return sqlite.openDatabase({ ...member('database'), migrations, ...own })
     },

@@ -16,13 +16,15 @@ const root = join(import.meta.dirname, '../../../..')
 /** Threads and SQLite's helper processes need the compiled code. */
 const current = { kontiki, sqlite: await import(join(root, 'packages/sqlite/dist/index.js')) }
 
-/** Long enough for a busy host. No real row expects a timeout. */
+/** Long enough for a busy host. */
 const timeoutMs = 60_000
 
 export class RealService extends Service {
   readonly addresses: Readonly<Record<string, string>>
   readonly admin: Admin
   override readonly patienceMs = 1.5 * timeoutMs
+  /** The setting of the members that run the current code. */
+  readonly thread: URL | undefined
   readonly #folder = directory()
 
   static async create(): Promise<RealService> {
@@ -71,6 +73,7 @@ export class RealService extends Service {
       dataDir: join(this.#folder, id),
       segmentBytes: 2 ** 20,
       machines: machinesOf(library),
+      thread: !start.isPrevious && (this.thread ?? false),
     })
     onTestFinished(() => member.close())
     return member
