@@ -21,6 +21,7 @@ app.addHook('onSend', async (_request, reply) => {
   if (stopping.signal.aborted) reply.header('connection', 'close')
 })
 
+// If your code blocks the event loop, add `thread: new URL('machines.ts', import.meta.url)`.
 const store = await openStore({ ...config.cluster, machines })
 store.server.on('warning', ({ code, text }) => app.log.warn({ code }, text))
 
