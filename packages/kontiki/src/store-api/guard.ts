@@ -62,7 +62,7 @@ export class StoreGuard implements ServerGuard {
   readonly passwords: Passwords
   readonly tokens: Tokens
   readonly onMembers: NonNullable<GuardSettings['onMembers']>
-  readonly onQueue: GuardSettings['onQueue']
+  onQueue: GuardSettings['onQueue']
   readonly #server: GuardedServer
   readonly #clock: CallClock
   readonly #publicRequestFilters: ((question: AdminQuestion) => boolean)[] = []
@@ -341,7 +341,7 @@ class GuardedConnection implements ClientReplica {
     return (response) => {
       const result = response.status === 'ok' && 'response' in response && response.response
       if (result && decodeStoreResult(result)?.kind === 'delete') {
-        onQueue(action, by, { address: this.#address, ...fields })
+        onQueue(action, by, { address: this.#address, ...fields, outcome: 'unknown' })
       }
       reply(response)
     }

@@ -251,11 +251,11 @@ test('an operator pauses a queue, retries all its jobs, resumes it and clears it
     await page.click('dialog .main')
     await page.waitForSelector(result)
   }
-  await act(`${row} >> text=Pause…`, line('"mails" is paused'))
+  await act('[aria-label="Pause mails"]', line('"mails" is paused'))
   await act('text=Retry all…', `${row} [data-title=Waiting]:has-text("2")`)
   isDown = false
   await act(`${row} >> text=Resume…`, `${row} [data-title=Done]:has-text("2")`)
-  await act(`${row} >> text=Clear…`, `${row} [data-title=Done]:has-text("0")`)
+  await act('[aria-label="Clear done: mails"]', `${row} [data-title=Done]:has-text("0")`)
   await audited(/audit: clear .* queue="mails" state="done"/)
 })
 

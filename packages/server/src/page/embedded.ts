@@ -14,7 +14,7 @@ export interface ConsoleSettings {
   readonly onAudit?: (event: ConsoleAuditEvent) => void
 }
 
-/** An action in the console that has had an effect, or may have. */
+/** An action of the console or of `kontiki queue` that has had an effect, or may have. */
 export interface ConsoleAuditEvent {
   readonly action:
     | 'put'
@@ -31,7 +31,7 @@ export interface ConsoleAuditEvent {
     | 'backup'
   /** `user:NAME`, or `anonymous` without access control. */
   readonly by: string
-  /** The IP address of the browser. */
+  /** The IP address of the browser or of the command. */
   readonly address: string
   readonly outcome: 'ok' | 'unknown'
   /** The key that was changed or deleted. */

@@ -89,6 +89,7 @@ export function extend(
     events.postMessage({ action, by: senderName(user), ...fields })
     events.close()
   }
+  member.guard.onQueue = audit
   return openStorePage(`127.0.0.1:${port}`, member, [{ id, address }], { audit, forcesHttp: true })
 }
 

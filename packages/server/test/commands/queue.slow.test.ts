@@ -1,7 +1,10 @@
 /** `kontiki queue`, with a real server. */
-import { connectStore } from 'kontiki'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { connectStore, openStore } from 'kontiki'
+import { memberOf, type RunningStore } from 'kontiki/internal/store-api'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import type { Program } from '../../../../test/harness/running.ts'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { extend } from '../../src/page/store.ts'
 import { Store } from '../store.ts'
 
 let cluster: Store
@@ -35,21 +38,25 @@ test('an operator pauses, retries all, resumes and clears, and is audited', asyn
   expect(await outputOf('jobs a/b failed')).toMatch(/^3 +1 +\S+Z +\["3"\] +down\\u001b\[2J$/m)
   const first = JSON.parse(await outputOf('jobs a/b failed --json --limit 1'))
   expect(first).toMatchObject({ jobs: [{ id: '1' }], more: true })
-  const stderr = expect.stringContaining("pass --yes to delete 3 failed jobs of 'a/b'")
-  expect(await run('clear a/b failed')).toMatchObject({ status: 2, stderr })
-  expect(await outputOf('cancel a/b 1 --yes')).toBe('deleted 1 job\n')
-  expect(await run('retry a/b 1')).toMatchObject({ status: 3, stdout: '' })
+  const stderr = expect.stringContaining("--yes is needed to delete 3 failed jobs of 'a/b'")
+  const stdout = expect.stringContaining('"code":"INVALID_OPTION"')
+  expect(await run('clear a/b failed --json')).toMatchObject({ status: 2, stderr, stdout })
+  expect(await run('pause typo')).toMatchObject({ status: 3, stdout: '' })
+  await queue.cancel('1')
   expect(await outputOf('retry-all a/b')).toBe('retried 2 jobs\n')
   isDown = false
   expect(await outputOf('resume a/b --json')).toBe('{"changed":true}\n')
   await queue.get('3', { wait: 60 })
   expect(await outputOf('clear a/b done --yes')).toBe('deleted 2 jobs\n')
   await server.says(/audit: clear by="anonymous" address="127.0.0.1" queue="a\/b" state="done"/)
-  const actions = ['pause', 'cancel', 'retry', 'retryAll', 'resume', 'clear']
+  const actions = ['pause', 'retryAll', 'resume', 'clear']
   expect(server.stderr.match(/(?<=audit: )\w+/g)).toEqual(actions)
 })
 
 test("an action needs the permission to write, and is audited with its user's name", async () => {
+  const store = connectStore({ servers: [...cluster.addresses.values()], timeoutMs: 60_000 })
+  await store.queue('mine').add(1)
+  await store.close()
   const lines = [
     ...['add-user root', 'grant-role root root', 'add-user ada', 'add-role app'],
     ...['grant-role ada app', 'grant app readwrite _kontiki/queues/mine/ --prefix', 'enable'],
@@ -66,4 +73,16 @@ test("an action needs the permission to write, and is audited with its user's na
   expect((await run('pause mine', ada)).status).toBe(0)
   await server.says(/audit: pause by="user:ada" .* queue="mine"/)
   expect(server.stderr).not.toContain('queue="other"')
+})
+
+test('an instance that serves the console audits the command too', async () => {
+  const store = await openStore({ id: 'a', servers: 'a=127.0.0.1:0', storage: 'memory' })
+  const events = new BroadcastChannel('audit')
+  onTestFinished(() => store.close().then(() => events.close()))
+  const onAudit = vi.fn()
+  events.onmessage = onAudit
+  await extend(memberOf(store) as RunningStore, { port: 0, channel: 'audit' })
+  await run(`clear q done --yes --servers ${store.server.address}`)
+  await waitFor('the audit event', () => onAudit.mock.lastCall)
+  expect(onAudit.mock.lastCall).toMatchObject([{ data: { action: 'clear', outcome: 'unknown' } }])
 })

@@ -11,19 +11,17 @@ import { QueueKeys } from './layout.ts'
 import { remove } from './requests.ts'
 
 const [deletionTag] = encodeStoreRequest(remove(bytesOf('key')))
-const actions = 'pause|resume|retry|retryAll|cancel|clear'
-const announced = new RegExp(`^${queuesPrefix}([^/]{1,768})/audit/(${actions})/(.{0,256})$`, 's')
+const actions = 'pause|resume|retryAll|clear'
+const announced = new RegExp(`^${queuesPrefix}([^/]{1,768})/audit/(${actions})/([a-z]{0,7})$`)
 
-/** `target` is the state that is cleared, or the id of a job. */
-export function announcementOf(queue: string, action: string, target = ''): Operation {
-  return remove(bytesOf(`${new QueueKeys(queue).root}audit/${action}/${target}`))
+export function announcementOf(queue: string, action: string, state = ''): Operation {
+  return remove(bytesOf(`${new QueueKeys(queue).root}audit/${action}/${state}`))
 }
 
 /** Returns the action that a command announces, with its fields for the audit log; or null. */
 export function announcedAction(bytes: Uint8Array): [string, Record<string, string>] | null {
   const command = bytes[0] === deletionTag ? decodeStoreCommand(bytes) : null
   if (command?.kind !== 'delete' || command.keys.kind !== 'key') return null
-  const [, name = '', action, target] = announced.exec(textOf(command.keys.key)) ?? []
-  const more = target ? { [action === 'clear' ? 'state' : 'job']: target } : {}
-  return action === undefined ? null : [action, { queue: decodeName(name), ...more }]
+  const [, name = '', action, state] = announced.exec(textOf(command.keys.key)) ?? []
+  return action ? [action, { queue: decodeName(name), ...(state && { state }) }] : null
 }

@@ -26,12 +26,13 @@ export function Queues(): JSX.Element {
       <>
         {count(queue[state])}{' '}
         {queue[state] > 0 && (
-          <ActionButton action={() => clearAction(queue, state)} label={`Clear the ${state} jobs`}>
+          <ActionButton action={() => clearAction(queue, state)} label={`Clear ${state}: ${name}`}>
             Clear…
           </ActionButton>
         )}
       </>
     )
+    const toggle = isPaused ? 'Resume' : 'Pause'
     const cells = {
       Queue: (
         <b>
@@ -50,8 +51,8 @@ export function Queues(): JSX.Element {
         </>
       ),
       '': (
-        <ActionButton action={() => pauseAction(queue)}>
-          {isPaused ? 'Resume…' : 'Pause…'}
+        <ActionButton action={() => pauseAction(queue)} label={`${toggle} ${name}`}>
+          {`${toggle}…`}
         </ActionButton>
       ),
     }
