@@ -1,6 +1,7 @@
 /** Workers of 0.4.0 and of the current code share a queue, in a deploy and after a rollback. */
 import * as current from 'kontiki'
-import { expect, onTestFinished, test } from 'vitest'
+import { StoreConnection } from 'kontiki/internal/store-api'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { Workplace } from '../harness/running.ts'
 import { freePorts, waitFor } from '../harness/waiting.ts'
 import { type Library, loadRelease } from './libraries.ts'
@@ -87,7 +88,7 @@ test.each(['of 0.4.0', 'that is lost'])(
     if (first === queue) await client.delete({ prefix: '_kontiki/queues/q/v1/workers/' })
     // A worker of 0.4.0 ignores a pause.
     await queue.pause()
-    void old.queue('q').work(commit, settings)
+    void old.queue('q').work(commit, { ...settings, attempts: 2 })
     expect((await queue.get('page', { wait: 60 }))?.state).toBe('done')
     expect([await client.get('made/first'), await client.get('made/last')]).toMatchObject([
       null,
@@ -102,6 +103,8 @@ test('an upgraded cluster that has never used a ttl runs jobs while a member is 
   await start(1, current)
   await (await start(2, current)).close()
   const errors: unknown[] = []
+  const commands = vi.spyOn(StoreConnection.prototype, 'propose')
+  onTestFinished(() => commands.mockRestore())
   void queue.work(commit, { ...settings, onError: (error) => errors.push(error) })
   await queue.addAll(Array.from({ length: 200 }, (_, input) => ({ input })))
   await waitFor('all jobs are done', async () => (await queue.counts()).done === 200, 60_000)
@@ -109,5 +112,15 @@ test('an upgraded cluster that has never used a ttl runs jobs while a member is 
   for await (const { leaseId } of client.entries({ prefix: '_kontiki/queues/q/v1/done/' }))
     leases.add(leaseId)
   expect(errors).toEqual([])
+  const accepted = commands.mock.calls.filter(
+    (_, at) => commands.mock.settledResults[at]?.type === 'fulfilled',
+  )
+  // A worker's transaction has one condition, and two operations for each job.
+  const groups = accepted.flatMap(([one]) =>
+    one.kind === 'transaction' && one.conditions.length === 1 && one.success.length > 4
+      ? [one]
+      : [],
+  )
+  expect(groups.length).toBeGreaterThan(0)
   expect(leases.size).toBeLessThan(20)
 })

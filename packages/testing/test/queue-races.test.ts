@@ -1,7 +1,7 @@
 /** Calls and workers of a queue that meet at an unlucky moment. */
 import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
-import { all, hang, none, numbers, open, untilAborted } from './queues.ts'
+import { all, hang, intercept, none, numbers, open, timeout, untilAborted } from './queues.ts'
 
 /** Lets the answers to one kind of query arrive two seconds late. */
 function delayAnswers(kind: 'page' | 'transaction'): void {
@@ -98,4 +98,78 @@ test('a worker sleeps while it waits for a delayed job', async () => {
   await queue.add(null, { id: 'a', delay: 2 })
   expect((await queue.get('a', { wait: 5 }))?.state).toBe('done')
   expect(timers.mock.calls.length).toBeLessThan(50)
+})
+
+test('retryAll keeps its timeout while it waits for the size of the store', async () => {
+  const { cluster, ada, queue } = open()
+  void ada.queue('q').work(() => Promise.reject('down'), { attempts: 1 })
+  await queue.get((await queue.add(1)).id, { wait: 5 })
+  const { askQuietly } = StoreConnection.prototype
+  const spy = vi.spyOn(StoreConnection.prototype, 'askQuietly')
+  spy.mockImplementation(function (this: StoreConnection, query, settings) {
+    return query.kind === 'stats' ? hang() : askQuietly.call(this, query, settings)
+  })
+  const failed = vi.fn()
+  queue.retryAll({ timeoutMs: 1000 }).catch(failed)
+  await cluster.run(2000)
+  expect(failed.mock.lastCall).toMatchObject([{ code: 'TIMEOUT' }])
+})
+
+test('a job of addAll with an unknown outcome can be repeated without a duplicate', async () => {
+  const { queue } = open()
+  intercept(0, (send) => send().then(() => Promise.reject(timeout)))
+  const { results } = await queue.addAll([{ input: 1 }]).catch((error) => error)
+  expect((await queue.add(1, { id: results[0].reason.jobId })).added).toBe(false)
+})
+
+test.each(['error', 'abort'])('addAll stops at an %s while its source waits', async (kind) => {
+  const { cluster, ada, queue } = open()
+  const [stop, failed] = [new AbortController(), vi.fn()]
+  await queue.counts()
+  intercept(0, () => Promise.reject(timeout))
+  async function* slow() {
+    if (kind === 'error') yield { input: 1 }
+    await ada.sleep(2000)
+    yield { input: 2 }
+  }
+  queue.addAll(slow(), { signal: stop.signal }).catch(failed)
+  if (kind === 'abort') stop.abort()
+  await cluster.run(1000)
+  expect(failed.mock.lastCall).toMatchObject([{ code: 'PARTLY_ADDED' }])
+  await cluster.run(2000)
+  expect(await queue.counts()).toEqual(none)
+})
+
+test('a last attempt that loses its lease is reported as the last once', async () => {
+  const { cluster, ada, bob, queue } = open()
+  const settings = { attempts: 1, ttl: 2, onError: vi.fn() }
+  void ada.queue('q').work(untilAborted, settings)
+  await queue.add(1).then(() => cluster.run(500))
+  void bob.queue('q').work(hang, settings)
+  ada.pause()
+  await cluster.run(6000)
+  ada.resume()
+  await cluster.run(3000)
+  expect(settings.onError.mock.calls.map((call) => call[2]?.isLast)).toEqual([true, false])
+})
+
+test('a job is recovered although the next workers notice nothing', async () => {
+  const { cluster, ada, bob, eve, queue } = open()
+  void ada.queue('q').work(hang, { ttl: 2 })
+  await queue.add(1, { id: 'a' }).then(() => cluster.run(500))
+  const [lost] = await all(eve.entries({ prefix: '_kontiki/queues/q/v1/workers/' }))
+  for (const n of [1, 2]) await eve.put(`${lost?.key}${n}`, '')
+  void bob.queue('q').work(() => {})
+  ada.crash()
+  expect((await queue.get('a', { wait: 80 }))?.state).toBe('done')
+})
+
+test('a clean stop causes no search for lost jobs', async () => {
+  const { cluster, ada, bob } = open()
+  for (const store of [ada, bob]) void store.queue('q').work(hang)
+  await cluster.run(1500)
+  const asked = vi.spyOn(StoreConnection.prototype, 'ask')
+  await ada.close()
+  await cluster.run(2000)
+  expect(asked.mock.calls.filter(([{ kind }]) => kind === 'page')).toEqual([])
 })

@@ -1,8 +1,16 @@
 /** `add` with `replace`: the last input runs, and never beside an earlier one. */
 import { KontikiError, type WorkSettings } from 'kontiki'
-import { StoreConnection } from 'kontiki/internal/store-api'
 import { expect, test, vi } from 'vitest'
-import { contentsOf, hang, none, numbers, open, untilAborted } from './queues.ts'
+import {
+  contentsOf,
+  hang,
+  intercept,
+  none,
+  numbers,
+  open,
+  timeout,
+  untilAborted,
+} from './queues.ts'
 
 const page = { id: 'page', replace: true }
 
@@ -112,16 +120,122 @@ test('cancel aborts a replaced attempt, and deletes the new input', async () => 
 test('a job that is replaced while the answer to its claim is lost runs once', async () => {
   const { cluster, ada, queue } = open()
   await queue.add(1, page)
-  const { propose } = StoreConnection.prototype
-  const spy = vi.spyOn(StoreConnection.prototype, 'propose')
-  spy.mockImplementation(async function (this: StoreConnection, command, settings) {
-    const result = await propose.call(this, command, settings)
-    if (command.kind !== 'transaction') return result
-    spy.mockRestore()
+  intercept(0, async (send) => {
+    await send()
     await queue.add(2, page)
     throw new KontikiError('SESSION_EXPIRED', 'unknown', 'the answer was lost')
   })
   const events = record([ada])
   await cluster.run(4000)
   expect(events).toEqual(runsOf(2))
+})
+
+test('a job that is claimed while replace reads it runs again', async () => {
+  const { cluster, ada, queue } = open()
+  await queue.add(1, page)
+  let events: string[] = []
+  intercept(1, (send) => {
+    events = record([ada])
+    return ada.sleep(500).then(send)
+  })
+  await queue.add(2, page)
+  await cluster.run(3000)
+  expect(events).toEqual(runsOf(1, 2))
+})
+
+test('a cancelled attempt commits nothing under a later claim that is replaced', async () => {
+  const { cluster, ada, eve, queue } = open()
+  const events = record([ada])
+  await queue.add(1, page).then(() => cluster.run(300))
+  await queue.cancel('page')
+  await queue.add(2, page).then(() => cluster.run(300))
+  await queue.add(3, page).then(() => cluster.run(3000))
+  expect([await eve.get('made/1'), events.slice(-3)]).toEqual([null, ['2 ends', ...runsOf(3)]])
+})
+
+test('a job that is replaced while the answer to its hand-off is lost runs', async () => {
+  const { cluster, ada, eve, queue } = open()
+  const events = record([eve])
+  await cluster.run(1500)
+  intercept(0, async (send) => {
+    await send()
+    await ada.queue('q').add(2, page)
+    throw timeout
+  })
+  await expect(queue.add(1, page)).rejects.toThrow('no answer')
+  await cluster.run(3000)
+  expect(events).toEqual(runsOf(2))
+})
+
+test('an attempt ends although an edit precedes each transaction of its worker', async () => {
+  const { cluster, ada, eve, queue } = open()
+  const events = record([ada], { concurrency: 1 })
+  await queue.add('first', page)
+  await queue.add('other').then(() => cluster.run(500))
+  let edits = 0
+  const editFirst = (): void => {
+    intercept(0, async (send) => {
+      await queue.add(++edits, { ...page, delay: 5 })
+      if (events.length < 3) editFirst()
+      return send()
+    })
+  }
+  editFirst()
+  await cluster.run(10_000)
+  expect(events).toEqual(runsOf('first', 'other', edits))
+  expect(await eve.get('made/first')).toMatchObject({ version: 1 })
+})
+
+test('a replacement that arrives after its timeout does not overwrite a later one', async () => {
+  const { cluster, ada, queue } = open()
+  void ada.queue('q').work(hang)
+  for (const n of [0, 1]) await queue.add(n, page).then(() => cluster.run(500))
+  intercept(1, async (send) => {
+    void ada.sleep(500).then(send)
+    throw timeout
+  })
+  await expect(queue.add(2, page)).rejects.toThrow('no answer')
+  await queue.add(3, page).then(() => cluster.run(1000))
+  expect((await queue.get('page'))?.input).toBe(3)
+})
+
+test('a waiting replacement has its own timeout', async () => {
+  const { cluster, ada, queue } = open()
+  await queue.counts()
+  intercept(0, (send) => ada.sleep(40_000).then(send))
+  const calls = [queue.add(0, { ...page, timeoutMs: 60_000 }).then(() => 0)]
+  for (const n of numbers(40)) {
+    const startMs = cluster.nowMs
+    calls.push(
+      queue.add(n, page).then(
+        () => 0,
+        () => Math.round((cluster.nowMs - startMs) / 1000),
+      ),
+    )
+    await cluster.run(1000)
+  }
+  expect(new Set((await Promise.all(calls)).filter(Boolean)).size).toBe(1)
+  expect((await queue.get('page'))?.input).toBe(39)
+})
+
+test.each(['replaced', 'claimed'])('clear leaves a job that is %s meanwhile', async (kind) => {
+  const { ada, queue } = open()
+  await queue.add(1, page)
+  intercept(0, (send) => {
+    void (kind === 'claimed' ? ada.queue('q').work(hang) : ada.queue('q').add(2, page))
+    return ada.sleep(500).then(send)
+  })
+  expect([await queue.clear('waiting'), (await queue.get('page'))?.id]).toEqual([0, 'page'])
+})
+
+test.each(['throws', 'crashes'])('a replaced attempt that %s is not the last', async (kind) => {
+  const { cluster, ada, bob, queue } = open()
+  const settings = { attempts: 1, ttl: 2, onError: vi.fn() }
+  record([ada], settings)
+  await queue.add('bad', page).then(() => cluster.run(500))
+  await queue.add(2, page)
+  if (kind === 'crashes') ada.crash()
+  record([bob], settings)
+  await cluster.run(8000)
+  expect(settings.onError.mock.calls).toMatchObject([[{}, 'page', { isLast: false }]])
 })

@@ -22,6 +22,7 @@ test('a burst of three programs is refused in time, and new workers drain it', a
   const added = codes.filter((code) => code === 'ok').length
   expect([new Set(codes), added > 600]).toEqual([new Set(['ok', 'noSpace']), true])
   await expect(queue.add(kilobyte)).rejects.toThrow(/80 % of its quota.*'q' has \d+ waiting jobs/)
+  expect([await queue.pause(), await queue.resume()]).toEqual([true, true])
   // The results are larger than the inputs, and would fill the store.
   void ada.queue('q').work(() => ada.sleep(20).then(() => kilobyte.repeat(3)))
   while ((await queue.counts()).waiting > 0) {

@@ -261,6 +261,6 @@ test('a living worker recovers its own claim that old data has brought back', as
   // The end of another worker causes the same search for lost jobs as a restore.
   void bob.queue('q').work(hang)
   await bob.sleep(500)
-  await bob.close()
-  expect(await queue.get('a', { wait: 5 })).toBeNull()
+  bob.crash()
+  expect(await queue.get('a', { wait: 20 })).toBeNull()
 })

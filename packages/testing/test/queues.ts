@@ -1,5 +1,6 @@
 /** A simulated store with a queue, for the tests of queues. */
-import type { JobRun, Store } from 'kontiki'
+import { type JobRun, KontikiError, type Store } from 'kontiki'
+import { StoreConnection } from 'kontiki/internal/store-api'
 import { onTestFinished, vi } from 'vitest'
 import { openCluster, type StoreClusterSettings } from '../src/index.ts'
 
@@ -39,4 +40,20 @@ export function numbers(count: number): number[] {
 /** Returns jobs for `addAll`. Their default inputs are their numbers. */
 export function jobsOf(count: number, input?: unknown): { input: unknown }[] {
   return numbers(count).map((n) => ({ input: input ?? n }))
+}
+
+export const timeout = new KontikiError('TIMEOUT', 'unknown', 'no answer')
+
+type Send = () => ReturnType<StoreConnection['propose']>
+
+/** Lets `instead` send the transaction that follows the next `skipped` ones. */
+export function intercept(skipped: number, instead: (send: Send) => ReturnType<Send>): void {
+  const { propose } = StoreConnection.prototype
+  const spy = vi.spyOn(StoreConnection.prototype, 'propose')
+  spy.mockImplementation(function (this: StoreConnection, command, settings) {
+    const send = () => propose.call(this, command, settings)
+    if (command.kind !== 'transaction' || skipped-- > 0) return send()
+    spy.mockRestore()
+    return instead(send)
+  })
 }

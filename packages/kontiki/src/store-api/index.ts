@@ -69,9 +69,10 @@ export type { JobRun } from './queues/attempt.ts'
 export { PermanentError, RetryLater } from './queues/attempt.ts'
 export { announcementOf } from './queues/audit.ts'
 export type { AddResult, NewJob } from './queues/bulk.ts'
-export { AddAllError, clearableStates } from './queues/bulk.ts'
+export { AddAllError } from './queues/bulk.ts'
 export type { Job, JobState, QueueReader } from './queues/jobs.ts'
 export {
+  clearableStates,
   countKeys,
   jobStates,
   listJobs,

@@ -2,6 +2,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { Deadline, realClock } from '../../src/library/index.ts'
 import type { StoreConnection } from '../../src/store-api/connection/connection.ts'
+import { QueueKeys } from '../../src/store-api/queues/layout.ts'
 import { StoreSpace } from '../../src/store-api/queues/space.ts'
 import { manualClock } from './manual-clock.ts'
 
@@ -9,7 +10,12 @@ import { manualClock } from './manual-clock.ts'
 function spaceWith(keys: number, history = 0): StoreSpace {
   const sizes = { bytes: (keys + history) * 1e6, historyBytes: history * 1e6, quotaBytes: 1e8 }
   const askQuietly = async () => ({ kind: 'stats', ...sizes })
-  const connection = { runtime: realClock, askQuietly, sleep: async () => {} }
+  const connection = {
+    runtime: realClock,
+    askQuietly,
+    sleep: async () => {},
+    ask: () => Promise.reject(),
+  }
   return new StoreSpace(connection as unknown as StoreConnection)
 }
 
@@ -20,6 +26,13 @@ test.each([
   [86, 1000, false],
 ])('at %i percent, done jobs are kept for %d ms', async (keys, keepMs, storesError) => {
   expect(await spaceWith(keys, 5).allowanceFor(100)).toMatchObject({ keepMs, storesError })
+})
+
+test.each([79.9, 80.1])('at %d percent, done jobs have room, even if uncounted', async (keys) => {
+  const [space, queue] = [spaceWith(keys), new QueueKeys('q')]
+  await space.allowanceFor(0)
+  expect(await space.hasFewDoneJobs(queue, 600_000)).toBe(true)
+  expect(await space.hasFewDoneJobs(queue, 600_000)).toBe(false)
 })
 
 test('add is refused only when the history has almost filled the store', async () => {

@@ -181,8 +181,8 @@ export class Jobs {
     if (token < (this.#claimRevisions.get(id) ?? Infinity))
       return 'of an attempt that has lost its job'
     if (this.#replacedIds.has(id)) {
-      const isRequeued = changes.get(prefixOf('running') + id) === null
-      return isRequeued && !changes.has(prefixOf('jobs') + id) ? null : 'and drops the new input'
+      const hasEnded = changes.get(prefixOf('running') + id)?.endsWith('+ended"')
+      return hasEnded && !changes.has(prefixOf('jobs') + id) ? null : 'and drops the new input'
     }
     if (this.#openSerials.get(id) !== serial) return 'of a job that has ended'
     const { result } = JSON.parse(changes.get(prefixOf('done') + id) ?? '{}')

@@ -23,8 +23,11 @@ const reorderingMaxMs = 1000
 /** The wall clock is read again after this time: it can be set, and the host can be suspended. */
 const sleepMsMax = 500
 
-/** The next worker recovers an ended worker's jobs at once, and a second one after this time. */
-const standbyRecoveryMs = 1000
+/** The next worker recovers a lost worker's jobs at once. The others check after these times. */
+const recoveryMs = { standby: 1000, others: 60_000 }
+
+/** The last value of the key of a worker that leaves no claim behind, and needs no recovery. */
+export const cleanStop: Uint8Array = latin1Encode('"stopped"')
 
 /** A watch is assumed to have reported the jobs that were added this many microseconds ago. */
 const watchLagMax = 2_000_000
@@ -56,6 +59,7 @@ export class Backlog {
   #delaysByDistance: readonly number[] = []
   /** The moving average of the time that a claim takes. */
   #averageClaimMs = 10
+  #lateRecoveryAtMs = -Infinity
   #wakeTimer: { readonly atMs: number; readonly cancel: () => void } | null = null
 
   constructor(queue: QueueAccess, worker: string, signal: AbortSignal, listener: BacklogListener) {
@@ -220,25 +224,27 @@ export class Backlog {
 
   #applyToWorker(name: string, { createRevision, modRevision, value }: KeyValue): void {
     const others = this.#workers.filter((one) => one !== name)
-    this.#setWorkers(createRevision === 0 ? others : [...others, name])
-    if (createRevision === 0) this.#recoverAfter(name)
+    const isLost = createRevision === 0 && this.#workers.includes(name)
+    const hasLeft = createRevision === 0 || bytesEqual(value, cleanStop)
+    this.#setWorkers(hasLeft ? others : [...others, name])
+    if (isLost) this.#recoverAfter(name)
     else if (name === this.#worker) {
       this.#keyRevision = modRevision
       this.#listener.cancelled(value)
     }
   }
 
-  /**
-   * Starts a recovery if this worker is one of the two whose names follow the ended one. If those
-   * have died too, the ends of their leases start recoveries, and each covers all ended workers.
-   */
-  #recoverAfter(ended: string): void {
-    const names = this.#workers
-    const [next, standby] = [...names.filter((one) => one > ended), ...names]
+  /** The workers whose names follow the lost one go first. A recovery covers all lost workers. */
+  #recoverAfter(lost: string): void {
+    const [next, standby] = [...this.#workers.filter((one) => one > lost), ...this.#workers]
+    const { connection } = this.#queue
     const recover = (): void => this.#listener.workerEnded(this.#workers)
+    const recoverIn = (ms: number) => connection.sleep(ms, this.#signal).then(recover, () => {})
     if (next === this.#worker) recover()
-    else if (standby === this.#worker) {
-      this.#queue.connection.sleep(standbyRecoveryMs, this.#signal).then(recover, () => {})
+    else if (standby === this.#worker) void recoverIn(recoveryMs.standby)
+    else if (connection.runtime.now() >= this.#lateRecoveryAtMs) {
+      this.#lateRecoveryAtMs = connection.runtime.now() + recoveryMs.others
+      void recoverIn(recoveryMs.others)
     }
   }
 

@@ -1,9 +1,9 @@
 /** Adds, deletes and retries many jobs, in small requests that do not delay other calls. */
 import { copyError, KontikiError } from '../../base/errors.ts'
-import type { OperationSettings } from '../../library/index.ts'
+import { Deadline, type OperationSettings } from '../../library/index.ts'
 import type { KeyValue, TransactionRequest } from '../../store/index.ts'
 import { messageOf } from './endings.ts'
-import { type JobState, type QueueAccess, retryTransaction } from './jobs.ts'
+import type { JobState, QueueAccess } from './jobs.ts'
 import { asTransaction, readPage, readPages, remove, sizeOf, when, writtenAt } from './requests.ts'
 import type { JobSettings } from './settings.ts'
 import { StoreSpace } from './space.ts'
@@ -52,7 +52,7 @@ export class AddAllError extends KontikiError<'PARTLY_ADDED'> {
   constructor(results: readonly PromiseSettledResult<AddResult>[], cause: unknown) {
     const { length } = results.filter((one) => one.status === 'fulfilled' && one.value.added)
     const problem = `addAll has stopped after adding ${length} of its jobs: ${messageOf(cause)}`
-    super('PARTLY_ADDED', 'unknown', problem, cause)
+    super('PARTLY_ADDED', results.length === 0 ? 'notApplied' : 'unknown', problem, cause)
     this.results = results
   }
 }
@@ -60,74 +60,74 @@ export class AddAllError extends KontikiError<'PARTLY_ADDED'> {
 /** Calls `add` for each job, in their order. After an error, it waits for the pending calls. */
 export async function addEach<Job>(
   jobs: Iterable<Job> | AsyncIterable<Job>,
+  deadline: Deadline,
   add: (job: Job) => Promise<AddResult>,
 ): Promise<AddResult[]> {
   const calls: Promise<AddResult>[] = []
-  const errors: unknown[] = []
-  try {
+  let hasFailed = false
+  const feed = async (fail: (error: unknown) => void): Promise<void> => {
     for await (const job of jobs) {
-      const call = add(job)
-      calls.push(call)
-      call.catch((error) => errors.push(error))
+      if (hasFailed) return
+      calls.push(add(job))
+      calls.at(-1)?.catch(fail)
       await calls.at(-pendingAddsMax)
-      if (errors.length > 0) break
     }
+  }
+  try {
+    const fed = new Promise((resolve, reject) => feed(reject).then(resolve, reject))
+    await deadline.within(fed, 'the call was aborted')
     return await Promise.all(calls)
   } catch (error) {
+    hasFailed = true
     throw new AddAllError(await Promise.allSettled(calls), error)
   }
 }
 
-export const clearableStates = ['waiting', 'done', 'failed'] as const
+/** Returns the transaction for a job's key. `revision` is the store's at the start of the call. */
+type Change = (queue: QueueAccess, entry: KeyValue, revision: number) => TransactionRequest | null
 
-/** Deletes the jobs in one state, and resolves with their number. It works in a full store. */
-export function clearJobs(
-  queue: QueueAccess,
-  state: (typeof clearableStates)[number],
-  settings?: OperationSettings,
-): Promise<number> {
-  const { keys } = queue
-  return changeEach(queue, state, settings, ({ key, modRevision }) => {
-    const record = state === 'waiting' ? [keys.of('jobs', keys.parseWaiting(key).id)] : []
-    return when([writtenAt(key, modRevision)], [key, ...record].map(remove))
-  })
-}
-
-/** Requeues the failed jobs, and resolves with their number. */
-export function retryFailedJobs(queue: QueueAccess, settings?: OperationSettings): Promise<number> {
-  return changeEach(queue, 'failed', settings, (failed) => retryTransaction(queue, failed))
+/** Deletes a job unless it has changed. `replace` can change a waiting job's record alone. */
+export function deletionIn(state: JobState): Change {
+  return ({ keys }, { key, modRevision }, revision) => {
+    if (state !== 'waiting') return when([writtenAt(key, modRevision)], [remove(key)])
+    const record = keys.of('jobs', keys.parseWaiting(key).id)
+    const isOld = { ...writtenAt(record, revision + 1), comparison: 'less' } as const
+    return when([writtenAt(key, modRevision), isOld], [remove(key), remove(record)])
+  }
 }
 
 /** Applies a transaction to each job that was in a state at the start, and counts the successes. */
-async function changeEach(
-  { connection, keys }: QueueAccess,
+export async function changeEach(
+  queue: QueueAccess,
   state: JobState,
-  settings: OperationSettings | undefined,
-  changeOf: (entry: KeyValue) => TransactionRequest | null,
+  changeOf: Change,
+  settings: OperationSettings,
 ): Promise<number> {
+  const { connection, keys } = queue
   const space = new StoreSpace(connection)
   const { revision } = await readPage(connection, keys.of(state), null, 1, settings)
   const pageSize = Math.max(1, Math.min(100, connection.operationsMax - operationsPerJob))
   let count = 0
   try {
     for await (const page of readPages(connection, keys.of(state), settings, pageSize)) {
-      const left = page.flatMap((one) => (one.modRevision <= revision && changeOf(one)) || [])
+      const old = page.filter(({ modRevision }) => modRevision <= revision)
+      const left = old.flatMap((one) => changeOf(queue, one, revision) ?? [])
       while (left.length > 0) {
         let [length, bytes] = [0, 0]
         while (length < left.length && bytes < sliceBytes) {
           bytes += sizeOf((left[length++] as TransactionRequest).success)
         }
+        const deadline = Deadline.start(settings, connection.runtime, connection.timeoutMs)
         // This waits for a compaction if the history of the rewritten records has filled the store.
-        if (bytes > 0) await space.allowanceFor(bytes)
+        if (bytes > 0) await deadline.within(space.allowanceFor(bytes), 'no member has answered')
         const result = await connection.propose(when([], left.splice(0, length)), settings)
         count += asTransaction(result).results.filter((one) => asTransaction(one).succeeded).length
       }
     }
   } catch (error) {
     if (count === 0 || !(error instanceof KontikiError)) throw error
-    throw Object.assign(copyError(error, `after ${count} jobs: ${error.message}`), {
-      outcome: 'unknown',
-    })
+    const partial = copyError(error, `after ${count} jobs: ${error.message}`)
+    throw Object.assign(partial, { outcome: 'unknown' })
   }
   return count
 }

@@ -17,7 +17,7 @@ import {
   priorityOf,
 } from './layout.ts'
 import { hasValue, put, remove, sizeOf, when } from './requests.ts'
-import { checkValue, delayOf, type FailedAttempt } from './settings.ts'
+import { checkValue, delayOf } from './settings.ts'
 import type { Worker } from './worker.ts'
 
 /** The backoff stops doubling at this time. */
@@ -37,8 +37,13 @@ export interface ClaimedJob {
   readonly stored: Uint8Array
 }
 
-/** The transaction that ends a claim, and the handler's changes in it if the job is done. */
-export type Ending = TransactionRequest & { readonly changes?: readonly Operation[] }
+/** The transaction that ends a claim. */
+export interface Ending extends TransactionRequest {
+  /** The handler's changes in it, if the job is done. */
+  readonly changes?: readonly Operation[]
+  /** The error of a last attempt. It is reported once the worker knows if the job has failed. */
+  readonly last?: { readonly error: unknown }
+}
 
 /** Returns the message of anything that a handler can throw, with those of its inner errors. */
 export function messageOf(error: unknown): string {
@@ -66,68 +71,55 @@ export class JobEndings {
 
   /** Returns the transaction that records the outcome of an attempt. */
   async after(job: ClaimedJob, record: JobRecord, outcome: Outcome): Promise<Ending> {
-    const { keys } = this.#worker
     if (outcome.kind === 'done') {
-      try {
-        return await this.#successTransaction(job, record, outcome.result, outcome.changes)
-      } catch (error) {
-        return this.refused(job, error)
-      }
+      const success = this.#successTransaction(job, record, outcome.result, outcome.changes)
+      return success.catch((error) => this.refused(job, error))
     }
     if (isA(RetryLater, outcome.error)) return this.#postponed(job, record, outcome.error)
-    if (outcome.kind === 'returned') {
-      return this.#endingTransaction(job, [put(keys.waiting(record, job.id), noBytes)])
-    }
-    this.report(job, outcome.error)
+    if (outcome.kind === 'returned') return this.returned(job)
+    if (!this.#isLast(record.attempt + 1, outcome.error)) this.report(job, outcome.error)
     return this.#failureTransaction(job, outcome.error, 1)
   }
 
   /** Passes the error of a failed attempt to `onError`. */
-  report(job: ClaimedJob, error: unknown): void {
-    this.#worker.report(error, job.id, this.#failedAttempt(decodeRecord(job.stored), error))
+  report({ id, stored }: ClaimedJob, error: unknown, isLast = false): void {
+    this.#worker.report(error, id, { attempt: (decodeRecord(stored)?.attempt ?? 0) + 1, isLast })
   }
 
-  /** Ends the claim of a job that was replaced while it ran. Its new record is already stored. */
-  replaced(
-    job: Omit<ClaimedJob, 'stored'>,
-    successor: Place,
-    changes: readonly Operation[] = [],
-  ): TransactionRequest {
-    const waiting = this.#worker.keys.waiting(successor, job.id)
-    return this.#endingTransaction(job, [put(waiting, noBytes), ...changes])
+  /** Lets a job wait again as it is stored, without counting an attempt. */
+  returned(job: ClaimedJob): Ending {
+    const record = decodeRecord(job.stored)
+    if (record === null) return this.invalid(job)
+    return this.#endingTransaction(job, [put(this.#worker.keys.waiting(record, job.id), noBytes)])
   }
 
   /** Fails a job permanently if its result or changes cannot be stored: a retry repeats effects. */
-  refused(job: ClaimedJob, cause: unknown): Promise<TransactionRequest> {
+  refused(job: ClaimedJob, cause: unknown): Promise<Ending> {
     const problem = `the result or the changes cannot be stored: ${messageOf(cause)}`
-    const error = new PermanentError(problem, { cause })
-    this.report(job, error)
-    return this.#failureTransaction(job, error, 1)
+    return this.#failureTransaction(job, new PermanentError(problem, { cause }), 1)
   }
 
   /**
    * Fails an attempt whose worker has died. Any of its jobs may have caused the crash, so the
    * backoff is randomized. Otherwise they would all run together again, and use up their attempts.
    */
-  orphaned(job: ClaimedJob, error: unknown): Promise<TransactionRequest> {
+  orphaned(job: ClaimedJob, error: unknown): Promise<Ending> {
     const share = Number(this.#worker.connection.runtime.leaseId() % 1001n) / 1000
     return this.#failureTransaction(job, error, share)
   }
 
   /** Fails a job whose record cannot be decoded, and keeps the stored bytes. */
-  invalid(job: ClaimedJob): TransactionRequest {
+  invalid(job: ClaimedJob): Ending {
     if (job.stored.length === 0) return this.#endingTransaction(job, [])
-    this.report(job, new PermanentError(invalidRecord))
-    return this.#moveToFinalState(job, 'failed', job.stored, this.#worker.retention.failed)
+    const moved = this.#moveToFinalState(job, 'failed', job.stored, this.#worker.retention.failed)
+    return { ...moved, last: { error: new PermanentError(invalidRecord) } }
   }
 
-  #failedAttempt(before: JobRecord | null, error: unknown): FailedAttempt {
-    const attempt = (before?.attempt ?? 0) + 1
-    const isLast = attempt >= this.#worker.rules.attempts || isA(PermanentError, error)
-    return { attempt, isLast }
+  #isLast(attempt: number, error: unknown): boolean {
+    return attempt >= this.#worker.rules.attempts || isA(PermanentError, error)
   }
 
-  #postponed(job: ClaimedJob, { lane }: Place, { delay }: RetryLater): TransactionRequest {
+  #postponed(job: ClaimedJob, { lane }: Place, { delay }: RetryLater): Ending {
     const now = Math.ceil(this.#worker.connection.runtime.wallClock())
     const dueMs = typeof delay === 'object' ? delay.getTime() : now + delayOf(delay, now)
     // Without a delay, the job goes to the back, because due delayed jobs precede all others.
@@ -160,23 +152,20 @@ export class JobEndings {
     return { ...this.#moveToFinalState(job, 'done', done, keepMs, operations), changes: operations }
   }
 
-  async #failureTransaction(
-    job: ClaimedJob,
-    error: unknown,
-    backoffShare: number,
-  ): Promise<TransactionRequest> {
+  async #failureTransaction(job: ClaimedJob, error: unknown, backoffShare: number) {
     const { connection, retention, rules, space } = this.#worker
     const before = decodeRecord(job.stored)
     if (before === null) return this.invalid(job)
     const record = { ...before, attempt: before.attempt + 1, error: messageOf(error) }
     const { storesError } = await space.allowanceFor(job.stored.length + record.error.length)
     const now = Math.floor(connection.runtime.wallClock())
-    if (this.#failedAttempt(before, error).isLast) {
+    if (this.#isLast(record.attempt, error)) {
       if (!storesError) record.error = record.error.slice(0, storedErrorLimits.shortLength)
       const failed = encodeRecord({ ...record, finishedAt: now })
       // If space is short, store the job without an expiry: expiries count against the quota.
       const expires = storesError || retention.failed <= shortRetentionMs
-      return this.#moveToFinalState(job, 'failed', failed, expires ? retention.failed : undefined)
+      const keepMs = expires ? retention.failed : undefined
+      return { ...this.#moveToFinalState(job, 'failed', failed, keepMs), last: { error } }
     }
     const doubled = rules.backoffMs * 2 ** Math.min(before.attempt, 30)
     const backoffMs = Math.min(doubled, Math.max(rules.backoffMs, backoffMsMax))
@@ -185,7 +174,7 @@ export class JobEndings {
     return this.#waitAgain(job, waiting)
   }
 
-  #waitAgain(job: ClaimedJob, record: JobRecord): TransactionRequest {
+  #waitAgain(job: ClaimedJob, record: JobRecord): Ending {
     const { keys } = this.#worker
     return this.#endingTransaction(job, [
       put(keys.of('jobs', job.id), encodeRecord(record)),
@@ -200,16 +189,13 @@ export class JobEndings {
     record: Uint8Array,
     keepMs: number | undefined,
     changes: readonly Operation[] = [],
-  ): TransactionRequest {
+  ): Ending {
     const { keys } = this.#worker
     const kept = keepMs === 0 ? [] : [put(keys.of(state, job.id), record, keepMs)]
     return this.#endingTransaction(job, [remove(keys.of('jobs', job.id)), ...kept, ...changes])
   }
 
-  #endingTransaction(
-    { id, claim }: Omit<ClaimedJob, 'stored'>,
-    operations: readonly Operation[],
-  ): TransactionRequest {
+  #endingTransaction({ id, claim }: ClaimedJob, operations: readonly Operation[]): Ending {
     const running = this.#worker.keys.of('running', id)
     return when([hasValue(running, claim)], [remove(running), ...operations])
   }

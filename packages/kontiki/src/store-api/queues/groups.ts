@@ -62,7 +62,7 @@ export class TransactionGroups {
     this.#signal.throwIfAborted()
     const lists = parts.map(({ operationsOf }) => operationsOf(false))
     const command = when(this.#conditions, lists.flat())
-    const result = asTransaction(await this.#worker.connection.propose(command, noTimeout))
+    const result = asTransaction(await this.#worker.send(command, noTimeout))
     const rest = [...result.results]
     for (const [at, { length }] of lists.entries()) {
       parts[at]?.resolve({ ...result, results: rest.splice(0, length) })

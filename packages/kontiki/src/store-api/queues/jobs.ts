@@ -1,5 +1,5 @@
 /**
- * Pauses a queue, and reads, retries and cancels jobs. These functions need only a connection: the
+ * Reads, retries and cancels jobs. These functions need only a connection: the
  * console and the metrics use them too. Any client can write the texts: escape them for display.
  */
 import { unescape as decodeName } from 'node:querystring'
@@ -30,7 +30,6 @@ import {
   workerOfClaim,
 } from './layout.ts'
 import {
-  absent,
   asTransaction,
   get,
   present,
@@ -40,12 +39,14 @@ import {
   readsOf,
   remove,
   type StoreReader,
+  stillAsRead,
   when,
   writtenAt,
 } from './requests.ts'
 import { isIdentifier } from './settings.ts'
 
 export const jobStates = ['waiting', 'running', 'done', 'failed'] as const
+export const clearableStates = ['waiting', 'done', 'failed'] as const
 
 /** A job with a delay, or between two attempts, is `waiting` too. */
 export type JobState = (typeof jobStates)[number]
@@ -176,18 +177,6 @@ export async function isPaused(queue: QueueReader, settings?: QuerySettings): Pr
   return asTransaction(await queue.connection.ask(query, settings)).succeeded
 }
 
-/** Pauses or resumes a queue. Resolves with false if it already was in that state. */
-export async function setPaused(
-  { connection, keys: { paused } }: QueueAccess,
-  pauses: boolean,
-  settings?: OperationSettings,
-): Promise<boolean> {
-  const command = pauses
-    ? when([absent(paused)], [put(paused, noBytes)])
-    : when([present(paused)], [remove(paused)])
-  return asTransaction(await connection.propose(command, settings)).succeeded
-}
-
 /** Requeues a failed job, and resets its attempts. Resolves with false for any other job. */
 export async function retryJob(
   queue: QueueAccess,
@@ -238,16 +227,12 @@ export async function cancelJob(
     const record = open && decodeRecord(open.value)
     if (claim) changes.push(remove(claim.key))
     else if (record) changes.push(remove(keys.waiting(record, id)))
-    const isUnchanged = [
-      writtenAt(entry.key, entry.modRevision),
-      writtenAt(keys.of('running', id), claim?.modRevision ?? 0),
-    ]
-    const send = (more: Operation[]) => {
-      return connection.propose(when(isUnchanged, [...changes, ...more]), settings)
-    }
-    const result = await send(claim ? [abortHandler(keys, claim.value)] : []).catch((error) => {
+    const conditions = stillAsRead(entry, keys.of('running', id), claim)
+    const send = (all: Operation[]) => connection.propose(when(conditions, all), settings)
+    const abort = claim ? [abortHandler(keys, claim.value)] : []
+    const result = await send([...changes, ...abort]).catch((error) => {
       // A full store accepts only deletions. The handler then continues, but commits nothing.
-      if (error instanceof StoreError && error.code === 'noSpace') return send([])
+      if (error instanceof StoreError && error.code === 'noSpace') return send(changes)
       throw error
     })
     if (asTransaction(result).succeeded) return true

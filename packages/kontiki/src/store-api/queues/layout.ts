@@ -74,25 +74,23 @@ export const invalidRecord = 'the stored record of the job is not valid'
 
 /**
  * Encodes a claim, the value of `running/ID`. The worker's name and counter make it unique. The `+`
- * shows that the worker supports `withSuccessor`, which workers of 0.4.0 do not.
+ * shows that the worker supports `withMark`, which workers of 0.4.0 do not.
  */
 export function encodeClaim(worker: string, count: number): Uint8Array {
   return bytesOf(`"${worker}/${count}+"`)
 }
 
-/** Marks a claim whose job was replaced: after the attempt, the job waits at `place`. */
-export function withSuccessor(claim: Uint8Array, { lane, time }: Place): Uint8Array | null {
-  const [start, mark] = textOf(claim).split('+')
-  return mark === undefined ? null : bytesOf(`${start}+${lane}/${time}"`)
+/** Marks a claim whose job was `replaced`, or whose attempt has `ended` after that. */
+export function withMark(claim: Uint8Array, mark: 'replaced' | 'ended'): Uint8Array {
+  return bytesOf(`${textOf(claim).split('+')[0]}+${mark}"`)
 }
 
-/** Returns the place that `withSuccessor` has added to a claim, or null. */
-export function successorOf(claim: Uint8Array): Place | null {
-  const [, lane, time] = /\+([0-5])\/(\d+)"$/.exec(textOf(claim)) ?? []
-  return lane === undefined ? null : { lane: Number(lane), time: Number(time) }
+/** Returns the mark of a claim, which may be empty; undefined for a claim of 0.4.0. */
+export function markOf(claim: Uint8Array): string | undefined {
+  return textOf(claim).slice(0, -1).split('+')[1]
 }
 
-/** Whether two values are the same claim, with or without a successor. */
+/** Whether two values are the same claim, whatever their marks. */
 export function isSameClaim(one: Uint8Array, other: Uint8Array): boolean {
   return textOf(one).split('+')[0] === textOf(other).split('+')[0]
 }

@@ -25,16 +25,10 @@ import type { StoreConnection } from '../connection/connection.ts'
 import { waitForChange } from '../connection/retry.ts'
 import type { StoreOperation, TransactionParts } from '../keys/keyspace.ts'
 import type { JobRun } from './attempt.ts'
-import {
-  type AddResult,
-  addEach,
-  clearableStates,
-  clearJobs,
-  type NewJob,
-  retryFailedJobs,
-} from './bulk.ts'
+import { type AddResult, addEach, changeEach, deletionIn, type NewJob } from './bulk.ts'
 import {
   cancelJob,
+  clearableStates,
   countKeys,
   isPaused,
   type Job,
@@ -44,7 +38,7 @@ import {
   type QueueAccess,
   readJob,
   retryJob,
-  setPaused,
+  retryTransaction,
 } from './jobs.ts'
 import { delayedPlace, encodeRecord, laneOf, priorities, QueueKeys } from './layout.ts'
 import {
@@ -57,6 +51,7 @@ import {
 import {
   absent,
   asTransaction,
+  present,
   put,
   remove,
   sizeOf,
@@ -93,7 +88,7 @@ export class QueueContext<Value> {
   readonly connection: StoreConnection
   readonly parts: TransactionParts<Value>
   readonly space: StoreSpace
-  readonly shifts: Set<Shift> = new Set()
+  readonly shifts: Map<Shift, string> = new Map()
   readonly replacements: ReplacementOrder = new ReplacementOrder()
   #lastTime = 0
 
@@ -147,6 +142,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
   ): Promise<{ id: string; added: boolean }> {
     const { connection, parts, replacements, space } = this.#context
     const { keys } = this.#access
+    let id: string | undefined
     try {
       if (excess.length > 0) {
         throw new OptionError('add', 'takes an input and settings, and no name of the job')
@@ -154,6 +150,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       checkNames('add', settings, addOptions)
       const deadline = Deadline.start(settings, connection.runtime, connection.timeoutMs)
       const job = this.#encodeJob(input, settings)
+      id = job.id
       const given: ProposeSettings = pick(settings, proposeOptions)
       const send: Send = (command) => {
         // Reduce the timeout only after a long wait, because only equal settings share a batch.
@@ -163,16 +160,16 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
       }
       const addNew = this.#adderOf(job, settings, send)
       const bytes = job.stored.length + sizeOf(job.changes)
-      if (!settings.replace) {
-        return { id: job.id, added: (await space.admit(bytes, deadline, addNew)).succeeded }
-      }
+      if (!settings.replace)
+        return { id, added: (await space.admit(bytes, deadline, addNew)).succeeded }
       const isPlain = !(settings.if || settings.do || given.signal || given.timeoutMs)
       const added = await replacements.run(keys.root + job.id, isPlain, deadline, () => {
         return space.admit(bytes, deadline, () => replaceJob(keys, job, addNew, send))
       })
-      return { id: job.id, added }
+      return { id, added }
     } catch (error) {
-      throw withSubject(error, `add to the queue ${quoted(keys.name)}`)
+      const own = withSubject(error, `add to the queue ${quoted(keys.name)}`)
+      throw Object(own).outcome === 'unknown' ? Object.assign(own as Error, { jobId: id }) : own
     }
   }
 
@@ -194,7 +191,8 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     if (!(Symbol.iterator in Object(jobs) || Symbol.asyncIterator in Object(jobs))) {
       throw new OptionError('jobs', `${rule}; it is ${quoted(jobs)}`)
     }
-    return await addEach(jobs, (job) => {
+    const deadline = Deadline.start({ signal: settings.signal }, this.#access.connection.runtime)
+    return await addEach(jobs, deadline, (job) => {
       if (!('input' in Object(job))) throw new OptionError('jobs', `${rule}; one is ${quoted(job)}`)
       const { input, ...own } = job
       checkNames('addAll', own, jobOptions)
@@ -318,7 +316,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
 
   /**
    * Deletes a waiting, running or failed job, and resolves with whether it has deleted one. The
-   * signal of a running handler aborts, and its changes are not made.
+   * changes of a running handler are not made, and its signal aborts unless the store is full.
    *
    * @example
    * ```ts
@@ -342,7 +340,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
    */
   async retryAll(settings: OperationSettings = {}): Promise<number> {
     checkNames('retryAll', settings, operationOptions)
-    return await retryFailedJobs(this.#access, settings)
+    return await changeEach(this.#access, 'failed', retryTransaction, settings)
   }
 
   /**
@@ -360,7 +358,7 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
   ): Promise<number> {
     checkChoice('state', state, clearableStates)
     checkNames('clear', settings, operationOptions)
-    return await clearJobs(this.#access, state, settings)
+    return await changeEach(this.#access, state, deletionIn(state), settings)
   }
 
   /**
@@ -374,7 +372,9 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
    */
   async pause(settings: OperationSettings = {}): Promise<boolean> {
     checkNames('pause', settings, operationOptions)
-    return await setPaused(this.#access, true, settings)
+    const { connection, keys } = this.#access
+    const command = when([absent(keys.paused)], [put(keys.paused, noBytes)])
+    return asTransaction(await connection.propose(command, settings)).succeeded
   }
 
   /**
@@ -387,7 +387,9 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
    */
   async resume(settings: OperationSettings = {}): Promise<boolean> {
     checkNames('resume', settings, operationOptions)
-    return await setPaused(this.#access, false, settings)
+    const { connection, keys } = this.#access
+    const command = when([present(keys.paused)], [remove(keys.paused)])
+    return asTransaction(await connection.propose(command, settings)).succeeded
   }
 
   /**
@@ -447,8 +449,8 @@ export class Queue<Input = unknown, Result = unknown, Value = unknown> {
     }
     return (): Promise<TransactionResult> => {
       // Without a session, a duplicate of the request could restore a claim that has ended.
-      for (const shift of session === false ? [] : this.#context.shifts) {
-        const sent = shift.queueName === keys.name && shift.addAndClaim(job, waiting, sendWith)
+      for (const [shift, name] of session === false ? [] : this.#context.shifts) {
+        const sent = name === keys.name && shift.addAndClaim(job, waiting, sendWith)
         if (sent) return sent
       }
       return sendWith(put(waiting, noBytes))

@@ -7,7 +7,7 @@ import { textOf } from '../connection/connection.ts'
 import { withRetry } from '../connection/retry.ts'
 import { blockedWorkerAdvice } from './attempt.ts'
 import { JobEndings } from './endings.ts'
-import { successorOf, workerOfClaim } from './layout.ts'
+import { markOf, workerOfClaim } from './layout.ts'
 import { absent, get, hasValue, readPages, readsOf, when } from './requests.ts'
 import { sendWithRetry } from './sending.ts'
 import type { Worker } from './worker.ts'
@@ -52,9 +52,9 @@ async function recoverIfOrphaned(
   const error = new KontikiError('WORKER_LOST', 'unknown', `${problem}; ${blockedWorkerAdvice}`)
   const endings = new JobEndings(worker)
   const job = { id, claim, stored: read.entries[0]?.value ?? noBytes }
-  const successor = successorOf(claim)
-  const ending = successor ? endings.replaced(job, successor) : await endings.orphaned(job, error)
+  // The record of a marked claim has a new input, which has not been attempted.
+  const ending = markOf(claim) ? endings.returned(job) : await endings.orphaned(job, error)
   const { succeeded } = await sendWithRetry(worker, ending, signal)
-  // Only the worker whose transaction has succeeded reports the error. A new input has not failed.
-  if (succeeded && successor === null) endings.report(job, error)
+  // Only the worker whose transaction has succeeded reports the error.
+  if (succeeded) endings.report(job, error, ending.last !== undefined)
 }

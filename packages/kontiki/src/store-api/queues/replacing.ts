@@ -11,24 +11,22 @@ import {
   encodeRecord,
   isDelayedLane,
   type JobRecord,
+  markOf,
   type Place,
   type QueueKeys,
-  successorOf,
-  withSuccessor,
+  withMark,
   workerOfClaim,
 } from './layout.ts'
 import {
-  absent,
   asTransaction,
   get,
-  hasValue,
   present,
   put,
   readsOf,
   remove,
+  stillAsRead,
   type TransactionResult,
   when,
-  writtenAt,
 } from './requests.ts'
 
 /** A job that `add` has checked and encoded. */
@@ -63,8 +61,11 @@ export async function replaceJob(
     let [open, claim] = entriesOf(added)
     if (open === undefined) return added.succeeded
     while (open !== undefined) {
-      const { conditions, success } = replacementOf(keys, job, open, claim)
-      const change = when(job.conditions, [...success, ...job.changes])
+      const conditions = stillAsRead(open, keys.of('running', job.id), claim)
+      const change = when(job.conditions, [
+        ...replacementOf(keys, job, open, claim),
+        ...job.changes,
+      ])
       const result = await send(when(conditions, [change], readsOfJob(keys, job.id)))
       if (result.succeeded) return result.results.every((one) => asTransaction(one).succeeded)
       ;[open, claim] = entriesOf(result)
@@ -77,37 +78,30 @@ function entriesOf(result: TransactionResult): (KeyValue | undefined)[] {
 }
 
 function replacementOf(keys: QueueKeys, job: EncodedJob, open: KeyValue, claim?: KeyValue) {
-  const before = claim ? successorOf(claim.value) : decodeRecord(open.value)
+  const mark = claim && markOf(claim.value)
+  const before = claim && !mark ? null : decodeRecord(open.value)
   // Without a delay, a job keeps its place, so that frequent edits do not starve it.
   const stays = before?.lane === job.place.lane && !isDelayedLane(before.lane)
   const place = stays ? { lane: before.lane, time: before.time } : job.place
-  const record = put(
-    open.key,
-    encodeRecord({ ...(decodeRecord(job.stored) as JobRecord), ...place }),
-  )
-  const wait = put(keys.waiting(place, job.id), noBytes)
+  const stored = encodeRecord({ ...(decodeRecord(job.stored) as JobRecord), ...place })
+  const [record, wait] = [put(open.key, stored), put(keys.waiting(place, job.id), noBytes)]
   if (claim === undefined) {
-    const isUnchanged = [writtenAt(open.key, open.modRevision), absent(keys.of('running', job.id))]
-    if (before?.lane === place.lane && before.time === place.time)
-      return when(isUnchanged, [record])
-    const left = before === null ? [] : [remove(keys.waiting(before, job.id))]
-    return when(isUnchanged, [record, ...left, wait])
+    if (before?.lane === place.lane && before.time === place.time) return [record]
+    return before ? [record, remove(keys.waiting(before, job.id)), wait] : [record, wait]
   }
-  const marked = withSuccessor(claim.value, place)
   const takeOver = [remove(claim.key), wait]
-  const isAlive = present(keys.of('workers', workerOfClaim(claim.value)))
+  if (mark === 'ended') return [record, ...takeOver]
   // A worker of 0.4.0 would delete the new record with its own job, so its attempt is cancelled.
-  const changes = marked
-    ? [when([isAlive], [put(claim.key, marked)], takeOver)]
-    : [...takeOver, abortHandler(keys, claim.value)]
-  return when([hasValue(claim.key, claim.value)], [record, ...changes])
+  if (mark === undefined) return [record, ...takeOver, abortHandler(keys, claim.value)]
+  const isAlive = present(keys.of('workers', workerOfClaim(claim.value)))
+  return [record, when([isAlive], [put(claim.key, withMark(claim.value, 'replaced'))], takeOver)]
 }
 
-/** A call that waits for the earlier ones with its id. Later calls can put their `run` into it. */
+/** A call that waits for the `earlier` ones with its id. */
 interface Turn {
   run: () => Promise<boolean>
   isJoinable: boolean
-  readonly result: Promise<boolean>
+  readonly earlier: Promise<unknown> | undefined
   /** Resolves when this call and all earlier ones have ended. */
   readonly ended: Promise<unknown>
 }
@@ -119,22 +113,18 @@ export class ReplacementOrder {
   /** Of consecutive waiting calls that are `isJoinable`, only the last runs, for all of them. */
   run(key: string, isJoinable: boolean, deadline: Deadline, run: Turn['run']): Promise<boolean> {
     const last = this.#lastTurns.get(key)
+    const joins = last?.isJoinable && isJoinable
+    const earlier = joins ? last.earlier : last?.ended
     const problem = 'an earlier replacement of the job has not ended'
-    if (last?.isJoinable && isJoinable) {
-      last.run = run
-      return last.result
-    }
-    const earlier = last && deadline.within(last.ended, problem)
-    const close = (): void => {
+    const result = Promise.resolve(earlier && deadline.within(earlier, problem)).then(() => {
       turn.isJoinable = false
-    }
-    const result = Promise.resolve(earlier)
-      .finally(close)
-      .then(() => turn.run())
-    const ended = Promise.allSettled([last?.ended, result]).then(() => {
+      return turn.run()
+    })
+    if (joins) last.run = () => result
+    const ended = Promise.allSettled([earlier, result]).then(() => {
       if (this.#lastTurns.get(key) === turn) this.#lastTurns.delete(key)
     })
-    const turn: Turn = { run, isJoinable, result, ended }
+    const turn: Turn = { run, isJoinable, earlier, ended }
     this.#lastTurns.set(key, turn)
     return result
   }

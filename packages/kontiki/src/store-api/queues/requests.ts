@@ -53,6 +53,11 @@ export function hasValue(key: Uint8Array, operand: Uint8Array): Condition {
   return { keys: { kind: 'key', key }, comparison: 'equal', target: 'value', operand }
 }
 
+/** Returns the conditions that a job's record, and its claim or the lack of one, are unchanged. */
+export function stillAsRead(record: KeyValue, running: Uint8Array, claim?: KeyValue): Condition[] {
+  return [writtenAt(record.key, record.modRevision), writtenAt(running, claim?.modRevision ?? 0)]
+}
+
 /** Returns the size of the values that some operations put. */
 export function sizeOf(operations: readonly Operation[]): number {
   return operations.reduce(

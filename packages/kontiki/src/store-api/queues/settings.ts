@@ -46,7 +46,7 @@ export interface JobSettings<Value = unknown> extends ProposeSettings {
 export interface FailedAttempt {
   /** The number of the attempt, from 1. */
   readonly attempt: number
-  /** Whether no further attempt with this input follows. */
+  /** Whether this report is the one with which the job has become `failed`. */
   readonly isLast: boolean
 }
 

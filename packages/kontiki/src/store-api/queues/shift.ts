@@ -14,11 +14,11 @@ import { putOf } from '../connection/connection.ts'
 import { StoreError } from '../connection/errors.ts'
 import type { Lease } from '../connection/lease.ts'
 import { Attempt, blockedWorkerAdvice, type UnsuccessfulOutcome } from './attempt.ts'
-import { Backlog } from './backlog.ts'
+import { Backlog, cleanStop } from './backlog.ts'
 import { type ClaimedJob, type Ending, JobEndings } from './endings.ts'
 import { TransactionGroups } from './groups.ts'
 import type { Candidate } from './lane.ts'
-import { decodeRecord, encodeClaim, isSameClaim, successorOf, workerOfClaim } from './layout.ts'
+import { decodeRecord, encodeClaim, isSameClaim, withMark, workerOfClaim } from './layout.ts'
 import { recoverJobs } from './recovery.ts'
 import type { EncodedJob } from './replacing.ts'
 import {
@@ -69,7 +69,7 @@ export class Shift {
   readonly #workerName: string
   readonly #workerKey: Uint8Array
   readonly #endings: JobEndings
-  readonly #transactionGroups: TransactionGroups
+  readonly #groups: TransactionGroups
   readonly #runningSlots = new Set<Promise<void>>()
   readonly #claims = new Set<Claim>()
   /** The claims that may be in the store. Each is removed once its job's outcome is stored. */
@@ -91,16 +91,9 @@ export class Shift {
     this.#workerName = lease.id.toString(36)
     this.#workerKey = worker.keys.of('workers', this.#workerName)
     this.#endings = new JobEndings(worker)
-    this.#transactionGroups = new TransactionGroups(
-      worker,
-      [present(this.#workerKey)],
-      this.#endController.signal,
-    )
+    const isAlive = [present(this.#workerKey)]
+    this.#groups = new TransactionGroups(worker, isAlive, this.#endController.signal)
     onAbort(lease.signal, () => this.#abortShift(lease.signal.reason))
-  }
-
-  get queueName(): string {
-    return this.#worker.keys.name
   }
 
   /** Runs jobs until the worker stops or loses its lease. Rejects once the running jobs end. */
@@ -118,6 +111,8 @@ export class Shift {
       await this.#drain(stopped)
       forget()
       this.#endController.abort()
+      const notice = putOf(this.#workerKey, cleanStop, null)
+      if (this.#storedClaims.size === 0) this.#worker.connection.propose(notice).catch(() => {})
     }
   }
 
@@ -152,7 +147,7 @@ export class Shift {
       // The add may still be applied. Once the worker's key has changed, it can claim nothing.
       const fence = putOf(this.#workerKey, noBytes, null)
       const read = when([hasValue(running, value)], [get(keys.of('jobs', id))])
-      const result = await this.#transactionGroups.send(() => [fence, read])
+      const result = await this.#groups.send(() => [fence, read])
       return grantOf(result) ?? (await this.#endIfReplaced(id, value))
     }
     this.#asyncContext.runInAsyncScope(() => this.#startSlot(claim, sent.then(answered, failed)))
@@ -160,9 +155,8 @@ export class Shift {
   }
 
   async #claimJobs(signal: AbortSignal): Promise<void> {
-    await this.#worker.connection.propose(putOf(this.#workerKey, noBytes, this.#lease.id), {
-      signal,
-    })
+    const registration = putOf(this.#workerKey, noBytes, this.#lease.id)
+    await this.#worker.connection.propose(registration, { signal })
     const failed = (error: unknown): void => {
       if (!signal.aborted) this.#abortShift(error)
     }
@@ -177,7 +171,7 @@ export class Shift {
       failed,
     })
     this.#backlog = backlog
-    this.#worker.shifts.add(this)
+    this.#worker.shifts.set(this, this.#worker.keys.name)
     onAbort(signal, () => {
       this.#backlog = null
       this.#worker.shifts.delete(this)
@@ -258,17 +252,21 @@ export class Shift {
     }
     const sentAtMs = runtime.now()
     let result: TransactionResult
+    let hasEnded = false
     try {
-      result = await this.#transactionGroups.send(operationsOf)
+      result = await this.#groups.send(operationsOf)
+      hasEnded = result.results[0] !== undefined && asTransaction(result.results[0]).succeeded
     } catch (error) {
       if (!ending?.operation.changes || this.#isOver(error)) throw error
       const operation = await this.#endings.refused(ending.job, error)
       return this.#finishAndClaim({ ...ending, operation }, claim, true)
+    } finally {
+      const last = ending?.operation.last
+      if (last) this.#endings.report(ending.job, last.error, hasEnded)
     }
     if (!result.succeeded) throw new StoreError('leaseNotFound')
     this.#backlog?.recordClaimTime(runtime.now() - sentAtMs)
-    const [first] = result.results
-    if (ending && first && !asTransaction(first).succeeded) {
+    if (ending && !hasEnded) {
       const { job, operation } = ending
       await this.#endIfReplaced(job.id, job.claim, operation.changes).catch((error) => {
         if (this.#isOver(error)) throw error
@@ -287,15 +285,23 @@ export class Shift {
     return this.#endController.signal.aborted || isClosed(error)
   }
 
-  /** If a claim of this shift has a successor, commits `changes` and lets the job wait again. */
-  async #endIfReplaced(id: string, own: Uint8Array, changes?: readonly Operation[]): Promise<null> {
-    const read = get(this.#worker.keys.of('running', id))
-    for (let operation = read; ; ) {
-      const claim = grantOf(await this.#transactionGroups.send(() => [operation]))?.stored
-      const successor = claim && isSameClaim(claim, own) && successorOf(claim)
-      if (!successor) return null
-      operation = { ...this.#endings.replaced({ id, claim }, successor, changes), failure: [read] }
-    }
+  /**
+   * If the job of a claim was replaced, commits `changes` and lets the job wait again. Further
+   * replacements cannot delay that: once the claim is `ended`, they requeue the job themselves.
+   */
+  async #endIfReplaced(id: string, own: Uint8Array, changes: readonly Operation[] = []) {
+    const { keys } = this.#worker
+    const [running, read] = [keys.of('running', id), get(keys.of('jobs', id))]
+    const [replaced, claim] = [withMark(own, 'replaced'), withMark(own, 'ended')]
+    const again = when([hasValue(running, claim)], [read])
+    const end = when(
+      [hasValue(running, replaced)],
+      [put(running, claim), ...changes, read],
+      [again],
+    )
+    const next = grantOf(await this.#groups.send(() => [end]))
+    if (next) await this.#groups.send(() => [this.#endings.returned({ id, claim, ...next })])
+    return null
   }
 
   /** Returns the transaction that claims and reads a job. A retry succeeds if the first try did. */
@@ -323,8 +329,7 @@ export class Shift {
       connection.runtime,
       rules.timeLimitMs,
     )
-    const operation = await this.#endings.after(job, record, outcome)
-    return { job, operation }
+    return { job, operation: await this.#endings.after(job, record, outcome) }
   }
 
   #cancel(value: Uint8Array): void {

@@ -49,15 +49,12 @@ const statsRefresh = { ageMsMax: 1000, share: 1 / 256 }
 /** The advice in a refusal is cached this long, because it costs several queries per queue. */
 const adviceCacheMs = 5000
 
-/** The size of a queue's done jobs is estimated again after this time. */
-const doneSizeAgeMsMax = 1000
-
-/** While `add` is refused, done jobs count as few below this share of the free space. */
+/** Done jobs always count as few below this share of the free space. */
 const fewDoneJobsShare = 0.05
 
 export class StoreSpace {
   readonly #connection: StoreConnection
-  #stats = { bytes: 0, historyBytes: 0, quotaBytes: Infinity }
+  #stats = { bytes: 0, usedBytes: 0, historyBytes: 0, quotaBytes: Infinity }
   #readAtMs = -Infinity
   /** The bytes that this connection has written since the size was last read. */
   #writtenBytes = 0
@@ -105,7 +102,7 @@ export class StoreSpace {
       // The last known size is good enough. The worker's own request will report the error.
     }
     this.#writtenBytes += bytes + jobOverheadBytes
-    const share = (this.#stats.bytes - this.#stats.historyBytes) / this.#stats.quotaBytes
+    const share = this.#stats.usedBytes / this.#stats.quotaBytes
     return reducedAllowances.find((one) => share > one.share) ?? fullAllowance
   }
 
@@ -116,15 +113,15 @@ export class StoreSpace {
   async hasFewDoneJobs(keys: QueueKeys, bytes: number): Promise<boolean> {
     const atMs = this.#connection.runtime.now()
     let size = this.#doneSizes.get(keys)
-    if (size === undefined || atMs - size.atMs > doneSizeAgeMsMax) {
-      size = { atMs, bytes: this.#estimateDoneSize(keys).catch(() => Infinity) }
+    if (size === undefined || atMs - size.atMs > statsRefresh.ageMsMax) {
+      const last = size?.bytes ?? 0
+      size = { atMs, bytes: this.#estimateDoneSize(keys).catch(() => last) }
       this.#doneSizes.set(keys, size)
     }
     size.bytes = size.bytes.then((before) => before + bytes + jobOverheadBytes)
-    const { historyBytes, quotaBytes } = this.#stats
-    const usedBytes = this.#stats.bytes - historyBytes
+    const { usedBytes, quotaBytes } = this.#stats
     const room = quotaShareMax * quotaBytes - usedBytes
-    return (await size.bytes) < (room > 0 ? room : fewDoneJobsShare * (quotaBytes - usedBytes))
+    return (await size.bytes) < Math.max(room, fewDoneJobsShare * (quotaBytes - usedBytes))
   }
 
   async #estimateDoneSize(keys: QueueKeys): Promise<number> {
@@ -137,16 +134,14 @@ export class StoreSpace {
     if (this.#hasLongHistory) return 'the history takes much space: wait for its compaction'
     const atMs = this.#connection.runtime.now()
     if (this.#cachedAdvice === null || atMs - this.#cachedAdvice.atMs > adviceCacheMs) {
-      const usedBytes = this.#stats.bytes - this.#stats.historyBytes
-      this.#cachedAdvice = { atMs, text: adviceOnSpace(this.#connection, usedBytes) }
+      this.#cachedAdvice = { atMs, text: adviceOnSpace(this.#connection, this.#stats.usedBytes) }
     }
     return this.#cachedAdvice.text
   }
 
   #hasRoomFor(bytes: number): boolean {
-    const { historyBytes, quotaBytes } = this.#stats
-    const total = this.#stats.bytes + this.#writtenBytes + bytes
-    return total - historyBytes <= quotaShareMax * quotaBytes && !this.#hasLongHistory
+    const total = this.#stats.usedBytes + this.#writtenBytes + bytes
+    return total <= quotaShareMax * this.#stats.quotaBytes && !this.#hasLongHistory
   }
 
   get #hasLongHistory(): boolean {
@@ -183,7 +178,8 @@ export class StoreSpace {
     const connection = this.#connection
     for (let pauses = 0; ; pauses++) {
       const stats = await connection.askQuietly({ kind: 'stats' })
-      this.#stats = stats.kind === 'stats' ? stats : unexpected(stats)
+      if (stats.kind !== 'stats') unexpected(stats)
+      this.#stats = { ...stats, usedBytes: stats.bytes - stats.historyBytes }
       if (!this.#hasLongHistory || pauses === compactionWait.pausesMax) break
       await connection.sleep(compactionWait.pauseMs, connection.closed)
     }

@@ -27,8 +27,8 @@ export interface Worker extends QueueAccess {
   readonly space: StoreSpace
   /** Sends a transaction. Leases replace its expiries until those are active in the cluster. */
   readonly send: TransactionParts<unknown>['send']
-  /** The shifts of all workers of this store object that are claiming jobs. */
-  readonly shifts: Set<Shift>
+  /** The shifts of all workers of this store object that are claiming jobs, and their queues. */
+  readonly shifts: Map<Shift, string>
   readonly retention: Retention
   readonly rules: WorkerConfig
   readonly handle: (input: unknown, run: JobRun) => unknown
@@ -70,8 +70,7 @@ export function createErrorReporter(
     runtime.warn?.('KONTIKI_JOB_FAILED', `${subject} ${problem}`, problem)
   }
   let last = { message: '', atMs: -Infinity }
-  const report = async (...given: Parameters<Worker['report']>): Promise<void> => {
-    const [error, id, failed] = given
+  const report = async (error: unknown, id?: string, failed?: FailedAttempt): Promise<void> => {
     if (id === undefined) {
       const [message, atMs] = [messageOf(error), runtime.now()]
       if (message === last.message && atMs - last.atMs < reportIntervalMs) return
