@@ -96,10 +96,10 @@ export function missingDriver(): string | null {
 }
 
 function seedRunsPrograms(seed: number, overrides: Overrides): boolean {
-  const { programs, members, discovery, foreign, faults, workload } = overrides
+  const { programs, members, discovery, onDisk, foreign, faults, workload } = overrides
   if (programs != null) return programs
   const isPlain = [foreign, faults, workload].every((wish) => wish == null)
-  return isPlain && members !== true && discovery !== true && seed % seedsPerProgramRun === 0
+  return isPlain && !(members || discovery || onDisk) && seed % seedsPerProgramRun === 0
 }
 
 export function createWorkloads(stage: Stage): [Deployment, ...Workload[]] {
