@@ -67,6 +67,7 @@ export class Keys {
   async putExpiring(store: Store, ifAbsent: boolean): Promise<void> {
     const stage = this.#stage
     const { history } = stage
+    const { generation } = history
     const key = this.#drawKey()
     const ttlMs = Math.ceil(stage.drawMs(50, 3000))
     const value = this.#expiringPuts.size
@@ -79,6 +80,7 @@ export class Keys {
       ? store.putIfAbsent(key, value, settings)
       : store.put(key, value, settings).then(() => true))
     put.latestEndMs = stage.now + ttlMs
+    if (generation !== history.generation) return
     const hasExisted = history.keyLifetimes.some((life) => {
       return life.key === key && (life.end?.atMs ?? Infinity) >= askedAtMs
     })
