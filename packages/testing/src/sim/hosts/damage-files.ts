@@ -71,7 +71,10 @@ function isLossUndetectable(disk: SimDisk, name: string, segment: SectorFile): b
     name.replace(/\d+/, (n) => `${Number(n) - 1}`.padStart(n.length, '0')),
   )
   if (before === undefined || frameMarkAt(segment, sectorBytes) !== 'frame') return false
-  return frameMarkAt(before, before.size - sectorBytes) !== 'continued'
+  for (let at = sectorBytes; at < before.size; at += sectorBytes) {
+    if (frameMarkAt(before, at) === 'continued') return false
+  }
+  return true
 }
 
 function frameMarkAt(segment: SectorFile, at: number): 'frame' | 'continued' | null {
