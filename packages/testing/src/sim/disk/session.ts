@@ -149,6 +149,7 @@ class OpenFile implements DiskFile {
   readonly #disk: SimDisk
   readonly #file: SectorFile
   readonly #schedule: Schedule
+  readonly #writesInFlight = new Set<{ readonly start: number; readonly end: number }>()
   #isClosed = false
 
   constructor(disk: SimDisk, file: SectorFile, schedule: Schedule) {
@@ -174,7 +175,13 @@ class OpenFile implements DiskFile {
     assert(!this.#isClosed, 'a file that was closed is not written to')
     const disk = this.#disk
     const file = this.#file
+    const range = { start: position, end: position + totalLength(bytes) }
+    for (const { start, end } of this.#writesInFlight) {
+      assert(end <= range.start || range.end <= start, 'two writes in flight do not overlap')
+    }
+    this.#writesInFlight.add(range)
     const finish = (): void => {
+      this.#writesInFlight.delete(range)
       const lacksRoom = disk.copiesOnWrite && disk.lacksSpaceFor(totalLength(bytes))
       if (lacksRoom || disk.takeFailure()) {
         writeSomeSectors(disk, file, bytes, position, disk.random.float())
