@@ -114,6 +114,16 @@ test('an own snapshot waits until its entries are in the stored log', async () =
   expect(journal.state.snapshot).toMatchObject({ lastIndex: 2 })
 })
 
+test('a snapshot that is abandoned between its parts leaves the log', async () => {
+  const storage = memoryStorage()
+  const journal = new Journal(storage, identity)
+  await journal.open()
+  await journal.save([batch(1, 1, 3)], [])
+  let checks = 0
+  await journal.saveSnapshot(...snapshotOf(2, 1, 600_000), 'own', () => ++checks > 1)
+  expect((await new Journal(storage, identity).open()).entries).toHaveLength(3)
+})
+
 test('a storage in the first format opens, with its snapshot and its log', async () => {
   const storage = memoryStorage()
   for (const [key, hex] of Object.entries(firstFormat.values)) {
