@@ -166,7 +166,8 @@ export const errorAdvice: Readonly<Record<string, Advice>> = {
       'Start the previous program. [The data is intact](machines.md#a-changed-replay).',
   },
   AddAllError: {
-    PARTLY_ADDED: 'Correct the `cause`. Add the rejected jobs of `results` again, and the rest.',
+    PARTLY_ADDED: `Correct the \`cause\`, and add the rejected jobs and the rest. Pass an error's
+      \`jobId\` as the \`id\`.`,
   },
   RetryLater: { RETRY_LATER: 'Let the handler throw it. The job runs again after its delay.' },
   ProgramOutdated: { PROGRAM_OUTDATED: 'This error is the `cause` of the event `error`.' },
