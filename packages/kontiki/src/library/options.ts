@@ -11,6 +11,7 @@ import { Random } from '../base/random.ts'
 import type { HostAndPort } from '../base/server-address.ts'
 import {
   checkMethods,
+  createClockWatch,
   ownClientOptions,
   replicaOptions,
   stateMachineMethods,
@@ -381,7 +382,7 @@ export function checkMachine<Command, Query, Result, Answer>(
 ): ByteMachine {
   if (machine instanceof Runner) return machine as unknown as ByteMachine
   checkMethods('stateMachine', machine, stateMachineMethods)
-  return withCodecs(machine, codecsOf(codecs), bindAsyncContext)
+  return withCodecs(machine, codecsOf(codecs), bindAsyncContext, createClockWatch())
 }
 
 /** Returns a random generator with a new seed. */

@@ -20,7 +20,13 @@ import {
   serversOf,
   snapshot,
 } from '../raft/index.ts'
-import { checkReplay, decodeRecords, ReplayChanged, replayDigests } from '../replica/index.ts'
+import {
+  checkReplay,
+  decodeRecords,
+  ReplayChanged,
+  replayDigests,
+  watchClock,
+} from '../replica/index.ts'
 import { type Ended, type Runnable, runnerOf } from '../state-machine/index.ts'
 import type { ClusterRecord } from '../storage/index.ts'
 import { indexAfterRestore, withRevision } from './continuation.ts'
@@ -139,6 +145,7 @@ export class IndexSkip {
       this.#save({ lastIndex, lastTerm: term, configuration: command }, raised, done)
     }
     const records = decodeRecords(directory?.replayStorage.stored ?? noBytes)
+    watchClock(machine, records.length > 0)
     const check = (entry: Entry, results: number): void => {
       const record = records.find((one) => one.index === entry.index && one.term === entry.term)
       if (record === undefined) return

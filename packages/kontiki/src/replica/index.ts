@@ -22,7 +22,7 @@ export type { Observation, ObservedEntry, ObservedMessage, ObservedState } from 
 export { Observations, Observer, observedEntriesMax, observedEntry } from './observer.ts'
 export { readBarrier } from './queries.ts'
 export { checkReplay, ReplayChanged } from './replay-check.ts'
-export { replayDigests } from './replay-digests.ts'
+export { replayDigests, watchClock } from './replay-digests.ts'
 export type { ReplayStorage } from './replay-recorder.ts'
 export { decodeRecords } from './replay-records.ts'
 export type { ReplicaCounters, ReplicaEvents, ReplicaParts, ReplicaSnapshots } from './replica.ts'

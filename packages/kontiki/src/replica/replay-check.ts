@@ -41,7 +41,9 @@ export function checkReplay(
     `deterministic${isCertain ? '' : `, unless only its ${harmless} a new format`}`
   const remedy = 'start the previous program, and give the new rule a new command or version'
   const undo = 'start the previous program, once with snapshots.acceptChangedReplay set to true'
-  if (acceptsChanges ?? !(isCertain && before.isAgreed)) {
+  // Members can agree on a rounded time, which not even the previous program would reproduce.
+  const isReproducible = before.isAgreed && changed.some(({ hasReadClock }) => !hasReadClock)
+  if (acceptsChanges ?? !(isCertain && isReproducible)) {
     return `${problem}; the next snapshot makes the change final; to undo it, ${undo}`
   }
   throw new ReplayChanged(

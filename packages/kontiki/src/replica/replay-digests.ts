@@ -10,6 +10,8 @@ export interface MachineDigest extends Omit<StateDigest, 'basis'> {
   readonly key: number
   /** Whether it is the digest of a snapshot, whose bytes can differ for equal states. */
   readonly isOfSnapshot: boolean
+  /** Whether a replayed command has called `Date.now()`. */
+  readonly hasReadClock: boolean
 }
 
 /**
@@ -34,8 +36,14 @@ export function replayDigests(
         const found = own === undefined ? snapshots.computeDigest() : own
         if (found === null) return null
         const key = crc32(utf8Encode(`${name} ${own?.basis ?? 'snapshot'}`), 0)
-        return { name, key, digest: found.digest >>> 0, bytes: found.bytes, isOfSnapshot: !own }
+        const doubts = { isOfSnapshot: !own, hasReadClock: machine.clockWatch?.wasRead === true }
+        return { name, key, digest: found.digest >>> 0, bytes: found.bytes, ...doubts }
       })
+}
+
+/** Begins or ends to watch whether the program's commands read the clock. */
+export function watchClock(runner: Runner, isOn: boolean): void {
+  for (const [, { clockWatch }] of runner.programMachines()) if (clockWatch) clockWatch.isOn = isOn
 }
 
 /** Returns undefined if the state machine's snapshot must be hashed instead. */

@@ -39,6 +39,8 @@ interface RecorderParts {
   readonly machine: Pick<SessionMachine, 'digest' | 'timeMs'>
   readonly storage: ReplayStorage
   readonly digests: () => (MachineDigest | null)[]
+  readonly watchClock: (isOn: boolean) => void
+  readonly now: () => number
   /** Whether the state can be hashed: the server runs, and no other work uses the state. */
   readonly isReadable: () => boolean
   readonly send: (to: ServerId, record: ReplayRecord) => void
@@ -46,8 +48,8 @@ interface RecorderParts {
   readonly acceptsChanges: boolean | undefined
 }
 
-/** The period grows with the state, so that about this many bytes are hashed each second. */
-const hashedBytesPerSecond = 128 * 1024
+/** The period grows with the state, so that hashing stays below these bytes and this time. */
+const hashedPerSecond = { bytes: 128 * 1024, ms: 10 }
 
 /** A state with a longer period is not hashed at each pause of the commands. */
 const eagerPeriodSecondsMax = 8
@@ -76,6 +78,8 @@ export class ReplayRecorder {
   #changeAtLastTick: LogIndex = 0
   #ticksSinceRecord = 0
   #periodSeconds = 1
+  /** How long the last two records took. One long time may be only a pause of the process. */
+  #hashingMs: [number, number] = [0, 0]
   #periodRecordedAt = Number.NEGATIVE_INFINITY
   /**
    * The servers whose disagreement casts doubt on an agreement; all before the first one. A later
@@ -94,6 +98,7 @@ export class ReplayRecorder {
     this.#stored = parts.storage.stored
     const { lastIndex } = parts.state.log
     this.#unchecked = decodeRecords(this.#stored).filter(({ index }) => index <= lastIndex)
+    parts.watchClock(this.#unchecked.length > 0)
   }
 
   /** Whether replayed commands are not checked yet. Their state must not be stored or reported. */
@@ -134,15 +139,13 @@ export class ReplayRecorder {
 
   /** Must be called every second. */
   tick(): void {
-    const { state } = this.#parts
     const isPaused = this.#change.index === this.#changeAtLastTick
     this.#changeAtLastTick = this.#change.index
     this.#ticksSinceRecord += 1
     // The report may have been lost.
     if (this.#latest?.isAgreed === false && this.#ticksSinceRecord <= 4) this.#report(this.#latest)
-    const ticksMax = this.#periodSeconds * (state.role.kind === 'leader' ? 1 : 2)
     const isEager = isPaused && this.#periodSeconds <= eagerPeriodSecondsMax
-    if (isEager || this.#ticksSinceRecord >= ticksMax) this.#record()
+    if (isEager || this.#ticksSinceRecord >= 2 * this.#periodSeconds) this.#record()
     this.#store()
   }
 
@@ -200,14 +203,23 @@ export class ReplayRecorder {
 
   #record(): void {
     if (this.#unchecked.length > 0 || this.#change.index <= (this.#latest?.index ?? 0)) return
-    if (this.#parts.isReadable()) this.#adopt(this.#parts.digests(), false)
+    const { isReadable, watchClock, digests, now } = this.#parts
+    if (!isReadable()) return
+    watchClock(false)
+    const [startedAt, found] = [now(), digests()]
+    this.#hashingMs = [now() - startedAt, this.#hashingMs[0]]
+    this.#adopt(found, false)
   }
 
   /** Makes the record of the last change the latest one. */
   #adopt(digests: readonly (MachineDigest | null)[], isAgreed: boolean): void {
     const known = digests.filter((one) => one !== null).slice(0, recordedStatesMax)
     const bytes = known.reduce((sum, one) => sum + (one.bytes || 0), 0)
-    this.#periodSeconds = 2 ** Math.ceil(Math.log2(Math.max(1, bytes / hashedBytesPerSecond)))
+    const seconds = [
+      bytes / hashedPerSecond.bytes,
+      Math.min(...this.#hashingMs) / hashedPerSecond.ms,
+    ]
+    this.#periodSeconds = 2 ** Math.ceil(Math.log2(Math.max(1, ...seconds)))
     this.#ticksSinceRecord = 0
     const { index, term, results } = this.#change
     const states = new Map(known.map(({ key, digest }) => [key, digest]))

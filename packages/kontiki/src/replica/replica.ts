@@ -52,7 +52,7 @@ import { DiskMachines } from './disk-machines.ts'
 import { RaftDriver } from './driver.ts'
 import { readEntries } from './entry-reads.ts'
 import { Observations } from './observer.ts'
-import { replayDigests } from './replay-digests.ts'
+import { replayDigests, watchClock } from './replay-digests.ts'
 import { ReplayRecorder, type ReplayStorage } from './replay-recorder.ts'
 import { encodeRecords } from './replay-records.ts'
 import type { Reply } from './responses.ts'
@@ -520,6 +520,8 @@ export class Replica {
       machine: this.#machine,
       storage,
       digests: replayDigests(this.#runner, this.#comparison?.snapshots ?? null),
+      watchClock: (isOn) => watchClock(this.#runner, isOn),
+      now: () => this.#parts.clock.now(),
       // A program may not support two snapshots at once.
       isReadable: () => !(this.isStopped || this.#isChanging || this.#server.snapshots?.isTaking),
       send: (to, record) => {

@@ -8,6 +8,7 @@ import { KontikiError } from '../base/errors.ts'
 import { checkSwitch } from '../base/options.ts'
 import { inheritsNothing, isPlainObject } from '../base/realms.ts'
 import type { Steps } from '../base/steps.ts'
+import type { ClockWatch } from './runner.ts'
 import { SnapshotReads } from './snapshot-reads.ts'
 import {
   type ApplyContext,
@@ -66,6 +67,7 @@ export function withCodecs<Command, Query, Result, Answer>(
   machine: StateMachine<Command, Query, Result, Answer>,
   codecs: MachineCodecs<Command, Query, Result, Answer>,
   around: Wrapper = (action) => action,
+  clockWatch?: ClockWatch,
 ): ByteMachine {
   const bytes = machine as Partial<ByteMachine>
   const { concurrentSnapshot } = machine
@@ -74,7 +76,8 @@ export function withCodecs<Command, Query, Result, Answer>(
   const isStable = concurrentSnapshot === true || bytes.openWatch !== undefined
   const snapshotReads = isStable ? null : new SnapshotReads(concurrentSnapshot === undefined)
   const apply = around((bytes: Uint8Array, context: ApplyContext): Uint8Array => {
-    const result = machine.apply(decodeCommand(codecs.command, bytes), context)
+    const run = (): Result => machine.apply(decodeCommand(codecs.command, bytes), context)
+    const result = clockWatch?.isOn ? clockWatch.run(run) : run()
     return encodeResult(codecs.result, result, 'apply')
   })
   const stepsBefore = (machine as Partial<HasStepsBeforeApply>).stepsBeforeApply?.bind(machine)
@@ -93,6 +96,7 @@ export function withCodecs<Command, Query, Result, Answer>(
       return snapshotReads?.track(chunks) ?? chunks
     },
     ...(snapshotReads && { snapshotReads }),
+    ...(clockWatch && { clockWatch }),
     restore: (chunks) => synchronous(machine.restore(chunks), 'restore'),
     describe: () => ({ ...machine.describe?.() }),
     nextSnapshotBytes: () => bytes.nextSnapshotBytes?.() ?? 0,

@@ -57,7 +57,7 @@ export {
   ProgramOutdated,
   qualifiedFeatures,
 } from './features.ts'
-export type { PendingQuery, ProgramMachine, Runnable } from './runner.ts'
+export type { ClockWatch, PendingQuery, ProgramMachine, Runnable } from './runner.ts'
 export { hashedSnapshotBytesMax, Runner, runnerOf } from './runner.ts'
 export type { ClientId, SessionCommand } from './session-encoding.ts'
 export {

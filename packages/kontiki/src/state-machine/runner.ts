@@ -25,11 +25,19 @@ export type Runnable = ByteMachine | Runner
 export interface ProgramMachine extends ByteMachine {
   /** Absent if commands do not wait for the chunks of a snapshot. */
   readonly snapshotReads?: SnapshotReads
+  readonly clockWatch?: ClockWatch
   /**
    * Like `digestState`, but comparable between versions of the program. Returns undefined if the
    * snapshot must be hashed instead.
    */
   digestForReplay?(): StateDigest | null | undefined
+}
+
+/** Runs the commands of a replay while `isOn` is true, and records whether one reads the clock. */
+export interface ClockWatch {
+  isOn: boolean
+  wasRead: boolean
+  run<Result>(command: () => Result): Result
 }
 
 /** Larger snapshots are not compared, because they are hashed in one turn of the event loop. */

@@ -86,7 +86,7 @@ test.each(seeds)('seed %i', async (seed) => {
   await open('a', 10_000)
   await cluster.sleep(2000)
   await add()
-  await cluster.sleep(2000)
+  await cluster.sleep(2500)
   expect(errors).toEqual([])
 
   // The check is on: it finds a changed rule in the same cluster.

@@ -1,5 +1,5 @@
 /** The check of a replay after kills, under load, and with weak evidence, in simulated time. */
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { defineMachine } from '../../src/index.ts'
 import {
   decodeRecords,
@@ -139,6 +139,19 @@ test('after a warning, the leader still judges the results of the replay', async
   const { add, restart } = await start({ bytes: large })
   await Promise.all(Array.from({ length: 400 }, () => add(3)))
   expect(await restart({ bytes: large, fee: 1 }, 'c')).toBe('warns,DIVERGED')
+})
+
+test('an unchanged program that stores a rounded time only warns', async () => {
+  const now = vi.spyOn(Date, 'now').mockReturnValue(5000)
+  onTestFinished(() => now.mockRestore())
+  const { add, restart } = await start(() => {
+    const machine = account('', {})
+    return { ...machine, apply: () => machine.apply({ add: Math.floor(Date.now() / 1000) }) }
+  })
+  await add(3)
+  now.mockReturnValue(9000)
+  expect(await restart(undefined as never)).toBe('warns')
+  expect(Date.now).toBe(now)
 })
 
 const large = 2 * 1024 * 1024
