@@ -43,7 +43,7 @@ export interface JobSettings<Value = unknown> extends ProposeSettings {
 }
 
 /** What `onError` of a worker receives about a failed attempt. */
-export interface FailedAttempt {
+export type FailedAttempt = {
   /** The number of the attempt, from 1. */
   readonly attempt: number
   /** Whether this report is the one with which the job has become `failed`. */
