@@ -120,8 +120,7 @@ export class MachineRunner implements StateMachine<Call, Call, Reply> {
       return this.#restoredBytes > hashedSnapshotBytesMax ? null : undefined
     const isExact = this.#versions.baseline?.isExact === true
     this.#hasher.fillsInDefaults = !isExact
-    // `count++` on a field that does not exist yet stores NaN, which the activation replaces.
-    const digest = this.#hasher.hash(this.#state, false, Number.isNaN)
+    const digest = this.#hasher.hash(this.#state, false, true)
     // With the initial state in the log, the state does not depend on the program's version.
     return digest && isExact ? { ...digest, basis: 0 } : digest
   }

@@ -29,14 +29,14 @@ export class StateHasher {
   fillsInDefaults = true
   readonly #defaults: ReadonlyMap<string, number>
   readonly #featuresHash: number
-  /** True once a state was too large to hash. Later states are skipped, as measuring is slow. */
-  #isDisabled: boolean
+  /** The largest size that was seen. After a large state, hashing stops, as measuring is slow. */
+  #largestBytes: number
 
   constructor(features: Features, initial: unknown) {
     const walk = new HashTraversal(hashedBytesMax)
     this.#defaults = walk.membersOf(initial) ?? new Map()
     this.#featuresHash = hashOfText(JSON.stringify([features, ...this.#defaults.keys()]))
-    this.#isDisabled = walk.isTooLarge
+    this.#largestBytes = walk.bytes
   }
 
   /** Passes a snapshot's chunks through, and disables hashing if they show a large state. */
@@ -44,27 +44,20 @@ export class StateHasher {
     let bytes = 0
     for (const chunk of chunks) {
       bytes += chunk.length
-      this.#isDisabled ||= bytes > 4 * hashedBytesMax
+      this.#largestBytes = Math.max(this.#largestBytes, bytes / 4)
       yield chunk
     }
   }
 
-  /**
-   * Returns null if the state is too large, or if the default snapshot does not support it. A
-   * property counts as missing if `isIgnored` returns true for its value.
-   */
-  hash(
-    state: unknown,
-    isUnlimited = false,
-    isIgnored?: (value: unknown) => boolean,
-  ): StateDigest | null {
-    if (this.#isDisabled && !isUnlimited) return null
-    const walk = new HashTraversal(
-      isUnlimited ? Number.POSITIVE_INFINITY : hashedBytesMax,
-      isIgnored,
-    )
+  /** Returns null if the state is too large, or if the default snapshot does not support it. */
+  hash(state: unknown, isUnlimited = false, isForReplay = false): StateDigest | null {
+    // A replay record tries a moderately large state again, because it may have shrunk.
+    if (this.#largestBytes > (isForReplay ? 16 : 1) * hashedBytesMax && !isUnlimited) return null
+    // `count++` on a field that does not exist yet stores NaN, which the activation replaces.
+    const isIgnored = isForReplay ? Number.isNaN : undefined
+    const walk = new HashTraversal(isUnlimited ? Infinity : hashedBytesMax, isIgnored)
     const members = walk.membersOf(state)
-    this.#isDisabled ||= walk.isTooLarge
+    if (walk.isTooLarge) this.#largestBytes = Math.max(this.#largestBytes, walk.bytes)
     if (members === null) return null
     let digest = 0
     for (const [key, hash] of members) digest = addToHash(digest, key, hash)

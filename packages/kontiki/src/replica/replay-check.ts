@@ -44,7 +44,7 @@ export function checkReplay(
   // Members can agree on a rounded time, which not even the previous program would reproduce.
   const isReproducible = before.isAgreed && changed.some(({ hasReadClock }) => !hasReadClock)
   if (acceptsChanges ?? !(isCertain && isReproducible)) {
-    return `${problem}; the next snapshot makes the change final; to undo it, ${undo}`
+    return `${problem}; the next snapshot makes the change final; if it is a mistake, ${undo}`
   }
   throw new ReplayChanged(
     `${problem}; the data is intact, so ${remedy}; to serve the changed state instead, set ` +

@@ -44,7 +44,7 @@ interface RecorderParts {
   /** Whether the state can be hashed: the server runs, and no other work uses the state. */
   readonly isReadable: () => boolean
   readonly send: (to: ServerId, record: ReplayRecord) => void
-  readonly warn: (text: string) => void
+  readonly warn: (code: 'REPLAY_CHANGED' | 'DIVERGED', text: string) => void
   readonly acceptsChanges: boolean | undefined
 }
 
@@ -91,7 +91,9 @@ export class ReplayRecorder {
   #lastCountedIndex: LogIndex = 0
   /** The last record that a replay or many agreements have confirmed. It outlasts a dissent. */
   #provenIndex: LogIndex = 0
-  #hasWarned = false
+  /** The latest digests of a store's state machines, which no other check compares. */
+  #additional: readonly MachineDigest[] = []
+  readonly #warnedCodes = new Set<string>()
 
   constructor(parts: RecorderParts) {
     this.#parts = parts
@@ -188,17 +190,21 @@ export class ReplayRecorder {
   }
 
   #check(before: ReplayRecord): void {
-    const { digests, acceptsChanges, warn } = this.#parts
+    const { digests, acceptsChanges } = this.#parts
     const now = digests()
     const isSameEntry = before.term === this.#change.term
     const problem = isSameEntry
       ? checkReplay(before, this.#change.results, now, acceptsChanges)
       : null
-    if (problem !== null && !this.#hasWarned) warn(problem)
-    this.#hasWarned ||= problem !== null
     this.#unchecked.shift()
     if (problem === null) this.#provenIndex = before.index
+    else this.#warnOnce('REPLAY_CHANGED', problem)
     this.#adopt(now, before.isAgreed && isSameEntry && problem === null)
+  }
+
+  #warnOnce(code: 'REPLAY_CHANGED' | 'DIVERGED', text: string): void {
+    if (!this.#warnedCodes.has(code)) this.#parts.warn(code, text)
+    this.#warnedCodes.add(code)
   }
 
   #record(): void {
@@ -221,6 +227,7 @@ export class ReplayRecorder {
     ]
     this.#periodSeconds = 2 ** Math.ceil(Math.log2(Math.max(1, ...seconds)))
     this.#ticksSinceRecord = 0
+    this.#additional = known.filter(({ name, isOfSnapshot }) => name !== '' && !isOfSnapshot)
     const { index, term, results } = this.#change
     const states = new Map(known.map(({ key, digest }) => [key, digest]))
     this.#latest = { index, term, results, states, isAgreed }
@@ -243,6 +250,11 @@ export class ReplayRecorder {
     const own = all.get(id)
     if (own === undefined) return
     const dissenters = [...all].filter(([, other]) => differ(own, other))
+    for (const [server, other] of dissenters) {
+      const name = this.#additional.find(({ key }) => differIn(key, own, other))?.name
+      const problem = `the states of ${name} on ${id} and ${server} differ after entry ${index}`
+      if (name) this.#warnOnce('DIVERGED', `${problem}: a rule differs, or is not deterministic`)
+    }
     if (dissenters.some(([server]) => this.#trustedServers?.has(server) ?? true)) {
       this.#hasDisagreed = true
       this.#agreementsInRow = 0
@@ -292,5 +304,9 @@ export class ReplayRecorder {
 
 function differ(one: ReplayRecord, other: ReplayRecord): boolean {
   if (one.results !== other.results) return true
-  return [...one.states].some(([key, digest]) => digest !== (other.states.get(key) ?? digest))
+  return [...one.states.keys()].some((key) => differIn(key, one, other))
+}
+
+function differIn(key: number, { states }: ReplayRecord, other: ReplayRecord): boolean {
+  return states.has(key) && other.states.has(key) && states.get(key) !== other.states.get(key)
 }

@@ -530,7 +530,7 @@ export class Replica {
         const report = { index, digest, isVerdict: false, origin: this.#digests?.origin ?? null }
         transport.send(to, encodeDigestReport({ ...report, replayRecord: encodeRecords([record]) }))
       },
-      warn: (text) => this.#events.warned?.('REPLAY_CHANGED', text),
+      warn: (code, text) => this.#events.warned?.(code, text),
       acceptsChanges: snapshots?.options?.acceptChangedReplay,
     })
   }

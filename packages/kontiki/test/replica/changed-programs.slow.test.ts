@@ -180,3 +180,13 @@ test.each([...cells, ['machines with a database', 3, 'a changed rule', 'stops'] 
     expect(previous.reactions).toEqual(ids.map(() => 'serves'))
   },
 )
+
+test('the members of a store warn if a state differs although all results agree', async () => {
+  const { first } = await (await clusterIn('machines', 3, false)).start(storesTime)
+  const texts: string[] = []
+  first.server.on('warning', ({ code, text }) => code === 'DIVERGED' && texts.push(text))
+  await first.add(1)
+  expect(await waitFor('the warning', () => texts[0])).toMatch(
+    /^the states of points on a and . differ/,
+  )
+})

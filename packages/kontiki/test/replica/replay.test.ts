@@ -235,6 +235,22 @@ test.each<[string, (state: Tally, version: number) => unknown, string]>([
   expect(await restart(program(2))).toBe(expected)
 })
 
+test('a state that was large for a while is checked again', async () => {
+  const program = (factor: number) => () => {
+    const commands = {
+      resize: (state: number[], length: number) =>
+        void state.splice(0, Infinity, ...Array(length).fill(factor)),
+    }
+    return defineMachine({ version: 1, state: (): number[] => [], commands }).create()
+  }
+  const { cluster, client, restart } = await start(program(1))
+  for (const length of [20_000, 1]) {
+    await client.propose(['resize', length] as never)
+    await cluster.sleep(3000)
+  }
+  expect(await restart(program(2))).toBe('REPLAY_CHANGED')
+})
+
 test('two large records fit into the file committed, and a later format is ignored', () => {
   const [big, digest] = [Number.MAX_SAFE_INTEGER, 2 ** 32 - 1]
   const states = new Map(
