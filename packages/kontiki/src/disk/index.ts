@@ -17,7 +17,6 @@ export {
 } from './durable-names.ts'
 export { incompleteName, isIncomplete, requireComplete } from './incomplete-directory.ts'
 export { connectToLock, lockSockets } from './lock-socket.ts'
-export type { NodeDiskOptions } from './node-disk.ts'
 export { freeBytesIn, later, NodeDisk, ReadOnlyDisk } from './node-disk.ts'
 export type { Durability } from './node-file.ts'
 export { withDescriptors } from './spare-descriptors.ts'

@@ -15,7 +15,6 @@ export {
   encodeKvResult,
   kvCommandCodes,
   kvResultCodes,
-  kvSnapshotCount,
   readKvEntry,
   readKvRevision,
   readKvSnapshot,

@@ -4,7 +4,7 @@
  */
 export { Attachment } from './attachment.ts'
 export type { SharedIdentity, WorkerReport } from './frames.ts'
-export type { HostLink, StartTimer } from './host-link.ts'
+export type { HostLink } from './host-link.ts'
 export { attach, channelsThrough, ownMember, sendRequest } from './host-link.ts'
 export { connectInProcess } from './in-process.ts'
 export { fetchState } from './state-copies.ts'

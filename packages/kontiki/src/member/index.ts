@@ -13,11 +13,6 @@ export type { FolderPort } from './machine-folders.ts'
 export { MachineFolders, machinesFolder } from './machine-folders.ts'
 export { ClusterMember } from './member.ts'
 export type { MemberParts, MemberPlan, Migration } from './parts.ts'
-export type {
-  KnownPeer,
-  PeerConnections,
-  PeerTransportOptions,
-  RefusedServer,
-} from './peer-transport.ts'
+export type { KnownPeer, PeerTransportOptions, RefusedServer } from './peer-transport.ts'
 export { defaultBackoff, PeerTransport } from './peer-transport.ts'
 export { backupMark } from './skip.ts'

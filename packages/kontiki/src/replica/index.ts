@@ -1,40 +1,23 @@
 /**
  * A Raft server around the core: the driver, snapshots, and the services for clients and operators.
  */
-export type { AdministrationParts } from './admin-service.ts'
 export { Administration } from './admin-service.ts'
-export type {
-  ClientReplica,
-  ClientServiceParts,
-  GivenServiceOptions,
-  ServiceOptions,
-} from './client-service.ts'
-export {
-  ClientService,
-  clientListener,
-  defaultServiceOptions,
-  serviceOptions,
-} from './client-service.ts'
+export type { ClientReplica, GivenServiceOptions } from './client-service.ts'
+export { ClientService, clientListener, serviceOptions } from './client-service.ts'
 export { batchCommandsMax, batchOf } from './disk-machines.ts'
-export type { RaftDriverParts } from './driver.ts'
 export { RaftDriver, Saver } from './driver.ts'
-export type { Observation, ObservedEntry, ObservedMessage, ObservedState } from './observer.ts'
+export type { Observation, ObservedMessage } from './observer.ts'
 export { Observations, Observer, observedEntriesMax, observedEntry } from './observer.ts'
 export { readBarrier } from './queries.ts'
 export { checkReplay, ReplayChanged } from './replay-check.ts'
 export { replayDigests, watchClock } from './replay-digests.ts'
 export type { ReplayStorage } from './replay-recorder.ts'
 export { decodeRecords } from './replay-records.ts'
-export type { ReplicaCounters, ReplicaEvents, ReplicaParts, ReplicaSnapshots } from './replica.ts'
+export type { ReplicaEvents } from './replica.ts'
 export { hasPlausibleTerm, Replica, termMaxAt } from './replica.ts'
 export type { Reply } from './responses.ts'
 export { failure, outcomeResponse } from './responses.ts'
-export type {
-  GivenSnapshotOptions,
-  SnapshotOptions,
-  SnapshotParts,
-  SnapshotSource,
-} from './snapshots.ts'
+export type { GivenSnapshotOptions, SnapshotOptions, SnapshotParts } from './snapshots.ts'
 export { defaultSnapshotOptions, snapshotOptions } from './snapshots.ts'
 export { DivergenceError } from './state-digests.ts'
 export { needsStateReadIdMin } from './state-fetch.ts'
@@ -45,4 +28,4 @@ export type {
   ServerRole,
   ServerStatus,
 } from './status.ts'
-export { digestText, statusOf } from './status.ts'
+export { statusOf } from './status.ts'

@@ -1,17 +1,16 @@
 /** The transport over TCP, as far as other folders use it. */
 
 export { formatAddress, plainAddress } from './addresses.ts'
-export type { ConnectionErrorCode, TransportErrorCode } from './errors.ts'
 export { bindError, ConnectionError, systemCode, TransportError } from './errors.ts'
 export type { ControlFrame } from './handshake.ts'
 export { decodeControlFrame } from './handshake.ts'
 export { lookup } from './host-names.ts'
 export { framedLocalSocket } from './local-socket.ts'
 export type { NodeClockOptions } from './node-clock.ts'
-export { defaultNodeClockOptions, NodeClock, suspendedMs } from './node-clock.ts'
+export { NodeClock, suspendedMs } from './node-clock.ts'
 export { secretsIn, tlsForSecrets } from './secret.ts'
 export { TcpDialer } from './tcp-dialer.ts'
-export type { Acceptors, SharedSlots, TcpListenerCounters } from './tcp-listener.ts'
+export type { SharedSlots } from './tcp-listener.ts'
 export { SlotPool, TcpListener } from './tcp-listener.ts'
 export type {
   ConnectionLimits,
@@ -19,17 +18,6 @@ export type {
   TcpDialerOptions,
   TcpListenerOptions,
 } from './tcp-options.ts'
-export {
-  assumedFilesMax,
-  defaultTcpDialerOptions,
-  defaultTcpListenerOptions,
-} from './tcp-options.ts'
-export {
-  Credentials,
-  certifiedNameOf,
-  clusterOf,
-  clusterUnitPrefix,
-  dayMs,
-  type TlsFiles,
-} from './tls.ts'
+export { assumedFilesMax, defaultTcpListenerOptions } from './tcp-options.ts'
+export { Credentials, certifiedNameOf, clusterOf, dayMs, type TlsFiles } from './tls.ts'
 export { authorityName, authorityPurposes, certificateOf, purposesOf } from './x509.ts'

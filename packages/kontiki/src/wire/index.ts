@@ -2,7 +2,6 @@
 export type {
   AdminAnswer,
   AdminQuestion,
-  AdminRefusal,
   ChangeQuestion,
   Member,
   MemberPart,
@@ -11,7 +10,6 @@ export type {
   SnapshotAnswer,
 } from './admin-messages.ts'
 export { parseAdminQuestion } from './admin-messages.ts'
-export type { ClientInvalidReason } from './client-codec.ts'
 export {
   clientMessageBytesMax,
   clientPayloadBytesMax,
@@ -44,7 +42,7 @@ export {
   clientRequest,
   clientResponse,
 } from './client-methods.ts'
-export type { DecodedEnvelope, DigestReport, StateReport } from './envelope.ts'
+export type { DigestReport, StateReport } from './envelope.ts'
 export {
   appendEntriesOverheadMax,
   clientInvalidReasons,
