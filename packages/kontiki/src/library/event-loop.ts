@@ -5,6 +5,7 @@
  * processes the messages that have arrived, and no longer relies on an earlier lease.
  */
 import { performance } from 'node:perf_hooks'
+import { isMainThread } from 'node:worker_threads'
 import { type RaftOptions, raftOptions } from '../raft/index.ts'
 import type { EventLoopStatus } from '../replica/index.ts'
 
@@ -126,8 +127,8 @@ export class EventLoopWatch {
     this.#warn(
       `the event loop was blocked for ${Math.round(delayMs)} ms${others}: after ${pauseMs} ms, ` +
         'the election timeout, another server may become leader; either something in this ' +
-        'process computes for too long, or the machine is overloaded or was suspended; ' +
-        'compute in a worker thread, or run the member in one with the setting thread',
+        'process computes for too long, or the machine is overloaded or was suspended' +
+        (isMainThread ? '; compute in a worker, or set thread in openStore or openDatabase' : ''),
     )
   }
 }
