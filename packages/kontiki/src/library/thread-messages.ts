@@ -1,6 +1,6 @@
 /**
- * What passes between a program and the worker thread of its member. Each connection has a
- * `MessagePort` of its own. Calls share the thread's main port, which orders them with its events.
+ * What passes between a program and the worker thread of its member. After an upgrade or a rollback
+ * in place, a takeover starts the thread of another release. So these forms must stay compatible.
  */
 import { type MessagePort, parentPort } from 'node:worker_threads'
 import { concatBytes } from '../base/bytes.ts'
@@ -8,33 +8,27 @@ import { OptionError, plainText } from '../base/options.ts'
 import { KontikiError } from '../client/index.ts'
 import { DirectoryError } from '../disk/index.ts'
 import type { Connection, ConnectionHandlers } from '../ports/index.ts'
-import { DivergenceError, ReplayChanged } from '../replica/index.ts'
+import { DivergenceError } from '../replica/index.ts'
 import { ApplyError, JsonError, LocalFailure, ProgramOutdated } from '../state-machine/index.ts'
 import { StorageError } from '../storage/index.ts'
 import { TransportError } from '../transport/index.ts'
 import type { ServerEvents } from './server-events.ts'
 
-/** A call of one of the thread's functions, or the port of a new connection to the server. */
-export type MessageToThread = ThreadCall | MessagePort
-
-/** `caller` is the id for the answer. It is null if the program needs no answer. */
-export type ThreadCall = [name: string, given: unknown[], caller: number | BlockedCaller | null]
-
-interface BlockedCaller {
-  readonly port: MessagePort
-  /** The thread sets this to 1 when it has posted the answer to `port`. */
-  readonly answered: Int32Array
+export interface MessageToThread {
+  /** The function to call. If it is absent, the port is a connection to the server. */
+  readonly call?: { readonly name: string; readonly given: readonly unknown[] }
+  /** Requests the answer on the main port, which is faster, and ordered with events. From 0.5.0. */
+  readonly id?: number
+  /** Receives the answer otherwise. Closing the port then aborts the call. */
+  readonly port?: MessagePort
+  /** For a call that blocks the program: the thread sets this to 1 when it has answered. */
+  readonly answered?: Int32Array
 }
 
-/** Marks Kontiki's messages on a thread's main port, which `node --watch` and preloads also use. */
-interface TaggedMessage<Message> {
-  readonly kontiki: Message
-}
-
-/** Returns a listener that ignores the messages of other code. */
+/** Returns a listener that ignores the messages of `node --watch` and preloads on the main port. */
 export function onlyTaggedMessages<Message>(
   listener: (message: Message) => void,
-): (received: Partial<TaggedMessage<Message>> | null) => void {
+): (received: { readonly kontiki?: Message } | null) => void {
   return (received) => {
     if (received?.kontiki !== undefined) listener(received.kontiki)
   }
@@ -92,13 +86,14 @@ export function portConnection(port: MessagePort, handlers: ConnectionHandlers):
 export interface ErrorData {
   /** The index of the error's class in `errorClasses`. */
   readonly kind: number
+  readonly brand?: string | false
   readonly message: string
   readonly stack: string | undefined
   readonly fields: Readonly<Record<string, unknown>>
   readonly cause: ErrorData | null
 }
 
-/** The error classes that survive the transfer. Subclasses come first, as the first match wins. */
+/** The first match wins. Never change this list: `instanceof` finds other classes by `brand`. */
 const errorClasses = [
   OptionError,
   DirectoryError,
@@ -107,7 +102,6 @@ const errorClasses = [
   ApplyError,
   DivergenceError,
   ProgramOutdated,
-  ReplayChanged,
   LocalFailure,
   JsonError,
   KontikiError,
@@ -130,18 +124,20 @@ export function isCloneable(value: unknown): boolean {
 export function encodeError(thrown: unknown, causesMax = 8): ErrorData {
   const error = thrown instanceof Error ? thrown : new Error(plainText(thrown))
   const { name, message, stack, cause } = error
-  const fields = Object.entries({ ...error, name }).filter(isCloneable)
   return {
     kind: errorClasses.findIndex((one) => error instanceof one),
+    brand: error instanceof KontikiError && Reflect.get(error.constructor, 'brand'),
     message,
     stack,
-    fields: Object.fromEntries(fields),
+    fields: Object.fromEntries(Object.entries({ ...error, name }).filter(isCloneable)),
     cause: cause === undefined || causesMax === 0 ? null : encodeError(cause, causesMax - 1),
   }
 }
 
-export function decodeError({ kind, message, stack, fields, cause }: ErrorData): Error {
+export function decodeError({ kind, brand, message, stack, fields, cause }: ErrorData): Error {
   const options = cause === null ? {} : { cause: decodeError(cause) }
-  const error: Error = Reflect.construct(Error, [message, options], errorClasses[kind])
+  let type = errorClasses[kind] as { new (): Error; brand?: string }
+  if (brand && brand !== type.brand) type = Object.assign(class extends type {}, { brand })
+  const error: Error = Reflect.construct(Error, [message, options], type)
   return Object.assign(error, fields, options, { stack })
 }

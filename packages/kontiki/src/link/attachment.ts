@@ -8,6 +8,8 @@ import { featuresIn } from './worker-features.ts'
 export interface AttachmentParts {
   /** When the worker has started, in milliseconds since 1970. */
   readonly startedAt: number
+  /** How long a start takes until it locks the directory. A thread must first load its code. */
+  readonly startMs: number
   /** The features of the worker's program. */
   readonly features: FeatureStatus | null
   /** The timeout of {@link Attachment.leave}; null if the member has no vote to hand over. */
@@ -145,12 +147,13 @@ export class Attachment {
   }
 
   #takeOver({ rank, successors = 1 }: WorkerReport): void {
-    const { later } = this.#parts
+    const { later, startMs } = this.#parts
+    const delayMs = (ranks: number) => ranks && ranks * delayPerRankMs + Math.min(startMs, 1000)
     this.#setState('takingOver')
-    this.#cancel = later(rank * delayPerRankMs, () => {
+    this.#cancel = later(delayMs(rank), () => {
       // A leaving worker waits longer, so that a worker that keeps running takes over first.
       if (this.#finishLeave === null) this.#searchForHolder(1)
-      else this.#cancel = later(successors * delayPerRankMs, () => this.#searchForHolder(1))
+      else this.#cancel = later(delayMs(successors), () => this.#searchForHolder(1))
     })
   }
 

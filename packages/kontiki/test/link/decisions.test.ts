@@ -18,6 +18,7 @@ class Directory {
   holder!: Workers
   link: HostLink | null = null
   isHung = false
+  startMs = 0
   readonly started: string[] = []
 
   constructor(known: Features = program(1)) {
@@ -54,6 +55,7 @@ class Directory {
     const events: string[] = []
     const worker = new Attachment({
       startedAt: Date.now(),
+      startMs: this.startMs,
       features: known && { known, active: null },
       handOverTimeoutMs,
       later,
@@ -87,6 +89,20 @@ test('the newest worker takes over, but not one that lacks the active version', 
     false,
     program(3),
   ])
+})
+
+test.each([
+  [400, 500],
+  [9000, 1100],
+])('if a start takes %i ms, the second worker waits %i ms for the newest', (startMs, waitMs) => {
+  const directory = Object.assign(new Directory(), { startMs })
+  const [, newest] = ['old', 'new'].map((name) => directory.attach(name))
+  directory.release()
+  newest?.close()
+  pass(waitMs - 50)
+  expect(directory.started).toEqual([])
+  pass(100)
+  expect(directory.started).toEqual(['old'])
 })
 
 test('a closing worker leaves as soon as the holder no longer relies on it', () => {

@@ -2,7 +2,9 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { directory, kontiki, library } from './stores.ts'
+import { onTestFinished } from 'vitest'
+import { waitFor } from '../../../../test/harness/waiting.ts'
+import { type AtEnd, directory, kontiki, library, storeApi } from './stores.ts'
 
 const sqliteUrl = new URL('../../../sqlite/dist/index.js', import.meta.url).href
 
@@ -12,8 +14,8 @@ export const compiled = {
 }
 
 /** Writes a module that has imported `kontiki` and `sqlite`. */
-export function writeModule(code: string): URL {
-  const path = join(directory(), 'module.mjs')
+export function writeModule(code: string, atEnd?: AtEnd): URL {
+  const path = join(directory(atEnd), 'module.mjs')
   const imports = `import * as kontiki from '${library}'; import * as sqlite from '${sqliteUrl}'`
   writeFileSync(path, `${imports}\n${code}`)
   return pathToFileURL(path)
@@ -39,4 +41,20 @@ export function shop({ kontiki, sqlite }: typeof compiled, step = 1, version = 1
     queries: { sum: (state) => state.sum },
   })
   return { counter, db: sqlite.defineDatabase({ migrations: ['CREATE TABLE t (n)'] }) }
+}
+
+/** Blocks the thread of a store's member. Resolves with the function that lets it continue. */
+export async function freezeThread(store: object, atEnd = onTestFinished): Promise<() => void> {
+  const flag = new Int32Array(new SharedArrayBuffer(4))
+  const block = '(_, flag) => Atomics.wait(flag, 0, Atomics.store(flag, 0, 1))'
+  const module = `data:text/javascript,export const extend = ${block}`
+  const blocking = storeApi.memberOf(store)?.extend?.(module, flag)
+  blocking?.catch(() => {})
+  await waitFor('the blocked thread', () => Atomics.load(flag, 0) === 1)
+  const thaw = (): void => {
+    Atomics.store(flag, 0, 0)
+    Atomics.notify(flag, 0)
+  }
+  atEnd(thaw)
+  return thaw
 }

@@ -1,6 +1,8 @@
 /** A member in a thread, with state machines and databases. */
+import { getEventListeners } from 'node:events'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import type { Worker } from 'node:worker_threads'
 import { beforeAll, expect, expectTypeOf, onTestFinished, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
@@ -12,8 +14,8 @@ import type { StoreSettings } from '../../src/index.ts'
 import { decodeError, encodeError } from '../../src/library/thread-messages.ts'
 import { decodeRecords } from '../../src/replica/replay-records.ts'
 import { readReplayRecords } from '../../src/storage/index.ts'
-import { compiled, inThread, shop, writeModule } from './modules.ts'
-import { directory, kontiki, library, storeApi } from './stores.ts'
+import { compiled, freezeThread, inThread, shop, writeModule } from './modules.ts'
+import { directory, kontiki, library } from './stores.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
 
@@ -89,6 +91,8 @@ test.each([
     await waitFor('the repair', () => c.server.status().cluster?.repairs?.pending === null, 60_000)
     expect(await c.machines.db.all('SELECT n FROM t')).toEqual([{ n: 1 }])
     await c.machines.db.compare()
+    await c.machines.db.backup(join(folder, 'backup'))
+    expect(readFileSync(join(folder, 'backup'), 'latin1')).toContain('CREATE TABLE t')
 
     await Promise.all([a.close(), b.close()])
     await waitFor('the failing probe', () => !c.health().ok)
@@ -103,19 +107,67 @@ test('a read times out while the thread hangs, and fails when it has ended', asy
   const store = await (await cluster()).open()
   await store.ready()
   store.server.on('error', () => {})
-  const hang = '() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)'
-  const module = `data:text/javascript,export const extend = ${hang}`
-  storeApi
-    .memberOf(store)
-    ?.extend?.(module, null)
-    .catch(() => {})
-  const read = (timeoutMs: number) =>
-    store.machines.db.get('SELECT 1', [], { timeoutMs }).catch(({ code }) => code)
+  await freezeThread(store)
+  const read = (timeoutMs: number, more = {}) =>
+    store.machines.db.get('SELECT 1', [], { timeoutMs, ...more }).catch(({ code }) => code)
   await waitFor('the hang', () => !store.health().ok)
   expect(await read(50)).toBe('TIMEOUT')
+  expect(await read(50, stale)).toBe('TIMEOUT')
   const waiting = read(Infinity)
   await threads[0]?.terminate()
   expect(await waiting).toBe('SERVER_FAILED')
+  await expect(store.machines.db.get('SELECT 1', [], stale)).rejects.toThrow('its thread ended')
+})
+
+test('an overdue read survives a pause of the main thread', async () => {
+  const threads = collectThreads()
+  const store = await (await cluster()).open()
+  await store.ready()
+  const thaw = await freezeThread(store)
+  const sent = vi.spyOn(threads[0] as Worker, 'postMessage')
+  const read = store.machines.db.get('SELECT 1 AS n', [], { timeoutMs: 2000 })
+  // After a pause in this phase of the event loop, timers run before messages are read.
+  while (!JSON.stringify(sent.mock.calls).includes('ping')) await new Promise(setImmediate)
+  thaw()
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000)
+  expect(await read).toEqual({ n: 1 })
+})
+
+test('a read after the call of close is rejected', async () => {
+  const db = await compiled.sqlite.openDatabase({ dataDir: directory(), thread: true })
+  await db.ready()
+  await db.run('CREATE TABLE t (n)')
+  const closed = db.close()
+  onTestFinished(() => closed)
+  await expect(db.get('SELECT 1')).rejects.toMatchObject({ code: 'CLOSED' })
+})
+
+test('a takeover that cannot start a thread is an error event', async () => {
+  const { open } = await cluster()
+  const settings = databaseOnly()
+  const [holder, worker] = [await open(settings), await open(settings)]
+  Object.assign(settings.machines, shop(compiled))
+  const failed = new Promise((resolve) => worker.server.on('error', resolve))
+  await holder.close()
+  expect(await failed).toMatchObject({ option: 'thread' })
+})
+
+test('the warning of a blocked thread does not recommend a thread', async () => {
+  const store = await (await cluster()).open()
+  const warnings = new Map<string, string>()
+  store.server.on('warning', (warning) => warnings.set(warning.code, JSON.stringify(warning)))
+  await store.ready()
+  const thaw = await freezeThread(store)
+  await waitFor('the hang', () => !store.health().ok).finally(thaw)
+  expect(await waitFor('the warning', () => warnings.get('EVENT_LOOP'))).not.toContain('thread')
+})
+
+test('a call that cannot be sent leaves no listener on its signal', async () => {
+  const { server } = await (await cluster()).open()
+  const { signal } = new AbortController()
+  const sent = Reflect.get(server, 'own').server.call('read', signal, () => {})
+  await expect(sent).rejects.toMatchObject({ name: 'DataCloneError' })
+  expect(getEventListeners(signal, 'abort')).toEqual([])
 })
 
 test('a takeover loads the module that a deploy has replaced', async () => {
@@ -179,6 +231,13 @@ test('an error with a function and a cyclic cause can leave the thread', () => {
   expect(sent).toMatchObject({ name: 'TypeError', code: 'ODD', cause: { message: 'odd' } })
 })
 
+test('an error of another package keeps its class, also as a cause', () => {
+  const { SqlError } = compiled.sqlite
+  const error = new Error('outer', { cause: new SqlError('REFUSED', 'inner') })
+  const { cause } = decodeError(structuredClone(encodeError(error)))
+  expect([cause instanceof SqlError, cause instanceof kontiki.StoreError]).toEqual([true, false])
+})
+
 const opening = "kontiki.openStore({ storage: 'memory' })"
 const exported = () => `export { machines } from '${inThread(shop).thread}'`
 
@@ -190,6 +249,20 @@ test.each<[string, () => unknown, RegExp]>([
   ['a module without the export', () => writeModule(''), /must export machines/],
   ['another version', () => inThread(shop, 1, 2).thread, /differ .* in machines.counter@1/],
   ['no state machines', () => inThread(() => ({})).thread, /differ .* in machines/],
+  [
+    'one more state machine',
+    () =>
+      writeModule(`import { machines as shop } from '${inThread(shop).thread}'
+        export const machines = { ...shop, more: sqlite.defineDatabase() }`),
+    /differ .* in machines.more/,
+  ],
+  ['an array', () => writeModule('export const machines = []'), /whose export is invalid/],
+  ['a module that exits', () => writeModule('process.exit(3)'), /ended with 3.*isMainThread/],
+  [
+    'a module that opens a database',
+    () => writeModule(`await sqlite.openDatabase(${JSON.stringify({ dataDir: directory() })})`),
+    /not open a store/,
+  ],
   ['a module that opens a store', () => writeModule(`await ${opening}`), /not open a store/],
   [
     'a module that ignores that error',
@@ -226,6 +299,15 @@ test('a program with --input-type gets the process warnings of its module, and e
     await store.close()`
   const { status, stderr } = await runNode(['--input-type=module', '-e', program])
   expect([status, stderr.match(/\[OLD\] Own: old/g)?.length]).toEqual([0, 1])
+})
+
+test("a module gets the program's arguments, and can warn with a numeric code", async () => {
+  const thread = writeModule(`export const machines = {}
+    process.emitWarning(Object.assign(new Error(process.argv[2]), { code: 7 }))`)
+  const program = writeModule(`const thread = new URL('${thread}')
+    await (await kontiki.openStore({ storage: 'memory', machines: {}, thread })).close()`)
+  const { status, stderr } = await runNode([fileURLToPath(program), 'first'])
+  expect([status, stderr]).toEqual([0, expect.stringContaining('[7] Error: first')])
 })
 
 test('only openStore with machines takes a URL', async () => {

@@ -125,7 +125,7 @@ test('a start fails with the error of the thread, and close frees the directory'
 
 test('settings that cannot be passed to a thread are refused by name', async () => {
   await expect(open({ raft: { sizeOfEntry: () => 1 } as never })).rejects.toThrow(
-    'raft must be plain data, without functions, if thread is true',
+    'raft must be plain data, without functions, if thread is set',
   )
   await expect(open({ discover: () => [] })).rejects.toMatchObject({ option: 'discover' })
   await expect(open({ thread: 3 as never })).rejects.toMatchObject({ option: 'thread' })

@@ -1,0 +1,70 @@
+/** After an upgrade or a rollback in place, a takeover starts the thread of another release. */
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { beforeAll, expect, test } from 'vitest'
+import { directory } from '../../packages/kontiki/test/link/stores.ts'
+import { provideDriver } from '../../scripts/sqlite/driver.ts'
+import { runNode } from '../harness/running.ts'
+import { installRelease } from './libraries.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+/** Runs a program, in which `takeOver` returns a worker whose thread runs the other release. */
+async function run(change: string, program: string): Promise<string> {
+  const folders = [installRelease('0.4.0'), join(import.meta.dirname, '../..')]
+  if (change === 'a rollback') folders.reverse()
+  const [running, installed] = folders.map((one) => pathToFileURL(join(one, 'packages')))
+  const source = `
+    import { syncBuiltinESMExports } from 'node:module'
+    import threads from 'node:worker_threads'
+    import * as kontiki from '${running}/kontiki/dist/index.js'
+    import * as sqlite from '${running}/sqlite/dist/index.js'
+    const settings = { dataDir: ${JSON.stringify(directory())}, thread: true, timeoutMs: 60_000 }
+    async function takeOver(open, more) {
+      const holder = await open({ ...settings, ...more })
+      const worker = await open({ ...settings, ...more })
+      await worker.ready()
+      threads.Worker = class extends threads.Worker {
+        constructor(file, options) {
+          super(new URL('${installed}/' + file.href.split('/packages/').at(-1)), options)
+        }
+      }
+      syncBuiltinESMExports()
+      await holder.close()
+      return worker
+    }
+    ${program}`
+  const { status, stdout, stderr } = await runNode(['--input-type=module', '-e', source])
+  expect([status, stderr]).toEqual([0, ''])
+  return stdout.trim()
+}
+
+test.each(['an upgrade', 'a rollback'])('a store takes over after %s', async (change) => {
+  const program = `const store = await takeOver(kontiki.openStore)
+    await store.put('a', 1)
+    const changes = store.watch({ prefix: '' })
+    await store.put('b', 2)
+    console.log((await changes.next()).value.entry.key, store.server.status().role)
+    const module = 'data:text/javascript,throw new RangeError()'
+    const error = await store.server.own.server.call('extend', undefined, module).catch((it) => it)
+    console.log(error.constructor.name)
+    await store.close()`
+  expect(await run(change, program)).toBe('b leader\nRangeError')
+})
+
+test.each(['an upgrade', 'a rollback'])('a database takes over after %s', async (change) => {
+  const program = `
+    const db = await takeOver(sqlite.openDatabase, { migrations: ['CREATE TABLE t (n)'] })
+    await db.transaction((tx) => tx.run('INSERT INTO t VALUES (3000000)'))
+    const { data } = await db.get('SELECT zeroblob(n) AS data FROM t')
+    console.log(data.length + ' ' + (await db.get('SELECT x').catch(({ code }) => code)))
+    await db.close()`
+  expect(await run(change, program)).toBe('3000000 SQLITE_ERROR')
+})
+
+test('a thread that would lack the state machines is refused', async () => {
+  const program = `
+    const store = await takeOver(kontiki.openStore, { machines: { db: sqlite.defineDatabase() } })
+    store.server.on('error', ({ message }) => console.log(message))`
+  expect(await run('a rollback', program)).toContain('with machines needs a newer kontiki')
+})
