@@ -68,7 +68,7 @@ export class Deadline {
 
   /** Rethrows a request's error. The message of a timeout then shows the call's total timeout. */
   rethrow(error: unknown): never {
-    if (!(error instanceof KontikiError) || error.code !== 'TIMEOUT') throw error
+    if (!(error instanceof KontikiError) || !/^(TIMEOUT|DISK_FULL)$/.test(error.code)) throw error
     throw copyError(error, error.message.replace(/(?<=answered within )\d+/, `${this.timeoutMs}`))
   }
 

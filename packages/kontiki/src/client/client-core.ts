@@ -221,8 +221,9 @@ export class ClientCore implements OperationOwner {
       const waited = Math.round(operation.deadline - operation.startedAt)
       const problem = `${operation.title} was not answered within ${waited} ms`
       const cause = operation.kind === 'command' ? this.spaceRefusal : null
-      if (cause === null) this.#fail(operation, 'TIMEOUT', problem)
-      else this.#fail(operation, 'DISK_FULL', `${problem}: ${cause}`)
+      // `DISK_FULL` invites a repetition, which is wrong if the command may still commit.
+      const code = cause !== null && operation.outcome === 'notApplied' ? 'DISK_FULL' : 'TIMEOUT'
+      this.#fail(operation, code, cause === null ? problem : `${problem}: ${cause}`)
       return
     }
     if (now >= operation.nextCheckAt) this.#sender.handleTimer(operation)

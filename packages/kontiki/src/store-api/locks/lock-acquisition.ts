@@ -198,7 +198,7 @@ class LockAttempt {
   /** Whether a request has timed out under a finite `wait`, which leaves no time for a retry. */
   #hasTimedOut(error: unknown): boolean {
     const isLimited = this.#request.waitMs < Infinity
-    return isLimited && error instanceof KontikiError && error.code === 'TIMEOUT'
+    return isLimited && error instanceof KontikiError && /^(TIMEOUT|DISK_FULL)$/.test(error.code)
   }
 
   /** Returns a request's settings. A finite `wait` limits its timeout, even in an outage. */

@@ -68,8 +68,9 @@ const clusterErrors: Readonly<Partial<Record<KontikiErrorCode, readonly [Status,
 /** Translates an error of the store or the cluster to etcd's. Returns any other error unchanged. */
 export function etcdErrorOf(error: unknown): unknown {
   if (error instanceof StoreError) return etcdError(...storeErrors[error.code])
-  const known =
-    error instanceof KontikiError ? clusterErrors[error.code as KontikiErrorCode] : undefined
+  if (!(error instanceof KontikiError)) return error
+  const mayCommit = error.code === 'DISK_FULL' && error.outcome !== 'notApplied'
+  const known = mayCommit ? timedOut : clusterErrors[error.code as KontikiErrorCode]
   return known === undefined ? error : etcdError(...known)
 }
 
