@@ -78,7 +78,16 @@ export class ExpiringWrites {
     const send = (left: NextRequestSettings) => this.#connection.propose(command, left())
     // Skip the fallback for an invalid transaction: its `malformed` looks like an inactive feature.
     if (!needsTimestamp(command) || problemOf(command) !== null) return send(() => settings)
-    return this.#tryWithFallback(send, (left) => this.#transactWithLeases(command, left), settings)
+    const withLeases = async (left: NextRequestSettings) => {
+      const leased = await this.#withLeases(command, left())
+      const result = await this.#connection.propose(leased, left())
+      if (result.kind !== 'transaction') return result
+      const unused = result.succeeded ? 'failure' : 'success'
+      const hadTtl = leased[unused].filter((one, at) => one !== command[unused][at])
+      for (const one of hadTtl) if (one.kind === 'put') this.#leases.release(one.leaseId)
+      return result
+    }
+    return this.#tryWithFallback(send, withLeases, settings)
   }
 
   increment(command: IncrementRequest, settings: ProposeSettings): Promise<number> {
@@ -134,25 +143,10 @@ export class ExpiringWrites {
   ): Promise<TransactionRequest> {
     const leased = async (one: Operation): Promise<Operation> => {
       if (one.kind === 'transaction') return this.#withLeases(one, settings)
-      return one.kind === 'put' ? this.#withLease(one, settings) : one
+      return one.kind === 'put' && needsTimestamp(one) ? this.#withLease(one, settings) : one
     }
     const success = await Promise.all(command.success.map(leased))
     return { ...command, success, failure: await Promise.all(command.failure.map(leased)) }
-  }
-
-  async #transactWithLeases(
-    command: TransactionRequest,
-    left: NextRequestSettings,
-  ): Promise<StoreResult> {
-    const leased = await this.#withLeases(command, left())
-    const result = await this.#connection.propose(leased, left())
-    if (result.kind !== 'transaction') return result
-    const unused = result.succeeded ? 'failure' : 'success'
-    for (const [at, one] of leased[unused].entries()) {
-      const hadTtl = needsTimestamp(command[unused][at] as Operation)
-      if (one.kind === 'put' && one.leaseId && hadTtl) this.#leases.release(one.leaseId)
-    }
-    return result
   }
 
   async #incrementByUpdate(

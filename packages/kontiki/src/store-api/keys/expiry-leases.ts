@@ -16,8 +16,11 @@ const rounding = { share: 0.01, msMin: 512 }
 const writesMax = 1000
 
 interface ExpiryLease {
+  readonly ttlMs: number
   readonly leaseId: bigint
-  readonly granted: Promise<unknown>
+  readonly granted: Promise<bigint>
+  /** The deadline of the call that has requested the lease. */
+  readonly deadline: Deadline
   writes: number
 }
 
@@ -34,15 +37,18 @@ export class ExpiryLeases {
   async leaseFor(ttlMs: number, settings: ProposeSettings): Promise<bigint> {
     const { runtime, timeoutMs } = this.#connection
     const deadline = Deadline.start(settings, runtime, timeoutMs)
-    const isShared = ttlMs >= sharedTtlMsMin
-    const lease = isShared ? this.#sharedLease(ttlMs) : this.#grant(ttlMs, deadline.settings)
-    lease.writes += 1
-    await deadline.within(lease.granted, 'the cluster has not granted a lease for the key')
-    return lease.leaseId
+    if (ttlMs < sharedTtlMsMin) return this.#grant(ttlMs, deadline).granted
+    const lease = this.#sharedLease(ttlMs, deadline)
+    if (lease.deadline === deadline) return lease.granted
+    const problem = 'the cluster has not granted a lease for the key'
+    return deadline.within(lease.granted, problem).catch((error) => {
+      if (deadline.isOver || !lease.deadline.isOver) throw error
+      return this.leaseFor(ttlMs, deadline.settings)
+    })
   }
 
   /** Takes back a result of `leaseFor` that was not used. Revokes a lease that no write has. */
-  release(leaseId: bigint): void {
+  release(leaseId: bigint | null): void {
     for (const [endMs, lease] of this.#shared) {
       if (lease.leaseId !== leaseId || --lease.writes > 0) continue
       this.#shared.delete(endMs)
@@ -56,23 +62,25 @@ export class ExpiryLeases {
     this.#shared.clear()
   }
 
-  #sharedLease(ttlMs: number): ExpiryLease {
+  #sharedLease(ttlMs: number, deadline: Deadline): ExpiryLease {
     // The step is a power of two, so that different times to live reach the same ends.
     const stepMs = Math.max(rounding.msMin, 2 ** Math.floor(Math.log2(rounding.share * ttlMs)))
     const nowMs = this.#connection.runtime.now()
     const endMs = Math.ceil((nowMs + ttlMs) / stepMs) * stepMs
     const known = this.#shared.get(endMs)
-    if (known !== undefined && known.writes < writesMax) return known
+    // A new leader may have restarted the lease, so its whole time must suit the key.
+    if (known && known.ttlMs <= ttlMs + stepMs && known.writes++ < writesMax) return known
     for (const end of this.#shared.keys()) if (end < nowMs) this.#shared.delete(end)
-    const lease = this.#grant(endMs - nowMs, { timeoutMs: Infinity })
-    lease.granted.catch(() => this.#shared.delete(endMs))
+    const lease = this.#grant(endMs - nowMs, deadline)
+    lease.granted.catch(() => this.#shared.get(endMs) === lease && this.#shared.delete(endMs))
     this.#shared.set(endMs, lease)
     return lease
   }
 
-  #grant(ttlMs: number, settings: ProposeSettings): ExpiryLease {
+  #grant(ttlMs: number, deadline: Deadline): ExpiryLease {
     const leaseId = this.#connection.runtime.leaseId()
     const grant = { kind: 'grantLease', leaseId, ttlSeconds: Math.ceil(ttlMs / 1000) } as const
-    return { leaseId, granted: this.#connection.propose(grant, settings), writes: 0 }
+    const granted = this.#connection.propose(grant, deadline.settings).then(() => leaseId)
+    return { ttlMs, leaseId, granted, deadline, writes: 1 }
   }
 }
