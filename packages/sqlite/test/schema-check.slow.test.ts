@@ -284,3 +284,17 @@ test('a statement that creates nothing does not have the whole schema checked', 
   await expect(db.batch(stepsOf(replace))).rejects.toMatchObject(refused)
   expect(checks).toHaveBeenCalled()
 })
+
+test.each([
+  ['INSERT', `INSERT INTO other (at) SELECT ${local} FROM other`],
+  ['INSERT', `UPDATE other SET at = ${local} WHERE id = new.id`],
+  ['INSERT', `UPDATE "Other" SET at = ${local}`],
+  ['INSERT', 'UPDATE t SET at = (SELECT d FROM v)'],
+  ['DELETE', `UPDATE t SET at = ${local} WHERE x = old.x`],
+])('a trigger that may find no row is accepted: %s, %s', async (event, statement) => {
+  const other = `CREATE TABLE other (id, at); CREATE VIEW v AS SELECT ${local} d FROM other`
+  const { db } = new Copy({ migrations: [table, other] })
+  await db.run(`CREATE TRIGGER rare AFTER ${event} ON t BEGIN ${statement}; END`)
+  await db.run(insert)
+  expect((await db.run('DELETE FROM t')).changes).toBe(1)
+})

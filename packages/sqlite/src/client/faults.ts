@@ -75,7 +75,7 @@ function faultsOf(definition: Definition, schema: Schema, computed: ReadonlySet<
     for (const { text } of findMisquotedStrings(view, schema))
       add(`${text} of the view ${view.name}`, noColumnReason)
     // SQLite compiles a view's outer WITH for every read, but only the columns that are read.
-    const isRead = view.tokens[2]?.text === 'recursive' || readsOnlyColumn(tokens, views)
+    const isRead = view.tokens[2]?.text === 'recursive' || readsOnlyColumn(definition, views)
     for (const { what, reason, branch } of refusedIn(view.tokens))
       add(`${what} of the view ${view.name}`, reason, isRead ? branch : someWrites)
   }
@@ -94,11 +94,13 @@ function refusedInWrites(tokens: readonly Token[]): RefusedExpression[] {
 }
 
 /** Whether the views have one column, and each run of a trigger reads that column. */
-function readsOnlyColumn(tokens: readonly Token[], views: readonly Definition[]): boolean {
+function readsOnlyColumn({ table, tokens }: Definition, views: readonly Definition[]): boolean {
   const at = tokens.findIndex(({ name }) => name === views[0]?.name) - 1
   const column = /select (?:\w+ \( )?(\w+)(?: \))?$/.exec(textOf(tokens.slice(0, at)))?.[1]
   const only = new RegExp(`^as select (\\*|[^,]*\\b${column})( from \\S+)?$`)
   const outer = views.map((view) => textOf(view.tokens.filter(({ depth }) => depth === 0)))
+  const filled = [table, ...views.map(({ name }) => name)]
+  if (views.some((view) => tablesIn(view.tokens).some((one) => !filled.includes(one)))) return false
   return !!column && !isInBranch(tokens, at) && outer.every((text) => only.test(text))
 }
 
@@ -194,6 +196,11 @@ function isInBranch(tokens: readonly Token[], at: number): boolean {
   const [head, tail] = [textOf(tokens.slice(0, at)), textOf(tokens.slice(at)).split(' ;')[0] ?? '']
   if (/ when .* begin |\( ignore \)| (from|conflict|exists) [^;]*$/s.test(head)) return true
   if (/ (where(?! (\S+) = (new|old) \. \2$)|having|limit|join) /.test(tail)) return true
+  if (/ begin /.test(head) && / from /.test(tail)) return true
+  // An UPDATE is certain to find a row only in the table of the row that has fired the trigger.
+  const names = head.replace(/["`[\]]/g, '').toLowerCase()
+  const own = /^(?:after insert|(?:after |before )?update)\b.*? on (\S+)/s.exec(names)?.[1]
+  if ((/ (\S+) set [^;]*$/.exec(names)?.[1] ?? own) !== own) return true
   const shortCircuits = tokens[0]?.text === 'check' ? /^or$/ : /^(or|and|in)$/
   let [depth, openCases] = [tokens[at]?.depth ?? 0, 0]
   for (let i = at - 1; i > 0 && !/^(;|begin)$/.test(tokens[i]?.text ?? ''); i--) {
