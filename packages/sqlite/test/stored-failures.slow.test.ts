@@ -15,6 +15,7 @@ const entryAt = (index: number) => ({ index, dateMs: 0, seed: Uint8Array.of(1) }
 test.each<[string, number, Command, number[]]>([
   ['as many reports as are kept', reportsMax, report, [1, 5000]],
   ['more reports than are kept', reportsMax + 1, report, [5000]],
+  ['many reports of an older one', reportsMax + 1, ['report', 'entry 0', 'a', '', '[]'], [1, 5000]],
   ['many other commands', reportsMax + 1, ['version', ''], [1, 5000]],
 ])('two failures with %s between them', async (_, count, command, expected) => {
   const folder = newFolder()

@@ -128,12 +128,14 @@ export class Engine {
     return { index, results: all.map(([at, result]) => [at, result]), lastSeed }
   }
 
-  /** Whether newer reports have displaced older ones. False if their table is damaged. */
-  hasDeletedReports(): boolean {
+  /** The last entry whose reports may be deleted; 0 if there is none, or the table is damaged. */
+  lastDisplacedIndex(): number {
+    const last = "max(substr(run, 7) + 0) FILTER (WHERE substr(run, 1, 6) = 'entry ')"
     try {
-      return Number(this.connection.own('SELECT min(id) FROM _kontiki_reports').get()?.[0]) > 1
+      const sql = `SELECT iif(min(id) > 1, ${last}, 0) FROM _kontiki_reports`
+      return Number(this.connection.own(sql).get()?.[0] ?? Infinity)
     } catch {
-      return false
+      return 0
     }
   }
 

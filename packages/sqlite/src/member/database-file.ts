@@ -387,9 +387,9 @@ export class DatabaseFile implements DiskState {
     const ofReport = encode([null])
     const possibleReports = results.filter(([, result]) => bytesEqual(result, ofReport))
     const [lastDeleted = 0] = possibleReports.at(-reportsMax - 1) ?? []
-    const first = lastDeleted > 0 && engine.hasDeletedReports() ? lastDeleted : 0
+    const lastSkipped = lastDeleted && Math.min(lastDeleted, engine.lastDisplacedIndex())
     for (const [index, result] of results) {
-      if (index >= first) this.#confirmIfPossiblyLocal(index, result)
+      if (index > lastSkipped) this.#confirmIfPossiblyLocal(index, result)
     }
   }
 
