@@ -123,15 +123,22 @@ async function openBackupSource(
   clock: CallClock,
 ): Promise<BackupSource> {
   const index = await commitNewEntry(core, settings)
-  let failure: KontikiError | undefined
+  const awaitSnapshot = async (address: string): Promise<void> => {
+    for (let [applied, sinceMs] = [-1, 0]; ; await sleep(clock, pollIntervalMs)) {
+      const { id, lastApplied } = await statusOf(core, address, settings)
+      const snapshot = lastApplied >= index && (await admin.takeSnapshot(address, settings))
+      if (snapshot && snapshot.snapshotIndex >= index) return
+      if (lastApplied !== applied) [applied, sinceMs] = [lastApplied, clock.now()]
+      if (clock.now() < sinceMs + stalledMs) continue
+      const problem = `${id} has applied no entry for ${stalledMs} ms: its disk may be full`
+      throw new KontikiError('TIMEOUT', 'notApplied', problem)
+    }
+  }
+  const failures: unknown[] = []
   for (const member of backupSourcesOf(await admin.members(settings))) {
     const address = member.movedTo ?? member.address
     try {
-      await waitUntilApplied(() => statusOf(core, address, settings), index, clock)
-      while ((await admin.takeSnapshot(address, settings)).snapshotIndex < index) {
-        settings.signal?.throwIfAborted()
-        await sleep(clock, pollIntervalMs)
-      }
+      await awaitSnapshot(address)
       const status = await statusOf(core, address, settings)
       const begin = () => readFirstPart(core, address, settings)
       const { onDisk } = status.machine
@@ -142,26 +149,10 @@ async function openBackupSource(
     } catch (error) {
       const isSilent = error instanceof KontikiError && /^(TIMEOUT|UNREACHABLE)$/.test(error.code)
       if (!isSilent && !isCopyFailure(error)) throw error
-      failure ??= error
+      failures.push(error)
     }
   }
-  throw failure
-}
-
-/** Waits until a server has applied an entry. Throws if the server has stalled. */
-async function waitUntilApplied(
-  read: () => Promise<ServerStatus>,
-  index: LogIndex,
-  clock: CallClock,
-): Promise<void> {
-  for (let [applied, sinceMs] = [-1, 0]; ; await sleep(clock, pollIntervalMs)) {
-    const { id, lastApplied } = await read()
-    if (lastApplied >= index) return
-    if (lastApplied > applied) [applied, sinceMs] = [lastApplied, clock.now()]
-    if (clock.now() < sinceMs + stalledMs) continue
-    const problem = `${id} has applied no entry for ${stalledMs} ms: its disk may be full`
-    throw new KontikiError('TIMEOUT', 'notApplied', problem)
-  }
+  throw failures.find(isCopyFailure) ?? failures[0]
 }
 
 async function statusOf(core: ClientCore, address: string, settings: OperationSettings) {

@@ -8,7 +8,7 @@ export async function closeOnError<Result>(
   try {
     return await finish()
   } catch (error) {
-    await opened.close()
+    await opened.close().catch(() => {})
     throw error
   }
 }
