@@ -18,8 +18,8 @@ export const shortageTexts = {
 export type Shortage = keyof typeof shortageTexts
 
 /** Returns null if there is enough space. History counts only if it is never compacted. */
-export function shortageOf(stats: StoreStats, keepsHistory: boolean): Shortage | null {
-  const { bytes, historyBytes, quotaBytes, isFull } = stats
+export function shortageOf(stats: StoreStats): Shortage | null {
+  const { bytes, historyBytes, quotaBytes, isFull, keepsHistory } = stats
   const dataBytes = bytes - historyBytes
   if (isFull) return 'full'
   if (dataBytes >= (quotaShares.jobs - jobsMarginShare) * quotaBytes) return 'fullForJobs'
@@ -31,18 +31,12 @@ export function shortageOf(stats: StoreStats, keepsHistory: boolean): Shortage |
 const repeatAfterAbsenceMs = 60_000
 
 export class QuotaWarnings {
-  readonly #keepsHistory: boolean
   /** For each code: when its cause was last present. */
   readonly #causeSeenAtMs = new Map<string, Milliseconds>()
 
-  /** `keepsHistory`: the history is never compacted, so it counts as used space. */
-  constructor(keepsHistory: boolean) {
-    this.#keepsHistory = keepsHistory
-  }
-
   check(nowMs: Milliseconds, stats: StoreStats, warn: (code: string, text: string) => void): void {
     const { bytes, quotaBytes, isFull } = stats
-    const shortage = shortageOf(stats, this.#keepsHistory)
+    const shortage = shortageOf(stats)
     if (shortage === null) return
     const code = isFull ? 'STORE_FULL' : 'STORE_NEARLY_FULL'
     const isNew = nowMs - (this.#causeSeenAtMs.get(code) ?? -Infinity) > repeatAfterAbsenceMs
@@ -50,7 +44,7 @@ export class QuotaWarnings {
     if (!isNew) return
     const state = shortageTexts[shortage]
     const size = `${Math.floor((100 * bytes) / quotaBytes)} % of its ${quotaBytes} bytes are used`
-    const remedy = this.#keepsHistory ? 'delete keys and compact the history' : 'delete keys'
+    const remedy = stats.keepsHistory ? 'delete keys and compact the history' : 'delete keys'
     warn(code, `the store ${state}: ${size}; ${remedy}, or raise the quota on all members`)
   }
 }

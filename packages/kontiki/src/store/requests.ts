@@ -375,6 +375,8 @@ export type StoreStats = {
   readonly isFull: boolean
   /** Memory of the keys, the values and their history, in bytes. It differs between servers. */
   readonly heldBytes: number
+  /** Only in a status: this server never compacts the history by itself. */
+  readonly keepsHistory?: boolean
   /** The number of changes to users and roles, if there were any. */
   readonly accessRevision?: number
 }

@@ -166,6 +166,8 @@ export class StoreMachine implements ByteMachine {
   #isFull = false
   /** The statistics from before the command in progress; null if no command is in progress. */
   #statsBeforeCommand: StoreStats | null = null
+  /** A setting of this server, for its status. It is not part of the state. */
+  keepsHistory = false
 
   constructor(sizes: StoreSizes = defaultSizes) {
     this.features.restore(initialStoreFeatures)
@@ -358,6 +360,7 @@ export class StoreMachine implements ByteMachine {
       quotaBytes: this.#quotaBytes,
       isFull: this.#isFull,
       heldBytes,
+      ...(this.keepsHistory && { keepsHistory: true }),
     }
     return this.access.revision === 0 ? stats : { ...stats, accessRevision: this.access.revision }
   }

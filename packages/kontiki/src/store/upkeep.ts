@@ -39,7 +39,7 @@ interface UpkeepHost {
 export class StoreUpkeep {
   readonly #machine: StoreMachine
   readonly #compaction: PeriodicCompaction
-  readonly #warnings: QuotaWarnings
+  readonly #warnings = new QuotaWarnings()
   readonly #quotaBytes: number
   readonly #keptQuotaBytes: number
 
@@ -53,7 +53,7 @@ export class StoreUpkeep {
   ) {
     this.#machine = machine
     this.#compaction = new PeriodicCompaction(historyMs, historyRevisions)
-    this.#warnings = new QuotaWarnings(historyMs === Infinity)
+    machine.keepsHistory = historyMs === Infinity
     this.#quotaBytes = quotaBytes
     this.#keptQuotaBytes = keptQuotaBytes
   }

@@ -7,9 +7,9 @@ import { StoreClient, surveyQueues } from 'kontiki/internal/store-api'
 import { accessSettings, addressList } from '../cli/arguments.ts'
 import { type Paint, printLines } from '../cli/output.ts'
 import { type ClusterView, clustersIn, viewOf } from '../diagnosis/cluster-view.ts'
-import { type Finding, findingsOf, seconds } from '../diagnosis/findings.ts'
+import { type Finding, fault, findingsOf, seconds } from '../diagnosis/findings.ts'
 import { queueFindings } from '../diagnosis/queues.ts'
-import { storeStatsOf } from '../diagnosis/resources.ts'
+import { quotaLine, storeStatsOf } from '../diagnosis/resources.ts'
 import { clientsFor, fetchStatuses, type StatusFlags, statusQueryCommand } from './status.ts'
 
 export function explainCommand(): Command {
@@ -29,7 +29,7 @@ export function explainCommand(): Command {
       const found = findingsOf(clustersIn(reports), view)
       // Read the queues only if the cluster works, in which case the first finding is a note.
       if (found[0]?.weight === 'note' && storeStatsOf(view))
-        found.push(...(await findQueueProblems(given)))
+        found.push(...(await findQueueProblems(given, view)))
       if (given.json) printLines([JSON.stringify({ findings: found, servers: view.servers })])
       else printLines((paint) => findingLines(found, given.recent ? view : null, paint))
       process.exitCode = found.some(({ weight }) => weight === 'fault') ? 1 : 0
@@ -37,12 +37,14 @@ export function explainCommand(): Command {
 }
 
 /** Returns findings about job queues; none if access is denied or the store does not answer. */
-async function findQueueProblems(given: StatusFlags): Promise<Finding[]> {
+async function findQueueProblems(given: StatusFlags, view: ClusterView): Promise<Finding[]> {
   const settings = { servers: addressList(given.servers), timeoutMs: given.timeout }
   const store = new StoreClient({ ...settings, ...accessSettings(given) })
   const survey = await surveyQueues(store).catch(() => null)
   await store.close()
-  return survey?.rows.flatMap(queueFindings) ?? []
+  const found = survey?.rows.flatMap(queueFindings) ?? []
+  const refusesJobs = survey?.rows.length && quotaLine(view)?.shortage === 'fullForJobs'
+  return refusesJobs ? [fault(null, 'the queues have no space for new jobs'), ...found] : found
 }
 
 /** Formats the findings. Faults are marked with `!`, which is easy to see and to grep. */

@@ -219,7 +219,7 @@ function resourceFindings(view: ClusterView): Finding[] {
     return line === null ? [] : [note(id, line)]
   })
   if (quota === null) return expiries
-  return [(quota.shortage === 'nearlyFull' ? note : fault)(null, quota.text), ...expiries]
+  return [(quota.shortage === 'full' ? fault : note)(null, quota.text), ...expiries]
 }
 
 /** Reports servers that have applied the same entries and have different digests. */

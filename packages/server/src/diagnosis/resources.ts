@@ -4,9 +4,6 @@ import { sizeText } from 'kontiki/internal/base/space.js'
 import { type Shortage, type StoreStats, shortageOf, shortageTexts } from 'kontiki/internal/store'
 import type { ClusterView } from './cluster-view.ts'
 
-/** A status lacks the retention. Above this share of the quota, the history is assumed to stay. */
-const keptHistoryShare = 0.9
-
 const expiryWarningMs = 7 * 24 * 60 * 60_000
 
 /** Returns the newest figures of the store; null for another state machine. */
@@ -22,7 +19,7 @@ export function quotaLine(view: ClusterView): { shortage: Shortage; text: string
   const stats = storeStatsOf(view)
   if (stats === null) return null
   const { bytes, historyBytes, quotaBytes } = stats
-  const shortage = shortageOf(stats, bytes >= keptHistoryShare * quotaBytes)
+  const shortage = shortageOf(stats)
   if (shortage === null) return null
   const state = shortage === 'full' ? 'is full, and rejects writes' : shortageTexts[shortage]
   const size = `${sizeText(bytes)} of ${sizeText(quotaBytes)} are used`

@@ -3,8 +3,8 @@
  * ones.
  */
 
-import type { ServerReport, ServerStatus } from 'kontiki'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { connectStore, type ServerReport, type ServerStatus } from 'kontiki'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { statusLines } from '../../src/commands/status.ts'
 import { viewOf } from '../../src/diagnosis/cluster-view.ts'
 import { findings } from '../../src/diagnosis/findings.ts'
@@ -331,4 +331,21 @@ describe('real servers', () => {
     const { stdout: recent } = await store.run(['explain', '--recent'])
     expect(recent).toMatch(/^ +-\d.* s \w became leader in term \d+: votes of /m)
   })
+})
+
+test('explain fails for a nearly full store only if the store has a queue', async () => {
+  const small = await Store.make(['a'])
+  onTestFinished(() => small.remove())
+  await small.start('a', '--quota-bytes=1048576')
+  const store = connectStore({ servers: [...small.addresses.values()], timeoutMs: 60_000 })
+  onTestFinished(() => store.close())
+  const explain = () => small.run(['explain', '--timeout=60s'])
+  await store.put('filler', 'x'.repeat(823_000))
+  await expect
+    .poll(async () => (await explain()).stdout, { timeout: 60_000 })
+    .toMatch(/nearly full/)
+  expect((await explain()).status).toBe(0)
+  await store.queue('mails').add(1, { delay: '1h' })
+  const stdout = expect.stringContaining('! the queues have no space for new jobs')
+  expect(await explain()).toMatchObject({ status: 1, stdout })
 })
