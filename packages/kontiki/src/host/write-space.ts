@@ -58,7 +58,7 @@ export class WriteSpace {
     else if (leaderId === member.id) this.#report(this.#checkAsLeader(replica))
     else if (replica.lacksSpace || this.problem !== null || client.spaceRefusal !== null) {
       statusOf(leaderId, member.addressOf(leaderId), (status) => {
-        this.#report(status?.role === 'leader' ? whyWritesLackSpace(status) : null)
+        if (status?.role === 'leader') this.#report(whyWritesLackSpace(status))
       })
     }
   }
