@@ -139,7 +139,6 @@ export function reportOperations(
 type Gauges = Record<string, readonly [string, (status: ServerStatus) => unknown]>
 
 const serverGauges: Gauges = {
-  can_serve: ['1 if the server can serve requests', (status) => whyUnhealthy(status) === null],
   has_leader: ['1 if a leader is known', ({ leaderId }) => leaderId !== null],
   is_leader: ['1 on the leader', ({ role }) => role === 'leader'],
   term: ['The current term', ({ term }) => term],
@@ -152,13 +151,18 @@ const serverGauges: Gauges = {
 }
 
 /** Makes a server report its state and the speed of its disk, until it is closed. */
-export function reportServer(server: KontikiServer, { meter }: Telemetry = {}): void {
+export function reportServer(
+  server: KontikiServer,
+  { meter }: Telemetry = {},
+  canServe = (status: ServerStatus): boolean => whyUnhealthy(status) === null,
+): void {
   if (meter === undefined) return
   const attributes = { 'kontiki.server.id': server.id }
   const options = { description: 'Time to write and sync the log', ...secondsBuckets }
   const saves = meter.createHistogram('kontiki.server.save.duration', options)
   server.on('saved', ({ durationMs }) => saves.record(durationMs / 1000, attributes))
-  reportGauges(server, meter, 'kontiki.server', serverGauges)
+  const health: Gauges = { can_serve: ['1 if the server can serve requests', canServe] }
+  reportGauges(server, meter, 'kontiki.server', { ...health, ...serverGauges })
 }
 
 /** Reports values of a server's status, until the server is closed. */
