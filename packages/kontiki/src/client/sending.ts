@@ -68,6 +68,7 @@ export class OperationSender {
   readonly #delayedOperations: DelayedOperations
   /** The current time, cached while an operation starts to save a clock read; otherwise null. */
   #cachedNow: Milliseconds | null = null
+  #takenSession: ClientSession | null = null
 
   constructor(parts: SendingParts) {
     const { openChannel, clock, random, wheel, options, trace } = parts
@@ -167,14 +168,15 @@ export class OperationSender {
 
   /** Returns the session and stops maintaining it. The caller closes it. */
   takeSession(): ClientSession | null {
-    const session = this.#sessions.current
+    this.#takenSession = this.#sessions.current
     this.#sessions.stop()
-    return session
+    return this.#takenSession
   }
 
   /** Treats the session as expired, so that the next command registers a new one. */
   expireSession(): void {
-    if (this.#sessions.current !== null) this.#sessions.isOver(this.#sessions.current)
+    const session = this.#sessions.current ?? this.#takenSession
+    if (session !== null) this.#sessions.isOver(session)
   }
 
   /** Returns all pending operations. */

@@ -68,7 +68,7 @@ export interface ClientServiceParts {
   readonly nextId: () => ProposalId
   /** The address at which clients reach a server; '' if unknown. */
   readonly addressOf: (id: ServerId) => string
-  /** Returns the status as JSON. A brief status has only `cluster.clusterId` and `clock`. */
+  /** Returns the status as JSON. A brief status only identifies the cluster, and has `clock`. */
   readonly status: (isBrief: boolean) => string
   /** Handles an operator's request; null if this server has no administration. */
   readonly admin: ((request: OperatorRequest, reply: Reply) => void) | null

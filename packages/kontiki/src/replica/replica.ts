@@ -318,9 +318,9 @@ export class Replica {
     return { ...status, ...moved, ...measured, reads, addresses: Object.fromEntries(reached) }
   }
 
-  #briefStatus(): { cluster: Partial<ClusterStatus>; clock: ServerStatus['clock'] } {
+  #briefStatus(): { cluster: object; clock: ServerStatus['clock'] } {
     const { clusterId = null, bootstrapId, standing } = this.#parts.cluster?.() ?? {}
-    const cluster = { clusterId, bootstrapId, ...(standing && { standing }) }
+    const cluster = { clusterId, bootstrapId, standing, leaderId: leaderIdOf(this.state) }
     return { cluster, clock: this.#parts.measured?.().clock }
   }
 

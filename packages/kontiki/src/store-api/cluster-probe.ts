@@ -43,17 +43,9 @@ export class ClusterProbe {
       .catch((error: Error) => error.message)
     if (signal.aborted) return
     this.#silenceDetector.heard()
-    this.#lastProblem = refusal ?? (await this.#whyWritesFail())
+    // Full disks prevent writes but not queries, so only the leader's status shows them.
+    const status = refusal === null ? await this.#connection.leaderStatus() : null
+    this.#lastProblem = status?.role === 'leader' ? whyUnhealthy(status) : refusal
     runtime.after(probeEveryMs, () => void this.#probe(), true)
-  }
-
-  /** Full disks prevent writes but not queries, so this asks the leader for its status. */
-  async #whyWritesFail(): Promise<string | null> {
-    const { leaderContact: contact, closed: signal } = this.#connection
-    if (!contact?.connectedLeader) return null
-    return contact
-      .statusAt(contact.connectedLeader, { timeoutMs: probeEveryMs, signal })
-      .then((status) => (status.role === 'leader' ? whyUnhealthy(status) : null))
-      .catch(() => null)
   }
 }

@@ -9,6 +9,7 @@ import {
   checkSignal,
   checkTelemetry,
   type QuerySettings,
+  realTime,
   TcpClient,
   warnOnce,
 } from '../library/index.ts'
@@ -69,7 +70,8 @@ export function connectStore<Value = unknown>(given: ConnectedStoreSettings<Valu
   addStoreTelemetry(client, telemetry)
   const { timeoutMs } = others
   if (timeoutMs !== undefined) client.timeoutMs = timeoutMs
-  return withMachines(new Store(client, values), client.bytes, machines, timeoutMs)
+  const time = { ...realTime(timeoutMs), leaderStatus: client.leaderStatus }
+  return withMachines(new Store(client, values), client.bytes, machines, timeoutMs, undefined, time)
 }
 
 /** A client of a cluster that can also wait for changes. */
@@ -127,6 +129,7 @@ export abstract class RemoteConnection extends StoreConnection {
       const answer = await this.until([signal, history], (ended) => this.nextChanges(query, ended))
       const result = resultOf(answer, 'notApplied')
       if (result.kind !== 'changes') return unexpected(result)
+      if (this.seenRevision > 0) this.answered(result.revision)
       for (const change of result.changes) {
         yield itemOf(change)
         this.closed.throwIfAborted()
@@ -151,16 +154,34 @@ const noLeaderWarningMs = 10_000
 /** The connection of `connectStore`, over TCP. */
 export class StoreClient extends RemoteConnection {
   readonly name: string = `${hostname()}:${process.pid}`
+  #revisionCheck: Promise<void> | null = null
 
   constructor(given: Omit<ByteClientSettings, 'codecs' | 'session'>) {
     const { signal, ...settings } = given
     checkSignal(signal)
     const limits = { requestBytesMax, ...withoutUndefined(settings.limits) }
     const all = { ...settings, limits, codecs: bytesCodecs } as ByteClientSettings
-    const client = new TcpClient(all, () => this.clusterReplaced())
+    const client = new TcpClient(all, (isOtherCluster, core) => {
+      if (isOtherCluster) this.clusterReplaced()
+      else if (this.seenRevision > 0) this.#revisionCheck ??= this.#checkRevision(core)
+    })
     super(settings.dataDir === undefined ? client : withMemberRights(client))
     this.leaderContact = client
+    this.leaderStatus = async () => {
+      const leader = client.connectedLeader
+      return leader === null ? null : client.statusAt(leader, { timeoutMs: 1000 }).catch(() => null)
+    }
     this.closeWith(signal)
+  }
+
+  /** Notices a new cluster that has the ids of the former one, if its revision is lower. */
+  async #checkRevision(core: { expireSession(): void }): Promise<void> {
+    const { history, seenRevision } = this
+    const stats = await this.askQuietly({ kind: 'stats' }, { timeoutMs: Infinity }).catch(() => {})
+    this.#revisionCheck = null
+    if (history.aborted || stats?.kind !== 'stats' || stats.revision >= seenRevision) return
+    core.expireSession()
+    this.clusterReplaced()
   }
 
   /** Warns after a while, because a wrong address would make the program hang and print nothing. */

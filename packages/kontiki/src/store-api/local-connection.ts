@@ -91,6 +91,10 @@ export class LocalConnection<Server extends MemberServer = ByteServer> extends S
   useHost(host: Host): void {
     const { machine } = this
     this.#host = host
+    this.leaderStatus = async () => {
+      const id = this.server.status().leaderId
+      return id ? new Promise((done) => host.statusOf(id, host.member.addressOf(id), done)) : null
+    }
     this.readFrom(host.member, machine)
     host.wallClock.start({
       ownWallClock: () => this.runtime.wallClock(),

@@ -221,9 +221,14 @@ export class TestClient {
   readonly core: ClientCore
   readonly events: ClientEvent[] = []
 
-  constructor(world: World, servers: readonly string[], options: Partial<ClientOptions>) {
+  constructor(
+    world: World,
+    servers: readonly string[],
+    options: Partial<ClientOptions>,
+    openChannel = channelsOver(world.dialer),
+  ) {
     this.core = new ClientCore({
-      openChannel: channelsOver(world.dialer),
+      openChannel,
       clock: world.clock(),
       random: world.random.fork('client'),
       servers: servers.map((address) => ({ address })),

@@ -250,7 +250,8 @@ describe('any server', () => {
     const world = new ReplicaWorld()
     const [leader] = world.electAmong()
     const { response } = world.ask(leader, requestOf('status', 5, { isBrief: true }))
-    expect(response).toMatchObject({ status: 'ok', json: '{"cluster":{"clusterId":null}}' })
+    const json = JSON.stringify({ cluster: { clusterId: null, leaderId: leader } })
+    expect(response).toMatchObject({ status: 'ok', json })
   })
 
   test('reports its status', () => {

@@ -1,6 +1,6 @@
 /** The lasting calls of a client resume after each condition, and a watch never has a gap. */
 import { execFile } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { cpSync, mkdtempSync, rmSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -148,3 +148,22 @@ test('calls that begin in a full store run when it has space', async () => {
   await waitFor('space', () => member.queue('other').add(1), timeoutMs)
   await expectAllSee(seen, 'set', member)
 }, 120_000)
+
+test('a client notices a cluster with the same ids by its lower revision', async () => {
+  const { folder, open, connect } = await setUp({ clusterId: 'fixed' })
+  const first = await open('data')
+  await first.put('config', 'early')
+  await first.close()
+  cpSync(join(folder, 'data'), join(folder, 'copy'), { recursive: true })
+  const old = await open('data')
+  const [observer, watcher] = [connect(), connect()]
+  const changes = watcher.watch('config')
+  await watcher.ready()
+  await old.put('config', 'late')
+  const values = observer.observe('config')
+  await Promise.all([changes.next(), values.next()])
+  const next = Promise.all([changes.next().catch((error) => error), values.next()])
+  await old.close()
+  await open('copy')
+  expect(await next).toMatchObject([{ code: 'compacted' }, { value: [{ value: 'early' }] }])
+}, 30_000)

@@ -308,7 +308,7 @@ export class Database extends Statements {
       // The leader cannot see that a procedure needs `revision3`, so activate it and retry.
       if (command[0] === 'call' && (await activateRevision3(this.#route, settings))) return send()
       const remedy = 'for the first one, all members must be up, and run a release that has them'
-      error.message += `; ${remedy}${this.#route.missingMembers?.() ?? ''}`
+      error.message += `; ${remedy}${(await this.#route.missingMembers?.()) ?? ''}`
       throw error
     }
     return await this.#outerWrites.once(bytes, () => send().catch(afterActivation))

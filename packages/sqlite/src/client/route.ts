@@ -23,8 +23,8 @@ export interface Route extends DiskCalls {
   copy: OwnCopy | null
   /** Returns why the member cannot serve; null if it can. Absent in a client. */
   readonly problem?: () => string | null
-  /** Returns the end of a message that names the members that are down. Absent in a client. */
-  readonly missingMembers?: () => string
+  /** Returns the end of a message that names the members that are down. */
+  readonly missingMembers?: () => Promise<string>
   /** Compares the checksums that all members report. Absent in a simulation. */
   readonly compare?: (settings: OperationSettings & { timeoutMs: number }) => Promise<void>
   /** Waits for the same conditions as a member's `ready`. */

@@ -315,7 +315,7 @@ export class OpenTransaction extends Statements implements InteractiveTransactio
     if (!dependsOnRevision3(sql) || (await activateRevision3(this.#route, this.#settings))) return
     const what = isTemporaryDefinition(sql) ? 'temporary objects' : "Prisma's nativeValues"
     const remedy = 'all members must be up, and run a release of Kontiki that has them'
-    const missing = this.#route.missingMembers?.() ?? ''
+    const missing = (await this.#route.missingMembers?.()) ?? ''
     throw new SqlError('NOT_ACTIVE', `${what} are not active yet: ${remedy}${missing}`, position)
   }
 

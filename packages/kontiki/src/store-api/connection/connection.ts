@@ -6,7 +6,7 @@ import { utf8Encode } from '../../base/bytes.ts'
 import { OptionError } from '../../base/options.ts'
 import { StepQueue, type Steps } from '../../base/steps.ts'
 import { defaultClientOptions, KontikiError, type Outcome } from '../../client/index.ts'
-import type { ByteClient, ProposeSettings, QuerySettings, TcpClient } from '../../library/index.ts'
+import type { ByteClient, ProposeSettings, QuerySettings } from '../../library/index.ts'
 import {
   type CallClock,
   Deadline,
@@ -17,6 +17,7 @@ import {
   withAnySignal,
 } from '../../library/index.ts'
 import type { LogIndex } from '../../raft/index.ts'
+import type { ServerStatus } from '../../replica/index.ts'
 import {
   decodeStoreResult,
   defaultOperationsMax,
@@ -76,12 +77,6 @@ const nodeRuntime: StoreRuntime = {
   instance: { host: hostname(), pid: process.pid },
 }
 
-/** The part of a TCP client that health checks use: its leader, and the request for a status. */
-export type LeaderContact = Pick<
-  TcpClient<unknown, unknown, unknown, unknown>,
-  'connectedLeader' | 'statusAt'
->
-
 /** How a store reaches its cluster: through a member in this process, or as a client. */
 export abstract class StoreConnection {
   /** The name of this client in elections, unless it chooses another one. */
@@ -95,7 +90,9 @@ export abstract class StoreConnection {
   /** The time at which a leader last answered a call of this store. */
   confirmedAtMs: number = Number.NEGATIVE_INFINITY
   /** The TCP client, for health checks; null if the store is not a client over TCP. */
-  leaderContact: LeaderContact | null = null
+  leaderContact: { readonly connectedLeader: string | null } | null = null
+  /** Asks the presumed leader for its status. Resolves with null after a second at the latest. */
+  leaderStatus = async (): Promise<ServerStatus | null> => null
   /** Reads from the local replica; null unless the store's member runs in this thread. */
   #localReads: LocalReads | null = null
   readonly #client: ByteClient
