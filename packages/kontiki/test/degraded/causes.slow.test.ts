@@ -1,7 +1,13 @@
 /** What the table does not show: the size of the fallback for `ttl`, and the texts of errors. */
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test, vi } from 'vitest'
 import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { viewOf } from '../../../server/src/diagnosis/cluster-view.ts'
+import { quotaLine } from '../../../server/src/diagnosis/resources.ts'
+import { KontikiError, openStore } from '../../src/index.ts'
+import { Deadline, realClock } from '../../src/library/index.ts'
 import { memberOf } from '../../src/store-api/index.ts'
+import { ExpiryLeases } from '../../src/store-api/keys/expiry-leases.ts'
+import { simulatedConditions } from './conditions.ts'
 import { SimulatedService } from './simulated-service.ts'
 
 beforeAll(async () => void (await provideDriver()), 900_000)
@@ -48,6 +54,31 @@ test('a key with a shared lease ends on time, and survives a refused write', asy
   expect(await store.get('key')).toBeNull()
 })
 
+test('a short ttl does not join a long lease that a new leader has restarted', async () => {
+  const { service, store } = await twoOfThree(true)
+  await store.put('first', 1, { ttl: 1 })
+  await store.put('long', 1, { ttl: 60 })
+  await service.sleep(50_000)
+  await service.admin.transferLeadership('b')
+  for (let ttl = 8; ttl < 11; ttl += 0.25) await store.put(`short/${ttl}`, 1, { ttl })
+  await service.sleep(14_000)
+  expect((await store.delete({ prefix: 'short/' })).deleted).toBe(0)
+})
+
+test('the request for a shared lease lasts as long as one of its callers waits', async () => {
+  const { service, store } = await twoOfThree(true)
+  const leases = new ExpiryLeases(memberOf(store) ?? expect.fail())
+  await service.stop('a')
+  await service.sleep(2000)
+  const hasty = [1e7, 1e8].map((ms) => leases.leaseFor(ms, { timeoutMs: 500 }).catch((e) => e.code))
+  const patient = leases.leaseFor(1e8, {})
+  expect(await Promise.all(hasty)).toEqual(['TIMEOUT', 'TIMEOUT'])
+  await service.start('a')
+  await patient
+  await service.sleep(2000)
+  expect(store.server.status().machine.leases).toBe(1)
+})
+
 test('a write gets a new lease after the shared one was revoked', async () => {
   const { store } = await twoOfThree(true)
   await store.put('key', 1, { ttl: '1d' })
@@ -77,7 +108,8 @@ test('writes use the reserve of a full disk, and then wait for the dead member',
   const fill = async () => {
     for (;;) await write()
   }
-  await expect(fill()).rejects.toMatchObject({ code: 'DISK_FULL', outcome: 'unknown' })
+  const message = expect.stringContaining('the disk of b is full')
+  await expect(fill()).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'unknown', message })
   await expect(write(500)).rejects.toMatchObject({ code: 'DISK_FULL', outcome: 'notApplied' })
   const waiting = write()
   await service.sleep(2000)
@@ -92,10 +124,57 @@ test('a lone member whose database has no space says so', async () => {
   const store = service.member('a')
   service.host('a').disk.capacity = 0
   const insert = store.machines.db.run("INSERT INTO notes VALUES ('')")
-  await expect(insert).rejects.toMatchObject({ code: 'DISK_FULL' })
+  const message = expect.stringMatching(/disk .* is full/)
+  await expect(insert).rejects.toMatchObject({ code: 'TIMEOUT', outcome: 'unknown', message })
   await expect(store.put('key', 1)).rejects.toMatchObject({ code: 'DISK_FULL' })
   expect(store.health().reason).toMatch(/disk .* is full/)
   service.host('a').disk.empty()
   await store.put('key', 1)
   expect(store.health().ok).toBe(true)
+})
+
+test('an idle follower reports blocked writes exactly as long as its leader does', async () => {
+  const service = await SimulatedService.create()
+  await service.start('abc')
+  await service.add('d', { initial: 'abc' }, false)
+  await service.ready()
+  const condition = simulatedConditions['a full disk beside a dead member']
+  await condition.begin(service)
+  const idle = service.member('d')
+  await expect(idle.put('key', 1)).rejects.toThrow('the disk of c is full')
+  await service.sleep(5000)
+  const { host } = service.host('d').running ?? expect.fail()
+  const unanswered = vi.spyOn(host, 'statusOf').mockImplementation((_id, _at, done) => done(null))
+  await service.sleep(2000)
+  unanswered.mockRestore()
+  await service.sleep(2000)
+  expect(idle.health().reason).toContain('the disk of c is full')
+  await condition.end(service)
+  await service.eventually(() => expect(idle.health().ok).toBe(true))
+})
+
+test('a failed backup reports a full disk rather than the timeout of another member', async () => {
+  const { service } = await twoOfThree(false)
+  await service.sleep(2000)
+  vi.spyOn(service.admin, 'takeSnapshot')
+    .mockRejectedValueOnce(new KontikiError('TIMEOUT', 'unknown', 'b is slow'))
+    .mockRejectedValueOnce(new KontikiError('DISK_FULL', 'notApplied', 'a needs 5 MiB'))
+  await expect(service.admin.backup().next()).rejects.toThrow('a needs 5 MiB')
+})
+
+test('explain counts a history that is kept, as the warning does', async () => {
+  const settings = { id: 'a', servers: { a: '127.0.0.1:0' }, historyMs: Infinity, quotaBytes: 1e6 }
+  await using store = await openStore({ ...settings, storage: 'memory' })
+  const warned = new Promise((resolve) => {
+    store.server.on('warning', ({ code }) => code === 'STORE_NEARLY_FULL' && resolve(code))
+  })
+  for (const letter of 'abc') await store.put('key', letter.repeat(250_000))
+  await warned
+  const view = viewOf([{ id: 'a', address: '', status: store.server.status(), error: null }])
+  expect(quotaLine(view)?.shortage).toBe('nearlyFull')
+})
+
+test('a call of several requests reports its whole timeout with a full disk too', () => {
+  const error = new KontikiError('DISK_FULL', 'notApplied', 'it was not answered within 20 ms')
+  expect(() => Deadline.start({ timeoutMs: 900 }, realClock).rethrow(error)).toThrow('900 ms')
 })

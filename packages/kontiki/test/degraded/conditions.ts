@@ -84,7 +84,12 @@ async function fillDisk(service: SimulatedService, id: string, isLogFull: boolea
 
 function staleCopyOf(caller: string): Excuse {
   const reason = 'the member with the full disk cannot update its own copy'
-  return { lacks: 'copy', caller, outcome: /^(TIMEOUT: .*disk.* is full|waits)/, reason }
+  return {
+    lacks: 'copy',
+    caller,
+    outcome: /^(TIMEOUT: .*disk.* is full|waits)|applied index/,
+    reason,
+  }
 }
 
 function fullDisk(id: string, isLogFull: boolean): Condition<SimulatedService> {
@@ -128,7 +133,13 @@ export const simulatedConditions = {
   },
   '100 % of the quota': {
     ...quotaAt(1),
-    excuses: [{ lacks: 'quota', outcome: /^(noSpace|waits)/, reason: 'the store is full' }],
+    excuses: [
+      {
+        lacks: 'quota',
+        outcome: /^(noSpace|waits)|database space exceeded$/,
+        reason: 'the store is full',
+      },
+    ],
     warning: 'STORE_FULL',
     line: /^The store is full$/,
   },
@@ -142,8 +153,13 @@ export const simulatedConditions = {
     excuses: [
       {
         lacks: 'log',
-        outcome: /^(DISK_FULL: .*the disk of c is full; b does not answer|waits)/,
+        outcome: /^((DISK_FULL|TIMEOUT): .*the disk of c is full; b does not answer|waits)/,
         reason: 'only one of three voters can store entries',
+      },
+      {
+        lacks: 'log',
+        outcome: /etcdserver: .*(request timed out|space exceeded)$/,
+        reason: "the same, in the words of etcd's API",
       },
       {
         lacks: 'copy',
@@ -160,7 +176,13 @@ export const simulatedConditions = {
     begin: (service) => service.stop('bc'),
     end: (service) => service.start('bc'),
     callers: 'a',
-    excuses: [{ lacks: 'leader', outcome: /^(TIMEOUT|waits)/, reason: 'there is no majority' }],
+    excuses: [
+      {
+        lacks: 'leader',
+        outcome: /^(TIMEOUT|waits)|request timed out$/,
+        reason: 'there is no majority',
+      },
+    ],
     unhealthy: 'a',
     warning: 'NO_LEADER',
     line: /^No majority/,

@@ -1,13 +1,18 @@
 /** The columns of the table: one use of each public feature, which checks its own result. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { kyselyDialect, prismaAdapter } from '@kontiki/sqlite'
 import { sql } from 'drizzle-orm'
 import * as kysely from 'kysely'
 import { expect } from 'vitest'
 import { drizzle } from '../../../sqlite/src/drizzle.ts'
+import { openDriver } from '../../../sqlite/src/engine/driver.ts'
 import { fastifySessionStore } from '../../src/adapters/express-session.ts'
 import { KeyvKontiki } from '../../src/adapters/keyv.ts'
 import { RetryLater } from '../../src/store-api/index.ts'
+import { directory } from '../link/stores.ts'
+import { hasEtcdApi, putAndReadByEtcd } from './etcd.ts'
 import type { Caller, Service } from './service.ts'
 
 /**
@@ -35,11 +40,17 @@ export interface Loop {
 
 export interface Feature {
   readonly needs: readonly Need[]
+  /** Whether a caller has this feature. Default: each has it. */
+  readonly isFor?: (store: Caller) => boolean
   use(use: Use): Promise<unknown>
 }
 
 function needing(...needs: Need[]) {
-  return (use: Feature['use']): Feature => ({ needs, use })
+  return (use: Feature['use'], isFor: Feature['isFor'] = () => true): Feature => ({
+    needs,
+    use,
+    isFor,
+  })
 }
 
 const local = needing()
@@ -52,6 +63,9 @@ const runningJob = needing('leader', 'log', 'quota', 'jobs', 'copy')
 const sqlRead = needing('leader', 'copy')
 const sqlWrite = needing('leader', 'log', 'copy')
 const newSqlWrite = needing('leader', 'log', 'copy', 'revision-3')
+
+const isMember = (store: Caller) => 'server' in store
+const isClient = (store: Caller) => !isMember(store)
 
 const insert = "INSERT INTO notes VALUES ('')"
 
@@ -209,6 +223,23 @@ export const features: Readonly<Record<string, Feature>> = {
     const connection = await prismaAdapter(db).connect()
     expect(await connection.executeRaw({ sql: insert, args: [], argTypes: [] })).toBe(1)
   }),
+  'db.backup': sqlRead(async ({ db }) => {
+    const path = join(directory(), 'backup.sqlite')
+    await db.backup(path)
+    expect(readFileSync(path).includes('CREATE TABLE notes')).toBe(true)
+  }, isMember),
+  // Only one caller imports, because each import replaces the whole database.
+  'db.import': sqlWrite(async ({ store: { machines }, key }) => {
+    const path = join(directory(), 'import.sqlite')
+    const file = openDriver(path)
+    file.exec(`CREATE TABLE "${key}" (n)`)
+    file.close()
+    await machines.imported.import(path)
+    expect(await machines.imported.all(`SELECT n FROM "${key}"`)).toEqual([])
+  }, isClient),
+  "etcd's API": watching(async ({ store, key }) => {
+    expect(await putAndReadByEtcd(store, key, 'stored')).toBe('stored')
+  }, hasEtcdApi),
   members: read(async ({ service }) =>
     expect((await service.admin.members()).kind).toBe('members'),
   ),

@@ -1,6 +1,7 @@
 /** The instances of a service with a store, a state machine and a database: simulated or real. */
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
+import { reportServer } from 'kontiki/internal/library'
 import { expect } from 'vitest'
 
 export const limits = { quotaBytes: 2 ** 21, timeoutMs: 10_000 }
@@ -16,7 +17,7 @@ export function machinesOf(library = { kontiki, sqlite }) {
     migrations: ['CREATE TABLE notes (body TEXT)'],
     procedures: { note: { 1: (tx) => tx.run("INSERT INTO notes VALUES ('')").changes } },
   })
-  return { tickets, db }
+  return { tickets, db, imported: library.sqlite.defineDatabase({}) }
 }
 
 export type Caller = kontiki.Store & kontiki.WithMachines<ReturnType<typeof machinesOf>>
@@ -41,6 +42,7 @@ export abstract class Service {
   readonly patienceMs: number = 4 * limits.timeoutMs
   abstract readonly addresses: Readonly<Record<string, string>>
   abstract readonly admin: kontiki.Admin
+  readonly #gauges = new Map<string, (to: { observe(value: number): void }) => void>()
   readonly #starts = new Map<string, Start>()
 
   abstract sleep(ms: number): Promise<void>
@@ -56,6 +58,7 @@ export abstract class Service {
       const member = await this.openMember(id, start)
       member.server.on('warning', ({ code }) => this.warnings.add(code))
       this.members.set(id, member)
+      reportServer(member.server, { meter: this.#meterOf(id) })
     }
   }
 
@@ -76,6 +79,7 @@ export abstract class Service {
     for (const member of this.members.values()) {
       await member.ready()
       await member.machines?.db.ready()
+      await member.machines?.imported.ready()
     }
     await this.eventually(() => this.admin.transferLeadership('a'))
   }
@@ -92,6 +96,22 @@ export abstract class Service {
       } catch (error) {
         if (left === 0) throw error
       }
+    }
+  }
+
+  metric(id: string, name: string): number | undefined {
+    const values: number[] = []
+    this.#gauges.get(`${id} ${name}`)?.({ observe: (value) => void values.push(value) })
+    return values[0]
+  }
+
+  #meterOf(id: string): NonNullable<kontiki.Telemetry['meter']> {
+    return {
+      createHistogram: () => ({ record() {} }),
+      createObservableGauge: (name) => ({
+        addCallback: (observe) => void this.#gauges.set(`${id} ${name}`, observe),
+        removeCallback() {},
+      }),
     }
   }
 

@@ -99,7 +99,9 @@ async function runRow<Kind extends Service>(
   const client = service.connect()
   await client.ready()
   const cells = [...(condition.callers ?? 'ab'), 'client'].flatMap((caller) => {
-    return Object.entries(features).map(([name, feature]) => new Cell(caller, name, feature))
+    return Object.entries(features)
+      .filter(([, { isFor }]) => isFor?.(service.members.get(caller) ?? client) ?? true)
+      .map(([name, feature]) => new Cell(caller, name, feature))
   })
   const useAll = async (): Promise<Cell[]> => {
     const uses = cells.map((cell) => cell.use(service, service.members.get(cell.caller) ?? client))
@@ -147,7 +149,7 @@ function reasonsOf(failed: readonly Cell[], { excuses = [] }: Pick<Condition, 'e
   return reasons
 }
 
-/** Checks `health()`, the warnings, the findings of `explain`, and the console's health line. */
+/** Checks `health()`, its metric, the warnings, `explain`, and the console's health line. */
 function expectReports(
   service: Service,
   { unhealthy = '', warning, line }: Pick<Condition, 'unhealthy' | 'warning' | 'line'>,
@@ -155,6 +157,10 @@ function expectReports(
   const running = new Map([...service.members].filter(([id]) => id !== service.frozen))
   const failing = [...running].filter(([, member]) => !member.health().ok).map(([id]) => id)
   expect(failing.sort().join(''), 'the unhealthy members').toBe(unhealthy)
+  for (const id of running.keys()) {
+    const canServe = service.metric(id, 'kontiki.server.can_serve')
+    expect(canServe, `the metric of ${id}`).toBe(unhealthy.includes(id) ? 0 : 1)
+  }
   if (warning !== undefined) expect([...service.warnings]).toContain(warning)
   const { addresses } = service.member('a').server.status()
   const reports = Object.entries(addresses).map(([id, address]) => {
@@ -168,5 +174,6 @@ function expectReports(
   const shown = problemsOf(view, rows, found, []).map(({ text }) => text)
   const faults = found.filter(({ weight }) => weight === 'fault')
   expect(shown.join(' · '), JSON.stringify(faults)).toMatch(line)
-  expect(faults.length > 0, 'explain finds a fault').toBe(shown.length > 0)
+  const isNoted = found.some(({ text }) => text.includes('at its limit for new jobs'))
+  expect(faults.length > 0 || isNoted, 'explain finds the problem').toBe(shown.length > 0)
 }

@@ -1,0 +1,76 @@
+/** What a member or a client reports about features that are not active, or have failed. */
+import { defineDatabase } from '@kontiki/sqlite'
+import { openStore } from 'kontiki'
+import { beforeAll, expect, test } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { directory, kontiki } from '../link/stores.ts'
+import { realConditions } from './conditions.ts'
+import { RealService } from './real-service.ts'
+import { SimulatedService } from './simulated-service.ts'
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+test('a follower names a frozen member', async () => {
+  const service = await SimulatedService.create()
+  await service.start('ab')
+  await service.start('c', { withoutMachines: true })
+  await service.eventually(() => service.admin.transferLeadership('a'))
+  service.freeze('c')
+  const sold = service.member('b').machines.tickets.commands.sell(undefined, { timeoutMs: 3000 })
+  await expect(sold).rejects.toThrow(/active.*; c does not answer$/)
+})
+
+test('a client names the member for which a feature waits', async () => {
+  const service = await RealService.create()
+  await realConditions['upgraded, grown from one, and a voter is down']?.create?.(service)
+  await service.ready()
+  await service.stop('c')
+  const { db } = service.connect().machines
+  const temporary = 'CREATE TEMP TABLE scratch (n)'
+  const commands = { sell: () => 1, refund: () => 1 }
+  const tickets = kontiki.defineMachine({ version: 1, state: () => ({}), commands, queries: {} })
+  await using newer = kontiki.connectStore({ servers: service.addresses, machines: { tickets } })
+  for (const call of [
+    () => db.batch([{ sql: temporary }, { sql: 'DROP TABLE scratch' }]),
+    () => db.transaction((tx) => tx.run(temporary)),
+    () => db.run('INSERT INTO notes VALUES (?)', ['x'.repeat(1.7e6)]),
+    () => newer.machines.tickets.commands.refund(),
+  ]) {
+    await service.eventually(() => expect(call()).rejects.toThrow('; c does not answer'))
+  }
+})
+
+test('the metric can_serve is 0 after a failed migration, like health()', async () => {
+  const gauges = new Map<string, (to: { observe(value: number): void }) => void>()
+  await using store = await openStore({
+    ...{ id: 'a', servers: { a: '127.0.0.1:0' }, bootstrap: true, dataDir: directory() },
+    machines: { db: defineDatabase({ migrations: ['INSERT INTO missing VALUES (1)'] }) },
+    telemetry: {
+      meter: {
+        createHistogram: () => ({ record() {} }),
+        createObservableGauge: (name) => ({
+          addCallback: (observe) => void gauges.set(name, observe),
+          removeCallback() {},
+        }),
+      },
+    },
+  })
+  await expect(store.ready()).rejects.toThrow('missing')
+  const values: number[] = []
+  gauges.get('kontiki.server.can_serve')?.({ observe: (value) => void values.push(value) })
+  expect([store.health().ok, values]).toEqual([false, [0]])
+})
+
+test('the upgrade of a store with a database activates no feature', async () => {
+  const service = await RealService.create()
+  const active: unknown[] = []
+  for (const isPrevious of [true, false, false]) {
+    await service.start('a', { initial: 'a', isPrevious })
+    await service.ready()
+    await service.member('a').machines.db.run("INSERT INTO notes VALUES ('')")
+    active.push(service.member('a').server.status().features?.active?.names)
+    await service.stop('a')
+  }
+  expect(active[0]).not.toHaveLength(0)
+  expect(active[2]).toEqual(active[0])
+})
