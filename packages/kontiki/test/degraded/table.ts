@@ -88,10 +88,12 @@ export function testTable<Kind extends Service>(
   })
 }
 
-async function runRow<Kind extends Service>(
+/** A concurrent test passes the `expect` of its context. */
+export async function runRow<Kind extends Service>(
   service: Kind,
   condition: Condition<Kind>,
   moment: Moment,
+  { soft } = expect,
 ) {
   await (condition.create?.(service) ?? service.start('abc'))
   await service.ready()
@@ -112,7 +114,8 @@ async function runRow<Kind extends Service>(
 
   await condition.begin(service)
   const failed = await useAll()
-  const failures = reasonsOf(failed, condition)
+  const { reasons: failures, unexcused } = reasonsOf(failed, condition)
+  soft(unexcused, 'under the condition').toEqual([])
   const waiting = failed.filter(({ outcome }) => outcome === 'waits')
   await service.eventually(() => expectReports(service, condition))
   for (const id of condition.unhealthy ?? '') {
@@ -131,7 +134,7 @@ async function runRow<Kind extends Service>(
   return { cells: cells.length, failures }
 }
 
-/** Groups the failed cells by their reason. Fails the test if the manual states none. */
+/** Groups the failed cells by their reason, and lists those for which the manual states none. */
 function reasonsOf(failed: readonly Cell[], { excuses = [] }: Pick<Condition, 'excuses'>) {
   const reasons = new Map<string, string[]>()
   const unexcused: string[] = []
@@ -145,8 +148,7 @@ function reasonsOf(failed: readonly Cell[], { excuses = [] }: Pick<Condition, 'e
     if (excuse === undefined) unexcused.push(String(cell))
     else reasons.set(reason, [...(reasons.get(reason) ?? []), `${cell.name} on ${cell.caller}`])
   }
-  expect.soft(unexcused, 'under the condition').toEqual([])
-  return reasons
+  return { reasons, unexcused }
 }
 
 /** Checks `health()`, its metric, the warnings, `explain`, and the console's health line. */
