@@ -250,7 +250,7 @@ describe('any server', () => {
     const world = new ReplicaWorld()
     const [leader] = world.electAmong()
     const { response } = world.ask(leader, requestOf('status', 5, { isBrief: true }))
-    const json = JSON.stringify({ cluster: { clusterId: null, leaderId: leader } })
+    const json = JSON.stringify({ cluster: { clusterId: null, leaderId: leader.id } })
     expect(response).toMatchObject({ status: 'ok', json })
   })
 
