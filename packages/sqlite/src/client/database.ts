@@ -134,7 +134,7 @@ export class Database extends Statements {
     }
     const written: WriteResults = new Map()
     for (let attempt = 1; ; attempt++) {
-      const tx = await this.begin(settings)
+      const tx = await (attempt === 1 ? this.begin(settings) : this.#begin(true, settings))
       try {
         const result = await this.#outerWrites.watch(written, () => callback(tx))
         await tx.commit()
@@ -152,11 +152,16 @@ export class Database extends Statements {
    * retried: after a conflict, its calls reject with the code `CONFLICT`.
    */
   async begin(given: TransactionSettings = {}): Promise<OpenTransaction> {
+    return await this.#begin(false, given)
+  }
+
+  async #begin(isRetry: boolean, given: TransactionSettings = {}): Promise<OpenTransaction> {
     const settings = knownOptions('a transaction', given, transactionOptions)
     const lockSettings = lockSettingsOf(settings)
     if (!this.#isMigrated) await this.#awaitMigrations(settings)
     const deadline = startDeadline(this.#route, settings)
     const lock = await this.#lockClient.beginTransaction(deadline, lockSettings)
+    if (isRetry) lock.fullHoldsLeft = Infinity
     return new OpenTransaction(this.#route, lock, this.#outerWrites, settings)
   }
 

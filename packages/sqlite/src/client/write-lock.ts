@@ -15,7 +15,7 @@ export interface WriteLockSettings {
   readonly holdMs: number
 }
 
-/** A transaction that has paused is likely to pause again, so it then releases the lock sooner. */
+/** A transaction that has paused twice is likely to pause again, so it releases the lock sooner. */
 const regainedHoldMs = 100
 
 export class WriteLock {
@@ -24,6 +24,8 @@ export class WriteLock {
   readonly dateMs: number
   /** Returns for how long the transaction has had no call in progress. */
   idleMs: () => number = () => 0
+  /** How often the lock is still regained for the whole `holdMs`. */
+  fullHoldsLeft = 1
   /** Whether the lock was released because the transaction was idle. */
   #hasLapsed = false
   #regainedAt = -Infinity
@@ -64,10 +66,10 @@ export class WriteLock {
     const timeoutMs = Math.max(1, Math.min(leaseMs, leftMs / 2))
     await this.#waitForLock(startDeadline(this.#route, { timeoutMs, signal })).catch(() => {})
     const { claim, holdMs } = this.#settings
-    if (claim === '') this.#regainedAt = this.#route.runtime.now()
+    const isBrief = claim === '' && this.fullHoldsLeft-- <= 0
+    if (isBrief) this.#regainedAt = this.#route.runtime.now()
     // The transaction can have ended during the wait.
-    if (this.#hasLapsed)
-      this.#keepRenewing(claim === '' ? Math.min(holdMs, regainedHoldMs) : holdMs)
+    if (this.#hasLapsed) this.#keepRenewing(isBrief ? Math.min(holdMs, regainedHoldMs) : holdMs)
     else this.leave()
   }
 

@@ -1,4 +1,5 @@
 /** The work of a transaction grows only with its own statements. */
+import { AsyncResource } from 'node:async_hooks'
 import { openCluster } from '@kontiki/testing'
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { Trial } from '../../src/engine/trial.ts'
@@ -31,7 +32,7 @@ test.each([1, 3])('after pause %i, other writes wait for the transaction again',
   expect(await db.get('SELECT count(*) AS n FROM items, visits')).toEqual({ n: 61 * 21 })
 })
 
-test('a transaction that awaits writes on db waits for holdMs only once', async () => {
+test('a transaction that awaits writes on db waits for holdMs only twice', async () => {
   const migrations = ['CREATE TABLE items (n); CREATE TABLE audit (n)']
   await using cluster = openCluster(3, { database: { migrations }, seed: 1 })
   const tx = await cluster.db.begin()
@@ -41,7 +42,28 @@ test('a transaction that awaits writes on db waits for holdMs only once', async 
     await cluster.db.run('INSERT INTO audit VALUES (1)')
   }
   await tx.commit()
-  expect(cluster.nowMs - startedAt).toBeLessThan(4000)
+  expect(cluster.nowMs - startedAt).toBeLessThan(6000)
+})
+
+test.each([1, 2])('after pause %i, a slow update of a busy row commits', async (pauses) => {
+  const migrations = ['CREATE TABLE t (n); INSERT INTO t VALUES (0)']
+  await using cluster = openCluster(3, { database: { migrations }, seed: 1 })
+  const writes: Promise<unknown>[] = []
+  let runs = 0
+  const writeFromOutside = AsyncResource.bind(() => cluster.db.run('UPDATE t SET n = ?', [runs]))
+  await cluster.db.transaction(async (tx) => {
+    runs += 1
+    for (let n = 0; n < pauses; n++) {
+      await tx.get('SELECT 1')
+      await cluster.run(2500)
+    }
+    await tx.get('SELECT n FROM t')
+    writes.push(writeFromOutside())
+    await cluster.run(600)
+    await tx.run('UPDATE t SET n = n + 100')
+  })
+  await Promise.all(writes)
+  expect(runs).toBe(pauses)
 })
 
 test('other transactions run during each further pause of a transaction', async () => {
@@ -51,6 +73,8 @@ test('other transactions run during each further pause of a transaction', async 
   })
   const insert = 'INSERT INTO t VALUES (1)'
   const paused = await cluster.db.begin()
+  await cluster.run(2500)
+  await paused.get('SELECT 1')
   for (let n = 0; n < 4; n++) {
     await cluster.run(2500)
     await paused.exec(insert)
