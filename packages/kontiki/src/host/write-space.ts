@@ -41,6 +41,7 @@ export class WriteSpace {
   readonly #host: WritingHost
   /** Whether this leader refuses writes that its core would accept. */
   #isRefusing = false
+  #hasWarned = false
   /** The `matchIndex` of each peer that had a full disk, and lacked entries, at the last check. */
   #fullPeers = new Map<ServerId, LogIndex>()
 
@@ -54,9 +55,9 @@ export class WriteSpace {
     const { replica } = member
     const leaderId = replica && leaderIdOf(replica.state)
     this.#isRefusing = false
-    if (replica === null || leaderId === null) this.#report(null)
+    if (replica === null || leaderId === null) this.problem = null
     else if (leaderId === member.id) this.#report(this.#checkAsLeader(replica))
-    else if (replica.lacksSpace || this.problem !== null || client.spaceRefusal !== null) {
+    else if (replica.lacksSpace || this.#hasWarned || this.problem || client.spaceRefusal) {
       statusOf(leaderId, member.addressOf(leaderId), (status) => {
         if (status?.role === 'leader') this.#report(whyWritesLackSpace(status))
       })
@@ -95,10 +96,11 @@ export class WriteSpace {
   }
 
   #report(problem: string | null): void {
-    const isNew = problem !== null && this.problem === null
     this.problem = problem
     // A member whose own disk is full has warned already.
-    if (!isNew || this.#host.member.replica?.lacksSpace) return
-    this.#host.warn('DISK_FULL', `the cluster cannot write: ${problem}`)
+    if (this.#hasWarned === (problem !== null) || this.#host.member.replica?.lacksSpace) return
+    this.#hasWarned = problem !== null
+    if (problem === null) this.#host.warn('DISK_SPACE', 'full disks no longer prevent writes')
+    else this.#host.warn('DISK_FULL', `the cluster cannot write: ${problem}`)
   }
 }
