@@ -139,8 +139,8 @@ const backups = [
   {
     name: 'backup-of-a-late-follower',
     file: backup,
-    replace: 'const index = await commitNewEntry(core, settings)',
-    by: 'const index = 0 * (await commitNewEntry(core, settings))',
+    replace: 'const index = committed ??',
+    by: 'const index = (committed && 0) ??',
     bug: 'a backup from a follower that is behind lacks completed changes',
     tests: ['packages/kontiki/test/library/backup.test.ts'],
   },

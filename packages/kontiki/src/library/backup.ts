@@ -107,22 +107,19 @@ export async function* takeBackup(
   yield hash.digest()
 }
 
-/** A server with a snapshot that contains every change that was completed before the backup. */
-interface BackupSource {
-  readonly address: string
-  readonly status: ServerStatus
-  /** The first part of the server's snapshot. */
-  readonly first: Awaited<ReturnType<typeof readFirstPart>>
-}
-
 /** Starts the backup on a follower, and tries the next voter if that fails, as on a full disk. */
 async function openBackupSource(
   core: ClientCore,
   admin: BackupAdmin,
   settings: OperationSettings,
   clock: CallClock,
-): Promise<BackupSource> {
-  const index = await commitNewEntry(core, settings)
+) {
+  const committed = await commitNewEntry(core, settings).catch((error) => {
+    if (error.code !== 'DISK_FULL') throw error
+  })
+  const cluster = await admin.members(settings)
+  // If full disks refuse the new entry, the longest log covers all completed writes.
+  const index = committed ?? Math.max(...cluster.members.map(({ matchIndex }) => matchIndex))
   const awaitSnapshot = async (address: string): Promise<void> => {
     for (let [applied, sinceMs] = [-1, 0]; ; await sleep(clock, pollIntervalMs)) {
       const { id, lastApplied } = await statusOf(core, address, settings)
@@ -135,17 +132,13 @@ async function openBackupSource(
     }
   }
   const failures: unknown[] = []
-  for (const member of backupSourcesOf(await admin.members(settings))) {
+  for (const member of backupSourcesOf(cluster)) {
     const address = member.movedTo ?? member.address
     try {
       await awaitSnapshot(address)
       const status = await statusOf(core, address, settings)
-      const begin = () => readFirstPart(core, address, settings)
-      const { onDisk } = status.machine
-      const first = await (onDisk === true
-        ? awaitDiskCopy(core, address, settings, begin)
-        : begin())
-      return { address, status, first }
+      const begin = status.machine.onDisk === true ? awaitDiskCopy : readFirstPart
+      return { address, status, first: await begin(core, address, settings) }
     } catch (error) {
       const isSilent = error instanceof KontikiError && /^(TIMEOUT|UNREACHABLE)$/.test(error.code)
       if (!isSilent && !isCopyFailure(error)) throw error
@@ -175,20 +168,15 @@ async function commitNewEntry(core: ClientCore, settings: OperationSettings): Pr
 }
 
 /**
- * Calls `begin`, which makes a server copy its on-disk state into a snapshot, and waits for the
+ * Makes a server copy its on-disk state into a snapshot, and returns the first part of that
  * copy. Each snapshot needs a new log entry, so this commits one entry for the copy, and another
  * for the small snapshot that later replaces it.
  */
-async function awaitDiskCopy<Part>(
-  core: ClientCore,
-  address: string,
-  settings: OperationSettings,
-  begin: () => Promise<Part>,
-): Promise<Part> {
+async function awaitDiskCopy(core: ClientCore, address: string, settings: OperationSettings) {
   for (let mayRepeat = true; ; ) {
     await commitNewEntry(core, settings)
     try {
-      const part = await begin()
+      const part = await readFirstPart(core, address, settings)
       await commitNewEntry(core, settings)
       return part
     } catch (error) {

@@ -149,8 +149,11 @@ test('an idle follower reports blocked writes exactly as long as its leader does
   unanswered.mockRestore()
   await service.sleep(2000)
   expect(idle.health().reason).toContain('the disk of c is full')
+  const codes: string[] = []
+  idle.server.on('warning', ({ code }) => codes.push(code))
   await condition.end(service)
   await service.eventually(() => expect(idle.health().ok).toBe(true))
+  expect(codes).toContain('DISK_SPACE')
 })
 
 test('a failed backup reports a full disk rather than the timeout of another member', async () => {
@@ -177,4 +180,18 @@ test('explain counts a history that is kept, as the warning does', async () => {
 test('a call of several requests reports its whole timeout with a full disk too', () => {
   const error = new KontikiError('DISK_FULL', 'notApplied', 'it was not answered within 20 ms')
   expect(() => Deadline.start({ timeoutMs: 900 }, realClock).rethrow(error)).toThrow('900 ms')
+})
+
+test('a backup of the keys works while a majority of the disks is full', async () => {
+  const { service } = await twoOfThree(false)
+  await service.start('c')
+  for (const id of 'bc') service.host(id).disk.capacity = 0
+  let last = 0
+  const fill = async () => {
+    for (; ; last++) await service.member('a').put(`key-${last + 1}`, 'x'.repeat(9000))
+  }
+  await expect(fill()).rejects.toMatchObject({ code: 'DISK_FULL' })
+  const chunks: Uint8Array[] = []
+  for await (const chunk of service.admin.backup()) chunks.push(chunk)
+  expect(Buffer.concat(chunks).includes(`key-${last}`)).toBe(true)
 })
