@@ -107,7 +107,16 @@ function fullDisk(id: string, isLogFull: boolean): Condition<SimulatedService> {
 export const simulatedConditions = {
   'a voter is down': voterDown,
   'a voter is frozen': frozen('c'),
-  'the leader is frozen': frozen('a'),
+  'the leader is frozen': {
+    ...frozen('a'),
+    excuses: [
+      {
+        lacks: 'log',
+        outcome: /etcdserver: request timed out$/,
+        reason: "etcd's API has no sessions, so it cannot repeat a write to the frozen leader",
+      },
+    ],
+  },
   'a learner is down': {
     create: (service) =>
       service.start('abc').then(() => service.add('d', { initial: 'abc' }, false)),
