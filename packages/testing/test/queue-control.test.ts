@@ -103,6 +103,16 @@ test('jobs that are postponed without a delay let the others run', async () => {
   expect((await queue.get('last', { wait: 1 }))?.state).toBe('done')
 })
 
+test('postponed jobs that fill all of the time let the others run', async () => {
+  const { ada, queue } = open()
+  await queue.addAll([...jobsOf(30), { input: 'last', id: 'last' }])
+  void ada.queue('q').work(async (input) => {
+    await ada.sleep(100)
+    if (input !== 'last') throw new RetryLater(1)
+  })
+  expect((await queue.get('last', { wait: 10 }))?.state).toBe('done')
+})
+
 test('cancel aborts a handler during grace', async () => {
   const { cluster, ada, queue } = open()
   const [stop, stopped] = [new AbortController(), vi.fn()]

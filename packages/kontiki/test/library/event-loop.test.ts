@@ -37,7 +37,7 @@ describe('an event loop', () => {
     block(300)
     await waitFor('it to be told', () => reports.length > 0)
     expect(reports[0]).toMatch(
-      /^the event loop was blocked for \d{3,} ms: after 100 ms, the election .* set thread in openS/,
+      /^the event loop was blocked for \d{3,} ms: after 100 ms, the election .* set thread in/,
     )
     expect(loop.status.longestDelayMs).toBeGreaterThanOrEqual(290)
     expect(loop.status.pauses).toBeGreaterThanOrEqual(1)

@@ -121,13 +121,15 @@ export class Backlog {
    * A worker takes its assigned jobs first. It then takes the jobs of other workers in
    * pseudo-random order, because a slower worker is probably claiming its own first jobs now.
    */
-  take(freeSlots: number, exceptId?: string): Candidate | null {
+  take(freeSlots: number, exceptId?: string, hasPostponed = false): Candidate | null {
     const { runtime } = this.#queue.connection
     const [now, wallClock] = [runtime.now(), runtime.wallClock()]
     const rank = this.#workers.indexOf(this.#worker)
     let waitMs = Infinity
     let passed = 0
-    for (const lane of this.#lanes) {
+    for (const [index, lane] of this.#lanes.entries()) {
+      // Jobs that are postponed again and again would otherwise precede the others forever.
+      if (hasPostponed && isDelayedLane(index) && this.#lanes[index + 1]?.candidates[0]) continue
       let [spareAt, lowestDraw] = [-1, Infinity]
       for (let at = 0; at < lane.candidates.length; at++) {
         const candidate = lane.candidates[at] as Candidate

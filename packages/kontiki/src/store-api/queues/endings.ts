@@ -39,6 +39,7 @@ export interface ClaimedJob {
 
 /** The transaction that ends a claim. */
 export interface Ending extends TransactionRequest {
+  readonly isPostponed?: boolean
   /** The handler's changes in it, if the job is done. */
   readonly changes?: readonly Operation[]
   /** The error of a last attempt. It is reported once the worker knows if the job has failed. */
@@ -126,7 +127,8 @@ export class JobEndings {
     const back = { lane: laneOf(priorityOf(lane), false), time: (now + 1) * 1000 }
     const place = dueMs > now ? delayedPlace(priorityOf(lane), dueMs) : back
     // Decode the record again, because the handler may have changed its input.
-    return this.#waitAgain(job, { ...(decodeRecord(job.stored) as JobRecord), ...place })
+    const record = { ...(decodeRecord(job.stored) as JobRecord), ...place }
+    return { ...this.#waitAgain(job, record), isPostponed: true }
   }
 
   async #successTransaction(job: ClaimedJob, record: JobRecord, result: unknown, changes: unknown) {

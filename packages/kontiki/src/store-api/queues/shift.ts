@@ -208,8 +208,8 @@ export class Shift {
     this.#runningSlots.add(slot)
   }
 
-  #nextClaim(freeSlots: number, exceptId?: string): Claim | null {
-    const candidate = this.#backlog?.take(freeSlots, exceptId)
+  #nextClaim(freeSlots: number, ending?: PendingOutcome | null): Claim | null {
+    const candidate = this.#backlog?.take(freeSlots, ending?.job.id, ending?.operation.isPostponed)
     if (!candidate) return null
     return this.#openClaim(candidate, encodeClaim(this.#workerName, ++this.#claimCount))
   }
@@ -230,7 +230,7 @@ export class Shift {
       const ending: PendingOutcome | null =
         claim && granted && (await this.#runAttempt(claim, granted.stored, granted.revision))
       if (claim !== null) this.#claims.delete(claim)
-      claim = this.#nextClaim(this.#freeSlots + 1, ending?.job.id)
+      claim = this.#nextClaim(this.#freeSlots + 1, ending)
       if (claim === null && ending === null) return
       granted = await this.#finishAndClaim(ending, claim)
       if (ending !== null) this.#storedClaims.delete(ending.job.claim)
