@@ -4,15 +4,7 @@ export type { KontikiErrorCode, Outcome } from '../base/errors.ts'
 export { KontikiError } from '../base/errors.ts'
 export type { Channel, ChannelEvents, OpenChannel } from './channel.ts'
 export { channelsOver } from './channel.ts'
-export type {
-  CallOptions,
-  Cancel,
-  ClientParts,
-  OperationOptions,
-  QueryOptions,
-  RequestOptions,
-} from './client-core.ts'
-export { ClientCore } from './client-core.ts'
+export * from './client-core.ts'
 export { noticeClusterChange, restrictToCluster } from './cluster-checks.ts'
 export type { GivenServer } from './leader-search.ts'
 export { withMemberProof, withPassword } from './login.ts'

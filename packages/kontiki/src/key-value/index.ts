@@ -1,15 +1,5 @@
 /** The data of the first release's key-value state machine, and its migration to the store. */
-export type {
-  KvCommand,
-  KvEntries,
-  KvEntry,
-  KvError,
-  KvErrorCode,
-  KvExpectation,
-  KvResult,
-  KvRevision,
-} from './commands.ts'
-export { executeKvCommand, keyBytesMax, kvErrorCodes, valueBytesMax } from './commands.ts'
+export * from './commands.ts'
 export {
   decodeKvCommand,
   encodeKvResult,

@@ -1,12 +1,7 @@
 /** `openReplica`: a member over the storage and the transport of a program, on any runtime. */
 export type { CheckStorageSettings, StorageRule } from './check-storage.ts'
 export { checkStorage, StorageCheckError } from './check-storage.ts'
-export type {
-  KontikiReplica,
-  LogRecord,
-  ReplicaStorage,
-  ReplicaTransport,
-} from './interfaces.ts'
+export * from './interfaces.ts'
 export type { MemoryNetwork } from './memory.ts'
 export { memoryNetwork, memoryStorage } from './memory.ts'
 export { openReplica } from './open-replica.ts'

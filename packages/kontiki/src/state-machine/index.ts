@@ -1,41 +1,11 @@
 /** State machines: the interface, client sessions, codecs and the command log. */
 
 export { Applier, ApplyError } from './applier.ts'
-export type { Codec, MachineCodecs } from './codecs.ts'
-export {
-  bytesCodec,
-  codecFor,
-  JsonError,
-  jsonCodec,
-  jsonDepthMax,
-  synchronous,
-  textCodec,
-  textDecoderOf,
-  withCodecs,
-} from './codecs.ts'
+export * from './codecs.ts'
 export type { LineSink } from './command-log.ts'
 export { CommandLog, entryLine } from './command-log.ts'
-export type {
-  DiskBatch,
-  DiskCommand,
-  DiskHost,
-  DiskPort,
-  Done,
-  Ended,
-  StateStream,
-  StoredCommands,
-} from './disk-port.ts'
-export {
-  comparedSeedBytes,
-  DiskRunner,
-  diskFeature,
-  foreignFiles,
-  fullPauseMs,
-  isDamage,
-  lacksSpace,
-  lostFiles,
-  UnusableFiles,
-} from './disk-runner.ts'
+export * from './disk-port.ts'
+export * from './disk-runner.ts'
 export type {
   Activation,
   ActivationHooks,
@@ -59,7 +29,7 @@ export {
 } from './features.ts'
 export type { ClockWatch, PendingQuery, ProgramMachine, Runnable } from './runner.ts'
 export { hashedSnapshotBytesMax, Runner, runnerOf } from './runner.ts'
-export type { ClientId, SessionCommand } from './session-encoding.ts'
+export type { SessionCommand } from './session-encoding.ts'
 export {
   decodeSessionCommand,
   encodeSessionCommand,

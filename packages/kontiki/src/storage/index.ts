@@ -60,14 +60,4 @@ export {
 export type { SalvagedEntry, SalvagedLog } from './salvage.ts'
 export { salvageLog } from './salvage.ts'
 export type { SegmentedLog } from './segmented-log.ts'
-export {
-  clusterCopyName,
-  clusterExistsMarkerName,
-  copyNames,
-  divergedName,
-  repairSmallFiles,
-  restoreFromCopy,
-  SmallFiles,
-  staleMarkerName,
-  storedName,
-} from './small-files.ts'
+export * from './small-files.ts'

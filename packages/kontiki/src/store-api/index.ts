@@ -12,7 +12,7 @@ export {
   unexpected,
 } from './connection/connection.ts'
 export { StoreError } from './connection/errors.ts'
-export { isInternal, lockLeaseId, queuesPrefix, tasksPrefix } from './connection/internal-keys.ts'
+export { lockLeaseId, queuesPrefix, tasksPrefix } from './connection/internal-keys.ts'
 export { Lease } from './connection/lease.ts'
 export type { PutCaller } from './connection/put-batches.ts'
 export type { GuardSettings } from './guard.ts'
@@ -36,7 +36,7 @@ export type {
 export { Keyspace } from './keys/keyspace.ts'
 export { LinkedConnection } from './linked-connection.ts'
 export type { ByteServer, UpkeepLimits } from './local-connection.ts'
-export { decodeHolder, encodeHolder, ownLockHolder } from './locks/holder.ts'
+export { decodeHolder } from './locks/holder.ts'
 export type { Place } from './locks/lock-queue.ts'
 export { exists, LockQueue } from './locks/lock-queue.ts'
 export type {

@@ -32,7 +32,6 @@ export { quotaShares, type Shortage, shortageOf, shortageTexts } from './quota-w
 export { isPlainRange } from './ranges.ts'
 export type {
   ChangesRequest,
-  ChangesResult,
   Comparison,
   Condition,
   DeleteRequest,

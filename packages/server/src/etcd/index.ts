@@ -31,15 +31,7 @@ export { serveMonitoring } from './http/monitoring.ts'
 export { isBolt } from './protocol/bbolt.ts'
 export { kindOf, raisedAlarms } from './services/alarms.ts'
 export { bcryptCosts, bcryptHashes, isBcrypt } from './services/bcrypt.ts'
-export {
-  clusterIdOf,
-  idOf,
-  memberNameProblem,
-  nameOf,
-  readMembers,
-  tagOf,
-  wantsVote,
-} from './services/ids.ts'
+export * from './services/ids.ts'
 export { operationOf } from './services/key-values.ts'
 export { EtcdSnapshot } from './services/snapshots.ts'
 export { minorVersion, version as etcdVersion } from './services/status.ts'

@@ -4,7 +4,7 @@
  */
 export type { CheckedServer, CheckersOptions } from './checkers.ts'
 export { Checkers } from './checkers.ts'
-export type { Committed, CommittedLedger, ElectionSafety, WonElection } from './figure-3-2.ts'
+export type { Committed, CommittedLedger, ElectionSafety } from './figure-3-2.ts'
 export type { Breach, Invariant } from './invariant-error.ts'
 export { InvariantError } from './invariant-error.ts'
 export { isQuorum } from './membership.ts'

@@ -5,7 +5,7 @@
 export { ScenarioCluster } from './cluster.ts'
 export type { Command } from './commands.ts'
 export type { Datagram } from './network.ts'
-export type { ActionCommand, Result } from './run.ts'
+export type { ActionCommand } from './run.ts'
 export { isSetup, runScenario, setupOf } from './run.ts'
 export type { Block, Scenario, ScenarioErrorCode, Step } from './scenario.ts'
 export { parseScenario, ScenarioError } from './scenario.ts'
