@@ -9,15 +9,14 @@
 import { bytesEqual } from '../base/bytes.ts'
 import {
   type Entry,
-  hasQuorum,
   type LogIndex,
   leaderIdOf,
   type RaftState,
   type ServerId,
   serversOf,
-  votersOf,
 } from '../raft/index.ts'
 import type { Outcome, SessionMachine } from '../state-machine/index.ts'
+import { ReplayAgreement } from './replay-agreement.ts'
 import { checkReplay } from './replay-check.ts'
 import type { MachineDigest } from './replay-digests.ts'
 import {
@@ -26,7 +25,6 @@ import {
   type ReplayRecord,
   recordedStatesMax,
 } from './replay-records.ts'
-import { setBounded } from './state-digests.ts'
 
 /** Where a server keeps its encoded replay records. A crash may lose the latest ones. */
 export interface ReplayStorage {
@@ -51,15 +49,6 @@ interface RecorderParts {
 /** The period grows with the state, so that hashing stays below these bytes and this time. */
 const hashedPerSecond = { bytes: 128 * 1024, ms: 10 }
 
-/** A state with a longer period is not hashed at each pause of the commands. */
-const eagerPeriodSecondsMax = 8
-
-/**
- * If the members have ever disagreed, an agreement counts only after this many in a row. States
- * that contain `Date.now()` are sometimes equal by chance, but no replay reproduces them.
- */
-const agreementsInRowMin = 16
-
 /** A closing server waits for an agreement at most this often, and this long each time. */
 const [closingPollsMax, closingPollMs] = [40, 5]
 
@@ -70,33 +59,26 @@ export class ReplayRecorder {
   #stored: Uint8Array
   #latest: ReplayRecord | null = null
   #agreed: ReplayRecord | null = null
-  /** The records of all servers, also of this one, by index. */
-  readonly #reports = new Map<LogIndex, Map<ServerId, ReplayRecord>>()
+  readonly #agreement: ReplayAgreement
   /** The last entry that may have changed the state. Its index is 0 if there was none. */
-  readonly #change = { index: 0, term: 0, results: 0, timeMs: 0 }
+  readonly #change = { index: 0, term: 0, results: 0, timeMs: -1, appliedAt: 0 }
   #lastApplied: LogIndex = 0
-  #changeAtLastTick: LogIndex = 0
   #ticksSinceRecord = 0
   #periodSeconds = 1
   /** How long the last two records took. One long time may be only a pause of the process. */
   #hashingMs: [number, number] = [0, 0]
   #periodRecordedAt = Number.NEGATIVE_INFINITY
-  /**
-   * The servers whose disagreement casts doubt on an agreement; all before the first one. A later
-   * member that has never agreed probably runs a changed program.
-   */
-  #trustedServers: Set<ServerId> | null = null
-  #hasDisagreed = false
-  #agreementsInRow = 0
-  #lastCountedIndex: LogIndex = 0
-  /** The last record that a replay or many agreements have confirmed. It outlasts a dissent. */
-  #provenIndex: LogIndex = 0
   /** The latest digests of a store's state machines, which no other check compares. */
   #additional: readonly MachineDigest[] = []
   readonly #warnedCodes = new Set<string>()
 
   constructor(parts: RecorderParts) {
     this.#parts = parts
+    this.#agreement = new ReplayAgreement(parts.state, (key, where) => {
+      const name = this.#additional.find((one) => one.key === key)?.name
+      const cause = 'a rule differs, or is not deterministic'
+      if (name) this.#warnOnce('DIVERGED', `the states of ${name} ${where}: ${cause}`)
+    })
     this.#stored = parts.storage.stored
     const { lastIndex } = parts.state.log
     this.#unchecked = decodeRecords(this.#stored).filter(({ index }) => index <= lastIndex)
@@ -130,8 +112,9 @@ export class ReplayRecorder {
     change.term = term
     change.results = machine.digest
     change.timeMs = machine.timeMs
+    change.appliedAt = state.now
     if (isDue) this.#check(this.#unchecked[0] as ReplayRecord)
-    else if (this.#reports.has(index)) this.#record()
+    else if (this.#agreement.reports.has(index)) this.#record()
     // A server that catches up passes many periods in a moment.
     else if (isNewPeriod && state.now > this.#periodRecordedAt + periodMs / 4) {
       this.#periodRecordedAt = state.now
@@ -141,13 +124,12 @@ export class ReplayRecorder {
 
   /** Must be called every second. */
   tick(): void {
-    const isPaused = this.#change.index === this.#changeAtLastTick
-    this.#changeAtLastTick = this.#change.index
     this.#ticksSinceRecord += 1
     // The report may have been lost.
     if (this.#latest?.isAgreed === false && this.#ticksSinceRecord <= 4) this.#report(this.#latest)
-    const isEager = isPaused && this.#periodSeconds <= eagerPeriodSecondsMax
-    if (isEager || this.#ticksSinceRecord >= 2 * this.#periodSeconds) this.#record()
+    const pauseSeconds = (this.#parts.now() - this.#change.appliedAt) / 1000
+    const isPaused = pauseSeconds >= this.#periodSeconds / 4
+    if (isPaused || this.#ticksSinceRecord >= 2 * this.#periodSeconds) this.#record()
     this.#store()
   }
 
@@ -161,9 +143,9 @@ export class ReplayRecorder {
         this.#record()
         wanted = this.#latest?.states.size ? this.#latest.index : 0
       }
-      const canAgree = this.#hasSeveralVoters && leaderIdOf(state) !== null
+      const canAgree = this.#agreement.isPossible && leaderIdOf(state) !== null
       const isSettled =
-        wanted !== null && wanted <= Math.max(this.#lastCountedIndex, this.#agreed?.index ?? 0)
+        wanted !== null && wanted <= Math.max(this.#agreement.lastIndex, this.#agreed?.index ?? 0)
       if ((isSettled && state.durableIndex >= lastIndex) || !canAgree || pollsLeft === 0) done()
       else later(closingPollMs, () => poll(pollsLeft - 1))
     }
@@ -179,14 +161,10 @@ export class ReplayRecorder {
   received(bytes: Uint8Array, from: ServerId): void {
     const [record] = decodeRecords(bytes)
     if (record === undefined) return
-    const own = this.#reports.get(record.index)?.get(this.#parts.state.id)
+    const own = this.#agreement.reports.get(record.index)?.get(this.#parts.state.id)
     if (own?.isAgreed && !record.isAgreed) this.#parts.send(from, own)
     this.#count(record, from)
     if (record.index === this.#change.index) this.#record()
-  }
-
-  get #hasSeveralVoters(): boolean {
-    return votersOf(this.#parts.state.configuration).length > 1
   }
 
   #check(before: ReplayRecord): void {
@@ -197,7 +175,7 @@ export class ReplayRecorder {
       ? checkReplay(before, this.#change.results, now, acceptsChanges)
       : null
     this.#unchecked.shift()
-    if (problem === null) this.#provenIndex = before.index
+    if (problem === null) this.#agreement.provenIndex = before.index
     else this.#warnOnce('REPLAY_CHANGED', problem)
     this.#adopt(now, before.isAgreed && isSameEntry && problem === null)
   }
@@ -241,43 +219,15 @@ export class ReplayRecorder {
     for (const id of serversOf(state.configuration)) if (id !== state.id) send(id, record)
   }
 
-  /** Adds a server's record, and decides whether the members agree at its index. */
   #count(record: ReplayRecord, from: ServerId): void {
-    const { id, configuration } = this.#parts.state
-    const { index } = record
-    const all = (this.#reports.get(index) ?? new Map<ServerId, ReplayRecord>()).set(from, record)
-    setBounded(this.#reports, index, all)
-    const own = all.get(id)
-    if (own === undefined) return
-    const dissenters = [...all].filter(([, other]) => differ(own, other))
-    for (const [server, other] of dissenters) {
-      const name = this.#additional.find(({ key }) => differIn(key, own, other))?.name
-      const problem = `the states of ${name} on ${id} and ${server} differ after entry ${index}`
-      if (name) this.#warnOnce('DIVERGED', `${problem}: a rule differs, or is not deterministic`)
-    }
-    if (dissenters.some(([server]) => this.#trustedServers?.has(server) ?? true)) {
-      this.#hasDisagreed = true
-      this.#agreementsInRow = 0
-      if ((this.#agreed?.index ?? 0) <= this.#provenIndex) return
+    const verdict = this.#agreement.add(record, from)
+    if (verdict === null) return
+    if (verdict !== 'dissent') this.#agree(verdict)
+    else if ((this.#agreed?.index ?? 0) > this.#agreement.provenIndex) {
       this.#agreed = null
       this.#latest &&= { ...this.#latest, isAgreed: false }
       this.#store()
-      return
     }
-    const keys = [...own.states.keys()]
-    const agreeing = [...all].filter(
-      ([, other]) => !differ(own, other) && keys.every((key) => other.states.has(key)),
-    )
-    const hasMajority = hasQuorum(configuration, new Set(agreeing.map(([server]) => server)))
-    for (const [server] of agreeing) this.#trustedServers?.add(server)
-    if (!hasMajority || !this.#hasSeveralVoters || index <= this.#lastCountedIndex) return
-    this.#lastCountedIndex = index
-    this.#trustedServers ??= new Set(votersOf(configuration))
-    if (++this.#agreementsInRow >= agreementsInRowMin) this.#provenIndex = index
-    else if (this.#hasDisagreed) return
-    const agreed = { ...own, isAgreed: true }
-    all.set(id, agreed)
-    this.#agree(agreed)
   }
 
   #agree(record: ReplayRecord): void {
@@ -300,13 +250,4 @@ export class ReplayRecorder {
     this.#stored = bytes
     storage.store(bytes)
   }
-}
-
-function differ(one: ReplayRecord, other: ReplayRecord): boolean {
-  if (one.results !== other.results) return true
-  return [...one.states.keys()].some((key) => differIn(key, one, other))
-}
-
-function differIn(key: number, { states }: ReplayRecord, other: ReplayRecord): boolean {
-  return states.has(key) && other.states.has(key) && states.get(key) !== other.states.get(key)
 }
