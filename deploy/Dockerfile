@@ -7,7 +7,7 @@ COPY . .
 RUN npm run pack \
  && npm install --prefix /opt/kontiki --ignore-scripts --no-audit --no-fund ./kontiki-[0-9]*.tgz
 
-# With --target etcd: an image in place of etcd's. See docs/guide/kubernetes.md.
+# With --target etcd: an image in place of etcd's. See docs/operations/moving-from-etcd.md.
 # It runs as root, because only root can read the keys and the data of kubeadm.
 FROM node:24-bookworm-slim AS etcd
 COPY --from=build /opt/kontiki/node_modules /opt/kontiki/node_modules

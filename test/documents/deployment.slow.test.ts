@@ -140,7 +140,7 @@ test('the image for kubeadm has the command etcd, in the version of the guide', 
   const link = machine.local('/opt/kontiki/node_modules/.bin/kontiki-etcd')
   symlinkSync(join(root, bin['kontiki-etcd']), link)
   const links = found(dockerfile, /^RUN (ln (?:.*\\\n)*.*)/m).replaceAll('/usr/local/bin', '.')
-  const version = found(readText('docs/guide/kubernetes.md'), /imageTag: ([\d.]+)/)
+  const version = found(readText('docs/operations/moving-from-etcd.md'), /imageTag: ([\d.]+)/)
   expect(await machine.run(`${links} && ./etcd --version`)).toContain(`etcd Version: ${version}\n`)
 })
 

@@ -9,7 +9,7 @@ import { filesBelow, readText, root } from '../tidy/tree.ts'
 import { blocksOf, linkedProject } from './pages.ts'
 
 /** These guides are about the command line, and have no program. */
-const withoutProgram = ['etcd', 'kubernetes', 'serve'].map((name) => `docs/guide/${name}.md`)
+const withoutProgram = ['etcd', 'serve'].map((name) => `docs/guide/${name}.md`)
 
 const guides = filesBelow('docs/guide').filter((path) => {
   return path.endsWith('.md') && !withoutProgram.includes(path)
