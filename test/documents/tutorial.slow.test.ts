@@ -14,8 +14,11 @@ import { blocksOf, linkedProject } from './pages.ts'
 
 /** A line of output may have another count of visits, and a report may come from any instance. */
 function patternOf(line: string): RegExp {
+  // In the status, names, roles and counts vary.
+  const address = /127\.0\.0\.1:\d+/.exec(line)?.[0]
+  if (address !== undefined) return new RegExp(`^\\S+ +${address} +(leader|follower) `, 'm')
   const text = line.replace(/(?<=^visit )\d+|\d+(?= visits)|(?<=^report from )\d+|^\d+$/g, '\\d+')
-  return new RegExp(`^${text}$`, 'm')
+  return new RegExp(`^${text.replace(/ +/g, ' +')}$`, 'm')
 }
 
 let kontiki: string

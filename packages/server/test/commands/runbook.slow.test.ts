@@ -12,7 +12,9 @@ import { freePorts } from '../../../../test/harness/waiting.ts'
 import { isInstalled } from '../etcd/real-etcd.ts'
 
 /** These commands may show a new state a moment later. */
-const retried: readonly string[] = ['status', 'explain']
+const retried = /^(status|explain|member list)\b/
+const joinToken = /\b[0-9a-f]{32}\b/
+const confirmation = /(?<=--confirm )\S+/
 
 interface Step {
   readonly line: string
@@ -67,8 +69,8 @@ class Site {
       return `127.0.0.1:${this.#ports[port === '2379' ? 0 : Number(host)]}`
     })
     return here
-      .replace('JOIN_TOKEN', this.#printed.split('\n', 1)[0] as string)
-      .replace(/\bTOKEN\b/, /--confirm (\S+)/.exec(this.#printed)?.[1] ?? 'TOKEN')
+      .replace(joinToken, this.#printed.split('\n', 1)[0] as string)
+      .replace(confirmation, confirmation.exec(this.#printed)?.[0] ?? '')
   }
 
   #export(setting: string): void {
@@ -98,7 +100,7 @@ class Site {
 
   /** The log creates its files ahead: a whole one is filled before the full disk is noticed. */
   async #disk(what: string): Promise<void> {
-    const [, id, isFull] = /^.*the disk of (\w) (?:(fills up)|again)/.exec(what) ?? []
+    const [, id, isFull] = /^.*the disk of (\w)( fills up)?/.exec(what) ?? []
     const mark = join(this.#workplace.folder, `data-${id}.full`)
     if (isFull === undefined) {
       rmSync(mark)
@@ -145,7 +147,7 @@ class Site {
     const deadline = performance.now() + 30_000
     let ended = await this.#workplace.run(args, '', this.#environment)
     // The election may end a moment after servers start and stop.
-    while (retried.includes(args[0] as string) && !isDone(ended) && performance.now() < deadline) {
+    while (retried.test(args.join(' ')) && !isDone(ended) && performance.now() < deadline) {
       await sleep(50)
       ended = await this.#workplace.run(args, '', this.#environment)
     }
@@ -163,10 +165,16 @@ function whole({ stdout, stderr }: Ended): string {
   return stdout + stderr
 }
 
-/** Numbers and spaces may differ. */
+/** Tokens, the leader, numbers and spaces may differ. */
 function asPattern(line: string): RegExp {
   const pattern = line
     .replace(/[.*+?^${}()|[\]\\]/g, '\\$&')
+    .replace(joinToken, '[\\da-f]+$$')
+    .replace(confirmation, '\\S+')
+    .replace(/\b\w(?= leads in)|(?<=only )\w, \w/, '\\w(, \\w)?')
+    .replace(/(follower|leader)( +\d+ +)\w/, '(follower|leader)$2\\w')
+    .replace(/voter(, leads)? /, 'voter(, leads)? ')
+    .replace(/ +(just now|\d+s)$/, '')
     .replace(/\d+/g, '\\d+')
     .replace(/ +/g, ' +')
   return new RegExp(`^${pattern}`, 'm')
