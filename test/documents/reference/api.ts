@@ -17,9 +17,10 @@ import {
   typeOf,
 } from './sources.ts'
 
-const opening = `This page lists all functions of the package, and the methods of the objects that
+const opening = `This page lists the functions of the package, and the methods of the objects that
 they return. Other pages have the [settings](settings.md), the [errors](errors.md) and
-[the Raft core](core.md). Your editor shows the complete types and comments.
+[the Raft core](core.md). Your editor shows the complete types and comments. Deprecated names,
+\`kontiki/sim\` and \`kontiki/linearizability\` are left out.
 
 \`kontiki/client\` has the same exports as \`kontiki\`, without those that run a server. An object
 with the method \`close\` can usually be declared with \`await using\`, which calls that method at

@@ -99,8 +99,8 @@ interface UncheckedServerSettings<Command, Query, Result, Answer> extends Discov
    */
   readonly servers?: Exclude<ServerList, readonly string[]>
   /**
-   * Directory for this server's log. No other server may use it. It is created if it does not
-   * exist.
+   * Directory for this server's log. It is created if it does not exist. Workers of one member can
+   * share it, but two members cannot.
    */
   readonly dataDir?: string
   /**
