@@ -2,7 +2,6 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { beforeAll, expect, test } from 'vitest'
-import { directory } from '../../packages/kontiki/test/link/stores.ts'
 import { provideDriver } from '../../scripts/sqlite/driver.ts'
 import { runNode } from '../harness/running.ts'
 import { installRelease } from './libraries.ts'
@@ -12,6 +11,7 @@ beforeAll(async () => void (await provideDriver()), 900_000)
 /** Runs a program, in which `takeOver` returns a worker whose thread runs the other release. */
 async function run(change: string, program: string): Promise<string> {
   const folders = [installRelease('0.4.0'), join(import.meta.dirname, '../..')]
+  const dataDir = join(folders[0] as string, '../../data')
   if (change === 'a rollback') folders.reverse()
   const [running, installed] = folders.map((one) => pathToFileURL(join(one, 'packages')))
   const source = `
@@ -19,7 +19,7 @@ async function run(change: string, program: string): Promise<string> {
     import threads from 'node:worker_threads'
     import * as kontiki from '${running}/kontiki/dist/index.js'
     import * as sqlite from '${running}/sqlite/dist/index.js'
-    const settings = { dataDir: ${JSON.stringify(directory())}, thread: true, timeoutMs: 60_000 }
+    const settings = { dataDir: ${JSON.stringify(dataDir)}, thread: true, timeoutMs: 60_000 }
     async function takeOver(open, more) {
       const holder = await open({ ...settings, ...more })
       const worker = await open({ ...settings, ...more })

@@ -133,6 +133,19 @@ test('an overdue read survives a pause of the main thread', async () => {
   expect(await read).toEqual({ n: 1 })
 })
 
+test('a timeout finds its cause without the blocking call of status', async () => {
+  const store = await (await cluster()).open()
+  await store.ready()
+  const { db } = store.machines
+  const status = vi.spyOn(store.server, 'status')
+  const finish = await new Promise<() => void>((holding) => {
+    db.transaction(() => new Promise<void>((done) => holding(done))).catch(() => {})
+  })
+  await expect(db.transaction(() => {}, { timeoutMs: 1000 })).rejects.toThrow('no write lock')
+  finish()
+  expect(status).not.toHaveBeenCalled()
+})
+
 test('a read after the call of close is rejected', async () => {
   const db = await compiled.sqlite.openDatabase({ dataDir: directory(), thread: true })
   await db.ready()
@@ -257,7 +270,7 @@ test.each<[string, () => unknown, RegExp]>([
     /differ .* in machines.more/,
   ],
   ['an array', () => writeModule('export const machines = []'), /whose export is invalid/],
-  ['a module that exits', () => writeModule('process.exit(3)'), /ended with 3.*isMainThread/],
+  ['a module that exits', () => writeModule('process.exit(3)'), /ended with 3.*module.mjs.*isMain/],
   [
     'a module that opens a database',
     () => writeModule(`await sqlite.openDatabase(${JSON.stringify({ dataDir: directory() })})`),
@@ -286,10 +299,15 @@ test.each<[string, () => unknown, RegExp]>([
   await open({ thread: false })
 })
 
-test('the signal aborts a start whose module never finishes loading', async () => {
+test('a module that never finishes loading causes a warning, and the signal aborts', async () => {
   const thread = writeModule('await new Promise(() => {})')
-  const opened = (await cluster()).open({ thread, signal: AbortSignal.timeout(500) })
-  await expect(opened).rejects.toMatchObject({ name: 'TimeoutError' })
+  const start = new AbortController()
+  const warned = vi.spyOn(process, 'emitWarning').mockImplementation((text) => {
+    if (String(text).includes(thread.href)) start.abort()
+  })
+  onTestFinished(() => warned.mockRestore())
+  const opened = (await cluster()).open({ thread, signal: start.signal })
+  await expect(opened).rejects.toMatchObject({ name: 'AbortError' })
 })
 
 test('a program with --input-type gets the process warnings of its module, and ends', async () => {
