@@ -223,14 +223,14 @@ export const features: Readonly<Record<string, Feature>> = {
     const connection = await prismaAdapter(db).connect()
     expect(await connection.executeRaw({ sql: insert, args: [], argTypes: [] })).toBe(1)
   }),
-  'db.backup': sqlRead(async ({ db }) => {
-    const path = join(directory(), 'backup.sqlite')
+  'db.backup': sqlRead(async ({ service, db }) => {
+    const path = join(directory(service.atEnd), 'backup.sqlite')
     await db.backup(path)
     expect(readFileSync(path).includes('CREATE TABLE notes')).toBe(true)
   }, isMember),
   // Only one caller imports, because each import replaces the whole database.
-  'db.import': sqlWrite(async ({ store: { machines }, key }) => {
-    const path = join(directory(), 'import.sqlite')
+  'db.import': sqlWrite(async ({ service, store: { machines }, key }) => {
+    const path = join(directory(service.atEnd), 'import.sqlite')
     const file = openDriver(path)
     file.exec(`CREATE TABLE "${key}" (n)`)
     file.close()
@@ -241,7 +241,7 @@ export const features: Readonly<Record<string, Feature>> = {
     expect(await putAndReadByEtcd(store, key, 'stored')).toBe('stored')
   }, hasEtcdApi),
   members: read(async ({ service }) =>
-    expect((await service.admin.members()).kind).toBe('members'),
+    expect((await service.admin.members(service.adminLimits)).kind).toBe('members'),
   ),
   backup: command(async ({ service }) => {
     const chunks: Uint8Array[] = []

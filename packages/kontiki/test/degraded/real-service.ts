@@ -8,7 +8,7 @@ import type { Admin } from 'kontiki'
 import { onTestFinished } from 'vitest'
 import { freePorts } from '../../../../test/harness/waiting.ts'
 import { libraryVersions, loadRelease } from '../../../../test/releases/libraries.ts'
-import { directory, kontiki } from '../link/stores.ts'
+import { type AtEnd, directory, kontiki } from '../link/stores.ts'
 import { type Caller, limits, type Member, machinesOf, Service, type Start } from './service.ts'
 
 const root = join(import.meta.dirname, '../../../..')
@@ -22,20 +22,23 @@ const timeoutMs = 60_000
 export class RealService extends Service {
   readonly addresses: Readonly<Record<string, string>>
   readonly admin: Admin
+  override readonly adminLimits = { timeoutMs }
   override readonly patienceMs = 1.5 * timeoutMs
   /** The setting of the members that run the current code. */
-  readonly thread: URL | undefined
-  readonly #folder = directory()
+  protected thread: URL | undefined
+  readonly #folder: string
 
   static async create(): Promise<RealService> {
     return new RealService(await freePorts(3))
   }
 
-  private constructor(ports: readonly number[]) {
+  constructor(ports: readonly number[], atEnd: AtEnd = onTestFinished) {
     super()
-    this.addresses = Object.fromEntries(ports.map((port, at) => ['abc'[at], `127.0.0.1:${port}`]))
+    this.atEnd = atEnd
+    this.#folder = directory(atEnd)
+    this.addresses = Object.fromEntries(ports.map((port, at) => ['abcd'[at], `127.0.0.1:${port}`]))
     this.admin = kontiki.openAdmin({ servers: this.addresses })
-    onTestFinished(() => this.admin.close())
+    this.atEnd(() => this.admin.close())
   }
 
   sleep(ms: number): Promise<void> {
@@ -45,7 +48,7 @@ export class RealService extends Service {
   connect(): Caller {
     const machines = machinesOf(current)
     const client = kontiki.connectStore({ servers: this.addresses, machines, timeoutMs })
-    onTestFinished(() => client.close())
+    this.atEnd(() => client.close())
     return client
   }
 
@@ -55,7 +58,7 @@ export class RealService extends Service {
     await writeFile(file, this.admin.backup())
     await this.stop('cba')
     for (const id of 'abc') {
-      const dataDir = join(this.#folder, id)
+      const dataDir = this.dataDirOf(id)
       await rm(dataDir, { recursive: true })
       const command = [join(root, 'bin/kontiki.js'), 'restore', file, '--id', id]
       await promisify(execFile)(process.execPath, [...command, '--data-dir', dataDir])
@@ -63,19 +66,26 @@ export class RealService extends Service {
     await this.start('abc')
   }
 
+  protected dataDirOf(id: string): string {
+    return join(this.#folder, id)
+  }
+
   /** The only place that opens a real member. */
   protected async openMember(id: string, start: Start): Promise<Member> {
-    const library = start.isPrevious ? await loadRelease(libraryVersions.at(-1) as string) : current
+    const previous = libraryVersions.at(-1) as string
+    const library = start.isPrevious ? await loadRelease(previous, this.atEnd) : current
     const member = await library.kontiki.openStore({
       ...this.placeOf(id, start),
       ...limits,
       timeoutMs,
-      dataDir: join(this.#folder, id),
+      dataDir: this.dataDirOf(id),
       segmentBytes: 2 ** 20,
-      machines: machinesOf(library),
+      machines: (start.withoutMachines ? undefined : machinesOf(library)) as ReturnType<
+        typeof machinesOf
+      >,
       thread: !start.isPrevious && (this.thread ?? false),
     })
-    onTestFinished(() => member.close())
+    this.atEnd(() => member.close())
     return member
   }
 

@@ -2,7 +2,7 @@
 import * as sqlite from '@kontiki/sqlite'
 import * as kontiki from 'kontiki'
 import { reportServer } from 'kontiki/internal/library'
-import { expect } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
 
 export const limits = { quotaBytes: 2 ** 21, timeoutMs: 10_000 }
 
@@ -32,6 +32,8 @@ export interface Start {
 }
 
 export abstract class Service {
+  /** A concurrent test replaces this by the function of its context. */
+  atEnd = onTestFinished
   /** The members that run. */
   readonly members = new Map<string, Member>()
   /** The member whose process is paused. */
@@ -40,6 +42,7 @@ export abstract class Service {
   readonly warnings = new Set<string>()
   /** A call that takes longer counts as waiting. */
   readonly patienceMs: number = 4 * limits.timeoutMs
+  readonly adminLimits: { timeoutMs?: number } = {}
   abstract readonly addresses: Readonly<Record<string, string>>
   abstract readonly admin: kontiki.Admin
   readonly #gauges = new Map<string, (to: { observe(value: number): void }) => void>()

@@ -1,20 +1,49 @@
-/** The table with each member in a thread. Frozen hosts and full disks need a simulation. */
-import { inThread } from '../link/modules.ts'
+/** The table with each member in a thread. The rows mostly wait, so they run concurrently. */
+import { beforeAll, test } from 'vitest'
+import { provideDriver } from '../../../../scripts/sqlite/driver.ts'
+import { freePorts } from '../../../../test/harness/waiting.ts'
 import { type Condition, realConditions, simulatedConditions } from './conditions.ts'
-import { RealService } from './real-service.ts'
-import { machinesOf } from './service.ts'
-import { testTable } from './table.ts'
+import { runRow } from './table.ts'
+import { ThreadService } from './thread-service.ts'
 
-const titles = [
-  'a voter is down',
-  '85 % of the quota',
-  '100 % of the quota',
-  'no majority',
-] as const
-const shared = titles.map((title) => [title, simulatedConditions[title] as Condition])
+type Row = Condition<ThreadService>
 
-testTable(
-  async () => Object.assign(await RealService.create(), { thread: inThread(machinesOf).thread }),
-  { ...Object.fromEntries(shared), ...realConditions },
-  ['before'],
-)
+function fullDisk(id: string, isLogFull: boolean): Partial<Row> {
+  return {
+    create(service) {
+      service.mountDisk(id)
+      return service.start('abc')
+    },
+    begin: (service) => service.fillDisk(id, isLogFull),
+    end: async (service) => service.emptyDisk(id),
+  }
+}
+
+/** The steps that differ from those of the simulation. */
+const realSteps: Record<string, Partial<Row>> = {
+  "a follower's database has no space": fullDisk('c', false),
+  "a follower's log has no space": fullDisk('c', true),
+  "the leader's disk is full": fullDisk('a', false),
+  'an old store got its database later, and a voter is down': {
+    async create(service) {
+      await service.start('abc', { withoutMachines: true, isPrevious: true })
+      await service.ready()
+      await service.stop('abc')
+      await service.start('abc', { withoutMachines: false, isPrevious: false })
+    },
+  },
+} satisfies Partial<Record<keyof typeof simulatedConditions, Partial<Row>>>
+
+beforeAll(async () => void (await provideDriver()), 900_000)
+
+for (const [title, shared] of Object.entries({ ...simulatedConditions, ...realConditions })) {
+  // This row needs a log that stays full, which `fillDisk` does not ensure.
+  if (title === 'a full disk beside a dead member') continue
+  const row = { ...(shared as Condition), ...realSteps[title] }
+  // Load lengthens the election timeout, and a backup waits only five seconds for a new leader.
+  const options = { timeout: 400_000, concurrent: title !== 'the leader is frozen' }
+  const atBothMoments = test.for(['before', 'after'] as const)
+  atBothMoments(`${title}, %s the first use`, options, async (moment, context) => {
+    await runRow(new ThreadService(await freePorts(4), context), row, moment, context.expect)
+  })
+}

@@ -1,0 +1,59 @@
+/** A real service with each member in a thread, which can freeze, and whose disk can be full. */
+import { join } from 'node:path'
+import type { TestContext } from 'vitest'
+import { SmallDisk } from '../../../../test/harness/small-disk.ts'
+import { freezeThread, writeModule } from '../link/modules.ts'
+import { directory } from '../link/stores.ts'
+import { RealService } from './real-service.ts'
+import { machinesOf } from './service.ts'
+
+export class ThreadService extends RealService {
+  readonly #context: TestContext
+  readonly #disks = new Map<string, SmallDisk>()
+  #thaw = (): void => {}
+
+  constructor(ports: readonly number[], context: TestContext) {
+    super(ports, context.onTestFinished)
+    this.#context = context
+    const code = `export const machines = (${machinesOf})({ kontiki, sqlite })`
+    this.thread = writeModule(code, this.atEnd)
+  }
+
+  async freeze(id: string): Promise<void> {
+    this.#thaw = await freezeThread(this.member(id), this.atEnd)
+    this.frozen = id
+  }
+
+  thaw(): void {
+    this.#thaw()
+    this.frozen = null
+  }
+
+  /** Gives a member a file system of its own, before its start. */
+  mountDisk(id: string): void {
+    const disk = new SmallDisk(join(directory(this.atEnd), 'disk'), 2 ** 28)
+    this.atEnd(() => disk.remove())
+    if (!disk.isMounted) this.#context.skip('this user cannot mount a small file system')
+    this.#disks.set(id, disk)
+  }
+
+  /** Fills a disk, and then the space that the log or the database has reserved on it. */
+  async fillDisk(id: string, isLogFull: boolean): Promise<void> {
+    const writer = this.member('b')
+    await this.eventually(async () => {
+      this.#disks.get(id)?.fill(id)
+      if (isLogFull) await writer.delete('x'.repeat(500_000))
+      else await writer.machines.db.run('INSERT INTO notes VALUES (zeroblob(1000000))')
+      if (this.member(id).health().ok) throw new Error(`${id} still has space`)
+    })
+  }
+
+  emptyDisk(id: string): void {
+    this.#disks.get(id)?.empty(id)
+  }
+
+  protected override dataDirOf(id: string): string {
+    const disk = this.#disks.get(id)
+    return disk ? join(disk.folder, id) : super.dataDirOf(id)
+  }
+}
