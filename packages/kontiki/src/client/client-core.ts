@@ -220,9 +220,10 @@ export class ClientCore implements OperationOwner {
     if (now >= operation.deadline) {
       const waited = Math.round(operation.deadline - operation.startedAt)
       const problem = `${operation.title} was not answered within ${waited} ms`
-      const cause = operation.kind === 'command' ? this.spaceRefusal : null
+      const { kind, outcome } = operation
+      const cause = kind === 'command' || kind === 'register' ? this.spaceRefusal : null
       // `DISK_FULL` invites a repetition, which is wrong if the command may still commit.
-      const code = cause !== null && operation.outcome === 'notApplied' ? 'DISK_FULL' : 'TIMEOUT'
+      const code = cause && kind === 'command' && outcome === 'notApplied' ? 'DISK_FULL' : 'TIMEOUT'
       this.#fail(operation, code, cause === null ? problem : `${problem}: ${cause}`)
       return
     }

@@ -48,6 +48,15 @@ export class ThreadService extends RealService {
     })
   }
 
+  /** Fills a disk that every commit needs, and each space that its member frees. */
+  async fillUntilWritesFail(id: string): Promise<void> {
+    await this.eventually(async () => {
+      this.#disks.get(id)?.fill(id)
+      const write = this.member('a').delete('x'.repeat(500_000), { timeoutMs: 5000 })
+      if ((await write.catch(({ code }) => code)) !== 'DISK_FULL') throw new Error('there is space')
+    })
+  }
+
   emptyDisk(id: string): void {
     this.#disks.get(id)?.empty(id)
   }

@@ -24,6 +24,14 @@ const realSteps: Record<string, Partial<Row>> = {
   "a follower's database has no space": fullDisk('c', false),
   "a follower's log has no space": fullDisk('c', true),
   "the leader's disk is full": fullDisk('a', false),
+  'a full disk beside a dead member': {
+    ...fullDisk('c', true),
+    async begin(service) {
+      await service.stop('b')
+      await service.fillUntilWritesFail('c')
+    },
+    end: (service) => service.start('b').then(() => service.emptyDisk('c')),
+  },
   'an old store got its database later, and a voter is down': {
     async create(service) {
       await service.start('abc', { withoutMachines: true, isPrevious: true })
@@ -37,8 +45,6 @@ const realSteps: Record<string, Partial<Row>> = {
 beforeAll(async () => void (await provideDriver()), 900_000)
 
 for (const [title, shared] of Object.entries({ ...simulatedConditions, ...realConditions })) {
-  // This row needs a log that stays full, which `fillDisk` does not ensure.
-  if (title === 'a full disk beside a dead member') continue
   const row = { ...(shared as Condition), ...realSteps[title] }
   // Load lengthens the election timeout, and a backup waits only five seconds for a new leader.
   const options = { timeout: 400_000, concurrent: title !== 'the leader is frozen' }
