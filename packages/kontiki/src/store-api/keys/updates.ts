@@ -94,7 +94,7 @@ type Attempt =
 const roundCallsMax = 1000
 
 /** A call's timer waits this much longer, so that its request can time out first. */
-const timeoutGraceMs = 50
+const timeoutGraceMs = 250
 
 /** The default timeout is rounded up to this step, as only equal timeouts can share a batch. */
 const timeoutStepMs = timeoutGraceMs / 2
@@ -155,12 +155,13 @@ export class Updates {
         round: null,
         settle,
       }
-      const checkDeadline = (): void => {
+      const checkDeadline = (hasWaited = false): void => {
         const leftMs = deadlineMs() - runtime.now()
-        // Let the request time out first, because its error names the servers.
-        const waitMs = call.round?.deadlineMs === deadlineMs() ? leftMs + timeoutGraceMs : leftMs
+        // Let the request time out first, because its error names the servers and a full disk.
+        const waits = leftMs < 1 && !hasWaited && call.round?.deadlineMs === deadlineMs()
+        const waitMs = waits ? timeoutGraceMs : leftMs
         const problem = `it timed out after ${Math.round(deadlineMs() - startedAtMs)} ms`
-        if (waitMs >= 1) cancellations.push(runtime.after(waitMs, checkDeadline))
+        if (waitMs >= 1) cancellations.push(runtime.after(waitMs, () => checkDeadline(waits)))
         else abortCall(call, { code: 'TIMEOUT', problem })
       }
       queue.calls.add(call)
