@@ -122,7 +122,12 @@ export class ClientCore implements OperationOwner {
 
   /** @internal The reason with which a server has just refused a write for lack of disk space. */
   get spaceRefusal(): string | null {
-    const since = this.#clock.now() - spaceRefusalAgeMsMax
+    return this.#spaceRefusalAt(this.#clock.now())
+  }
+
+  /** Returns the reason of a refusal from shortly before this time, or from later. */
+  #spaceRefusalAt(time: Milliseconds): string | null {
+    const since = time - spaceRefusalAgeMsMax
     const refusals = this.#sender.servers.flatMap((link) => link.spaceRefusal ?? [])
     return refusals.find(({ at }) => at > since)?.text ?? null
   }
@@ -220,8 +225,9 @@ export class ClientCore implements OperationOwner {
     if (now >= operation.deadline) {
       const waited = Math.round(operation.deadline - operation.startedAt)
       const problem = `${operation.title} was not answered within ${waited} ms`
-      const { kind, outcome } = operation
-      const cause = kind === 'command' || kind === 'register' ? this.spaceRefusal : null
+      const { kind, outcome, startedAt } = operation
+      const cause =
+        kind === 'command' || kind === 'register' ? this.#spaceRefusalAt(startedAt) : null
       // `DISK_FULL` invites a repetition, which is wrong if the command may still commit.
       const code = cause && kind === 'command' && outcome === 'notApplied' ? 'DISK_FULL' : 'TIMEOUT'
       this.#fail(operation, code, cause === null ? problem : `${problem}: ${cause}`)
