@@ -36,7 +36,7 @@ export class SmallDisk {
       writeFileSync(join(this.folder, `${directory}.full`), '')
       return
     }
-    const ballast = openSync(join(this.folder, 'ballast'), 'w')
+    const ballast = openSync(join(this.folder, 'ballast'), 'a')
     const page = new Uint8Array(4096).fill(1)
     try {
       for (;;) writeSync(ballast, page)

@@ -40,11 +40,14 @@ export class ThreadService extends RealService {
   /** Fills a disk, and then the space that the log or the database has reserved on it. */
   async fillDisk(id: string, isLogFull: boolean): Promise<void> {
     const writer = this.member('b')
+    let fullChecks = 0
     await this.eventually(async () => {
       this.#disks.get(id)?.fill(id)
       if (isLogFull) await writer.delete('x'.repeat(500_000))
       else await writer.machines.db.run('INSERT INTO notes VALUES (zeroblob(1000000))')
-      if (this.member(id).health().ok) throw new Error(`${id} still has space`)
+      fullChecks = this.member(id).health().ok ? 0 : fullChecks + 1
+      // A full log first gets the space of the reserve, and that which a snapshot frees.
+      if (fullChecks < (isLogFull ? 30 : 1)) throw new Error(`${id} still has space`)
     })
   }
 
