@@ -129,7 +129,7 @@ export class ClientService {
         this.#queries.ask(request, reply)
         break
       case 'watchRequest':
-        if (this.#queries.redirectsClients) reply(responseTo(request, this.#queries.stalled))
+        if (this.#redirectsWatches) reply(responseTo(request, this.#queries.stalled))
         else this.#watches.ask(request, reply)
         break
       case 'loginRequest':
@@ -192,12 +192,16 @@ export class ClientService {
     this.#queries.applied(index)
   }
 
+  /** Whether watches must go to the leader. A follower with a full log gets no new entries. */
+  get #redirectsWatches(): boolean {
+    const { role, diskIsFull, machineIsStalled } = this.#parts.server.state
+    return (diskIsFull || machineIsStalled) && role.kind === 'follower' && role.leaderId !== null
+  }
+
   notice(notice: Notice): void {
     this.#watches.notice(notice)
-    if (this.#queries.redirectsClients) {
-      this.#queries.refuseWaiting(this.#queries.stalled)
-      this.#watches.end(this.#queries.stalled)
-    }
+    if (this.#queries.redirectsClients) this.#queries.refuseWaiting(this.#queries.stalled)
+    if (this.#redirectsWatches) this.#watches.end(this.#queries.stalled)
     if (notice.kind !== 'roleChanged') return
     const { machine, clock } = this.#parts
     if (notice.role === 'leader') {

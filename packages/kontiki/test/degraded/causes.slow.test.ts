@@ -195,3 +195,16 @@ test('a backup of the keys works while a majority of the disks is full', async (
   for await (const chunk of service.admin.backup()) chunks.push(chunk)
   expect(Buffer.concat(chunks).includes(`key-${last}`)).toBe(true)
 })
+
+test("a client's watch leaves a follower whose log is full", async () => {
+  const { service, store } = await twoOfThree(false)
+  await service.start('c')
+  await service.sleep(2000)
+  const changes = service.connect({ c: service.addresses.c as string }).watch('key')
+  const change = changes.next()
+  await service.sleep(2000)
+  service.host('c').disk.capacity = 0
+  for (let n = 0; n < 40; n++) await store.delete('x'.repeat(50_000))
+  await store.put('key', 1)
+  expect(await Promise.race([change, service.sleep(10_000)])).toMatchObject({ done: false })
+})

@@ -78,10 +78,10 @@ export class SimulatedService extends Service {
     return this.#world.sleep(ms)
   }
 
-  connect(): Caller {
+  connect(addresses = this.addresses): Caller {
     const world = this.#world
     const process = new ClusterProcess(world, 'client', 1)
-    const core = world.core(this.addresses, { timeoutMs, requestBytesMax })
+    const core = world.core(addresses, { timeoutMs, requestBytesMax })
     const program = new SimulatedProgram(world, untrackedWaits, process, () => core)
     const store = new Store(new SimulatedConnection(program), jsonCodec())
     return program.addMachines(store, program, machinesOf(), timeoutMs)
