@@ -261,7 +261,7 @@ async function queuedJobs({ kontiki }: Release, dataDir: string, snapshots: Snap
       const jobs = [0, 1, 2, 3, 9].flatMap((round) => {
         return queues.map(async ([state, queue]) => {
           const job = await queue.get(`${state} ${round}`)
-          return job && [job.id, job.state, job.input, job.result ?? null]
+          return job && [job.id, job.state, job.input ?? null, job.result ?? null]
         })
       })
       return Promise.all(jobs)
