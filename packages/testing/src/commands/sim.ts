@@ -43,6 +43,7 @@ interface SimOptions {
   readonly onDisk?: true
   readonly programs?: true
   readonly expectKnown?: true
+  readonly allChecks?: true
   readonly jobs: number
   readonly trace?: true
   readonly json?: true
@@ -120,6 +121,7 @@ export function simCommand(alpo: AlpoSimulation | null = null): Command {
         .default(1)
         .conflicts(['seed', 'trace']),
     )
+    .option('--all-checks', 'fail if a check was active in no run')
     .option('--trace', 'print every event')
     .option('--json', 'print one JSON object')
     .action(async (options: SimOptions, command: Command) => {
@@ -209,8 +211,7 @@ async function simulate(options: SimOptions, alpo: AlpoSimulation | null): Promi
       ? await runInThreads(options, overrides, summary, seconds)
       : await runInThisThread(options, overrides, summary, seconds)
   if (process.stderr.isTTY) process.stderr.write('\r\u001b[K')
-  printReport(summary, failed, seconds(), options)
-  return failed === null
+  return printReport(summary, failed, seconds(), options)
 }
 
 /** Runs the seeds in this process, one after another. Returns the first failure, or null. */
@@ -307,19 +308,25 @@ function showProgress(summary: Summary, seconds: number): void {
   process.stderr.write(`\r${seeds}, ${hours} cluster hours, ${seconds.toFixed(0)} s`)
 }
 
+/** Returns true if the seeds have passed. */
 function printReport(
   summary: Summary,
   failed: RunResult | null,
   seconds: number,
-  { json }: SimOptions,
-): void {
+  { json, allChecks }: SimOptions,
+): boolean {
   const sqlLeftOut = missingDriver()
+  const inactive = Object.keys(allChecks ? summary.checks : {}).filter((name) => {
+    return summary.checks[name] === 0 && (sqlLeftOut === null || !name.startsWith('SQL:'))
+  })
+  const hasPassed = failed === null && inactive.length === 0
   if (json === undefined) {
     if (failed !== null) console.log(`${tellStory(failed, gitCommit())}\n`)
     for (const line of summary.lines(seconds)) console.log(line)
     if (sqlLeftOut !== null) console.log(`skipped    SQL (${sqlLeftOut})`)
-    console.log(failed === null ? 'passed' : `FAILED at seed ${failed.seed}`)
-    return
+    if (failed !== null) console.log(`FAILED at seed ${failed.seed}`)
+    else console.log(hasPassed ? 'passed' : `FAILED, never active: ${inactive.join(', ')}`)
+    return hasPassed
   }
   const { marks, ...counts } = summary
   const failure =
@@ -328,6 +335,7 @@ function printReport(
       : { seed: failed.seed, ...failed.failure, replay: replayCommand(failed), commit: gitCommit() }
   const hit = { hit: marks.hitNames, missed: marks.missedNames }
   console.log(JSON.stringify({ seconds, ...counts, marks: hit, sqlLeftOut, failure }))
+  return hasPassed
 }
 
 /** Returns the commit that is checked out in this program's directory, or null if there is none. */

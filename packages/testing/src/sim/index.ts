@@ -1,5 +1,6 @@
 /** The simulator; see docs/internals/simulation.md. `simulation.ts` exports its public part. */
 
+export { defineChecks } from './checkers/index.ts'
 export { SimFolders } from './disk/folders.ts'
 export { Damage } from './faults/damage.ts'
 export { SelfRepair } from './faults/damage-repair.ts'

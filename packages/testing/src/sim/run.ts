@@ -12,6 +12,7 @@ import {
   historyFromIntervals,
   type Interval,
 } from '../linearizability/index.ts'
+import { type Activity, takeActivity } from './checkers/index.ts'
 import { faultNamed, faultNames } from './faults/faults.ts'
 import { createHostWorld } from './host-runs.ts'
 import type { HostWorld } from './hosts/world.ts'
@@ -175,6 +176,7 @@ function scheduleProposals(world: World): void {
 export interface SummaryCounts extends RunCounts {
   readonly seeds: number
   readonly healedMsMax: number
+  readonly checks: Activity
   readonly marks: { readonly hit: readonly Mark[] }
 }
 
@@ -183,9 +185,13 @@ const summedFields = [
   ...(['elections', 'committed', 'proposals'] as const),
 ]
 
+const leastActiveShown = 8
+
 export class Summary {
   readonly marks: Marks = new Marks()
   readonly faults: Record<FaultKind, number> = {}
+  /** How often each check was active. */
+  readonly checks: Record<string, number> = {}
   seeds = 0
   clusterMs = 0
   events = 0
@@ -196,8 +202,10 @@ export class Summary {
   /** The longest time that a healed majority has needed to recover. */
   healedMsMax = 0
 
+  /** Adds a run, and the activity of this thread's checks since the last call. */
   add(result: RunResult): void {
-    this.#accumulate({ ...result, seeds: 1, healedMsMax: result.healedMs ?? 0 })
+    const checks = takeActivity()
+    this.#accumulate({ ...result, checks, seeds: 1, healedMsMax: result.healedMs ?? 0 })
     this.marks.add(result.marks)
   }
 
@@ -210,6 +218,9 @@ export class Summary {
   #accumulate(counts: Omit<SummaryCounts, 'marks'>): void {
     for (const name of summedFields) this[name] += counts[name]
     this.healedMsMax = Math.max(this.healedMsMax, counts.healedMsMax)
+    for (const [name, count] of Object.entries(counts.checks)) {
+      this.checks[name] = (this.checks[name] ?? 0) + count
+    }
     for (const kind of faultNames) {
       this.faults[kind] = (this.faults[kind] ?? 0) + (counts.faults[kind] ?? 0)
     }
@@ -222,6 +233,9 @@ export class Summary {
     const faults = struck.map(([kind, count]) => `${kind} ${number(count)}`)
     const clusterSeconds = this.clusterMs / 1000
     const { hitNames, missedNames } = this.marks
+    const checks = Object.entries(this.checks).sort(([, one], [, other]) => one - other)
+    const active = checks.filter(([, count]) => count > 0)
+    const least = checks.slice(0, leastActiveShown).map(([name, n]) => `${name} ${number(n)}`)
     // Only the simulation of the core has these counts, and flags such as `--on-disk` skip it.
     const hasCore = this.messages + this.elections + this.proposals > 0
     const events = `events     ${number(this.events)}`
@@ -237,6 +251,7 @@ export class Summary {
         `${number(clusterSeconds / seconds)} s per second`,
       ...(hasCore ? withCore : [events]),
       `faults     ${faults.join(', ') || 'none'}`,
+      `checks     ${active.length} of ${checks.length} were active; least: ${least.join(', ')}`,
       `coverage   ${hitNames.length} of ${markNames.length} situations` +
         (missedNames.length === 0 ? '' : `; not: ${missedNames.join(', ')}`),
       ...(hasCore ? [`recovered  within ${(this.healedMsMax / 1000).toFixed(2)} s`] : []),

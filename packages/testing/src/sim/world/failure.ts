@@ -6,6 +6,7 @@ import { AssertionError } from 'kontiki/internal/base/assert.js'
 import type { Milliseconds, ServerId } from 'kontiki/internal/raft'
 import { type Invariant, InvariantError } from '../checkers/index.ts'
 import { Simulation } from '../time/simulation.ts'
+import { FaultRecord } from './fault-record.ts'
 
 export type Broken =
   | Invariant
@@ -65,6 +66,13 @@ export interface Failure {
 /** A simulation that stops at its first failure. */
 export class CheckedSimulation extends Simulation {
   failure: Failure | null = null
+  readonly faults: FaultRecord = new FaultRecord(this)
+
+  override step(): boolean {
+    const hasRun = super.step()
+    this.faults.observe()
+    return hasRun
+  }
 
   /** Runs all events up to this time, or until the run fails. */
   run(until: Milliseconds): void {
