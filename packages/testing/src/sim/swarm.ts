@@ -41,6 +41,8 @@ export interface Overrides {
   readonly onDisk?: boolean | null
   /** Like `members`, for the simulation of user programs, which only `kontiki sim` adds. */
   readonly programs?: boolean | null
+  /** Like `programs`, for the simulation of `openReplica`. */
+  readonly replica?: boolean | null
 }
 
 /** The Raft options that `openStore` uses. The simulated options are variations of them. */

@@ -53,7 +53,8 @@ export class SimDisk {
   readonly options: DiskOptions
   readonly random: Random
   readonly files: Map<string, SectorFile> = new Map()
-  readonly #inProgress = new Set<DiskOperation>()
+  /** The operations in progress, each with the slowness at its start. */
+  readonly #inProgress = new Map<DiskOperation, number>()
 
   /** Factor by which every operation is slower. */
   slowness: number = 1
@@ -74,6 +75,7 @@ export class SimDisk {
 
   /** Number of errors reported to the running process. */
   injectedErrors = 0
+  #hasReportedFailure = false
 
   /** Operations that would have completed while the disk hung. */
   #hungOperations: DiskOperation[] = []
@@ -92,7 +94,18 @@ export class SimDisk {
   /** Creates an error to report to the process, and counts it. */
   error(code: 'EIO' | 'ENOSPC', doing: string): DiskError {
     this.injectedErrors += 1
+    this.#hasReportedFailure ||= code === 'EIO'
     return new DiskError(code, doing)
+  }
+
+  /** Whether an operation will fail, or one of the running process has failed. */
+  get isFailing(): boolean {
+    return this.failuresToCome > 0 || this.isUnreadable || this.#hasReportedFailure
+  }
+
+  /** Whether the disk is slow, or still works on an operation that began while it was. */
+  get isSlow(): boolean {
+    return Math.max(this.slowness, ...this.#inProgress.values()) > 1
   }
 
   get isFull(): boolean {
@@ -170,7 +183,7 @@ export class SimDisk {
 
   /** Starts an operation that takes this long. */
   begin(operation: DiskOperation, delayMs: Milliseconds): void {
-    this.#inProgress.add(operation)
+    this.#inProgress.set(operation, this.slowness)
     operation.schedule(delayMs, () => this.completeUnlessHung(operation))
   }
 
@@ -180,11 +193,12 @@ export class SimDisk {
    * may be lost. Returns the number of lost and torn sectors.
    */
   crash(kind: CrashKind): { lost: number; torn: number } {
-    for (const operation of this.#inProgress) operation.abandon()
+    for (const operation of this.#inProgress.keys()) operation.abandon()
     this.#inProgress.clear()
     this.#hungOperations = []
     this.operationsUntilCrash = Number.POSITIVE_INFINITY
     this.injectedErrors = 0
+    this.#hasReportedFailure = false
     const total = { lost: 0, torn: 0 }
     if (kind === 'kill') return total
     for (const file of this.files.values()) {

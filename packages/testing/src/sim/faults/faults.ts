@@ -130,6 +130,7 @@ const faults: readonly Fault[] = [
     mayHappen: ({ hasLeases }) => !hasLeases,
     strikeServer: (nemesis, { clock, place }: FaultTarget & Pick<SimServer, 'clock'>, forMs) => {
       nemesis.note('clockJumps', place, `its clock jumps by ${forMs.toFixed(0)} ms`)
+      nemesis.record(place, 'clockJumps')
       clock.jump(forMs)
     },
   },
@@ -140,6 +141,7 @@ const faults: readonly Fault[] = [
     strikeServer: (nemesis, { disk, place }: TargetWithDisk, forMs) => {
       if (disk.slowness > 1) return
       disk.slowness = nemesis.random.pick([5, 20, 100])
+      nemesis.record(place, 'slowDisks', () => disk.isSlow)
       nemesis.note('slowDisks', place, `its disk is ${disk.slowness} times slower`)
       nemesis.later(forMs, () => {
         disk.slowness = 1
@@ -153,6 +155,7 @@ const faults: readonly Fault[] = [
     strikeServer: (nemesis, { disk, place }: TargetWithDisk, forMs) => {
       if (disk.isHung) return
       disk.isHung = true
+      nemesis.record(place, 'hungDisks', () => disk.isHung)
       nemesis.note('hungDisks', place, `its disk hangs for ${forMs.toFixed(0)} ms`)
       nemesis.later(forMs, () => disk.unhang())
     },
@@ -162,6 +165,7 @@ const faults: readonly Fault[] = [
     description: 'a write or a sync fails, or the disk cannot be read at a start',
     everyMsOnHosts: { onDisk: 4500 },
     strikeServer: (nemesis, { disk, place }: TargetWithDisk, forMs) => {
+      nemesis.record(place, 'failingDisks', () => disk.isFailing)
       if (nemesis.random.chance(0.7)) {
         disk.failuresToCome = nemesis.random.integer(1, 3)
         nemesis.note('failingDisks', place, `the next ${disk.failuresToCome} writes will fail`)
@@ -182,6 +186,7 @@ const faults: readonly Fault[] = [
       if (disk.isFull) return
       const roomBytes = nemesis.random.pick([0, 0, 500, 5000, 50_000])
       disk.fill(roomBytes, nemesis.random.chance(0.3))
+      nemesis.record(place, 'fullDisks', () => disk.isFull)
       const room = `has only ${roomBytes} bytes free`
       nemesis.note('fullDisks', place, `its disk ${room}, for ${forMs.toFixed(0)} ms`)
       nemesis.later(forMs, () => disk.empty())
@@ -366,6 +371,7 @@ function clogLinks(nemesis: Nemesis, forMs: Milliseconds): void {
     const to = forMs + random.float() * forMs
     nemesis.later(from, () => {
       nemesis.note('clogs', place, `its links stall for ${(to - from).toFixed(0)} ms`)
+      nemesis.recordLinks(links, 'clogs', to - from)
       network.clog(links)
     })
     nemesis.later(to, () => {
@@ -388,6 +394,7 @@ function forceReconnect(nemesis: RaftNemesis, server: SimServer, forMs: Millisec
   nemesis.note('slowNames', server.place, `reconnects to ${names} in ${forMs.toFixed(0)} ms`)
   for (const other of others) {
     const links = bothWays([server.place], [other.place])
+    nemesis.recordLinks(links, 'slowNames', forMs)
     network.clog(links)
     other.loseConnection(server)
     server.loseConnection(other)
@@ -406,11 +413,13 @@ function lagFollowers(nemesis: RaftNemesis, forMs: Milliseconds): void {
   const lagMs = nemesis.random.between(0.05, 0.3) * (options.raft.electionTimeoutMinMs ?? 0)
   const link = { from: ahead.place, to: leader.place }
   nemesis.note('lags', ahead.place, `reaches ${leader.id} ${lagMs.toFixed(0)} ms later`)
+  nemesis.recordLinks([link], 'lags', forMs)
   network.lag(link, lagMs)
   nemesis.later(forMs, () => network.lag(link, 0))
   if (behind?.disk.slowness !== 1) return
   const { disk, place } = behind
   disk.slowness = 1 + lagMs / (options.disk.syncMinMs + options.disk.syncMeanMs) / 2
+  nemesis.record(place, 'lags', () => disk.isSlow)
   nemesis.world.trace.add('fault', place, `its disk is ${disk.slowness.toFixed(1)} times slower`)
   nemesis.later(forMs, () => {
     disk.slowness = 1

@@ -8,6 +8,7 @@ import type { CrashKind } from '../disk/disk.ts'
 import type { Link, SimNetwork } from '../network/messages.ts'
 import { bothWays, splitOffServer, twoGroups } from '../network/topology.ts'
 import type { Trace } from '../trace/trace.ts'
+import type { FaultRecord } from './fault-record.ts'
 import type { SimServer } from './machine.ts'
 import type { FaultKind, RunOptions, WorkloadKind } from './options.ts'
 import type { Director, World } from './world.ts'
@@ -68,6 +69,9 @@ interface FaultWorld<S extends FaultTarget> {
   readonly leader: S | null
   readonly network: Pick<SimNetwork, 'cut' | 'mend' | 'clog' | 'unclog'>
   readonly trace: Pick<Trace, 'add'>
+  readonly faults?: FaultRecord
+  /** Calming the connections ends the recorded faults of all links. */
+  readonly connections?: { readonly isCalm: boolean }
   director: Director<S> | null
   later(delayMs: Milliseconds, action: () => void): void
 }
@@ -140,6 +144,27 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     this.world.trace.add('fault', server, what)
   }
 
+  /** Adds an outage of a server to the record of faults. */
+  record(place: number, kind: FaultKind, lasts?: () => boolean): void {
+    this.world.faults?.addOutage(this.world.serverIds[place] as ServerId, kind, lasts)
+  }
+
+  /**
+   * Records a fault of links as an outage of the server that they share, or else of all their
+   * servers. So two healthy servers always reach each other.
+   */
+  recordLinks(links: readonly Link[], kind: FaultKind, forMs: Milliseconds): void {
+    const ends = [...new Set(links.flatMap(({ from, to }) => [from, to]))]
+    const shared = ends.filter((end) => links.every(({ from, to }) => from === end || to === end))
+    let isMended = false
+    this.later(forMs, () => {
+      isMended = true
+    })
+    for (const place of shared.length > 0 ? shared : ends) {
+      this.record(place, kind, () => !isMended && this.world.connections?.isCalm !== true)
+    }
+  }
+
   wentDown(server: S): void {
     this.startLater(server)
   }
@@ -175,6 +200,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
   crash(server: S, how: CrashKind, kind: FaultKind): void {
     if (!server.isUp) return
     this.note(kind, server.place, 'fails')
+    this.record(server.place, kind, () => !server.isUp)
     server.crash(how)
     this.startLater(server)
   }
@@ -182,6 +208,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
   pause(server: S, forMs: Milliseconds, kind: FaultKind): void {
     if (!server.isActive) return
     this.note(kind, server.place, `is paused for ${forMs.toFixed(0)} ms`)
+    this.record(server.place, kind, () => !server.isActive)
     server.pause()
     const { lives } = server
     this.later(forMs, () => {
@@ -201,6 +228,7 @@ export class Nemesis<S extends FaultTarget = FaultTarget> implements Director<S>
     const used = links.filter(({ from, to }) => servers[from]?.lives && servers[to]?.lives)
     const names = used.map(({ from, to }) => `${serverIds[from]}→${serverIds[to]}`).join(' ')
     this.note(kind, -1, `links cut for ${forMs.toFixed(0)} ms: ${names}`)
+    this.recordLinks(links, kind, forMs)
     network.cut(links)
     this.later(forMs, () => {
       trace.add('fault', -1, `links restored: ${names}`)
